@@ -9,6 +9,7 @@ use super::Verdict::Violation;
 use super::tasks::ClientAt;
 use super::{Excuse, Kind, Planted, Verdict, Watch};
 use crate::sim::Time;
+use crate::sim::clients::spans;
 use crate::sim::patterns::values::VALUES;
 use crate::sim::process::ProcessId;
 
@@ -23,8 +24,8 @@ pub(super) struct Values {
     sent: BTreeMap<(usize, Value), (Time, ProcessId)>,
     /// Those whose node could not know the rule.
     ordinary: BTreeSet<(usize, Value)>,
-    /// When each process last received a copy of each topic.
-    copies: BTreeMap<ProcessId, [Time; VALUES.len()]>,
+    /// When each process first received a copy of each message.
+    copies: BTreeMap<(usize, Value), BTreeMap<ProcessId, Time>>,
     /// Topics that were published on since the mesh has recovered.
     written: [bool; VALUES.len()],
     /// Messages that the subscribers of each process have received.
@@ -42,16 +43,37 @@ struct Received {
 }
 
 impl Values {
-    /// Notes the topics in a message about kept messages that a process receives.
+    /// Notes the values in a message about kept messages that a process receives.
     pub(super) fn note_copies(&mut self, at: ProcessId, message: &Message, now: Time) {
         for body in message.bodies() {
-            for start in (0..body.len()).filter(|it| body[*it] == b'v') {
-                let is_named = |name: &&str| body[start..].starts_with(name.as_bytes());
-                if let Some(topic) = VALUES.iter().position(is_named) {
-                    self.copies.entry(at).or_default()[topic] = now;
+            for span in spans(body) {
+                let topic = VALUES
+                    .iter()
+                    .position(|it| it.as_bytes() == span.topic(body));
+                let bytes = body[..span.end as usize].last_chunk();
+                if let (Some(topic), Some(&[a, b, c, d, e, f, g, h])) = (topic, bytes) {
+                    let value = [[a, b, c, d], [e, f, g, h]].map(u32::from_be_bytes);
+                    let holders = self.copies.entry((topic, value)).or_default();
+                    holders.entry(at).or_insert(now);
                 }
             }
         }
+    }
+
+    /// The processes with a copy that can cause a repeat, and from when until when: while they
+    /// have the winner, or have the loser and do not know the winner.
+    fn holders(&self, topic: usize, both: [Value; 2], now: Time) -> Vec<(ProcessId, Time, Time)> {
+        let [losers, winners] = both.map(|it| self.copies.get(&(topic, it)));
+        let learnt = |id| winners.and_then(|it| it.get(id)).copied().unwrap_or(now);
+        let losers = losers
+            .into_iter()
+            .flatten()
+            .map(|(id, at)| (*id, *at, learnt(id)));
+        let winners = winners
+            .into_iter()
+            .flatten()
+            .map(|(id, at)| (*id, *at, now));
+        losers.chain(winners).collect()
     }
 
     /// Counts a message for a subscriber of this process.
@@ -146,17 +168,18 @@ impl Watch {
         let [(one, first), (other, second)] = both.map(|it| self.values.sent[&(topic, it)]);
         let nodes = self.with_owners(&[reader, first, second], VALUES[topic], one.min(other));
         let since = one.max(other);
+        let are_apart =
+            |nodes: &[_], from, until| self.contacts.between(nodes, from, until).were_apart();
         // A replica can bring a value whose origin and owner have ended.
-        let holders = self
-            .values
-            .copies
-            .iter()
-            .filter(|it| it.1[topic] >= one.min(other));
-        let holders = Vec::from_iter(holders.map(|it| *it.0).chain(nodes.iter().copied()));
-        let were_apart = self
-            .contacts
-            .between(&holders, since, self.now)
-            .were_apart();
+        let mut holders = self.values.holders(topic, both, self.now).into_iter();
+        let were_apart = are_apart(&nodes, since, self.now)
+            || holders.any(|(holder, from, until)| {
+                let from = from.max(since);
+                from < until
+                    && nodes
+                        .iter()
+                        .any(|it| are_apart(&[holder, *it], from, until))
+            });
         let has_won = were_apart && (is_latest || self.writes.do_clocks_differ());
         let is_lost = self.health.was_exposed(&nodes, since);
         Violation.unless(has_won || is_lost, Excuse::ValueRestored)
