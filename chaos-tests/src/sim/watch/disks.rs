@@ -94,10 +94,20 @@ impl Watch {
             self.disks.met.entry(sight.host).or_default().extend(hosts);
         }
         let ended = self.disks.exposures.iter().flat_map(Exposure::processes);
-        let hosts = ended.filter_map(|it| self.disks.unmerged.get(&it));
+        // A node is down once it has left, although its process takes a moment to end.
+        let left = |id| {
+            sights
+                .get(&id)
+                .filter(|it| it.has_left && self.disks.running.contains(&id))
+        };
+        let hosts =
+            ended.filter_map(|id| self.disks.unmerged.get(&id).or(left(id).map(|it| &it.host)));
         for absent in hosts.filter(|host| ready().all(|(_, it)| it.host != **host)) {
             self.health.interrupt();
-            for sight in sights.values().filter(|it| it.phase != Phase::Joining) {
+            let others = sights
+                .values()
+                .filter(|it| !(it.has_left && it.host == *absent));
+            for sight in others.filter(|it| it.phase != Phase::Joining) {
                 // Nodes that have never heard of it form another mesh.
                 let peers = sight.peers.keys().filter_map(|it| sights.get(it));
                 let mut mesh = peers.filter(|it| it.phase != Phase::Joining).chain([sight]);
