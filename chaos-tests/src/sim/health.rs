@@ -47,10 +47,17 @@ impl World {
     }
 
     /// A silent node whose firewall rejects links looks like one that has crashed. The others end
-    /// their sessions with it, and count the losses, but have no output for that.
+    /// their sessions with it, and count the losses, but have no output for that. They know
+    /// that the firewall has opened only when their links work again.
     fn observe_refusals(&mut self) {
         let all = self.processes.values();
-        let rejects = |it: &&Process| self.net.firewall(it.host) == Some(Firewall::Reject);
+        let before = &self.watch.health.rejecting;
+        let rejects = |it: &&Process| {
+            let has_rejected = it.data.as_ref().is_some_and(|it| before.contains(&it.me));
+            let mut others = self.processes.values().filter(|other| other.id != it.id);
+            self.net.firewall(it.host) == Some(Firewall::Reject)
+                || has_rejected && others.any(|other| !hears(other, it, self.now))
+        };
         let rejecting = all.filter(rejects).flat_map(|it| &it.data);
         self.watch.health.rejecting = rejecting.map(|it| it.me).collect();
     }

@@ -130,7 +130,7 @@ pub struct Health {
     lost: BTreeMap<ProcessId, Time>,
     /// Whether the processes that end now are those of one zone.
     pub loses_zone: bool,
-    /// The processes whose firewalls reject links.
+    /// The processes whose firewalls reject links, as far as some other process can know.
     pub rejecting: Vec<Instance>,
     looks: u64,
     now: Time,
