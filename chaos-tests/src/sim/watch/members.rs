@@ -136,6 +136,7 @@ impl Watch {
         let soon = held + Time::from_millis(500) < config.isolation_hold;
         // A node waits for a refutation before it believes a reported death.
         let limit = config.isolation_silence.max(REPORTED_DEATH_DELAY);
+        let refuses = refuses || self.health.rejecting.contains(&instance);
         if live > 2 && silence > limit && soon && !refuses {
             let was_paused = self.now <= heard.awake_at + limit;
             let verdict = Violation.unless(was_paused, Excuse::VerdictAfterPause);
