@@ -70,6 +70,10 @@ fn each_time(site: &mut Site, fault: impl Fn(&mut Site, usize, Watch)) {
         let watch = Watch::start(site, victim);
         fault(site, victim, watch);
         site.settle();
+        // Without a clean restart, the node would count as flapping, and wait 30 s in each round.
+        site.leave(victim);
+        site.start_again(victim);
+        site.settle();
     }
 }
 

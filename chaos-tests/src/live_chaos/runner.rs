@@ -26,6 +26,9 @@ use zmesh_node::report::Owner;
 /// Runs with a light load mostly wait, so this many share the machine.
 const LIGHT_RUNS: usize = 2;
 
+/// The same for runs without load.
+const IDLE_RUNS: usize = 3;
+
 /// Runs the selected faults, and prints the results.
 ///
 /// # Errors
@@ -74,21 +77,22 @@ pub fn run(args: &LiveArgs) -> Result<()> {
 }
 
 fn run_message_cases(cases: &[&Case], args: &LiveArgs) -> Vec<Row> {
-    let mut rows = Vec::new();
-    for case in cases {
-        for number in 1..=args.runs {
-            let name = case.name;
-            eprintln!("{name}, {number} of {}: {}", args.runs, case.what);
-            let outcome = run_apart(name, args, |outcome: &mut Outcome| {
-                if args.timed() {
-                    outcome.complaints.extend(exceeded(case.limits, outcome));
-                }
-                &outcome.complaints
-            });
-            let outcome = outcome.map_err(|error| format!("{error:#}"));
-            rows.push(Row { name, outcome });
-        }
-    }
+    let run = |case: &&Case, number| {
+        let name = case.name;
+        eprintln!("{name}, {number} of {}: {}", args.runs, case.what);
+        let outcome = run_apart(name, args, |outcome: &mut Outcome| {
+            if args.timed() {
+                outcome.complaints.extend(exceeded(case.limits, outcome));
+            }
+            &outcome.complaints
+        });
+        let outcome = outcome.map_err(|error| format!("{error:#}"));
+        Row { name, outcome }
+    };
+    let is_idle = |case: &&Case| FIGURES.iter().any(|it| it.name == case.name);
+    let (idle, loaded): (Vec<&Case>, Vec<&Case>) = cases.iter().copied().partition(is_idle);
+    let mut rows = run_in_groups(&loaded, 1, args, run);
+    rows.extend(run_in_groups(&idle, IDLE_RUNS, args, run));
     rows
 }
 
@@ -117,9 +121,19 @@ fn run_isolation_cases<'a>(
         let outcome = outcome.map_err(|error| format!("{error:#}"));
         isolation::table::Row { case, outcome }
     };
+    run_in_groups(cases, LIGHT_RUNS, args, run)
+}
+
+/// Runs `at_once` cases at a time, each as often as `--runs` says.
+fn run_in_groups<'a, C: Sync, R: Send>(
+    cases: &'a [C],
+    at_once: usize,
+    args: &LiveArgs,
+    run: impl Fn(&'a C, u32) -> R + Sync,
+) -> Vec<R> {
     let repeat = |case| Vec::from_iter((1..=args.runs).map(|number| run(case, number)));
     let mut rows = Vec::new();
-    for cases in cases.chunks(LIGHT_RUNS) {
+    for cases in cases.chunks(at_once) {
         thread::scope(|scope| {
             let threads = Vec::from_iter(cases.iter().map(|it| scope.spawn(move || repeat(it))));
             for thread in threads {
