@@ -180,6 +180,8 @@ impl Core {
             Input::Withdrawal => {
                 patterns.handle_withdrawal();
                 self.tunnels.handle_withdrawal();
+                self.absences.note_drained();
+                self.check_repair(false);
             }
             Input::Timeout => self.take_timeout(),
             Input::LinkUp(peer) => {
@@ -434,6 +436,7 @@ impl Core {
         self.patterns.share_mesh(&mut self.context);
         if self.patterns.router.next_deadline() <= now {
             self.patterns.router.handle_timeout(now);
+            self.check_repair(false);
             self.review_rules();
             self.tunnels(now).handle_tick();
             self.tick_edges();

@@ -255,6 +255,11 @@ impl Queues {
         is_idle && self.replicas.are_released(context) || context.mesh.live().is_empty()
     }
 
+    /// Whether it has tasks without a complete replica.
+    pub(crate) fn has_only_copies(&self) -> bool {
+        self.owner.has_only_copies()
+    }
+
     /// Tasks that would be lost if the node ended now and had no replica.
     pub fn tasks_left(&self) -> usize {
         if self.context.mesh.stops_on_disk() {

@@ -483,6 +483,10 @@ impl Kept {
         usize::from(!mesh.has_successor() && !mesh.has_disk(mesh.me())) * self.stats().topics
     }
 
+    pub(crate) fn has_only_copies(&self) -> bool {
+        self.offers.has_only_copies(&self.context, &self.copies)
+    }
+
     /// Its counters.
     pub fn stats(&self) -> Stats {
         self.copies.values().stats()

@@ -64,6 +64,17 @@ impl Core {
         Some(Carried::Core(Message::Absent(doubts)))
     }
 
+    pub(super) fn check_repair(&mut self, has_lost_member: bool) {
+        let (mesh, all) = (&self.context.mesh, &self.patterns);
+        let has_only_copies = || all.queues.has_only_copies() || all.kept.has_only_copies();
+        if self
+            .absences
+            .check_repair(mesh, has_lost_member, has_only_copies)
+        {
+            self.review_absences();
+        }
+    }
+
     fn review_absences(&mut self) {
         self.absences
             .review(&mut self.context.mesh, self.context.now);

@@ -5,6 +5,7 @@ mod history;
 mod losses;
 mod merging;
 mod presence;
+mod repairs;
 mod reports;
 mod roster;
 mod sharing;
@@ -19,6 +20,7 @@ pub use self::history::{History, Stored};
 use self::losses::Losses;
 use self::merging::Merging;
 use self::presence::Presence;
+use self::repairs::Repairs;
 use self::reports::Reports;
 use self::roster::Roster;
 pub use self::sharing::Doubts;
@@ -27,7 +29,8 @@ use self::unreplicated::Witnesses;
 use super::placement::Site;
 use super::{Instance, Mesh, Standing, Time, Topology};
 
-/// The copies of a dead node have new replicas within this time after the report of its death.
+/// The copies of a dead node have new replicas within this time after the report of its death,
+/// unless their holder says otherwise.
 const REPAIR: Time = Time::from_secs(3);
 
 /// The data of a member that stays away for this long counts as lost.
@@ -71,6 +74,7 @@ pub struct Absences {
     has_claimed: bool,
     roster: Roster,
     losses: Losses,
+    repairs: Repairs,
     /// The results of the last review.
     awaited: BTreeMap<String, Time>,
     disks: BTreeSet<String>,
@@ -346,7 +350,8 @@ impl Absences {
             };
             let may_share =
                 |other: &Process| mesh.sites.may_share(&one.site, &other.site, has_replicas);
-            may_return && (others.any(|it| may_share(it.1)) || self.went_unreplicated(one))
+            let was_alone = || self.repairs.is_lasting(node) || self.went_unreplicated(one);
+            may_return && (others.any(|it| may_share(it.1)) || was_alone())
         };
         let found = gone.iter().filter(|it| has_last_copies(*it.0, it.1));
         found.map(|it| it.1).collect()
@@ -371,6 +376,7 @@ impl Absences {
             it.is_given_up &= it.gone_at.is_some();
         }
         gone.into_iter().for_each(|it| self.note_gone(mesh, it));
+        self.repairs.observe(&self.processes, mesh, now);
     }
 
     fn forget(&mut self, mesh: &Mesh, now: Time) {
@@ -381,7 +387,8 @@ impl Absences {
             if !it.has_left(standing) {
                 return standing.is_current() || it.gone_at.is_some_and(|at| now < at + memory);
             }
-            let is_awaited = it.witnesses.is_empty() && it.may_have_disk(mesh) && !it.is_given_up;
+            let was_alone = it.witnesses.is_empty() || self.repairs.is_lasting(*node);
+            let is_awaited = was_alone && it.may_have_disk(mesh) && !it.is_given_up;
             if is_awaited && self.unmet.len() < MAX_REMEMBERED {
                 self.unmet
                     .insert(it.name.clone(), Unmet::with_disk(true, now));

@@ -57,6 +57,11 @@ impl QueueOwner {
         self.queues.is_drained(context)
     }
 
+    pub(super) fn has_only_copies(&self) -> bool {
+        let mut all = self.queues.all().values();
+        all.any(|it| it.store().len() > 0 && !it.feeds().is_complete())
+    }
+
     /// Whether there is nothing to check.
     pub(super) fn is_empty(&self) -> bool {
         self.queues.all().is_empty()

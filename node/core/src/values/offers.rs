@@ -246,6 +246,20 @@ impl Offers {
         }
     }
 
+    /// Whether this node has values that no other live node has confirmed.
+    pub(super) fn has_only_copies(&self, context: &Context, copies: &Copies) -> bool {
+        let is_unconfirmed = |partition: &u16| {
+            if copies.owns(*partition) {
+                return !copies.replica(*partition).is_some_and(|it| it.is_complete);
+            }
+            let cover = self.covered.get(partition).filter(|it| it.offer.is_none());
+            let is_pending = self.due.contains_key(partition) || context.mine.contains(*partition);
+            is_pending && !cover.is_some_and(|it| context.live.contains(&it.node))
+        };
+        let mut unconfirmed = copies.partitions().filter(is_unconfirmed);
+        unconfirmed.any(|it| copies.values().topics_in(it) > 0)
+    }
+
     /// The copies that this node must hand off before it stops. Older owners confirm none.
     pub(super) fn to_hand_off(
         &self,

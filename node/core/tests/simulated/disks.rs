@@ -5,6 +5,7 @@ mod clocks;
 mod full;
 mod jobs;
 mod parking;
+mod repairs;
 mod stale;
 
 use std::cell::RefCell;

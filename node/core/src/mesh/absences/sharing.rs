@@ -14,6 +14,8 @@ pub struct Doubts {
     pub awaited: Vec<(String, u64)>,
     /// The processes that went while it could not have their replicas.
     pub missed: Vec<Instance>,
+    /// Whether it has lost replicas of the copies on its disk, and has not replaced them yet.
+    pub is_repairing: bool,
 }
 
 /// The doubts of this node.
@@ -21,6 +23,7 @@ pub struct Doubts {
 pub(super) struct Shared {
     awaited: BTreeMap<String, Time>,
     missed: Vec<Instance>,
+    is_repairing: bool,
 }
 
 impl Absences {
@@ -32,6 +35,7 @@ impl Absences {
         Some(Doubts {
             awaited: awaited.map(|it| (it.0.clone(), left_ms(it.1))).collect(),
             missed: shared.missed.clone(),
+            is_repairing: shared.is_repairing,
         })
     }
 
@@ -41,6 +45,7 @@ impl Absences {
     }
 
     pub(crate) fn note_doubts(&mut self, from: Instance, mut doubts: Doubts, now: Time) {
+        self.repairs.note_peer(from, doubts.is_repairing);
         doubts.missed.sort_unstable();
         for (node, it) in &mut self.processes {
             it.witnesses
@@ -89,6 +94,7 @@ impl Absences {
         let shared = Shared {
             awaited: own,
             missed: missed.map(|it| *it.0).chain(unknown).collect(),
+            is_repairing: self.repairs.is_own_open(),
         };
         if shared != *self.shared.as_ref().unwrap_or(&Shared::default()) {
             (self.shared, self.is_changed) = (Some(shared), true);

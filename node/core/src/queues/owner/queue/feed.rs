@@ -100,7 +100,7 @@ impl Feeds {
         }
     }
 
-    pub(super) fn is_complete(&self) -> bool {
+    pub(in crate::queues::owner) fn is_complete(&self) -> bool {
         self.current.is_some_and(|feed| feed.acked >= feed.begun)
     }
 
