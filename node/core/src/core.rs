@@ -177,12 +177,7 @@ impl Core {
             Input::Event { name, json } => router.handle_event(name, json, now),
             Input::Trace { id, topic } => router.handle_trace(id, topic, now),
             Input::Leaving => self.take_leaving(),
-            Input::Withdrawal => {
-                patterns.handle_withdrawal();
-                self.tunnels.handle_withdrawal();
-                self.absences.note_drained();
-                self.check_repair(false);
-            }
+            Input::Withdrawal => self.take_withdrawal(),
             Input::Timeout => self.take_timeout(),
             Input::LinkUp(peer) => {
                 router.handle_link_up(peer, now);
@@ -424,6 +419,13 @@ impl Core {
         self.context.mesh.handle_leaving();
         self.patterns.share_mesh(&mut self.context);
         self.patterns.handle_leaving(self.context.now);
+    }
+
+    fn take_withdrawal(&mut self) {
+        self.patterns.handle_withdrawal();
+        self.tunnels.handle_withdrawal();
+        self.absences.note_drained();
+        self.check_repair(false);
     }
 
     fn take_timeout(&mut self) {
