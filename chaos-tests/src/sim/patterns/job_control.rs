@@ -91,7 +91,7 @@ impl Pauser {
         };
         let (wall, watch) = (node.outside.now, &mut node.outside.watch);
         if change.is_some_and(|it| node.core.queues().is_replicated(&name, it)) {
-            watch.pause_confirmed(node.process, queue);
+            watch.pause_confirmed(node.process, stats.replica.map(|it| it.0), queue);
         }
         let switches = node.outside.dice.chance(SWITCHES);
         if stats.is_paused && (switches || self.quiet) {

@@ -32,6 +32,7 @@ struct Pause {
     by: ProcessId,
     at: Time,
     is_confirmed: bool,
+    replica: Option<ProcessId>,
 }
 
 /// The failures under one owner since a task was done.
@@ -93,14 +94,18 @@ impl Watch {
             by,
             at: self.now,
             is_confirmed: false,
+            replica: None,
         };
         self.tasks.control.pauses.insert(queue, pause);
     }
 
     /// Notes that its replica has the pause.
-    pub fn pause_confirmed(&mut self, by: ProcessId, queue: usize) {
-        if let Some(pause) = self.tasks.control.pauses.get_mut(&queue) {
-            pause.is_confirmed |= pause.by == by;
+    pub fn pause_confirmed(&mut self, by: ProcessId, replica: Option<Instance>, queue: usize) {
+        let replica = replica.and_then(|it| self.process_of(it));
+        if let Some(pause) = self.tasks.control.pauses.get_mut(&queue)
+            && pause.by == by
+        {
+            (pause.is_confirmed, pause.replica) = (true, replica);
         }
     }
 
@@ -119,7 +124,8 @@ impl Watch {
         let pause = pauses.get(&task.queue).copied();
         if let Some(pause) = pause.filter(|it| it.is_confirmed && it.at < task.at) {
             pauses.remove(&task.queue);
-            let nodes = [task.nodes(), vec![pause.by]].concat();
+            let mut nodes = [task.nodes(), vec![pause.by]].concat();
+            nodes.extend(pause.replica.filter(|_| self.ended.contains_key(&pause.by)));
             self.judge(
                 Kind::PauseIgnored,
                 self.why_unknown(&nodes, pause.at),
