@@ -314,7 +314,11 @@ impl Core {
     pub fn open_disk(&mut self, rows: Rows, now: Time) {
         self.enter(now);
         self.absences.note_stored(rows.stored());
+        let rules = rows.header.extension.as_ref().map(|it| it.rules.clone());
         self.disk.open(&mut self.context, &mut self.patterns, rows);
+        if let Some(rules) = rules.filter(|it| !it.is_empty()) {
+            self.restore_rules(&rules);
+        }
     }
 
     /// Whether the node may not join yet, because it has not merged its disk.

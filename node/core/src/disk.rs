@@ -82,6 +82,8 @@ pub(crate) struct Extension {
     pub(crate) witnesses: Vec<u64>,
     /// The space that the node had when its disk was full, until that shortage is over.
     pub(crate) full_at_bytes: Option<u64>,
+    /// The rules of members that differ from those of this node.
+    pub(crate) rules: Vec<u8>,
 }
 
 /// The clocks that times in rows refer to, in milliseconds.

@@ -8,6 +8,7 @@
 
 mod differences;
 mod merge;
+mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 

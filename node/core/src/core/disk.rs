@@ -20,6 +20,7 @@ use super::{Context, Core, Patterns};
 use crate::disk::{Rows, Scope, millis};
 use crate::mesh::{Absences, Instance, Time, Topology};
 use crate::output::Output;
+use crate::rules::MeshRules;
 use crate::values::Kept;
 use crate::wire::Carried;
 use crate::wire::pubsub::{DiskNews, DiskStatus, Message};
@@ -165,6 +166,12 @@ impl Disk {
     pub(super) fn handle_topology(&mut self, kept: &Kept, topology: &Topology, now: Time) {
         if let Some(storage) = &mut self.storage {
             storage.handle_topology(topology, kept.wall(now), now);
+        }
+    }
+
+    pub(super) fn note_rules(&mut self, rules: &MeshRules, now: Time) {
+        if let Some(storage) = &mut self.storage {
+            storage.note_rules(rules, now);
         }
     }
 

@@ -51,6 +51,12 @@ impl Core {
         self.finish_rules(has_changed);
     }
 
+    /// This node's disk has rules of members.
+    pub(super) fn restore_rules(&mut self, stored: &[u8]) {
+        let has_changed = self.rules.restore(stored, self.context.now);
+        self.finish_rules(has_changed);
+    }
+
     /// Members may have come or gone, or time has passed.
     pub(super) fn review_rules(&mut self) {
         let (mesh, router) = (&self.context.mesh, &self.patterns.router);
@@ -85,6 +91,7 @@ impl Core {
                 self.context.outputs.push_back(Output::Link(peer));
             }
         }
+        self.disk.note_rules(&self.rules, self.context.now);
         let context = &mut self.context;
         context
             .protection

@@ -49,9 +49,9 @@ fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, FormatError> {
     postcard::from_bytes(value).map_err(|_| FormatError::Malformed)
 }
 
-/// Decodes a value whose last field may be absent if it is 0 or `None`.
-fn decode_padded<T: DeserializeOwned>(value: &[u8]) -> Result<T, FormatError> {
-    decode(value).or_else(|_| decode(&[value, &[0]].concat()))
+/// Decodes a value of which so many last `fields` may be absent if they are 0, `None` or empty.
+fn decode_padded<T: DeserializeOwned>(value: &[u8], fields: usize) -> Result<T, FormatError> {
+    decode(value).or_else(|_| decode(&[value, &vec![0; fields]].concat()))
 }
 
 fn encode(value: &impl Serialize, buffer: Vec<u8>) -> Vec<u8> {
@@ -174,7 +174,7 @@ impl Rows {
                 let (header, rest) = header.map_err(|_| FormatError::Malformed)?;
                 self.header = header;
                 self.header.extension = (!rest.is_empty())
-                    .then(|| decode_padded(rest))
+                    .then(|| decode_padded(rest, 2))
                     .transpose()?;
             }
             HORIZON => {
@@ -189,7 +189,7 @@ impl Rows {
             TASK => {
                 let queue = self.queue(take_name(&mut key)?);
                 let id = (key.try_get_u64()?, key.try_get_u64()?);
-                queue.tasks.push((id, Some(decode_padded(value)?)));
+                queue.tasks.push((id, Some(decode_padded(value, 1)?)));
             }
             SEEN => {
                 let partition = u16::try_from(key.try_get_u64()?);

@@ -6,6 +6,7 @@ mod full;
 mod jobs;
 mod parking;
 mod repairs;
+mod rules;
 mod stale;
 
 use std::cell::RefCell;

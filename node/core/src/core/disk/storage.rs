@@ -14,6 +14,7 @@ use crate::core::{Context, Patterns};
 use crate::disk::{Extension, Header, RecentIds, Rows};
 use crate::mesh::{Absences, Instance, Mesh, Time, Topology};
 use crate::output::Output;
+use crate::rules::MeshRules;
 use crate::wire::pubsub::DiskNews;
 
 /// How often changes are written that nobody waits for.
@@ -41,6 +42,11 @@ pub(super) struct Storage {
     members: Members,
     groups: Groups,
     recent: Recent,
+    /// See [`Extension::rules`].
+    rules: Vec<u8>,
+    /// Their [`MeshRules::changes`], and when the ages in them are renewed.
+    rules_version: u64,
+    rules_at: Time,
     /// The rows that the first batch sets aside.
     stale: Option<Rows>,
     shortage: Option<Shortage>,
@@ -74,6 +80,9 @@ impl Storage {
             recent: Recent::of(&rows),
             was_full_at_bytes: (rows.header.extension.as_ref()).and_then(|it| it.full_at_bytes),
             phase: Phase::Starting(Box::new(Start::new(rows, now))),
+            rules: Vec::new(),
+            rules_version: 0,
+            rules_at: Time::ZERO,
             stale: None,
             shortage: None,
             is_leaving: false,
@@ -208,6 +217,7 @@ impl Storage {
                 floor_ms: horizon.floor_ms(),
                 witnesses: witnesses(mesh),
                 full_at_bytes: full_at_bytes.or(self.was_full_at_bytes),
+                rules: self.rules.clone(),
             }),
         };
         rows.horizons = horizon.take_rows();
@@ -255,6 +265,16 @@ impl Storage {
         }
         if let Phase::Starting(start) = &mut self.phase {
             start.note_members(now);
+        }
+    }
+
+    pub(super) fn note_rules(&mut self, rules: &MeshRules, now: Time) {
+        if rules.changes() == self.rules_version && now < self.rules_at {
+            return;
+        }
+        (self.rules_version, self.rules_at) = (rules.changes(), now + HEADER_EVERY);
+        if std::mem::replace(&mut self.rules, rules.to_stored(now)) != self.rules {
+            self.header_at = now;
         }
     }
 
