@@ -437,6 +437,8 @@ impl Core {
         self.context.mesh.handle_timeout(now);
         self.absences
             .note_offers(self.patterns.kept.awaits_offers());
+        self.absences
+            .note_sources(self.patterns.kept.only_sources());
         self.absences.handle_timeout(&mut self.context.mesh, now);
         self.announce_changes();
         self.patterns.share_mesh(&mut self.context);

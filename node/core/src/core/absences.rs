@@ -22,6 +22,7 @@ impl Core {
     pub fn accept_loss(&mut self, now: Time) -> Vec<String> {
         self.enter(now);
         let names = self.absences.give_up();
+        self.patterns.kept.accept_loss();
         self.review_absences();
         names
     }

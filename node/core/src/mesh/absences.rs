@@ -9,6 +9,7 @@ mod repairs;
 mod reports;
 mod roster;
 mod sharing;
+mod sources;
 mod unreplicated;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,7 @@ use self::reports::Reports;
 use self::roster::Roster;
 pub use self::sharing::Doubts;
 use self::sharing::Shared;
+use self::sources::Sources;
 use self::unreplicated::Witnesses;
 use super::placement::Site;
 use super::{Instance, Mesh, Standing, Time, Topology};
@@ -75,6 +77,7 @@ pub struct Absences {
     roster: Roster,
     losses: Losses,
     repairs: Repairs,
+    sources: Sources,
     /// The results of the last review.
     awaited: BTreeMap<String, Time>,
     disks: BTreeSet<String>,
@@ -350,7 +353,11 @@ impl Absences {
             };
             let may_share =
                 |other: &Process| mesh.sites.may_share(&one.site, &other.site, has_replicas);
-            let was_alone = || self.repairs.is_lasting(node) || self.went_unreplicated(one);
+            let was_alone = || {
+                self.repairs.is_lasting(node)
+                    || self.sources.contains(node)
+                    || self.went_unreplicated(one)
+            };
             may_return && (others.any(|it| may_share(it.1)) || was_alone())
         };
         let found = gone.iter().filter(|it| has_last_copies(*it.0, it.1));
@@ -376,6 +383,7 @@ impl Absences {
             it.is_given_up &= it.gone_at.is_some();
         }
         gone.into_iter().for_each(|it| self.note_gone(mesh, it));
+        self.sources.observe(&self.processes, mesh);
         self.repairs.observe(&self.processes, mesh, now);
     }
 

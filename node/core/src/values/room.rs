@@ -6,11 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::Kept;
 use super::context::Context;
 use super::copies::Copies;
 use super::pieces::Whole;
 use super::topic::cost_of;
-use crate::mesh::{Instance, Time};
+use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Output;
 use crate::wire::values::{Contents, Message};
 
@@ -44,6 +45,36 @@ struct Skipped {
 impl Skipped {
     fn is_merged(&self) -> bool {
         self.has_fitted && self.holders.is_empty()
+    }
+
+    /// The node with the values, unless several have offered them.
+    fn only_source(&self) -> Option<Instance> {
+        self.holders
+            .first()
+            .copied()
+            .or(self.from)
+            .filter(|_| self.holders.len() <= 1)
+    }
+
+    /// Stops waiting for a sender that has gone. Live holders are still awaited.
+    fn give_up(&mut self, context: &Context) {
+        self.has_fitted |= self.from.is_some_and(|it| !context.live.contains(&it));
+    }
+}
+
+impl Kept {
+    /// The live nodes with the only copy of values for which this one lacks the memory.
+    pub(crate) fn only_sources(&self) -> impl Iterator<Item = Instance> {
+        let sources = self.room.skipped.values().filter_map(Skipped::only_source);
+        sources.filter(|it| self.context.live.contains(it))
+    }
+
+    /// Counts the values as lost that were left at nodes which have gone.
+    pub(crate) fn accept_loss(&mut self) {
+        self.room
+            .skipped
+            .values_mut()
+            .for_each(|it| it.give_up(&self.context));
     }
 }
 
@@ -107,6 +138,10 @@ impl Room {
             let is_mine = context.mine.contains(*partition);
             it.holders
                 .retain(|node| is_mine && context.live.contains(node));
+            // Readers then get what there is, and an error.
+            if context.mesh.coverage() == Coverage::Partial {
+                it.give_up(context);
+            }
             let is_gone = copies.owns(*partition) && now >= it.at + GONE_AFTER;
             let Some(log) = copies
                 .log(*partition)

@@ -4,6 +4,7 @@ mod answers;
 mod clocks;
 mod full;
 mod jobs;
+mod memory;
 mod parking;
 mod repairs;
 mod rules;

@@ -16,6 +16,8 @@ pub struct Doubts {
     pub missed: Vec<Instance>,
     /// Whether it has lost replicas of the copies on its disk, and has not replaced them yet.
     pub is_repairing: bool,
+    /// The processes with the only copy of values for which it lacks the memory.
+    pub sources: Vec<Instance>,
 }
 
 /// The doubts of this node.
@@ -24,6 +26,7 @@ pub(super) struct Shared {
     awaited: BTreeMap<String, Time>,
     missed: Vec<Instance>,
     is_repairing: bool,
+    sources: Vec<Instance>,
 }
 
 impl Absences {
@@ -36,6 +39,7 @@ impl Absences {
             awaited: awaited.map(|it| (it.0.clone(), left_ms(it.1))).collect(),
             missed: shared.missed.clone(),
             is_repairing: shared.is_repairing,
+            sources: shared.sources.clone(),
         })
     }
 
@@ -46,6 +50,7 @@ impl Absences {
 
     pub(crate) fn note_doubts(&mut self, from: Instance, mut doubts: Doubts, now: Time) {
         self.repairs.note_peer(from, doubts.is_repairing);
+        self.sources.note_peer(from, &doubts.sources);
         doubts.missed.sort_unstable();
         for (node, it) in &mut self.processes {
             it.witnesses
@@ -95,6 +100,7 @@ impl Absences {
             awaited: own,
             missed: missed.map(|it| *it.0).chain(unknown).collect(),
             is_repairing: self.repairs.is_own_open(),
+            sources: self.sources.own(),
         };
         if shared != *self.shared.as_ref().unwrap_or(&Shared::default()) {
             (self.shared, self.is_changed) = (Some(shared), true);
