@@ -14,7 +14,7 @@ const HEAD: &str = "\
 ";
 
 const DETECTION_HEAD: &str = "
-| without load: time until all others declare the node dead | ms, p50 / p99 | runs |
+| without load: time until all others declare the node dead | ms, p50 / p99 / max | runs |
 |---|---|---|
 ";
 
