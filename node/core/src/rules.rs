@@ -201,7 +201,7 @@ impl MeshRules {
             let is_bare = |it: &Known| it.rules.version == rules.version && it.protected.is_empty();
             let completes =
                 !protected.is_empty() && self.others.get(&rules.id).is_some_and(is_bare);
-            if !self.is_new(&rules) && !completes {
+            if !self.is_new(&rules, from, &is_present) && !completes {
                 continue;
             }
             let (id, instance) = (rules.id, rules.version.instance);
@@ -222,12 +222,27 @@ impl MeshRules {
     }
 
     /// Whether these rules are newer than those that are known of their member.
-    fn is_new(&self, rules: &MemberRules) -> bool {
+    fn is_new(
+        &self,
+        rules: &MemberRules,
+        from: Instance,
+        is_present: impl Fn(Instance) -> bool,
+    ) -> bool {
+        // A disk can have a higher epoch than a member whose clock was set back. So a running
+        // process prevails over one that has gone.
+        let replaces = |known: &MemberRules| {
+            let (old, new) = (known.version.instance, rules.version.instance);
+            match (is_present(old), is_present(new)) {
+                (false, true) if new == from => true,
+                (true, false) if rules.absent_ms > 0 => false,
+                _ => known.version < rules.version,
+            }
+        };
         let mut all = self.others.values().map(|it| &it.rules).chain([&self.own]);
         // A process has one id. So there are no more present entries than members.
         rules.id != self.own.id
             && all.all(|known| match known.id == rules.id {
-                true => known.version < rules.version,
+                true => replaces(known),
                 false => known.version.instance != rules.version.instance,
             })
     }

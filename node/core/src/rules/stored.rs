@@ -42,10 +42,6 @@ impl MeshRules {
             all.push(member);
             stored = &stored[length..];
         }
-        for (rules, _) in &mut all {
-            // The member must replace them, even if its clock gives it an earlier epoch.
-            (rules.version.epoch, rules.version.revision) = (0, 0);
-        }
         let (members, protected): (_, Vec<_>) = all.into_iter().unzip();
         self.handle_message(
             self.own.version.instance,

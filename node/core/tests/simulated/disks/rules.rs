@@ -1,10 +1,12 @@
 //! The stronger rule of a member still counts when the mesh restarts without it.
 
 use zmesh_core::core::{Input, Rules};
-use zmesh_core::mesh::Time;
+use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::settings::TopicRule;
+use zmesh_core::wire::Carried;
+use zmesh_core::wire::pubsub::Message;
 
-use super::Stored;
+use super::{Stored, Table};
 use crate::support::{plain_rules, wide_limits};
 
 fn keeping(prefix: &str, keep: u32) -> TopicRule {
@@ -67,4 +69,38 @@ fn the_rule_of_a_missing_member_protects_values_from_eviction() {
         stored.send(node, &["$zmesh.publish", topic, topic, &"x".repeat(1000)]);
     }
     assert_eq!(stored.state(node).1, ["$zmesh.value v 2"]);
+}
+
+/// Surrounds the sender's rules with those of a process that has gone, of this member or of the
+/// sender's. Their `keep` is also their epoch.
+fn add_absent(message: &mut Carried, id: Option<[u8; 16]>, keep: u32) {
+    if let Carried::Core(Message::Rules(members, _)) = message {
+        let mut absent = members.last().unwrap().clone();
+        (absent.id, absent.absent_ms) = (id.unwrap_or(absent.id), 1000);
+        absent.version.epoch = keep.into();
+        absent.version.instance = Instance((100 + keep).into());
+        absent.settings.topics[0].keep = keep;
+        members.insert(0, absent.clone());
+        members.push(absent);
+    }
+}
+
+#[test]
+fn an_older_rule_replaces_none_from_the_disk() {
+    let mut stored = Stored::new(1);
+    stored.mesh.intercept = |_, _, message| add_absent(message, Some([9; 16]), 5);
+    stored.start(Table::new());
+    stored.kill(2);
+    let node = stored.restart(1);
+    stored.mesh.intercept = |_, _, message| add_absent(message, Some([9; 16]), 4);
+    stored.start(Table::new());
+    assert_eq!(stored.mesh.nodes[&node].rules().merged()[0].keep, 5);
+}
+
+#[test]
+fn the_rules_of_a_running_member_prevail_over_a_higher_epoch_that_has_gone() {
+    let mut stored = Stored::new(1);
+    stored.mesh.intercept = |_, _, message| add_absent(message, None, 5);
+    stored.start(Table::new());
+    assert_eq!(stored.mesh.nodes[&1].rules().merged()[0].keep, 1);
 }
