@@ -288,10 +288,14 @@ impl Watch {
             let last = self.pauses.get(*id).and_then(|it| it.last());
             last.is_some_and(|it| it.0 + HANG <= it.1 && self.now < it.1 + REPAIR)
         };
-        let are_both_away = || match Vec::from_iter(holders.iter().filter(hangs))[..] {
-            [] => false,
-            [one] => self.health.lacks_repair(*one, holders),
-            _ => true,
+        let hung = Vec::from_iter(holders.iter().filter(hangs));
+        let pause = |id: &ProcessId| self.pauses[id].last().copied().unwrap_or_default();
+        let are_both_away = || {
+            hung.iter().any(|one| {
+                let (from, until) = pause(one);
+                let follows = |it: &&ProcessId| it != one && (from..until).contains(&pause(it).0);
+                self.health.lacks_repair(**one, holders) || hung.iter().any(follows)
+            })
         };
         task.again && (holders.iter().any(|it| obstacles(*it).were_apart()) || are_both_away())
     }
