@@ -52,10 +52,15 @@ impl Repairs {
                 process.gone_at.is_some(),
                 contact.and_then(|it| it.heard_at()),
             );
+            // Of two nodes that were apart, each has served alone.
+            let has_third = mesh.live.iter().any(|it| it != peer);
             *repair = match *repair {
-                Repair::Announced if is_gone || process.presence.is_returning() => Repair::Ignored,
+                Repair::Announced | Repair::Since(_) if is_gone && has_third => Repair::Ignored,
+                Repair::Announced | Repair::Since(_) if is_gone => Repair::Announced,
+                Repair::Announced if has_third && process.presence.is_returning() => {
+                    Repair::Ignored
+                }
                 Repair::Announced => Repair::Since(now),
-                Repair::Since(_) if is_gone => Repair::Ignored,
                 Repair::Since(at) if heard_at >= Some(at + DOUBT) => Repair::Lasting,
                 same => same,
             };

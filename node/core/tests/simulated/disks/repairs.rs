@@ -49,3 +49,22 @@ fn a_node_that_was_alone_is_awaited_if_it_leaves_before_another_has_its_copies()
         assert_eq!(awaited(&mut stored, 2), usize::from(is_slow), "{verb}");
     }
 }
+
+#[test]
+fn one_of_two_nodes_is_awaited_until_they_have_merged_after_a_cut() {
+    for is_slow in [true, false] {
+        let mut stored = filled(2, WRITES[0]);
+        for node in [1, 2] {
+            stored.mesh.view_of(node, &[node], &[node]);
+        }
+        stored.pass(5);
+        stored.mesh.separated.extend(is_slow.then_some((2, 1)));
+        // The link is back before gossip reports that.
+        stored.mesh.update_view(1);
+        stored.pass(1);
+        stored.mesh.update_view(2);
+        stored.pass(10);
+        stored.kill(1);
+        assert_eq!(awaited(&mut stored, 2), usize::from(is_slow));
+    }
+}
