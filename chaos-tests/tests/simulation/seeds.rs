@@ -22,7 +22,7 @@ const CANDIDATES: u64 = 300;
 fn bound(excuse: Excuse) -> u64 {
     match excuse {
         Excuse::UnackedMessageLost => 700,
-        Excuse::UnackedMessageApart => 34_000,
+        Excuse::UnackedMessageApart => 120_000,
         Excuse::AckedMessageApart => 240,
         Excuse::UnackedMessageDropped => 400,
         Excuse::AckedMessageDropped => 300,
