@@ -7,7 +7,7 @@ mod pending;
 
 use std::io;
 use std::io::ErrorKind::{ConnectionAborted, ConnectionReset};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
@@ -28,27 +28,12 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Creates a non-blocking listener, for a tokio runtime.
 pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    listen_with(address, |domain| Socket::new(domain, Type::STREAM, None))
-}
-
-fn listen_with(
-    mut address: SocketAddr,
-    open: impl Fn(Domain) -> io::Result<Socket>,
-) -> io::Result<TcpListener> {
-    let socket = match open(Domain::for_address(address)) {
-        // `::` means all addresses, also on a kernel without IPv6. Other causes, such as a lack of
-        // file descriptors, fail the second attempt, too.
-        Err(_) if address.ip() == Ipv6Addr::UNSPECIFIED => {
-            address.set_ip(Ipv4Addr::UNSPECIFIED.into());
-            open(Domain::IPV4)
-        }
-        opened => opened,
-    }?;
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     // A restarted node takes its port again although old connections linger. On Windows the
     // option would let two processes share the port.
     #[cfg(not(windows))]
     socket.set_reuse_address(true)?;
-    if address.ip() == Ipv6Addr::UNSPECIFIED {
+    if matches!(address.ip(), IpAddr::V6(ip) if ip.is_unspecified()) {
         socket.set_only_v6(false)?;
     }
     socket.bind(&address.into())?;
@@ -78,21 +63,5 @@ async fn recover(error: &io::Error, port: &'static str, metrics: &Metrics) {
     if !matches!(error.kind(), ConnectionAborted | ConnectionReset) {
         shortage::report(metrics, port, error);
         tokio::time::sleep(ACCEPT_PAUSE).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn without_ipv6_only_the_wildcard_falls_back_to_ipv4() {
-        let asked = |address: &str| {
-            let open = |domain| Err(io::Error::other(format!("{domain:?}")));
-            let error = listen_with(address.parse().unwrap(), open).unwrap_err();
-            error.to_string()
-        };
-        assert_eq!(asked("[::]:0"), format!("{:?}", Domain::IPV4));
-        assert_eq!(asked("[::1]:0"), format!("{:?}", Domain::IPV6));
     }
 }
