@@ -17,7 +17,7 @@ use zmesh_node::zmtp::heartbeat;
 
 use self::peers::{Due, Peers, Slot};
 use super::Time;
-use super::network::{End, Firewall, HostId, Service, Status};
+use super::network::{End, HostId, Service, Status};
 use super::outside::Outside;
 use super::process::ProcessId;
 use super::stream::{Incoming, Stream};
@@ -356,14 +356,7 @@ impl Gossiper {
         };
         let instance = Instance(subject.nonce);
         if matches!(event, Event::Died { .. }) {
-            let host = outside
-                .watch
-                .process_of(instance)
-                .and_then(|it| outside.watch.contacts.host_of(it));
-            let refuses = host.is_some_and(|it| outside.net.firewall(it) == Some(Firewall::Reject));
-            outside
-                .watch
-                .died(self.process, instance, live + 1, refuses);
+            outside.watch.died(self.process, instance, live + 1);
         } else {
             outside.watch.suspected(self.process, instance);
         }

@@ -6,7 +6,6 @@ use zmesh_core::mesh::Instance;
 
 use super::Time;
 use super::data::Phase;
-use super::network::Firewall;
 use super::process::{Process, ProcessId};
 use super::watch::{Reach, Sight};
 use super::world::World;
@@ -44,22 +43,17 @@ impl World {
         self.watch
             .confirm_finished(|time| slow.chain(self.net.backlogged(time)).collect());
         self.observe_refusals();
+        for data in self.processes.values().flat_map(|it| &it.data) {
+            self.watch.observe_ids(data.process, data.core.queues());
+        }
     }
 
-    /// A silent node whose firewall rejects links looks like one that has crashed. The others end
-    /// their sessions with it, and count the losses, but have no output for that. They know
-    /// that the firewall has opened only when their links work again.
+    /// A node that a firewall has refused knows that it has opened when their links work again.
     fn observe_refusals(&mut self) {
-        let all = self.processes.values();
-        let before = &self.watch.health.rejecting;
-        let rejects = |it: &&Process| {
-            let has_rejected = it.data.as_ref().is_some_and(|it| before.contains(&it.me));
-            let mut others = self.processes.values().filter(|other| other.id != it.id);
-            self.net.firewall(it.host) == Some(Firewall::Reject)
-                || has_rejected && others.any(|other| !hears(other, it, self.now))
-        };
-        let rejecting = all.filter(rejects).flat_map(|it| &it.data);
-        self.watch.health.rejecting = rejecting.map(|it| it.me).collect();
+        self.watch.health.refusals.retain(|(observer, peer)| {
+            let both = self.processes.get(observer).zip(self.processes.get(peer));
+            both.is_some_and(|(observer, peer)| !hears(observer, peer, self.now))
+        });
     }
 
     fn sight(&mut self, id: ProcessId) -> Option<Sight> {

@@ -109,6 +109,7 @@ impl Network {
             hosts,
             service,
             is_misaddressed: false,
+            is_rejected: false,
             ends: Default::default(),
         };
         self.conns.insert(self.opened, conn);
@@ -348,6 +349,9 @@ impl Network {
             .get(&(to, service))
             .copied()
             .filter(|_| is_open);
+        self.conns
+            .entry(id)
+            .and_modify(|it| it.is_rejected = !is_open);
         let answered = now + trip + trip;
         agenda.add(
             answered,

@@ -9,6 +9,7 @@ mod excuses;
 mod gets;
 mod groups;
 mod health;
+mod id_holders;
 mod job_control;
 mod jobs;
 mod kinds;

@@ -177,6 +177,9 @@ impl Links {
         if outside.net.status(end) == Status::Connecting {
             return Ok(());
         }
+        if let Some(host) = outside.net.rejected_by(end) {
+            outside.watch.rejected(self.process, host);
+        }
         if let Some(connecting) = self.connecting.get_mut(&attempt) {
             match connecting.read(now, outside)? {
                 Some(Step::Reached) => self.dialing.handle_reached(attempt, now),

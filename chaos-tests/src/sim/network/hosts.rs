@@ -57,6 +57,12 @@ impl Network {
         }
     }
 
+    /// The host whose firewall has refused this connection, if one has.
+    pub fn rejected_by(&self, end: End) -> Option<HostId> {
+        let conn = self.conns.get(&end.conn).filter(|it| it.is_rejected)?;
+        Some(conn.hosts[1])
+    }
+
     /// Opens the link port of a host.
     pub fn open_port(&mut self, host: HostId) {
         self.interfaces[usize::from(host.0)].firewall = None;

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use zmesh_core::mesh::Instance;
 use zmesh_core::queues::Queues;
-use zmesh_core::wire::queues::{Change, Message, Piece, TaskId};
+use zmesh_core::wire::queues::{Change, Message, TaskId};
 use zmesh_core::wire::{self, Carried};
 use zmesh_node::zmtp::frames::frames;
 
@@ -41,14 +41,15 @@ impl Watch {
             self.values.note_copies(at, message, self.now);
         }
         if let Carried::Queue(
-            Message::Handoff { piece, .. }
+            Message::Handoff { queue, piece, .. }
             | Message::Replicate {
+                queue,
                 change: Change::Merge(piece),
                 ..
             },
         ) = message
         {
-            self.note_ids([from, at], piece);
+            self.note_ids([from, at], queue, piece);
         }
         let has_writes = !self.writes.all.is_empty();
         match message {
@@ -82,20 +83,6 @@ impl Watch {
                 .finished_at
                 .is_some_and(|it| (from..until).contains(&it));
             task.late_deliveries += u32::from(is_late);
-        }
-    }
-
-    fn note_ids(&mut self, ends: [ProcessId; 2], piece: &Piece) {
-        for id in piece.message_ids.iter().flat_map(|it| &it.tasks) {
-            let Some(tag) = self.tag_of(*id) else {
-                continue;
-            };
-            let holders = &mut self.tasks.tasks[tag as usize].id_holders;
-            for process in ends {
-                if !holders.contains(&process) {
-                    holders.push(process);
-                }
-            }
         }
     }
 

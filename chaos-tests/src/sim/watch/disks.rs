@@ -32,6 +32,11 @@ pub(super) struct Disks {
 }
 
 impl Disks {
+    /// Whether the disk of an ended process survives, and may have the only copy of something.
+    pub(super) fn is_unmerged(&self, process: ProcessId) -> bool {
+        self.unmerged.contains_key(&process)
+    }
+
     /// Notes the end of a process. Returns the exposures that no disk covers.
     pub(super) fn ended(
         &mut self,

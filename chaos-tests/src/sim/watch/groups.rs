@@ -205,6 +205,7 @@ impl Watch {
                 (task.by, task.again, task.uncommitted_at) = (process, true, self.now);
                 task.has_two_queues |= task.queue != QUEUES.len() + share;
                 task.note_client(process);
+                self.forget_former_holders(tag);
             } else {
                 let topic = Some(stamp.topic).filter(|_| SHARES[share].sticky);
                 let queue = QUEUES.len() + share;

@@ -3,9 +3,7 @@
 //! This follows from the network and the processes, and not from what the nodes say about their
 //! replicas. Otherwise, a node that fails to replicate would excuse itself.
 
-use std::collections::BTreeMap;
-
-use zmesh_core::mesh::Instance;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::sim::Time;
 use crate::sim::data::Phase;
@@ -130,8 +128,9 @@ pub struct Health {
     lost: BTreeMap<ProcessId, Time>,
     /// Whether the processes that end now are those of one zone.
     pub loses_zone: bool,
-    /// The processes whose firewalls reject links, as far as some other process can know.
-    pub rejecting: Vec<Instance>,
+    /// Each process with those whose firewalls have refused it since their links last worked. To
+    /// this process, they look as if they had crashed.
+    pub refusals: BTreeSet<(ProcessId, ProcessId)>,
     looks: u64,
     now: Time,
 }

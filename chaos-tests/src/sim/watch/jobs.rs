@@ -44,6 +44,7 @@ impl Watch {
         (task.by, task.uncommitted_at) = (process, self.now);
         task.again |= is_resent;
         task.note_client(process);
+        self.forget_former_holders(tag);
     }
 
     /// Notes the ack of a push.

@@ -9,6 +9,7 @@ use super::delivery::{Expected, Reader};
 use super::tasks::ClientAt;
 use super::{Ended, Excuse, Kind, Planted, Stamp, Watch};
 use crate::sim::Time;
+use crate::sim::network::HostId;
 use crate::sim::patterns::acked::FIRST;
 use crate::sim::process::ProcessId;
 
@@ -88,13 +89,21 @@ impl Watch {
         }
     }
 
-    /// Notes the sessions that a process has ended because a firewall rejects its links.
+    /// Notes that the firewall of a host has refused a connection of a process.
+    pub fn rejected(&mut self, process: ProcessId, host: HostId) {
+        let running = self.mine.keys().filter(|it| !self.ended.contains_key(it));
+        let peers = running.filter(|it| self.contacts.host_of(**it) == Some(host));
+        self.health.refusals.extend(peers.map(|it| (process, *it)));
+    }
+
+    /// Notes the sessions that a process has ended for this reason. It has no output for them.
     pub(super) fn note_refused(
         &mut self,
         process: ProcessId,
         has_session: impl Fn(Instance) -> bool,
     ) {
-        for peer in self.health.rejecting.clone() {
+        let refusals = self.health.refusals.iter().filter(|it| it.0 == process);
+        for peer in Vec::from_iter(refusals.filter_map(|it| Some(self.mine.get(&it.1)?.0))) {
             let key = (process, peer);
             let last = self.passed_over.get(&key).and_then(|it| it.last());
             let is_new = self.met.contains_key(&key) && last.is_none_or(|it| it.1 < Time::MAX);

@@ -116,8 +116,8 @@ impl Watch {
 
     /// Checks a declared death. `live` is the number of live members that the process knew. A
     /// process that receives nothing from any other node must wait longer before it declares a
-    /// death, unless the member's host `refuses` links. That is an answer, and looks like a crash.
-    pub fn died(&mut self, process: ProcessId, instance: Instance, live: usize, refuses: bool) {
+    /// death, unless the member's host has refused it. That is an answer, and looks like a crash.
+    pub fn died(&mut self, process: ProcessId, instance: Instance, live: usize) {
         if let Some(deaths) = &mut self.deaths {
             deaths.push((self.now, process, instance));
             return;
@@ -136,7 +136,8 @@ impl Watch {
         let soon = held + Time::from_millis(500) < config.isolation_hold;
         // A node waits for a refutation before it believes a reported death.
         let limit = config.isolation_silence.max(REPORTED_DEATH_DELAY);
-        let refuses = refuses || self.health.rejecting.contains(&instance);
+        let peer = self.process_of(instance);
+        let refuses = peer.is_some_and(|it| self.health.refusals.contains(&(process, it)));
         if live > 2 && silence > limit && soon && !refuses {
             let was_paused = self.now <= heard.awake_at + limit;
             let verdict = Violation.unless(was_paused, Excuse::VerdictAfterPause);

@@ -16,7 +16,7 @@ use zmesh_core::wire::queues::TaskId;
 use super::Verdict::Violation;
 use super::copies::Acks;
 use super::groups::{is_shared, may_move};
-use super::health::REPAIR;
+use super::id_holders::{Holder, Vacancies};
 use super::job_control::JobControl;
 use super::jobs::Jobs;
 use super::task_order::TaskOrder;
@@ -24,9 +24,6 @@ use super::{Excuse, Kind, Planted, Verdict, Watch};
 use crate::sim::Time;
 use crate::sim::patterns::queue_names;
 use crate::sim::process::ProcessId;
-
-/// No node is reported dead in a shorter pause.
-const HANG: Time = Time::from_secs(1);
 
 /// A client of a node.
 pub type ClientAt = (ProcessId, ClientId);
@@ -55,8 +52,8 @@ pub(super) struct Task {
     pub(super) holders: Vec<ProcessId>,
     /// Whether two of these died at about the same time, or one died that had it alone.
     pub(super) is_exposed: bool,
-    /// Processes that have sent or received its message id, which outlasts the task.
-    pub(super) id_holders: Vec<ProcessId>,
+    /// The copies of its message id, except those that were dropped before its last resend.
+    pub(super) id_holders: Vec<Holder>,
     /// Whether its owner ended without a complete replica on a live node.
     was_unreplicated: bool,
     /// Its last delivery.
@@ -121,6 +118,7 @@ pub(super) struct Tasks {
     /// Messages of groups that were dropped by nodes that have ended. These losses are permitted.
     unclaimed: u64,
     pub(super) acks: Acks,
+    pub(super) vacancies: Vacancies,
     pub(super) jobs: Jobs,
     pub(super) control: JobControl,
     pub(super) order: TaskOrder,
@@ -277,27 +275,6 @@ impl Watch {
             .unless(task.has_two_queues && task.unmarked <= 2, Excuse::IdLost)
             .unless(self.has_id_expired(task), Excuse::ClockJumped)
             .unless(self.was_resent_apart(task), Excuse::TaskOnBothSides)
-    }
-
-    /// Whether a task was resent to a node that is apart from one with its id, or while both
-    /// copies of the id are away: one node hangs, and the other hangs or has died.
-    pub(super) fn was_resent_apart(&self, task: &Task) -> bool {
-        let obstacles = |node| self.contacts.between(&[task.by, node], self.now, self.now);
-        let holders = &task.id_holders;
-        let hangs = |id: &&ProcessId| {
-            let last = self.pauses.get(*id).and_then(|it| it.last());
-            last.is_some_and(|it| it.0 + HANG <= it.1 && self.now < it.1 + REPAIR)
-        };
-        let hung = Vec::from_iter(holders.iter().filter(hangs));
-        let pause = |id: &ProcessId| self.pauses[id].last().copied().unwrap_or_default();
-        let are_both_away = || {
-            hung.iter().any(|one| {
-                let (from, until) = pause(one);
-                let follows = |it: &&ProcessId| it != one && (from..until).contains(&pause(it).0);
-                self.health.lacks_repair(**one, holders) || hung.iter().any(follows)
-            })
-        };
-        task.again && (holders.iter().any(|it| obstacles(*it).were_apart()) || are_both_away())
     }
 
     /// Whether the nodes of a task may have forgotten its id, because their clocks have jumped.

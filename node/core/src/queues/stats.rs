@@ -151,6 +151,13 @@ impl Queues {
         self.owner.dead_task(name, id)
     }
 
+    /// Whether this node has ids for the deduplication of a queue, as its owner or a replica.
+    pub fn has_message_ids(&self, name: &Bytes) -> bool {
+        let replicas = self.replicas.of_queue(name).into_iter().map(|it| it.0);
+        let mut copies = replicas.chain(self.owner.copy_of(name));
+        copies.any(|it| !it.deduplication.is_empty())
+    }
+
     /// Counters and sizes.
     pub fn stats(&self) -> Stats {
         let mut stats = self.owner.stats();
