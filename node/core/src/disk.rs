@@ -84,6 +84,8 @@ pub(crate) struct Extension {
     pub(crate) full_at_bytes: Option<u64>,
     /// The rules of members that differ from those of this node.
     pub(crate) rules: Vec<u8>,
+    /// The part of the running time of the mesh in which no member is known to have run.
+    pub(crate) paused_ms: u64,
 }
 
 /// The clocks that times in rows refer to, in milliseconds.

@@ -13,6 +13,7 @@ mod storage;
 use std::collections::BTreeMap;
 
 pub use self::batch::Batch;
+use self::clock::MeshTime;
 use self::horizon::Horizon;
 pub use self::start::START_WAIT;
 use self::storage::Storage;
@@ -169,6 +170,10 @@ impl Disk {
         }
     }
 
+    pub(super) fn note_pause(&mut self, length: Time) {
+        self.horizon.note_pause(length);
+    }
+
     pub(super) fn note_rules(&mut self, rules: &MeshRules, now: Time) {
         if let Some(storage) = &mut self.storage {
             storage.note_rules(rules, now);
@@ -250,13 +255,20 @@ impl Disk {
         }
         told.due = Due::Nothing;
         let (mesh_ms, forgotten_ms) = self.horizon.times(context.now);
-        Some(Carried::Core(Message::Disk(DiskStatus {
+        let status = DiskStatus {
             has_disk: self.storage.is_some(),
             is_restoring: self.is_restoring(),
             mesh_ms,
             forgotten_ms,
             keeps_groups_ms: millis(queues.keeps_groups(context.now)),
-        })))
+        };
+        let paused_ms = self.horizon.clock(context.now).paused_ms;
+        Some(Carried::Core(
+            match paused_ms > 0 && context.mesh.speaks_13(peer) {
+                true => Message::DiskWithPauses { status, paused_ms },
+                false => Message::Disk(status),
+            },
+        ))
     }
 
     pub(super) fn handle_news(
@@ -282,9 +294,11 @@ impl Disk {
         patterns: &mut Patterns,
         from: Instance,
         status: DiskStatus,
+        paused_ms: u64,
     ) {
         let (is_first, now) = (!context.mesh.knows_disks(), context.now);
-        self.horizon.adopt_clock(status.mesh_ms, now);
+        let ms = status.mesh_ms;
+        self.horizon.adopt_clock(MeshTime { ms, paused_ms }, now);
         if !context.mesh.speaks_13(from) {
             self.horizon.adopt(status.forgotten_ms, []);
         }

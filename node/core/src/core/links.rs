@@ -85,8 +85,11 @@ impl Core {
                 self.disk.handle_news(context, patterns, peer, *news)
             }
             Some(Carried::Core(Message::Disk(status))) => {
-                self.disk.handle_status(context, patterns, peer, status)
+                self.disk.handle_status(context, patterns, peer, status, 0)
             }
+            Some(Carried::Core(Message::DiskWithPauses { status, paused_ms })) => self
+                .disk
+                .handle_status(context, patterns, peer, status, paused_ms),
             _ => {}
         }
         Ok(())

@@ -13,6 +13,7 @@ impl Core {
         self.patterns.router.set_clock_start(start);
         let before = std::mem::replace(&mut self.context.now, now);
         if now.saturating_sub(before) >= PAUSE {
+            self.disk.note_pause(now - before);
             self.context.mesh.handle_deadline(self.next_deadline(), now);
             self.patterns.share_mesh(&mut self.context);
         }

@@ -130,6 +130,13 @@ pub enum Message {
     Absent(crate::mesh::Doubts),
     /// Answers [`Message::Reached`]: the origin has no room to keep records for dead nodes.
     Overfull,
+    /// Replaces [`Message::Disk`] if the running time includes pauses.
+    DiskWithPauses {
+        /// The status.
+        status: DiskStatus,
+        /// The part of the running time in which no member is known to have run.
+        paused_ms: u64,
+    },
 }
 
 /// What link version 13 adds to [`DiskStatus`].

@@ -23,6 +23,7 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-13-disks.txt"),
     include_str!("recorded/links-13-absences.txt"),
     include_str!("recorded/links-13-edges.txt"),
+    include_str!("recorded/links-13-pauses.txt"),
 ];
 
 const LIMITS: FrameLimits = FrameLimits {

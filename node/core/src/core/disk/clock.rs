@@ -6,13 +6,34 @@
 use std::collections::BTreeMap;
 
 use crate::disk::{Clocks, Header, millis};
-use crate::mesh::{Instance, Mesh, Time};
+use crate::mesh::{Instance, Mesh, PAUSE, Time};
 
 /// Two wall clocks that differ by less confirm each other.
 const TOLERANCE_MS: u64 = 60_000;
 
 /// How many running processes a header names.
 const MAX_WITNESSES: usize = 16;
+
+/// A reading of the running time of the mesh.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MeshTime {
+    pub(super) ms: u64,
+    /// See [`crate::disk::Extension::paused_ms`].
+    pub(super) paused_ms: u64,
+}
+
+impl MeshTime {
+    pub(super) fn of(header: &Header) -> Self {
+        Self {
+            ms: header.mesh_ms,
+            paused_ms: header.extension.as_ref().map_or(0, |it| it.paused_ms),
+        }
+    }
+
+    pub(super) fn awake_ms(self) -> u64 {
+        self.ms.saturating_sub(self.paused_ms)
+    }
+}
 
 /// Invariant: elapsed time jumps only once, forwards, before the disk is merged. The stored wall
 /// clock goes back only if a running member confirms it.
@@ -69,13 +90,12 @@ impl Clock {
         }
     }
 
-    /// Adds the time for which the node was down. `mesh_ms` is the running time of the mesh, and
-    /// `heard` has the members that have told it.
+    /// Adds the time for which the node was down. `heard` has the members that have told `mesh`.
     pub(super) fn resume(
         &mut self,
         stored: &Header,
         mut heard: impl Iterator<Item = Instance>,
-        mesh_ms: u64,
+        mesh: MeshTime,
         wall: Time,
         now: Time,
     ) {
@@ -84,8 +104,8 @@ impl Clock {
         walls.sort_unstable();
         let others = walls.get(walls.len() / 2).copied().unwrap_or(own);
         let since = |wall: u64| wall.saturating_sub(self.stored_wall);
+        let ran = self.counted(MeshTime::of(stored), mesh, own, now);
         // The running time jumps when an older mesh joins, so some wall clock must support it.
-        let ran = self.at_opening(mesh_ms, now).saturating_sub(stored.mesh_ms);
         let ran = ran.min(since(own.max(others)));
         let witnesses = stored.extension.as_ref().map(|it| &it.witnesses[..]);
         let down = match heard.any(|it| witnesses.unwrap_or_default().contains(&it.0)) {
@@ -97,6 +117,20 @@ impl Clock {
         if self.opened.wall == self.stored_wall {
             self.opened.wall = self.stored_wall.saturating_add(down);
         }
+    }
+
+    /// The running time since the last write. A member cannot tell its pause from a jump of its
+    /// clocks, so pauses count only as far as this node's wall clock agrees, if that is of any use.
+    fn counted(&self, stored: MeshTime, mesh: MeshTime, own_wall: u64, now: Time) -> u64 {
+        let ran = self.at_opening(mesh.ms, now).saturating_sub(stored.ms);
+        if own_wall.saturating_add(TOLERANCE_MS) < self.stored_wall {
+            return ran;
+        }
+        let awake = self.at_opening(mesh.awake_ms(), now);
+        let awake = awake.saturating_sub(stored.awake_ms());
+        // A short pause goes unnoticed.
+        let certain = awake.saturating_sub(millis(PAUSE));
+        ran.min(certain.max(own_wall.saturating_sub(self.stored_wall)))
     }
 
     fn at_opening(&self, ms: u64, now: Time) -> u64 {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use super::clock::MeshTime;
 use crate::disk::{Rows, Scope, millis};
 use crate::mesh::{Pause, Time};
 
@@ -28,6 +29,8 @@ const MAX_SCOPES: usize = 1 << 16;
 pub(super) struct Horizon {
     /// A reading of the clock, and when it was taken. There is none before a disk is known.
     clock: Option<(u64, Time)>,
+    /// The part of it in which no member is known to have run. A clock that jumps looks the same.
+    paused_ms: u64,
     scopes: BTreeMap<Scope, Forgotten>,
     floor_ms: u64,
     latest_ms: u64,
@@ -53,7 +56,7 @@ impl Horizon {
     pub(super) fn open(&mut self, rows: &mut Rows, now: Time) {
         let (header, stored) = (&rows.header, std::mem::take(&mut rows.horizons));
         let floor = header.extension.as_ref().map(|it| it.floor_ms);
-        self.adopt_clock(header.mesh_ms, now);
+        self.adopt_clock(MeshTime::of(header), now);
         self.adopt(0, stored.into_iter().filter_map(|it| Some((it.0.0, it.1?))));
         self.adopt(floor.unwrap_or(header.forgotten_ms), []);
         self.unwritten = Some(BTreeMap::new());
@@ -70,10 +73,24 @@ impl Horizon {
         self.floor_ms
     }
 
-    pub(super) fn adopt_clock(&mut self, clock_ms: u64, now: Time) {
-        if self.clock.is_none() || clock_ms > self.times(now).0 {
-            self.clock = Some((clock_ms, now));
+    pub(super) fn clock(&self, now: Time) -> MeshTime {
+        MeshTime {
+            ms: self.times(now).0,
+            paused_ms: self.paused_ms,
         }
+    }
+
+    /// Adopts the higher reading, both with and without the pauses.
+    pub(super) fn adopt_clock(&mut self, other: MeshTime, now: Time) {
+        let own = self.clock(now);
+        if self.clock.is_none() || other.ms > own.ms {
+            self.clock = Some((other.ms, now));
+        }
+        self.paused_ms = own.ms.max(other.ms) - own.awake_ms().max(other.awake_ms());
+    }
+
+    pub(super) fn note_pause(&mut self, length: Time) {
+        self.paused_ms = self.paused_ms.saturating_add(millis(length));
     }
 
     /// Takes over the horizons of a member, as far as they are later.
@@ -141,7 +158,7 @@ impl Horizon {
     }
 
     /// Whether the members must get the clock now. It drifts, and can jump in a pause. A member
-    /// that restarts would count a lead that it has not adopted as time for which it was down.
+    /// that restarts has only its wall clock to tell a lead that it has not adopted from downtime.
     pub(super) fn take_clock_due(&mut self, pause: Option<Pause>, now: Time) -> bool {
         let may_have_jumped = pause.is_some_and(|it| it.resumed_at > self.clock_told_at);
         let is_due = may_have_jumped || now >= self.clock_told_at + NEWS_EVERY;

@@ -218,6 +218,7 @@ impl Storage {
                 witnesses: witnesses(mesh),
                 full_at_bytes: full_at_bytes.or(self.was_full_at_bytes),
                 rules: self.rules.clone(),
+                paused_ms: horizon.clock(now).paused_ms,
             }),
         };
         rows.horizons = horizon.take_rows();
@@ -354,9 +355,9 @@ impl Storage {
         let Some(meeting) = start.end_wait(&context.mesh, &self.members, absences, now) else {
             return;
         };
-        let (mesh_ms, wall) = (horizon.times(now).0, patterns.kept.wall(now));
+        let (time, wall) = (horizon.clock(now), patterns.kept.wall(now));
         self.clock
-            .resume(&start.rows().header, start.heard(), mesh_ms, wall, now);
+            .resume(&start.rows().header, start.heard(), time, wall, now);
         self.stale = start.take_stale(horizon, now);
         let rows = start.rows();
         let (tasks, topics) = (rows.tasks(), rows.topics());

@@ -218,6 +218,7 @@ impl Router {
                     Message::Rules(..)
                     | Message::Absent(_)
                     | Message::Disk(_)
+                    | Message::DiskWithPauses { .. }
                     | Message::DiskNews(_),
                 ),
             ) => {

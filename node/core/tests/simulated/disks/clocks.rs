@@ -46,6 +46,36 @@ fn a_running_node_tells_the_time_to_one_that_it_has_never_met() {
 }
 
 #[test]
+fn a_pause_of_a_member_is_downtime_only_if_the_own_wall_clock_agrees() {
+    for (has_jumped, tasks) in [(true, WAITING), (false, DUE)] {
+        let mut stored = delayed(1);
+        let table = stored.kill(1);
+        let paused = stored.start(Table::new());
+        stored.pass_in_steps(1, 2 * DAY);
+        // Another member adopts the time, and passes it on from its disk.
+        let other = stored.start(Table::new());
+        stored.kill(paused);
+        stored.pass_in_steps(4, DAY / 48);
+        stored.restart(other);
+        stored.wall -= 2 * DAY * u32::from(has_jumped);
+        let node = stored.start(table);
+        assert_eq!(stored.state(node).0, tasks);
+    }
+}
+
+#[test]
+fn time_in_which_a_member_ran_counts_although_the_own_wall_clock_stood_still() {
+    let mut stored = Stored::new(1);
+    stored.send(1, &["$zmesh.push-later", "1", "jobs", "100000", "task"]);
+    let table = stored.kill(1);
+    stored.start(Table::new());
+    stored.pass(100);
+    stored.wall -= Time::from_secs(100);
+    let node = stored.start(table);
+    assert_eq!(stored.state(node).0, [1, 0]);
+}
+
+#[test]
 fn a_clock_behind_the_disk_counts_no_time_when_it_is_corrected() {
     let mut stored = delayed(1);
     let right = std::mem::replace(&mut stored.wall, DAY);
@@ -86,7 +116,10 @@ fn members_learn_the_running_time_regularly_and_after_each_pause() {
                     .mesh
                     .at(1, |it, _| it.take_message(Instance(2), &mut turn))
                 {
-                    statuses += usize::from(matches!(*sent, Carried::Core(Message::Disk(_))));
+                    statuses += usize::from(matches!(
+                        *sent,
+                        Carried::Core(Message::Disk(_) | Message::DiskWithPauses { .. })
+                    ));
                     let sent = Carried::clone(&sent);
                     stored
                         .mesh
