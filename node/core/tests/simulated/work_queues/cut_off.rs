@@ -30,6 +30,21 @@ fn with_tasks() -> (Mesh<Core>, [u64; 3]) {
     (mesh, [roles[0], roles[1], roles[2]])
 }
 
+fn timed(time: Duration) -> WorkQueueRule {
+    WorkQueueRule {
+        time,
+        ..WorkQueueRule::named("jobs")
+    }
+}
+
+fn set_rule(mesh: &mut Mesh<Core>, node: u64, rule: WorkQueueRule) {
+    let rules = Rules {
+        queues: &[rule],
+        ..plain_rules(&wide_limits())
+    };
+    mesh.input(node, Input::Rules(rules));
+}
+
 fn work(mesh: &mut Mesh<Core>, node: u64) {
     mesh.send_frames(node, WORKER, &[b"$zmesh.work", b"jobs", b"10"]);
 }
@@ -162,15 +177,7 @@ fn tasks_are_marked_if_the_link_that_carries_them_stalls_or_comes_up_late() {
 fn a_short_stall_marks_tasks_if_it_outlasts_their_time() {
     for (seconds, is_marked) in [(1, true), (30, false)] {
         let (mut mesh, [owner, _, other]) = with_tasks();
-        let rule = WorkQueueRule {
-            time: Duration::from_secs(seconds),
-            ..WorkQueueRule::named("jobs")
-        };
-        let rules = Rules {
-            queues: &[rule],
-            ..plain_rules(&wide_limits())
-        };
-        mesh.input(other, Input::Rules(rules));
+        set_rule(&mut mesh, other, timed(Duration::from_secs(seconds)));
         receive_pings(&mut mesh, (owner, other));
         mesh.separated.insert((owner, other));
         work(&mut mesh, other);
@@ -185,15 +192,7 @@ fn a_short_stall_marks_tasks_if_it_outlasts_their_time() {
 fn tasks_are_marked_while_the_backlog_of_a_long_stall_trickles_in() {
     for (seconds, is_marked) in [(5, true), (10, false)] {
         let (mut mesh, [owner, _, other]) = with_tasks();
-        let rule = WorkQueueRule {
-            time: Duration::from_secs(7),
-            ..WorkQueueRule::named("jobs")
-        };
-        let rules = Rules {
-            queues: &[rule],
-            ..plain_rules(&wide_limits())
-        };
-        mesh.input(other, Input::Rules(rules));
+        set_rule(&mut mesh, other, timed(Duration::from_secs(7)));
         receive_pings(&mut mesh, (owner, other));
         for pause in [9].into_iter().chain(vec![1; seconds]) {
             mesh.pass(Duration::from_secs(pause));
@@ -207,15 +206,7 @@ fn tasks_are_marked_while_the_backlog_of_a_long_stall_trickles_in() {
 #[test]
 fn a_task_does_not_time_out_before_it_has_reached_the_node_of_its_worker() {
     let (mut mesh, [owner, _, other]) = with_tasks();
-    let rule = WorkQueueRule {
-        time: Duration::from_millis(300),
-        ..WorkQueueRule::named("jobs")
-    };
-    let rules = Rules {
-        queues: &[rule],
-        ..plain_rules(&wide_limits())
-    };
-    mesh.input(owner, Input::Rules(rules));
+    set_rule(&mut mesh, owner, timed(Duration::from_millis(300)));
     mesh.separated.insert((owner, other));
     work(&mut mesh, other);
     mesh.pass(Duration::from_millis(100));
@@ -231,15 +222,7 @@ fn a_task_does_not_time_out_before_it_has_reached_the_node_of_its_worker() {
 #[test]
 fn a_sent_task_does_not_time_out_while_its_link_is_briefly_down() {
     let (mut mesh, [owner, _, other]) = with_tasks();
-    let rule = WorkQueueRule {
-        time: Duration::from_millis(300),
-        ..WorkQueueRule::named("jobs")
-    };
-    let rules = Rules {
-        queues: &[rule],
-        ..plain_rules(&wide_limits())
-    };
-    mesh.input(owner, Input::Rules(rules));
+    set_rule(&mut mesh, owner, timed(Duration::from_millis(300)));
     mesh.separated.insert((owner, other));
     work(&mut mesh, other);
     mesh.pass(Duration::from_millis(100));
@@ -257,15 +240,10 @@ fn a_timeout_behind_a_cut_uses_no_attempt() {
     for is_cut in [true, false] {
         let (mut mesh, [owner, _, other]) = with_tasks();
         let rule = WorkQueueRule {
-            time: Duration::from_millis(3500),
             attempts: 1,
-            ..WorkQueueRule::named("jobs")
+            ..timed(Duration::from_millis(3500))
         };
-        let rules = Rules {
-            queues: &[rule],
-            ..plain_rules(&wide_limits())
-        };
-        mesh.input(owner, Input::Rules(rules));
+        set_rule(&mut mesh, owner, rule);
         work(&mut mesh, other);
         mesh.pass(Duration::from_secs(1));
         assert_eq!(marks(&mut mesh, other), [false; 3]);
