@@ -314,6 +314,9 @@ impl Core {
     pub fn open_disk(&mut self, rows: Rows, now: Time) {
         self.enter(now);
         self.absences.note_stored(rows.stored());
+        if rows.was_alone() {
+            self.absences.note_unmerged();
+        }
         let rules = rows.header.extension.as_ref().map(|it| it.rules.clone());
         self.disk.open(&mut self.context, &mut self.patterns, rows);
         if let Some(rules) = rules.filter(|it| !it.is_empty()) {
@@ -429,22 +432,22 @@ impl Core {
         self.patterns.handle_withdrawal();
         self.tunnels.handle_withdrawal();
         self.absences.note_drained();
-        self.check_repair(false);
+        self.check_exposure(false);
     }
 
     fn take_timeout(&mut self) {
         let now = self.context.now;
         self.context.mesh.handle_timeout(now);
         self.absences
-            .note_offers(self.patterns.kept.awaits_offers());
+            .note_unconfirmed(self.patterns.kept.unconfirmed());
         self.absences
-            .note_sources(self.patterns.kept.only_sources());
+            .note_sources(&self.context.mesh, self.patterns.kept.only_sources());
         self.absences.handle_timeout(&mut self.context.mesh, now);
         self.announce_changes();
         self.patterns.share_mesh(&mut self.context);
         if self.patterns.router.next_deadline() <= now {
             self.patterns.router.handle_timeout(now);
-            self.check_repair(false);
+            self.check_exposure(false);
             self.review_rules();
             self.tunnels(now).handle_tick();
             self.tick_edges();

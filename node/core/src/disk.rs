@@ -306,6 +306,12 @@ impl Rows {
         })
     }
 
+    /// Whether it has data, and its node ran without any other when it last wrote.
+    pub(crate) fn was_alone(&self) -> bool {
+        let extension = self.header.extension.as_ref();
+        extension.is_some_and(|it| it.witnesses.is_empty()) && self.tasks() + self.topics() > 0
+    }
+
     pub(crate) fn has_group_messages(&self) -> bool {
         let mut queues = self.queues.iter();
         queues.any(|(name, rows)| name.starts_with(GROUP) && !rows.tasks.is_empty())

@@ -19,7 +19,8 @@ use std::sync::Arc;
 use zmesh_gossip::{Member, Standby};
 use zmesh_partition::{Partition, Table};
 
-pub use self::absences::{Absences, Coverage, Doubts, History, Stored};
+pub(crate) use self::absences::Holdings;
+pub use self::absences::{Absences, Coverage, Doubts, Exposure, History, Stored};
 use self::contact::{Contact, SILENT_AFTER};
 pub(crate) use self::ids::WorkerId;
 pub use self::ids::{ClientId, Instance, Time};
@@ -94,6 +95,7 @@ pub struct Mesh {
     received_at: Time,
     answered_at: Time,
     coverage: Coverage,
+    is_merging: bool,
     has_own_disk: bool,
     knows_disks: bool,
     is_leaving: bool,
@@ -117,6 +119,7 @@ impl Mesh {
             received_at: Time::ZERO,
             answered_at: Time::ZERO,
             coverage: Coverage::Complete,
+            is_merging: false,
             has_own_disk: false,
             knows_disks: false,
             is_leaving: false,
@@ -414,6 +417,11 @@ impl Mesh {
     /// Whether the live nodes have all data, as [`Absences`] has last judged it.
     pub fn coverage(&self) -> Coverage {
         self.coverage
+    }
+
+    /// Whether the copies of returned members are being merged, also if that has stalled.
+    pub(crate) fn is_merging(&self) -> bool {
+        self.is_merging
     }
 
     /// Whether newer copies may be on their way to this node, so that readers must wait.

@@ -255,6 +255,11 @@ impl Queues {
         is_idle && self.replicas.are_released(context) || context.mesh.live().is_empty()
     }
 
+    /// How many tasks of this node's pushers are committed.
+    pub(crate) fn committed(&self) -> u64 {
+        self.pushes.committed()
+    }
+
     /// Whether it has tasks without a complete replica.
     pub(crate) fn has_only_copies(&self) -> bool {
         self.owner.has_only_copies()

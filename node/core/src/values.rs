@@ -377,14 +377,10 @@ impl Kept {
         self.copies.ownership().readable(&self.context)
     }
 
-    /// Whether a node may have yet to offer a copy, after members have returned.
-    pub(crate) fn awaits_offers(&self) -> bool {
-        self.roll_call.is_waiting(&self.context, self.owned())
-    }
-
-    /// The same for one node.
-    pub(crate) fn awaits_offers_of(&self, node: Instance) -> bool {
-        self.awaits_offers() && self.roll_call.silent(&self.context).any(|it| it == node)
+    /// The nodes that may have yet to offer a copy, after members have returned.
+    pub(crate) fn unconfirmed(&self) -> impl Iterator<Item = Instance> {
+        let silent = self.roll_call.silent(&self.context, self.owned());
+        silent.filter(|_| self.is_active())
     }
 
     /// The deadline has passed.
@@ -485,6 +481,11 @@ impl Kept {
 
     pub(crate) fn has_only_copies(&self) -> bool {
         self.offers.has_only_copies(&self.context, &self.copies)
+    }
+
+    /// How many records of its own clients this node has stored as their owner.
+    pub(crate) fn own_records(&self) -> u64 {
+        self.copies.own_records()
     }
 
     /// Its counters.

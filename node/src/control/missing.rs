@@ -44,11 +44,16 @@ pub(super) fn awaited(core: &Core) -> Vec<String> {
     core.absences().awaited().keys().cloned().collect()
 }
 
+/// These, and the members whose copies have yet to arrive.
+fn lacking(core: &Core) -> Vec<String> {
+    [awaited(core), core.absences().unmerged(core.mesh())].concat()
+}
+
 /// Turns a success into status 503 with the same JSON and the field `missing`, if members were
-/// awaited at its start or its end.
+/// awaited or unmerged at its start or its end.
 pub(super) async fn mark_partial(State(shared): Asked, request: Request, next: Next) -> Answer {
     let start = Instant::now();
-    let ask = |hub: &Hub| hub.read(|core| (core.mesh().coverage(), awaited(core)));
+    let ask = |hub: &Hub| hub.read(|core| (core.mesh().coverage(), lacking(core)));
     let before = loop {
         let (coverage, names) = shared.data.ask(ask).await.ok_or(Stopping)?;
         if coverage != Coverage::Merging || start.elapsed() >= MERGE_TIMEOUT {

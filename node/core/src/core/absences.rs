@@ -1,7 +1,7 @@
 //! Feeds the [`Absences`], and tells the peers who is awaited.
 
 use super::Core;
-use crate::mesh::{Absences, Doubts, Instance, Time};
+use crate::mesh::{Absences, Doubts, Holdings, Instance, Time};
 use crate::output::Output;
 use crate::wire::Carried;
 use crate::wire::pubsub::Message;
@@ -21,7 +21,7 @@ impl Core {
     /// the same, their copies are merged.
     pub fn accept_loss(&mut self, now: Time) -> Vec<String> {
         self.enter(now);
-        let names = self.absences.give_up();
+        let names = self.absences.give_up(now);
         self.patterns.kept.accept_loss();
         self.review_absences();
         names
@@ -33,6 +33,9 @@ impl Core {
     }
 
     pub(super) fn take_absent(&mut self, from: Instance, doubts: Doubts) {
+        if !self.patterns.kept.has_joined() {
+            self.absences.note_doubts_at_start(&doubts);
+        }
         self.absences.note_doubts(from, doubts, self.context.now);
         self.review_absences();
     }
@@ -65,12 +68,17 @@ impl Core {
         Some(Carried::Core(Message::Absent(doubts)))
     }
 
-    pub(super) fn check_repair(&mut self, has_lost_member: bool) {
+    pub(super) fn check_exposure(&mut self, has_lost_member: bool) {
         let (mesh, all) = (&self.context.mesh, &self.patterns);
+        let holdings = Holdings {
+            has_lost_member,
+            is_restoring: self.is_restoring(),
+            writes: all.queues.committed() + all.kept.own_records(),
+        };
         let has_only_copies = || all.queues.has_only_copies() || all.kept.has_only_copies();
         if self
             .absences
-            .check_repair(mesh, has_lost_member, has_only_copies)
+            .check_exposure(mesh, holdings, has_only_copies)
         {
             self.review_absences();
         }

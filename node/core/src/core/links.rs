@@ -67,8 +67,8 @@ impl Core {
             Some(Carried::Kept(message)) => {
                 if matches!(message, values::Message::Merge(_)) {
                     // A peer that no receipt can reach repeats its offers for ever.
-                    let is_awaited =
-                        patterns.kept.awaits_offers_of(peer) && context.mesh.state_of(peer).is_up();
+                    let is_awaited = patterns.kept.unconfirmed().any(|it| it == peer)
+                        && context.mesh.state_of(peer).is_up();
                     self.absences.note_piece(is_awaited, now);
                 }
                 patterns.kept.handle_message(peer, message, now)

@@ -61,7 +61,7 @@ impl Core {
         patterns.share_mesh(context);
         // They got no requests and tasks while they were considered dead.
         returned.into_iter().for_each(|it| self.begin_session(it));
-        self.check_repair(!before.is_subset(self.mesh().live()));
+        self.check_exposure(!before.is_subset(self.mesh().live()));
         self.announce_changes();
         self.review_rules();
     }

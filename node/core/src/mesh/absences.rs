@@ -1,6 +1,7 @@
 //! The one place that knows whether tasks or values may be missing: because the nodes that can have
 //! all copies are away or have lost them, or because this node has not met its mesh.
 
+mod exposure;
 mod history;
 mod losses;
 mod merging;
@@ -17,6 +18,9 @@ use std::sync::Arc;
 
 use zmesh_gossip::{Member, Standby};
 
+pub use self::exposure::Exposure;
+pub(crate) use self::exposure::Holdings;
+use self::exposure::OwnExposure;
 pub use self::history::{History, Stored};
 use self::losses::Losses;
 use self::merging::Merging;
@@ -76,6 +80,7 @@ pub struct Absences {
     has_claimed: bool,
     roster: Roster,
     losses: Losses,
+    exposure: OwnExposure,
     repairs: Repairs,
     sources: Sources,
     /// The results of the last review.
@@ -105,6 +110,8 @@ struct Process {
     witnesses: Witnesses,
     /// Its node was awaited when it started.
     was_awaited: bool,
+    /// It is awaited, or has reconnected since and does not count as present yet.
+    is_missing: bool,
     /// A later process of its node has joined.
     is_succeeded: bool,
     /// What the next process of its node has found.
@@ -261,22 +268,12 @@ impl Absences {
         }
     }
 
-    /// A piece of a copy of values has arrived. Last copies may wait behind it. `is_awaited`
-    /// says that its sender has yet to confirm its offers.
-    pub(crate) fn note_piece(&mut self, is_awaited: bool, now: Time) {
-        self.merging.note_piece(is_awaited, now);
-    }
-
-    /// Whether a node has yet to confirm that it has offered its copies of values.
-    pub(crate) fn note_offers(&mut self, are_awaited: bool) {
-        self.merging.note_offers(are_awaited);
-    }
-
     /// Stops waiting for the members that are away, and accepts the losses. Returns their names.
-    pub(crate) fn give_up(&mut self) -> Vec<String> {
+    pub(crate) fn give_up(&mut self, now: Time) -> Vec<String> {
         let mut names = std::mem::take(&mut self.awaited);
         names.extend(self.losses.lost().clone());
         self.losses.accept();
+        self.merging.give_up(now);
         self.reports = Reports::default();
         self.processes
             .values_mut()
@@ -321,19 +318,8 @@ impl Absences {
             awaited.extend(seeds.iter().map(|it| (it.clone(), *until)));
         }
         awaited.retain(|_, until| now < *until);
-        if awaited.is_empty() && self.awaited.values().any(|until| now < *until) {
-            self.merging.begin(now);
-        }
-        let mut live = self.processes.values().filter(|it| it.gone_at.is_none());
-        let is_returning = live.any(|it| it.presence.is_returning());
-        self.merging.check_members(mesh, is_returning, now);
-        let coverage = match awaited.is_empty() {
-            false => Coverage::Partial,
-            true if self.merging.is_open(now) => Coverage::Merging,
-            true => Coverage::Complete,
-        };
-        mesh.is_changed |= std::mem::replace(&mut mesh.coverage, coverage) != coverage;
-        (self.awaited, self.disks, self.review_at) = (awaited, disks, now + REVIEW_EVERY);
+        self.set_coverage(mesh, awaited, now);
+        (self.disks, self.review_at) = (disks, now + REVIEW_EVERY);
     }
 
     /// The processes that went without replicas, or together with one that can have these, and
@@ -353,11 +339,8 @@ impl Absences {
             };
             let may_share =
                 |other: &Process| mesh.sites.may_share(&one.site, &other.site, has_replicas);
-            let was_alone = || {
-                self.repairs.is_lasting(node)
-                    || self.sources.contains(node)
-                    || self.went_unreplicated(one)
-            };
+            let was_alone =
+                || self.repairs.is_exposed(node, &self.sources) || self.went_unreplicated(one);
             may_return && (others.any(|it| may_share(it.1)) || was_alone())
         };
         let found = gone.iter().filter(|it| has_last_copies(*it.0, it.1));
@@ -375,11 +358,13 @@ impl Absences {
                     .is_some_and(|at| it.presence.note_heard(at));
                 if is_present && mesh.is_live(*node) {
                     it.witnesses.note_present();
+                    it.is_missing = false;
                 }
                 it.has_disk |= contact.has_disk;
                 it.has_linked |= contact.state().is_accepted();
             }
             it.gone_at = (!mesh.is_live(*node)).then(|| it.gone_at.unwrap_or(now));
+            it.is_missing |= it.gone_at.is_some() && self.awaited.contains_key(&it.name);
             it.is_given_up &= it.gone_at.is_some();
         }
         gone.into_iter().for_each(|it| self.note_gone(mesh, it));
@@ -395,7 +380,8 @@ impl Absences {
             if !it.has_left(standing) {
                 return standing.is_current() || it.gone_at.is_some_and(|at| now < at + memory);
             }
-            let was_alone = it.witnesses.is_empty() || self.repairs.is_lasting(*node);
+            let was_alone =
+                it.witnesses.is_empty() || self.repairs.is_exposed(*node, &self.sources);
             let is_awaited = was_alone && it.may_have_disk(mesh) && !it.is_given_up;
             if is_awaited && self.unmet.len() < MAX_REMEMBERED {
                 self.unmet

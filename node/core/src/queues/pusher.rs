@@ -69,6 +69,10 @@ impl Pushes {
         self.queues.values().flat_map(Outgoing::numbers).collect()
     }
 
+    pub(super) fn committed(&self) -> u64 {
+        self.committed
+    }
+
     /// Adds its sizes and counts to those of the node.
     pub(super) fn add_to(&self, stats: &mut Stats) {
         stats.taken += self.committed;

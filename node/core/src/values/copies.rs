@@ -35,6 +35,7 @@ pub(super) struct Copies {
     busy: PartitionSet,
     /// The slice of the partitions that is searched next.
     slice: u16,
+    own_records: u64,
 }
 
 impl Copies {
@@ -49,6 +50,10 @@ impl Copies {
 
     pub(super) fn ownership(&self) -> &Ownership {
         &self.ownership
+    }
+
+    pub(super) fn own_records(&self) -> u64 {
+        self.own_records
     }
 
     pub(super) fn owns(&self, partition: u16) -> bool {
@@ -193,6 +198,7 @@ impl Copies {
                 continue;
             }
             if entry.logged.first > stored {
+                self.own_records += u64::from(record.origin == context.me);
                 is_behind |= !self.values.store(record, entry.stamp, context.now);
             }
             let mut header = record.header;

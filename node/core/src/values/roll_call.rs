@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::context::Context;
-use crate::mesh::{Coverage, Instance, Time};
+use crate::mesh::{Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
 
@@ -22,7 +22,7 @@ pub(super) struct RollCall {
 
 impl RollCall {
     pub(super) fn handle_mesh(&mut self, context: &Context) {
-        let is_merging = context.mesh.coverage() == Coverage::Merging;
+        let is_merging = context.mesh.is_merging();
         self.number += u64::from(is_merging && !self.is_open);
         self.is_open = is_merging;
         self.answered
@@ -35,24 +35,31 @@ impl RollCall {
         }
     }
 
-    /// Whether a node may have yet to offer a copy of these partitions.
-    pub(super) fn is_waiting(&self, context: &Context, owned: &PartitionSet) -> bool {
-        self.is_open && !owned.is_empty() && self.silent(context).next().is_some()
-    }
-
     /// Asks the nodes that have not answered, if that is due.
     pub(super) fn check(&mut self, context: &mut Context, owned: &PartitionSet) {
-        if self.ask_at <= context.now && self.is_waiting(context, owned) {
+        let silent = BTreeSet::from_iter(self.silent(context, owned));
+        if self.ask_at <= context.now && !silent.is_empty() {
             self.ask_at = context.now + ASK_EVERY;
-            for node in BTreeSet::from_iter(self.silent(context)) {
-                context.send(node, Message::AskOffered(self.number, owned.clone()));
+            // A claim does not wait for a stalled answer, so its partitions count, too.
+            let asked: PartitionSet = owned.iter().chain(context.mine.iter()).collect();
+            for node in silent {
+                context.send(node, Message::AskOffered(self.number, asked.clone()));
             }
         }
     }
 
-    /// The nodes that have yet to answer.
-    pub(super) fn silent(&self, context: &Context) -> impl Iterator<Item = Instance> {
-        let live = context.live.iter().copied();
+    /// The nodes that may have yet to offer a copy to this one.
+    pub(super) fn silent(
+        &self,
+        context: &Context,
+        owned: &PartitionSet,
+    ) -> impl Iterator<Item = Instance> {
+        let is_waiting = self.is_open && !(owned.is_empty() && context.mine.is_empty());
+        let live = is_waiting
+            .then_some(&context.live)
+            .into_iter()
+            .flatten()
+            .copied();
         live.filter(|it| context.mesh.speaks_13(*it) && !self.answered.contains(it))
     }
 }

@@ -104,6 +104,11 @@ impl Kept {
         !self.is_active() || self.readable() == self.context.mine && partitions.all(is_placed)
     }
 
+    /// Whether this node has joined the mesh.
+    pub(crate) fn has_joined(&self) -> bool {
+        self.has_joined
+    }
+
     /// Whether no claim of this node lacks an answer.
     pub(crate) fn has_claimed(&self) -> bool {
         !self.is_active() || self.context.mine.is_subset(self.owned())

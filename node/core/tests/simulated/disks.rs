@@ -23,7 +23,7 @@ use zmesh_core::settings::TopicRule;
 use zmesh_core::wire::queues::TaskId;
 
 use crate::mesh::{Mesh, START};
-use crate::support::{plain_rules, wide_limits};
+use crate::support::{plain_rules, topology, wide_limits};
 
 const DAY: Time = Time::from_secs(24 * 3600);
 const CLIENT: ClientId = ClientId(1);
@@ -114,6 +114,16 @@ impl Stored {
         self.mesh.end(node);
         self.refused.remove(&node);
         self.tables.remove(&node).unwrap()
+    }
+
+    /// Ends a node that announces its departure, whether or not its drain is complete.
+    fn leave(&mut self, node: u64) {
+        self.mesh.crash(node);
+        for other in self.mesh.ids() {
+            let mut view = topology(other, &self.mesh.ids(), &self.mesh.ids());
+            view.left.insert(Instance(node));
+            self.mesh.input(other, Input::Topology(view));
+        }
     }
 
     fn pass(&mut self, seconds: u64) {

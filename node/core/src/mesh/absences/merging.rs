@@ -1,7 +1,9 @@
 //! For how long readers wait after the awaited members have returned.
 
-use super::{LOST_AFTER, REVIEW_EVERY};
-use crate::mesh::{Coverage, DOUBT, Mesh, Time};
+use std::collections::BTreeMap;
+
+use super::{Absences, LOST_AFTER, REVIEW_EVERY};
+use crate::mesh::{Coverage, DOUBT, Instance, Mesh, Time};
 
 /// Older nodes do not confirm their offers. The next piece of a copy arrives within this time, and
 /// repeated offers are further apart.
@@ -10,52 +12,105 @@ const NEXT_PIECE: Time = Time::from_secs(1);
 /// A link may never come up, and an owner without memory gets offers again and again.
 const MAX_WAIT: Time = Time::from_secs(30);
 
-/// Invariant: only a return begins a wait. It ends within [`MAX_WAIT`] after the last progress,
-/// and within [`LOST_AFTER`] in any case.
+/// Invariant: only a return begins a merge. Readers wait for at most [`MAX_WAIT`] after its last
+/// progress. If it is not complete then, they fail. It ends within [`LOST_AFTER`].
 #[derive(Debug, Default)]
 pub(super) struct Merging {
-    began_at: Time,
+    lost_at: Time,
     progress_at: Time,
+    /// Until when readers wait.
     until: Time,
-    awaits_offers: bool,
+    /// The nodes that have yet to confirm their offers.
+    unconfirmed: Vec<Instance>,
+}
+
+impl Absences {
+    /// The live members whose copies a merge still waits for.
+    pub fn unmerged(&self, mesh: &Mesh) -> Vec<String> {
+        let live = self
+            .processes
+            .iter()
+            .filter(|it| mesh.is_merging && it.1.gone_at.is_none());
+        // A member that is returning may have fallen silent again before it has sent its copies.
+        let unmerged = live.filter(|(node, it)| {
+            self.merging.unconfirmed.contains(node)
+                || it.presence.is_returning()
+                || !mesh.is_answering(**node)
+        });
+        unmerged.map(|it| it.1.name.clone()).collect()
+    }
+
+    /// A piece of a copy of values has arrived. Last copies may wait behind it. `is_awaited`
+    /// says that its sender has yet to confirm its offers.
+    pub(crate) fn note_piece(&mut self, is_awaited: bool, now: Time) {
+        if is_awaited {
+            self.merging.progress_at = now;
+        }
+        if now < self.merging.until {
+            self.merging.extend(NEXT_PIECE, now);
+        }
+    }
+
+    /// These nodes have yet to confirm that they have offered their copies of values.
+    pub(crate) fn note_unconfirmed(&mut self, nodes: impl Iterator<Item = Instance>) {
+        self.merging.unconfirmed = nodes.collect();
+    }
+
+    /// Sets the awaited members and the coverage. If none is `absent`, a merge may be under way.
+    pub(super) fn set_coverage(
+        &mut self,
+        mesh: &mut Mesh,
+        absent: BTreeMap<String, Time>,
+        now: Time,
+    ) {
+        let were_absent = !mesh.is_merging && self.awaited.values().any(|until| now < *until);
+        let are_present = absent.is_empty();
+        if are_present && were_absent {
+            self.merging = Merging::begin(mesh, now);
+        }
+        let (unmerged, merging) = (self.unmerged(mesh), &mut self.merging);
+        if !unmerged.is_empty() {
+            merging.extend(REVIEW_EVERY, now);
+        }
+        // Gossip can report a return long before the link for the copies is up.
+        if now < merging.until && mesh.live.iter().any(|it| !mesh.is_answering(*it)) {
+            merging.extend(DOUBT, now);
+        }
+        self.awaited = absent;
+        if are_present && (merging.until..merging.lost_at).contains(&now) {
+            self.awaited
+                .extend(unmerged.into_iter().map(|it| (it, merging.lost_at)));
+        }
+        let coverage = match self.awaited.is_empty() {
+            false => Coverage::Partial,
+            true if now < merging.until => Coverage::Merging,
+            true => Coverage::Complete,
+        };
+        let is_merging = are_present && coverage != Coverage::Complete;
+        mesh.is_changed |= (mesh.coverage, mesh.is_merging) != (coverage, is_merging);
+        (mesh.coverage, mesh.is_merging) = (coverage, is_merging);
+    }
 }
 
 impl Merging {
-    pub(super) fn begin(&mut self, now: Time) {
-        (self.began_at, self.progress_at, self.until) = (now, now, now + DOUBT);
-        self.awaits_offers = true;
-    }
-
-    pub(super) fn note_offers(&mut self, are_awaited: bool) {
-        self.awaits_offers = are_awaited;
-    }
-
-    /// Gossip can report a return long before the link for the copies is up. And a member that
-    /// `is_returning` may have fallen silent again before it has sent them.
-    pub(super) fn check_members(&mut self, mesh: &Mesh, is_returning: bool, now: Time) {
-        if (is_returning || self.awaits_offers) && mesh.coverage == Coverage::Merging {
-            self.extend(REVIEW_EVERY, now);
-        }
-        if self.is_open(now) && mesh.live.iter().any(|it| !mesh.is_answering(*it)) {
-            self.extend(DOUBT, now);
+    fn begin(mesh: &Mesh, now: Time) -> Self {
+        Self {
+            lost_at: now + LOST_AFTER,
+            progress_at: now,
+            until: now + DOUBT,
+            unconfirmed: mesh.live.iter().copied().collect(),
         }
     }
 
-    pub(super) fn note_piece(&mut self, is_awaited: bool, now: Time) {
-        if is_awaited {
-            self.progress_at = now;
+    /// Ends a merge that has stalled.
+    pub(super) fn give_up(&mut self, now: Time) {
+        if self.progress_at + MAX_WAIT <= now {
+            *self = Self::default();
         }
-        if self.is_open(now) {
-            self.extend(NEXT_PIECE, now);
-        }
-    }
-
-    pub(super) fn is_open(&self, now: Time) -> bool {
-        now < self.until
     }
 
     fn extend(&mut self, time: Time, now: Time) {
-        let limit = (self.progress_at + MAX_WAIT).min(self.began_at + LOST_AFTER);
+        let limit = (self.progress_at + MAX_WAIT).min(self.lost_at);
         self.until = self.until.max(now + time).min(limit);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bincode::{Decode, Encode};
 
-use super::{Absences, wait_for};
+use super::{Absences, Exposure, wait_for};
 use crate::mesh::{Instance, Mesh, Time};
 
 /// What one node knows about absent members. It replaces what that node has said before.
@@ -14,8 +14,8 @@ pub struct Doubts {
     pub awaited: Vec<(String, u64)>,
     /// The processes that went while it could not have their replicas.
     pub missed: Vec<Instance>,
-    /// Whether it has lost replicas of the copies on its disk, and has not replaced them yet.
-    pub is_repairing: bool,
+    /// Whether it has the only copy of something.
+    pub exposure: Exposure,
     /// The processes with the only copy of values for which it lacks the memory.
     pub sources: Vec<Instance>,
 }
@@ -25,7 +25,7 @@ pub struct Doubts {
 pub(super) struct Shared {
     awaited: BTreeMap<String, Time>,
     missed: Vec<Instance>,
-    is_repairing: bool,
+    exposure: Exposure,
     sources: Vec<Instance>,
 }
 
@@ -38,7 +38,7 @@ impl Absences {
         Some(Doubts {
             awaited: awaited.map(|it| (it.0.clone(), left_ms(it.1))).collect(),
             missed: shared.missed.clone(),
-            is_repairing: shared.is_repairing,
+            exposure: shared.exposure,
             sources: shared.sources.clone(),
         })
     }
@@ -49,7 +49,7 @@ impl Absences {
     }
 
     pub(crate) fn note_doubts(&mut self, from: Instance, mut doubts: Doubts, now: Time) {
-        self.repairs.note_peer(from, doubts.is_repairing);
+        self.repairs.note_peer(from, doubts.exposure);
         self.sources.note_peer(from, &doubts.sources);
         doubts.missed.sort_unstable();
         for (node, it) in &mut self.processes {
@@ -99,7 +99,7 @@ impl Absences {
         let shared = Shared {
             awaited: own,
             missed: missed.map(|it| *it.0).chain(unknown).collect(),
-            is_repairing: self.repairs.is_own_open(),
+            exposure: self.exposure.current(),
             sources: self.sources.own(),
         };
         if shared != *self.shared.as_ref().unwrap_or(&Shared::default()) {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Absences, MAX_REMEMBERED, Process};
-use crate::mesh::{Instance, Mesh};
+use crate::mesh::{Instance, Mesh, Standing};
 
 /// Invariant: a process that has gone stays what it was, also if the node without memory restarts.
 #[derive(Debug, Default)]
@@ -39,9 +39,12 @@ impl Sources {
 
 impl Absences {
     /// This node has left values at these processes.
-    pub(crate) fn note_sources(&mut self, sources: impl Iterator<Item = Instance>) {
+    pub(crate) fn note_sources(&mut self, mesh: &Mesh, sources: impl Iterator<Item = Instance>) {
         // Peers can learn of an end later than this node.
-        self.sources.own.retain(|it| has_gone(&self.processes, it));
+        let has_left = |it: &Instance| mesh.state_of(*it).standing() == Standing::Left;
+        self.sources
+            .own
+            .retain(|it| has_gone(&self.processes, it) || has_left(it));
         self.sources.own.extend(sources);
     }
 }

@@ -58,3 +58,19 @@ fn nobody_is_awaited_once_the_values_have_fitted() {
     stored.kill(1);
     assert_eq!(stored.state(3).1.len(), 60);
 }
+
+#[test]
+fn a_node_that_leaves_is_awaited_unless_its_drain_was_complete() {
+    for is_complete in [true, false] {
+        let mut stored = short_of_memory();
+        if is_complete {
+            stored.mesh.input(1, Input::Withdrawal);
+            stored.mesh.carry_all();
+        }
+        stored.leave(1);
+        stored.pass(1);
+        for node in stored.mesh.nodes.values() {
+            assert_eq!(node.absences().awaited().is_empty(), is_complete);
+        }
+    }
+}

@@ -5,7 +5,7 @@ use zmesh_core::mesh::{Coverage, Instance};
 use zmesh_core::wire::Carried;
 use zmesh_core::wire::values::Message;
 
-use super::{SECOND, TOPICS, expect_acks, expect_values, joined, publish};
+use super::{CLIENT, SECOND, TOPICS, end, expect_acks, expect_values, joined, publish};
 use crate::mesh::{Machine, Mesh};
 
 /// Nodes 2 and 3 have returned to these. Each piece for node 1 blocks its link.
@@ -64,11 +64,60 @@ fn a_claim_waits_for_an_answer_behind_the_copies_for_a_replica() {
     check_wait(returned(&[1]), 25);
 }
 
-#[test]
-fn the_wait_ends_when_no_more_copies_arrive() {
-    let mut mesh = returned(&[1, 4]);
-    for (seconds, coverage) in [(25, Coverage::Merging), (10, Coverage::Complete)] {
+/// No copy has arrived for so long that gets fail.
+fn stalled(side: &[u64]) -> Mesh<Core> {
+    let mut mesh = returned(side);
+    for (seconds, coverage) in [(25, Coverage::Merging), (10, Coverage::Partial)] {
         mesh.pass(seconds * SECOND);
         assert_eq!(mesh.nodes[&1].mesh().coverage(), coverage);
+    }
+    assert_eq!(mesh.nodes[&1].absences().awaited().len(), 2);
+    mesh
+}
+
+#[test]
+fn gets_fail_until_a_stalled_merge_is_complete() {
+    for side in [&[1, 4][..], &[1]] {
+        let mut mesh = stalled(side);
+        mesh.send_frames(1, CLIENT, &[b"$zmesh.get", b"v"]);
+        mesh.pass(15 * SECOND);
+        let end = mesh.read(1, CLIENT).pop().expect("an answer");
+        assert_eq!(end[..2], [&b"$zmesh.error"[..], b"timeout"]);
+        mesh.intercept = |_, _, _| {};
+        mesh.separated.clear();
+        mesh.pass(SECOND);
+        expect_values(&mut mesh, 1, "new", 3 * SECOND);
+    }
+}
+
+#[test]
+fn ten_minutes_or_a_command_end_the_wait_for_a_stalled_merge() {
+    for is_accepted in [true, false] {
+        let mut mesh = stalled(&[1, 4]);
+        mesh.tick = SECOND / 2;
+        match is_accepted {
+            true => assert_eq!(mesh.at(1, |it, now| it.accept_loss(now)).len(), 2),
+            false => mesh.pass(570 * SECOND),
+        }
+        assert_eq!(mesh.nodes[&1].mesh().coverage(), Coverage::Complete);
+    }
+}
+
+#[test]
+fn a_node_without_a_disk_is_awaited_if_it_is_cut_off_during_its_repair() {
+    for (is_slow, is_cut_off) in [(true, true), (true, false), (false, true)] {
+        let mut mesh = joined(0, 3);
+        publish(&mut mesh, 1, "old");
+        mesh.pass(5 * SECOND);
+        mesh.separated.extend(is_slow.then_some((3, 2)));
+        end(&mut mesh, 1);
+        mesh.pass(10 * SECOND);
+        match is_cut_off {
+            true => drop(mesh.end(2)),
+            false => end(&mut mesh, 2),
+        }
+        mesh.pass(SECOND);
+        let awaited = mesh.nodes[&3].absences().awaited();
+        assert_eq!(awaited.len(), usize::from(is_slow && is_cut_off));
     }
 }
