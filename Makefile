@@ -180,8 +180,9 @@ SEEDS ?= 1000
 sim: ## Simulate whole meshes with faults, SEEDS=1000 of them, from a first seed nobody has run
 	$(CARGO) run --locked --release -p chaos-tests -- sim --first $(NEW_SEED) --seeds $(SEEDS)
 
-detect: ## Measure how soon the dead are found, for docs/results-detection.md (long)
+detect: ## Measure failure detection, for docs/results-detection.md and results-packet-loss.md (an hour)
 	$(CARGO) run --locked --release -p chaos-tests -- detect --out docs
+	$(CARGO) run --locked --release -p chaos-tests -- detect --lossy 60 --out docs
 
 performance: ## Measure beside ZeroMQ and NATS, for docs/results-performance.md (15 minutes, nothing else running)
 	$(CARGO) build --locked --release -p zmesh -p chaos-tests

@@ -41,7 +41,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.node }} has been joining for 2 minutes"
-          description: "It carries no messages yet, and its clients wait. Joining takes less than 30 s, even if no seed responds, so the process probably hangs or gets no processor time."
+          description: "It carries no messages yet, and its clients wait. Unless its join-timeout is nearly that long, the process probably hangs or gets no processor time."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshnotready'
       - alert: ZmeshStandby
         expr: zmesh_standby{reason!="weight_0"} == 1

@@ -144,7 +144,7 @@ tests:
           - exp_labels: { severity: ticket, cluster: m, node: c, instance: c, state: joining }
             exp_annotations:
               summary: "c has been joining for 2 minutes"
-              description: "It carries no messages yet, and its clients wait. Joining takes less than 30 s, even if no seed responds, so the process probably hangs or gets no processor time."
+              description: "It carries no messages yet, and its clients wait. Unless its join-timeout is nearly that long, the process probably hangs or gets no processor time."
               runbook_url: "docs/runbook.md#zmeshnotready"
       - { eval_time: 1m, alertname: ZmeshJoinsRefused, exp_alerts: [] }
       - eval_time: 5m
