@@ -31,6 +31,25 @@ fn a_node_that_kept_running_is_believed_before_any_wall_clock() {
 }
 
 #[test]
+fn a_merge_restores_the_delays_that_a_node_has_ended_alone() {
+    let mut stored = delayed(2);
+    let [first, second] = [1, 2].map(|it| stored.kill(it));
+    stored.wall += 2 * DAY;
+    let ahead = stored.boot(first);
+    stored.pass(40);
+    stored.mesh.input(ahead, Input::Joined);
+    stored.pass(6);
+    stored.wall -= 2 * DAY;
+    assert_eq!(stored.mesh.nodes[&ahead].queues().stats().ready, 8);
+    let node = stored.start(second);
+    assert_eq!(stored.state(node).0, WAITING);
+    stored.kill(ahead);
+    assert_eq!(stored.state(node).0, WAITING);
+    stored.pass_in_steps(49, DAY / 48);
+    assert_eq!(stored.state(node).0, DUE);
+}
+
+#[test]
 fn a_running_node_tells_the_time_to_one_that_it_has_never_met() {
     for is_ahead in [true, false] {
         let mut stored = delayed(1);

@@ -8,13 +8,16 @@ use super::operations::is_waiting;
 use super::redelivery::Redelivery;
 use super::replicated::ReplicatedCopy;
 use super::worker_pool::WorkerPool;
-use crate::mesh::WorkerId;
+use crate::mesh::{Time, WorkerId};
 use crate::queues::context::Context;
 use crate::queues::copy::{QueueCopy, State, Task};
 use crate::wire::queues::{
     AGAIN, Carried, Change, Entry, FailureKind, FinishedIds, Note, Piece, Standing, TaskId,
     failures, merge,
 };
+
+/// A delay seems longer by the time that its piece was in transit, which must reorder no tasks.
+const MAX_TRANSIT: Time = Time::from_secs(60);
 
 /// Merges a piece of another copy. Its tasks come before those that were pushed here. Workers
 /// can get them at once, because the sender keeps them until the replica has them.
@@ -33,7 +36,7 @@ pub(super) fn merge_piece(
     }
     let mut arrived: Vec<Carried> = Vec::new();
     let (retries, mut revived) = (retries_of(&piece), BTreeSet::new());
-    let mut outdated = BTreeSet::new();
+    let mut outdated = due_too_early(copy.content(), &piece, &retries, context.now);
     for entry in std::mem::take(&mut piece.tasks) {
         let id = entry.task.id;
         if copy.content().finished.contains(id) {
@@ -130,6 +133,31 @@ fn has_missed_failure(copy: &QueueCopy, theirs: &Carried) -> bool {
     copy.store.get(theirs.id).is_some_and(|task| {
         is_waiting(task.state()) && failures(theirs.attempt) > failures(task.attempt)
     })
+}
+
+/// The tasks that wait for the same attempt in both copies, and for much longer in the other one.
+/// A node that has started alone with a wrong clock has shortened their delays.
+fn due_too_early(
+    copy: &QueueCopy,
+    piece: &Piece,
+    retries: &HashMap<TaskId, u8>,
+    now: Time,
+) -> BTreeSet<TaskId> {
+    let longer = piece.notes.iter().filter(|(id, note)| {
+        let own = copy.store.notes().of(*id);
+        let left = own.due_at.unwrap_or(now).saturating_sub(now);
+        matches!(note, Note::Delay(ms) if Time::from_millis(*ms) > left + MAX_TRANSIT)
+            && retries.get(id).copied().unwrap_or(0) == own.retries
+    });
+    let longer = BTreeSet::from_iter(longer.map(|it| it.0));
+    let tasks = piece.tasks.iter().map(|it| &it.task);
+    let early = tasks.filter(|theirs| {
+        longer.contains(&theirs.id)
+            && copy.store.get(theirs.id).is_some_and(|task| {
+                is_waiting(task.state()) && failures(theirs.attempt) == failures(task.attempt)
+            })
+    });
+    early.map(|it| it.id).collect()
 }
 
 /// Combines the state of a task with that in another copy.
