@@ -312,6 +312,14 @@ fn get_names_the_silent_nodes_of_all_pages() {
     assert!(request.contains("after=a"), "{request}");
 }
 
+#[test]
+fn a_list_of_queues_fails_if_a_node_is_silent() {
+    let (address, _server) = http_answer("200 OK", r#"{"queues": [], "silent": ["n2"]}"#);
+    let run = run(&["queues", "--json", "--node", &address]);
+    assert_eq!(run.code, Some(1), "{}", run.stderr);
+    assert!(run.stderr.contains("without n2"), "{}", run.stderr);
+}
+
 /// How a node that drains answers, in this state.
 fn drain(state: &str) -> &'static str {
     let nothing = json!({"messages": 0, "bytes": 0});

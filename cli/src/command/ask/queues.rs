@@ -76,7 +76,23 @@ pub(crate) struct QueueArgs {
 }
 
 pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
-    answer(args, "queues", &[], table)
+    let node = args.target.node();
+    let body = match http::get(node, "queues", &[])? {
+        Answer::Yes(body) => body,
+        Answer::No(reason) => {
+            eprintln!("{node}: {}", printable(&reason));
+            return Ok(Outcome::Negative);
+        }
+    };
+    let report: Queues = http::read(node, &body)?;
+    let absent = Missing::of(&body);
+    output::print(&if args.json { body } else { table(&report) })?;
+    if absent.is_empty() && !report.silent.is_empty() {
+        let silent = printable(&report.silent.join(", "));
+        eprintln!("the list is incomplete without {silent}: try again");
+        return Ok(Outcome::Negative);
+    }
+    Ok(absent.report())
 }
 
 /// `zmesh queue`: shows or changes one queue.
