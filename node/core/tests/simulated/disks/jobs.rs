@@ -1,5 +1,6 @@
 //! Pauses and the delays of retries on disks.
 
+use zmesh_core::core::Input;
 use zmesh_core::mesh::Time;
 use zmesh_core::queues::Operation;
 
@@ -57,5 +58,31 @@ fn a_resume_and_a_delay_hold_after_a_restart_and_when_a_disk_has_missed_them() {
             stored.start(table)
         });
         assert_eq!((stored.paused(), stored.state(nodes[0]).0), (0, [0, 1]));
+    }
+}
+
+#[test]
+fn a_job_stays_with_its_worker_when_a_disk_returns_on_which_it_is_still_delayed() {
+    // The returning node owns some of these queues.
+    for name in ["a", "b", "c", "d", "e", "f"] {
+        let mut stored = Stored::new(2);
+        stored.send(1, &["$zmesh.push-later", "1", name, "40000", "task"]);
+        let outdated = stored.kill(2);
+        let jump = Time::from_secs(40);
+        stored.pass_in_steps(1, jump);
+        stored.wall -= jump;
+        stored.pass(3);
+        let task = stored.send(1, &["$zmesh.work", name, "1"]).remove(0);
+        stored.send(1, &["$zmesh.working", task.split(' ').next().unwrap()]);
+        // The owner sees it in the ring only when it has merged its disk.
+        stored.mesh.leaving.insert(3);
+        let node = stored.boot(outdated);
+        stored.mesh.leaving.clear();
+        stored.mesh.update_view(node);
+        stored.pass(2);
+        stored.mesh.input(node, Input::Joined);
+        stored.mesh.update_views();
+        stored.pass(6);
+        assert_eq!(stored.state(1).0, [0, 0], "{name} waits for another worker");
     }
 }

@@ -36,6 +36,7 @@ pub(super) fn merge_piece(
     }
     let mut arrived: Vec<Carried> = Vec::new();
     let (retries, mut revived) = (retries_of(&piece), BTreeSet::new());
+    let marks = marks_of(&piece);
     let mut outdated = due_too_early(copy.content(), &piece, &retries, context.now);
     for entry in std::mem::take(&mut piece.tasks) {
         let id = entry.task.id;
@@ -47,6 +48,8 @@ pub(super) fn merge_piece(
         if copy.store().contains(id) {
             let retries = retries.get(&id).copied().unwrap_or(0);
             revived.extend(follow_retries(context, copy, &mut task, retries).then_some(id));
+            let mark = marks.get(&id).copied();
+            revived.extend(follow_job(context, copy, &task, mark).then_some(id));
             outdated.extend(has_missed_failure(copy.content(), &task).then_some(id));
         } else {
             piece.tasks.push(entry);
@@ -126,6 +129,30 @@ fn follow_retries(
         copy.states().set(id, State::Uncommitted);
     }
     is_revived
+}
+
+/// Ends the wait of a task whose worker reports progress to the other copy, unless this one may
+/// have seen that job end. Returns whether it has, so that the task counts as new.
+fn follow_job(
+    context: &mut Context,
+    copy: &mut ReplicatedCopy,
+    theirs: &Carried,
+    mark: Option<u8>,
+) -> bool {
+    let (id, store) = (theirs.id, copy.store());
+    let is_running = theirs.standing == Standing::Given
+        && mark.is_some_and(|it| !store.notes().of(id).has_expired(it));
+    let has_missed_start = |task: &Task| {
+        is_waiting(task.state())
+            && task.tried_by().is_empty()
+            && failures(task.attempt) <= failures(theirs.attempt)
+    };
+    let follows = is_running && store.get(id).is_some_and(has_missed_start);
+    if follows {
+        copy.note_delay(context, id, None);
+        copy.states().set(id, State::Uncommitted);
+    }
+    follows
 }
 
 /// Whether a task waits in this copy, and has failed again in another one.
@@ -261,6 +288,15 @@ fn retries_of(piece: &Piece) -> HashMap<TaskId, u8> {
         _ => None,
     });
     retries.collect()
+}
+
+/// The marks with which workers report progress.
+fn marks_of(piece: &Piece) -> HashMap<TaskId, u8> {
+    let marks = piece.notes.iter().filter_map(|(id, note)| match note {
+        Note::Progress(mark) => Some((*id, (*mark)?)),
+        _ => None,
+    });
+    marks.collect()
 }
 
 /// The workers that have registered with these tasks, which another owner gave them. A task with

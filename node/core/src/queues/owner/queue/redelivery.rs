@@ -8,6 +8,7 @@ use foldhash::fast::FixedState;
 
 use super::claims::reservation;
 use super::consumers::{Consumers, Lost};
+use super::operations::is_waiting;
 use super::outage::Outage;
 use super::replicated::ReplicatedCopy;
 use super::worker_pool::Worker;
@@ -113,7 +114,9 @@ impl Redelivery {
         }
         for (id, mark) in tasks.into_iter().zip(marks) {
             let state = copy.store().state(id);
-            let is_early = report.is_passed_on || state.is_none_or(|it| it == State::Uncommitted);
+            // A job can still wait in an outdated copy.
+            let is_behind = |it| it == State::Uncommitted || mark.is_some() && is_waiting(it);
+            let is_early = report.is_passed_on || state.is_none_or(is_behind);
             if is_early && self.failed_early.len() < MAX_FAILED_EARLY {
                 let why = failure.why;
                 let known = self
