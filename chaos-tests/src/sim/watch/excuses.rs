@@ -122,7 +122,7 @@ pub enum Excuse {
     ///
     /// One side cannot know the writes of the other.
     GetWhileApart,
-    /// A subscriber gets a value again or a deletion, because nodes were apart or copies are lost.
+    /// A subscriber gets a value again or a deletion: nodes were apart, or copies are away or lost.
     ///
     /// It has seen the other value, and must end with the current one.
     ValueRestored,

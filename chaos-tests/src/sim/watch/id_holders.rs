@@ -80,12 +80,13 @@ impl Watch {
     pub(super) fn was_resent_apart(&self, task: &Task) -> bool {
         let obstacles = |node| self.contacts.between(&[task.by, node], self.now, self.now);
         let is_apart = |it: &Holder| !it.is_gone && obstacles(it.process).were_apart();
-        task.again && (task.id_holders.iter().any(is_apart) || self.are_both_away(task))
+        let holders = task.id_holders.iter().map(|it| it.process);
+        task.again && (task.id_holders.iter().any(is_apart) || self.are_both_away(holders))
     }
 
     /// Whether one node with the id hangs, and another one hangs or has died.
-    fn are_both_away(&self, task: &Task) -> bool {
-        let holders = Vec::from_iter(task.id_holders.iter().map(|it| it.process));
+    pub(super) fn are_both_away(&self, holders: impl Iterator<Item = ProcessId>) -> bool {
+        let holders = Vec::from_iter(holders);
         let hang = |id: &ProcessId| {
             let (from, until) = *self.pauses.get(id)?.last()?;
             (from + HANG <= until && self.now < until + REPAIR).then_some((*id, from..until))

@@ -52,22 +52,10 @@ impl Watch {
         self.trace(|| format!("{by:?} sends {}", self.writes.describe(Some(id))));
         self.writes.sent(id, by, is_kept, self.now);
         let has_met = self.has_met(by.0, self.writes.all[id as usize].attempts[0].by.0);
-        let is_id_away = self.are_holders_away(&self.writes.all[id as usize]);
+        let is_id_away = self.are_both_away(self.writes.holders(&self.writes.all[id as usize]));
         if let Some(attempt) = self.writes.all[id as usize].attempts.last_mut() {
             (attempt.is_at_stranger, attempt.is_id_away) = (!has_met, is_id_away);
         }
-    }
-
-    /// Whether a node with a copy of a write is paused, and another is paused or has just died.
-    fn are_holders_away(&self, write: &Write) -> bool {
-        let holders = Vec::from_iter(self.writes.holders(write));
-        let is_paused = |id: &&ProcessId| {
-            let last = self.pauses.get(*id).and_then(|it| it.last());
-            last.is_some_and(|it| self.now < it.1)
-        };
-        let mut paused = holders.iter().filter(is_paused);
-        let first = paused.next();
-        first.is_some_and(|it| self.health.lacks_repair(*it, &holders)) || paused.next().is_some()
     }
 
     /// A node without a reachable seed forms its own mesh, in which no member may have the rule.
@@ -184,8 +172,12 @@ impl Watch {
                 .contacts
                 .between(&nodes, loser.sent.max(winner.sent), at);
             let is_lost = loser.loss.is_some() || loser.was_ordinary;
+            // The merge undoes a resend that counted as new.
+            let mut resends = loser.attempts.iter().skip(1);
+            let is_undone = loser.sent < winner.sent
+                && resends.any(|it| it.is_id_away && (winner.sent..at).contains(&it.sent));
             Violation
-                .unless(is_lost, Excuse::ValueRestored)
+                .unless(is_lost || is_undone, Excuse::ValueRestored)
                 .unless(obstacles.were_apart(), Excuse::ValueRestored)
         });
         verdicts.min().unwrap_or(Violation)
