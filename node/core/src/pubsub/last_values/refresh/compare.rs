@@ -168,6 +168,11 @@ pub(crate) fn handle_page(
     let Some(request) = is_answer.then(|| requests.remove(&from)).flatten() else {
         return Ok(());
     };
+    // The page can arrive before the first tick after a pause, which was no time without a cut.
+    if context.has_stood_still() {
+        let trust = &mut context.refresh.trust;
+        trust.handle_tick(&context.mesh, &context.peers, context.now);
+    }
     let read = page.partitions.and(&request.partitions);
     let unread = request.unsure.iter().filter(|it| !read.contains(*it));
     context.refresh.doubt(unread);
