@@ -131,6 +131,13 @@ fn nightly_runs_whose_faults_have_no_directed_test_have_no_violation() {
     }
 }
 
+/// A node runs for a moment between two pauses, and a group gets a member. Depends on its path.
+#[test]
+fn a_second_pause_does_not_end_the_wait_for_subscriptions() {
+    let plan = Plan::of_seed(605_033, None);
+    assert_eq!(run(plan, &mut Tables::default()).violations, []);
+}
+
 /// No script reaches this situation. Like the runs above, this one depends on its path.
 #[test]
 fn a_node_without_a_ring_delivers_nothing_from_its_disk() {

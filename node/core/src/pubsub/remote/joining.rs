@@ -23,7 +23,7 @@ pub(crate) struct Joining {
     version: u64,
     /// Since when all members have answered.
     answered_since: Option<Time>,
-    /// Since when publishers are not read.
+    /// While publishers are not read: when this node continued after its last pause.
     paused_since: Option<Time>,
     /// The current input has allowed reading publishers again.
     is_resumed: bool,
@@ -81,7 +81,8 @@ impl Joining {
     pub(crate) fn greet_again(&mut self, context: &mut Context, own: &mut Subscriptions) {
         self.version = own.renew();
         self.answered_since = None;
-        self.paused_since.get_or_insert(context.now);
+        // Each pause restarts the wait: no answer could be read during it.
+        self.paused_since = Some(context.now);
         for peer in context.peers.members_mut() {
             peer.traffic.due.queue_greeting();
             context.outputs.push_back(Output::Link(peer.instance()));
