@@ -144,3 +144,10 @@ fn a_node_without_a_ring_delivers_nothing_from_its_disk() {
     let plan = Plan::in_memory(900_011_106, None).with_disks();
     assert_eq!(run(plan, &mut Tables::default()).violations, []);
 }
+
+/// Both replicas hang, and a page of values waits at a paused node. Depends on its path.
+#[test]
+fn a_page_from_before_a_pause_deletes_no_values() {
+    let plan = Plan::of_seed(605_125, None);
+    assert_eq!(run(plan, &mut Tables::default()).violations, []);
+}
