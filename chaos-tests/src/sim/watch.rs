@@ -6,6 +6,7 @@ mod copies;
 mod delivery;
 mod disks;
 mod excuses;
+mod finished_ids;
 mod gets;
 mod groups;
 mod health;
