@@ -13,9 +13,10 @@ mod placement;
 mod state;
 mod topology;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use foldhash::HashSet;
 use zmesh_gossip::{Member, Standby};
 use zmesh_partition::{Partition, Table};
 
@@ -108,7 +109,7 @@ impl Mesh {
         Self {
             me,
             ring: Arc::new(Ring::new(Table::empty(), HashMap::new())),
-            live: HashSet::new(),
+            live: HashSet::default(),
             oldest: u16::MAX,
             sites: Arc::default(),
             standings: Arc::default(),

@@ -39,9 +39,10 @@ mod stored;
 mod syncs;
 mod topic;
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use foldhash::HashSet;
 use zmesh_gossip::Standby;
 
 use self::claims::Claims;

@@ -17,10 +17,11 @@ use std::collections::BTreeMap;
 
 use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
 use bincode::de::Decoder;
+use bincode::enc::write::SizeWriter;
 use bincode::error::DecodeError;
 use bincode::{Decode, Encode};
 use bytes::Bytes;
-use zmesh_zmtp::frames::{Span, put_header};
+use zmesh_zmtp::frames::{Span, header_bytes, put_header};
 
 pub(crate) use self::batch::RESENT;
 pub use self::batch::{Batch, DIRECT, Header};
@@ -199,11 +200,20 @@ pub enum BadMessage {
 
 /// Encodes a first frame.
 pub fn encode_head(head: &impl Encode, more: bool) -> Vec<u8> {
-    let body = bincode::encode_to_vec(head, config::<MAX_HEAD_BYTES>())
-        .expect("encoding into memory fails only above a limit that the core stays far below");
-    let mut out = Vec::with_capacity(body.len() + 9);
-    put_header(&mut out, more, body.len());
-    out.extend_from_slice(&body);
+    encode_with_spare(head, more, 0)
+}
+
+/// Encodes a first frame into a buffer with exactly `spare` free bytes. A full buffer becomes
+/// `Bytes` without another allocation.
+fn encode_with_spare(head: &impl Encode, more: bool, spare: usize) -> Vec<u8> {
+    const FITS: &str =
+        "encoding into memory fails only above a limit that the core stays far below";
+    let (config, mut size) = (config::<MAX_HEAD_BYTES>(), SizeWriter::default());
+    bincode::encode_into_writer(head, &mut size, config).expect(FITS);
+    let length = size.bytes_written;
+    let mut out = Vec::with_capacity(header_bytes(length) + length + spare);
+    put_header(&mut out, more, length);
+    bincode::encode_into_std_write(head, &mut out, config).expect(FITS);
     out
 }
 

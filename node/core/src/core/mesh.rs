@@ -1,7 +1,5 @@
 //! Feeds the [`Mesh`](crate::mesh::Mesh), and passes its changes to the parts of the core.
 
-use std::collections::HashSet;
-
 use super::Core;
 use crate::mesh::{Instance, LinkEvent, PAUSE, Time, Topology};
 use crate::wire::Carried;
@@ -38,7 +36,7 @@ impl Core {
         }
         self.absences
             .handle_topology(&mut context.mesh, &topology, context.now);
-        let live: &HashSet<Instance> = context.mesh.live();
+        let live = context.mesh.live();
         // With a node of an earlier version, new messages are not kept.
         patterns.router.handle_keeping(context.mesh.all_keep());
         patterns.services.handle_keeping(context.mesh.all_keep());

@@ -5,7 +5,12 @@
 //! With the check value, a node can distinguish an invalid id from one that it no longer knows,
 //! because it was restarted or the client has reconnected.
 
+use std::fmt::Write;
+
 use crate::mesh::mix;
+
+/// The length of the longest id.
+const MAX_BYTES: usize = 46;
 
 /// The parts of an id: the instance of a node, the number there, and the redelivery mark or number
 /// of earlier attempts.
@@ -14,10 +19,13 @@ pub(crate) type Fields = (u64, u64, u8);
 /// Writes an id.
 pub(crate) fn show((node, number, attempt): Fields) -> String {
     let check = check(node, number);
-    match attempt {
-        0 => format!("{node:016x}-{number}-{check:04x}"),
-        again => format!("{node:016x}-{number}-{check:04x}.{again}"),
+    // `format!` would grow the string twice for each request and task.
+    let mut text = String::with_capacity(MAX_BYTES);
+    _ = write!(text, "{node:016x}-{number}-{check:04x}");
+    if attempt > 0 {
+        _ = write!(text, ".{attempt}");
     }
+    text
 }
 
 /// Parses an id. Accepts only what [`show`] writes.

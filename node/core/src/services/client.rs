@@ -1,9 +1,9 @@
 //! A client with a REQ, DEALER or REP socket.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use foldhash::HashMap;
 use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::Span;
 

@@ -3,9 +3,10 @@
 mod worker_pool;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use foldhash::HashMap;
 
 use self::worker_pool::WorkerPool;
 use super::context::Context;

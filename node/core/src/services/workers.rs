@@ -453,7 +453,7 @@ fn write_request(context: &mut Context, worker: ClientId, id: RequestId, body: &
     if client.sender == Sender::Rep {
         return context.write(worker, &[b""], body);
     }
-    let id = id.to_string();
+    let id = id.show();
     if client.sender == Sender::Router {
         return context.write(worker, &[id.as_bytes(), b""], body);
     }

@@ -1,8 +1,9 @@
 //! State that the parts share: the other nodes, and the messages for them. It makes no decisions.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
+use foldhash::HashSet;
 use zmesh_gossip::Standby;
 use zmesh_partition::Partition;
 
@@ -54,7 +55,7 @@ impl Context {
         Self {
             me,
             now: Time::ZERO,
-            live: HashSet::new(),
+            live: HashSet::default(),
             mesh: Mesh::new(me),
             lost: BTreeSet::new(),
             met_at: None,
@@ -73,7 +74,7 @@ impl Context {
     pub(super) fn set_mesh(&mut self, mesh: &Mesh) -> bool {
         let live = match mesh.all_keep() {
             true => mesh.live().clone(),
-            false => HashSet::new(),
+            false => HashSet::default(),
         };
         if self.may_be_split() || !live.is_subset(&self.live) {
             self.met_at = Some(self.now);

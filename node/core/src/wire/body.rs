@@ -11,9 +11,9 @@ use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
 use bytes::Bytes;
-use zmesh_zmtp::frames::put_header;
+use zmesh_zmtp::frames::{header_bytes, put_header};
 
-use super::{WireError, encode_head};
+use super::{WireError, encode_head, encode_with_spare};
 
 /// Bodies up to this size are copied after the bytes before them, so that one write has fewer
 /// slices.
@@ -89,13 +89,15 @@ pub(super) fn encode<'a>(
         }
     };
     let count = bodies.clone().count();
-    let mut slice = encode_head(head, count > 0);
-    if count > 0 {
-        let lengths = bodies.clone().map(|body| body.len());
-        let copied: usize = lengths.clone().filter(|it| *it <= COPIED_BYTES).sum();
-        slice.reserve_exact(9 + copied);
-        put_header(&mut slice, false, lengths.sum());
+    if count == 0 {
+        put(encode_head(head, false).into());
+        return 0;
     }
+    let lengths = bodies.clone().map(|body| body.len());
+    let length = lengths.clone().sum();
+    let copied: usize = lengths.take_while(|it| *it <= COPIED_BYTES).sum();
+    let mut slice = encode_with_spare(head, true, header_bytes(length) + copied);
+    put_header(&mut slice, false, length);
     for body in bodies {
         if body.len() <= COPIED_BYTES {
             slice.extend_from_slice(body);

@@ -35,11 +35,16 @@ pub struct RequestId {
 
 impl std::fmt::Display for RequestId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&id::show((self.requester, self.number, self.attempt)))
+        f.write_str(&self.show())
     }
 }
 
 impl RequestId {
+    /// The id as workers get it.
+    pub(crate) fn show(self) -> String {
+        id::show((self.requester, self.number, self.attempt))
+    }
+
     /// Reads what `to_string` writes.
     pub fn parse(text: &[u8]) -> Option<Self> {
         let (requester, number, attempt) = id::parse(text)?;

@@ -1,7 +1,9 @@
 //! Outcomes of tasks that a worker reports at another node than the one that gave them. See
 //! [`crate::workers::relay`]. They wait here until the link is ready, so that they go in batches.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
+
+use foldhash::HashSet;
 
 use crate::mesh::{ClientId, Instance};
 use crate::queues::context::Context;

@@ -1,9 +1,8 @@
 //! The outcomes of this node's requests, by service. They are counted here, because the owner of a
 //! service does not see every failure.
 
-use std::collections::HashMap;
-
 use bytes::Bytes;
+use foldhash::HashMap;
 
 use crate::command;
 use crate::memory::compact;

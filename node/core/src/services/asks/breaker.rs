@@ -1,9 +1,8 @@
 //! Circuit breakers (Nygard, *Release It!*): if a service keeps failing, requests to it are refused
 //! for a while. So requesters get an error at once, instead of each waiting for the same failure.
 
-use std::collections::HashMap;
-
 use bytes::Bytes;
+use foldhash::HashMap;
 
 use crate::mesh::Time;
 
