@@ -47,6 +47,7 @@ impl Kept {
             }
             Message::Claim { term, partitions } => {
                 claims.handle_claim(context, copies, offers, from, term, &partitions);
+                owner.syncs_mut().check_acks(context, copies);
             }
             Message::Claimed { term, refused } => {
                 claims.handle_answer(from, term, &refused, now);

@@ -153,6 +153,7 @@ impl Owner {
                 continue;
             };
             if completes {
+                self.syncs.check_acks_of(context, copies, change.partition);
                 self.confirm_offers(context, copies, change.partition);
             }
             self.publish(context, copies, change.partition, change.last);
@@ -285,6 +286,7 @@ impl Owner {
             }
             copies.yield_to(partition, from, term);
             offers.check_at(partition, context.now);
+            self.syncs.check_acks_of(context, copies, partition);
             for record in copies.log(partition).into_iter().flat_map(Log::unpublished) {
                 self.refusals.refuse(context, record);
             }

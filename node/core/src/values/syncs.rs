@@ -122,6 +122,18 @@ impl Syncs {
         self.waiting = waiting;
     }
 
+    /// The same for one partition.
+    pub(super) fn check_acks_of(&mut self, context: &mut Context, copies: &Copies, partition: u16) {
+        let all = (partition, Ack::Done(Instance(0), 0, 0))..=(partition, Ack::Restored);
+        let waiting = self.waiting.range(all).map(|(key, wait)| (*key, *wait));
+        for (key, mut wait) in Vec::from_iter(waiting) {
+            match self.try_ack(context, copies, partition, key.1, &mut wait) {
+                true => self.waiting.remove(&key),
+                false => self.waiting.insert(key, wait),
+            };
+        }
+    }
+
     /// Returns whether an ack is settled.
     fn try_ack(
         &mut self,

@@ -314,9 +314,13 @@ impl InFlight {
         }
     }
 
-    /// A node has refused the records of a partition, because another one owns it.
-    pub(crate) fn handle_elsewhere(&mut self, partition: u16, now: Time) {
-        self.outbox.refuse(partition, now);
+    /// A node has refused the records of a partition, because another one owns it. They go to
+    /// that one at once, if it is known. The same node would only refuse them again.
+    pub(crate) fn handle_elsewhere(&mut self, context: &mut Context, partition: u16) {
+        self.outbox.refuse(partition, context.now);
+        if self.outbox.target(partition) != Some(context.owner_of(partition)) {
+            self.revise(context, partition);
+        }
     }
 
     /// Copies waiting records out of their buffers.

@@ -64,7 +64,9 @@ impl Router {
 
     /// A node has refused messages, because another one owns their partition. They are sent again.
     pub fn handle_elsewhere(&mut self, partition: u16, now: Time) {
-        self.origin.in_flight.handle_elsewhere(partition, now);
+        let context = self.context.at(now);
+        self.origin.in_flight.handle_elsewhere(context, partition);
+        self.propagate();
     }
 
     /// Sends kept messages to a node, behind all earlier messages for it.

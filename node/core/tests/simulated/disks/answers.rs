@@ -1,4 +1,4 @@
-//! Values get their acks although a replica has considered their owner dead for a moment.
+//! Values get their acks although their owner changes, or is considered dead for a moment.
 
 use zmesh_core::mesh::Time;
 use zmesh_core::wire::Carried;
@@ -38,5 +38,28 @@ fn a_replica_keeps_its_ack_for_an_owner_that_it_considers_dead() {
         it.mesh.view_of(other, &[1, 2], &[1, 2]);
         it.mesh.separated.clear();
         assert_eq!(it.read(one), ["$zmesh.published id 0"]);
+    }
+}
+
+#[test]
+fn acks_wait_for_no_timer_when_their_owner_or_replica_changes() {
+    const VALUES: usize = 30;
+    for origin in [1, 2] {
+        let mut it = Stored::new(3);
+        it.stalled = Some(1);
+        for topic in (0..VALUES).map(|it| format!("v{it}")) {
+            let frames = ["$zmesh.publish", &topic, &topic, "x"];
+            it.mesh
+                .send_frames(origin, CLIENT, &frames.map(str::as_bytes));
+        }
+        let early = it.read(origin).len();
+        assert!(early < VALUES);
+        for node in [1, 2, 3] {
+            it.mesh.view_of(node, &[1, 2, 3][..], &[2, 3]);
+        }
+        it.pass_in_steps(10, Time::from_millis(1));
+        let acks = it.mesh.read(origin, CLIENT);
+        assert!(acks.iter().all(|it| it[0] == b"$zmesh.published"));
+        assert_eq!(early + acks.len(), VALUES, "from node {origin}");
     }
 }
