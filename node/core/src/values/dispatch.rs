@@ -168,7 +168,11 @@ impl Kept {
     fn handle_ack(&mut self, from: Instance, stream: u64, count: u64) {
         let (context, copies) = (&mut self.context, &mut self.copies);
         let are_waiting = !self.fetches.is_empty() && !copies.ownership().withheld().is_empty();
-        self.owner.handle_ack(context, copies, from, stream, count);
+        let (owner, claims) = (&mut self.owner, &self.claims);
+        let doubted = owner.handle_ack(context, copies, claims, from, stream, count);
+        if !doubted.is_empty() {
+            self.handle_superseded(from, Vec::from_iter(doubted));
+        }
         if are_waiting {
             self.check_claims();
         }

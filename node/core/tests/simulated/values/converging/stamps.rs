@@ -246,3 +246,54 @@ fn subscribers_do_not_wait_for_the_numbers_of_an_origin_that_has_gone_long_ago()
     subscriber.run(&mut mesh, 6);
     subscriber.check(&state(0..TOPICS, "new"));
 }
+
+#[test]
+fn a_new_replica_does_not_let_a_replaced_owner_publish_after_its_pause() {
+    let (mut mesh, all) = (Nodes::with_clocks([1; 3]), [1, 2, 3, 4]);
+    mesh.join();
+    Settings::keeping(1).apply(&mut mesh, 4);
+    mesh.input(4, Input::Joined);
+    all.iter()
+        .for_each(|it| mesh.view_of(*it, &all[..], &[2, 3]));
+    mesh.run(8);
+    let mut subscriber = Subscriber::new(&mut mesh, 2);
+    subscriber.run(&mut mesh, 2);
+    mesh.attempt(2, "first");
+    let paused = mesh.nodes.remove(&2).expect("it lives");
+    // The third node gets no copy from the new owners.
+    for node in mesh.ids() {
+        mesh.view_of(node, &[1, 3, 4][..], &[1, 4]);
+    }
+    mesh.pass(Time::from_secs(2));
+    mesh.attempt(HERE, "second");
+    mesh.pass(Time::from_secs(1));
+    assert_eq!(mesh.answers(HERE, "busy"), [TOPICS, 0]);
+    for node in mesh.ids() {
+        mesh.view_of(node, &all[..], &[1, 4]);
+    }
+    mesh.nodes.insert(2, paused);
+    mesh.pass(Time::from_millis(300));
+    mesh.update_views();
+    subscriber.run(&mut mesh, 8);
+    for topic in 0..TOPICS {
+        assert_eq!(subscriber.history(&format!("S.{topic}")), ["second"]);
+    }
+    assert_eq!(mesh.answers(2, "timeout").iter().sum::<usize>(), TOPICS);
+}
+
+#[test]
+fn an_owner_that_was_not_replaced_publishes_once_after_its_pause() {
+    let mut mesh = Nodes::with_clocks([1; 3]);
+    let mut subscriber = Subscriber::new(&mut mesh, 2);
+    ALL.iter()
+        .for_each(|it| mesh.view_of(*it, &ALL[..], &[2, 3]));
+    subscriber.run(&mut mesh, 2);
+    mesh.attempt(2, "first");
+    let paused = mesh.nodes.remove(&2).expect("it lives");
+    mesh.pass(Time::from_millis(1500));
+    mesh.nodes.insert(2, paused);
+    subscriber.run(&mut mesh, 5);
+    assert_eq!(mesh.answers(2, "timeout"), [TOPICS, 0]);
+    subscriber.check(&state(0..TOPICS, "first"));
+    assert_eq!(subscriber.received.len(), TOPICS);
+}
