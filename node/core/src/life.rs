@@ -53,7 +53,7 @@ pub enum Event {
 enum Phase {
     /// It waits for gossip and for its disk.
     Starting,
-    /// It has waited for the members' subscriptions since then.
+    /// It has waited for the members' subscriptions since this [`Core::awake_time`].
     Greeting(Time),
     /// It waits for the ring that follows from its role.
     Joined,
@@ -168,12 +168,12 @@ impl Life {
     fn join(&mut self, core: &mut Core, now: Time) -> Option<Event> {
         let members = self.members.as_ref()?;
         if matches!(self.phase, Phase::Starting) && !core.is_restoring() {
-            self.phase = Phase::Greeting(now);
+            self.phase = Phase::Greeting(core.awake_time());
         }
         match self.phase {
             Phase::Greeting(since) => {
                 let is_complete = core.router().may_join(now);
-                (is_complete || now >= since + JOIN_TIMEOUT).then(|| {
+                (is_complete || core.awake_time() >= since + JOIN_TIMEOUT).then(|| {
                     self.phase = Phase::Joined;
                     core.handle(Input::Joined, now);
                     Event::Joined { is_complete }

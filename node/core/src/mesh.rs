@@ -90,6 +90,8 @@ pub struct Mesh {
     /// Live nodes, nodes that are reported dead, and nodes with a link.
     contacts: BTreeMap<Instance, Contact>,
     pause: Option<Pause>,
+    /// The sum of the pauses between inputs.
+    paused: Time,
     /// The record of this node, and when it last had to refute a suspicion.
     record: Option<Arc<Member>>,
     suspected_at: Option<Time>,
@@ -115,6 +117,7 @@ impl Mesh {
             standings: Arc::default(),
             contacts: BTreeMap::new(),
             pause: None,
+            paused: Time::ZERO,
             record: None,
             suspected_at: None,
             received_at: Time::ZERO,
@@ -214,6 +217,19 @@ impl Mesh {
             let contacts = self.contacts.values_mut();
             contacts.for_each(|it| it.excuse(length, now));
         }
+    }
+
+    /// This node has had no input since then. Call it after [`Mesh::handle_deadline`].
+    pub(crate) fn note_gap(&mut self, since: Time, now: Time) {
+        if let Some(pause) = self.pause.filter(|it| it.resumed_at == now) {
+            self.paused += pause.length.min(now - since);
+        }
+    }
+
+    /// The time on a clock that stops while this node is paused. It measures waits for others,
+    /// whose answers a paused node cannot read.
+    pub(crate) fn awake_time(&self, now: Time) -> Time {
+        now.saturating_sub(self.paused)
     }
 
     /// Notices nodes that are silent or unreachable. Call it several times a second.

@@ -172,6 +172,9 @@ impl Disk {
 
     pub(super) fn note_pause(&mut self, length: Time) {
         self.horizon.note_pause(length);
+        if let Some(storage) = &mut self.storage {
+            storage.note_pause(length);
+        }
     }
 
     pub(super) fn note_rules(&mut self, rules: &MeshRules, now: Time) {

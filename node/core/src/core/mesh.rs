@@ -13,8 +13,14 @@ impl Core {
         if now.saturating_sub(before) >= PAUSE {
             self.disk.note_pause(now - before);
             self.context.mesh.handle_deadline(self.next_deadline(), now);
+            self.context.mesh.note_gap(before, now);
             self.patterns.share_mesh(&mut self.context);
         }
+    }
+
+    /// The time of the last input, without this node's pauses.
+    pub(crate) fn awake_time(&self) -> Time {
+        self.context.mesh.awake_time(self.context.now)
     }
 
     pub(super) fn take_link_event(&mut self, peer: Instance, event: LinkEvent) {

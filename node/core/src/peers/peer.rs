@@ -188,6 +188,7 @@ impl<T, A> Peer<T, A> {
     /// This node did not run for this long.
     pub(crate) fn excuse(&mut self, late: Time, now: Time) {
         self.liveness.excuse(late, now);
+        self.unknown_since = self.unknown_since.map(|it| (it + late).min(now));
     }
 
     /// Notices that it is gone or stalled. `is_idle` says that nothing waits to enter the session.

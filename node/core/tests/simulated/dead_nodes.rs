@@ -462,3 +462,18 @@ fn nobody_waits_for_a_dead_process_that_gossip_has_replaced() {
     assert!(!world.mesh.nodes[&3].router().has_member(Instance(BAD)));
     assert_eq!(world.subscribe(1, "P."), (true, 0));
 }
+
+#[test]
+fn a_pause_does_not_end_the_session_with_a_member_that_gossip_has_yet_to_report() {
+    let mut world = World::of(&[1], false);
+    world.mesh.start(2);
+    world.mesh.view_of(2, &[1, 2][..], &[1]);
+    world.pass(500);
+    world.join(2);
+    assert_eq!(world.subscribe(2, "P."), (true, 0));
+    world.mesh.wait(Time::from_secs(7));
+    world.send(1, "P.", 1);
+    world.view(&[1, 2], &[1]);
+    world.pass(4000);
+    world.expect(2, "P.", &[1]);
+}

@@ -309,3 +309,18 @@ fn a_flapping_node_does_not_wait_while_data_lacks_a_steady_replica() {
         assert_eq!(node.pass(1), None);
     }
 }
+
+#[test]
+fn a_pause_does_not_use_up_the_wait_for_the_subscriptions_of_members() {
+    let mut node = Node::new(3);
+    node.pass(1);
+    node.now += JOIN_TIMEOUT;
+    let unused = |_: &Core| -> Connections { panic!("it does not drain") };
+    while let Some(event) = node.life.poll(&mut node.core, unused, node.now) {
+        assert!(!matches!(event, Event::Joined { .. }), "before any input");
+    }
+    node.pass(5);
+    assert!(!node.is_ready);
+    node.pass(6);
+    assert!(node.is_ready);
+}

@@ -75,6 +75,11 @@ impl Start {
             .or(self.waits_until.filter(|_| self.knows_members))
     }
 
+    /// A pause of this node prolongs the wait, because it could hear no member.
+    pub(super) fn note_pause(&mut self, length: Time) {
+        self.waits_until = self.waits_until.map(|it| it + length);
+    }
+
     pub(super) fn note_members(&mut self, now: Time) {
         (self.knows_members, self.check_at) = (true, Some(now));
     }

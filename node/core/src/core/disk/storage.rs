@@ -307,6 +307,12 @@ impl Storage {
         self.is_leaving = true;
     }
 
+    pub(super) fn note_pause(&mut self, length: Time) {
+        if let Phase::Starting(start) = &mut self.phase {
+            start.note_pause(length);
+        }
+    }
+
     /// Takes the next step of the start, or looks for changed groups.
     pub(super) fn handle_timeout(
         &mut self,

@@ -52,8 +52,8 @@ impl Limits {
 #[derive(Debug, Default)]
 pub(crate) struct Subscriptions {
     interest: Interest,
-    /// Subscriptions of group members whose connections have ended, each with the time until which
-    /// they may return.
+    /// Subscriptions of group members whose connections have ended, each with the awake time until
+    /// which they may return.
     absent: BTreeMap<Vec<u8>, Time>,
     /// How long that is for each group.
     absences: Option<RuleSet<Time>>,
@@ -246,7 +246,7 @@ impl Subscriptions {
         let absence = self.absences.as_ref().map_or(ABSENCE, |it| *it.get(name));
         if self
             .absent
-            .insert(name.into(), context.now + absence)
+            .insert(name.into(), context.mesh.awake_time(context.now) + absence)
             .is_some()
         {
             self.release(context, name);
@@ -254,7 +254,8 @@ impl Subscriptions {
     }
 
     /// Removes the subscriptions of group members that have not returned in time.
-    pub(crate) fn release_absent(&mut self, context: &mut Context, by: Time) {
+    pub(crate) fn release_absent(&mut self, context: &mut Context, now: Time) {
+        let by = context.mesh.awake_time(now);
         let over = self.absent.iter().filter(|(_, until)| **until <= by);
         for prefix in Vec::from_iter(over.map(|(prefix, _)| prefix.clone())) {
             self.absent.remove(&prefix);

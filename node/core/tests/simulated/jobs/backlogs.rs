@@ -101,3 +101,15 @@ fn a_backlog_goes_only_when_another_queue_waits_for_its_room() {
     jobs.push(QUEUE, &["waits"]);
     assert_eq!((jobs.backlog_after(2), jobs.counts()[0]), ([0, 1, 1], 2));
 }
+
+#[test]
+fn a_pause_of_the_node_does_not_use_up_the_absence_of_a_member() {
+    let mut jobs = Jobs::new();
+    jobs.leave_one_node();
+    jobs.abandon(&WITH_CREDIT);
+    jobs.mesh.wait(Time::from_secs(40));
+    for _ in 0..2 {
+        jobs.publish();
+        assert_eq!(jobs.backlog_after(35), [2, 0, 0]);
+    }
+}
