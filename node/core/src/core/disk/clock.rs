@@ -104,13 +104,14 @@ impl Clock {
         walls.sort_unstable();
         let others = walls.get(walls.len() / 2).copied().unwrap_or(own);
         let since = |wall: u64| wall.saturating_sub(self.stored_wall);
-        let ran = self.counted(MeshTime::of(stored), mesh, own, now);
+        let agreed_ms = since(own.min(others));
+        let ran = self.counted(MeshTime::of(stored), mesh, agreed_ms, now);
         // The running time jumps when an older mesh joins, so some wall clock must support it.
         let ran = ran.min(since(own.max(others)));
         let witnesses = stored.extension.as_ref().map(|it| &it.witnesses[..]);
         let down = match heard.any(|it| witnesses.unwrap_or_default().contains(&it.0)) {
             true => ran,
-            false => ran.max(since(own.min(others))),
+            false => ran.max(agreed_ms),
         };
         self.opened.elapsed = self.opened.elapsed.saturating_add(down);
         // Unless it is confirmed, the wall clock must not count this time again.
@@ -120,17 +121,14 @@ impl Clock {
     }
 
     /// The running time since the last write. A member cannot tell its pause from a jump of its
-    /// clocks, so pauses count only as far as this node's wall clock agrees, if that is of any use.
-    fn counted(&self, stored: MeshTime, mesh: MeshTime, own_wall: u64, now: Time) -> u64 {
+    /// clocks, so pauses count only as far as the wall clocks agree.
+    fn counted(&self, stored: MeshTime, mesh: MeshTime, agreed_ms: u64, now: Time) -> u64 {
         let ran = self.at_opening(mesh.ms, now).saturating_sub(stored.ms);
-        if own_wall.saturating_add(TOLERANCE_MS) < self.stored_wall {
-            return ran;
-        }
         let awake = self.at_opening(mesh.awake_ms(), now);
         let awake = awake.saturating_sub(stored.awake_ms());
         // A short pause goes unnoticed.
         let certain = awake.saturating_sub(millis(PAUSE));
-        ran.min(certain.max(own_wall.saturating_sub(self.stored_wall)))
+        ran.min(certain.max(agreed_ms))
     }
 
     fn at_opening(&self, ms: u64, now: Time) -> u64 {

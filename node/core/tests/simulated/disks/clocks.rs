@@ -52,15 +52,34 @@ fn a_merge_restores_the_delays_that_a_node_has_ended_alone() {
 #[test]
 fn a_running_node_tells_the_time_to_one_that_it_has_never_met() {
     for is_ahead in [true, false] {
-        let mut stored = delayed(1);
+        let mut stored = Stored::new(1);
+        stored.send(1, &["$zmesh.push-later", "1", "jobs", "200000", "task"]);
         let table = stored.kill(1);
         stored.start(Table::new());
-        stored.pass_in_steps(24, DAY / 48);
+        stored.pass(100);
         stored.wall = if is_ahead { stored.wall + 2 * DAY } else { DAY };
         let node = stored.start(table);
-        assert_eq!(stored.state(node).0, WAITING);
-        stored.pass_in_steps(25, DAY / 48);
-        assert_eq!(stored.state(node).0, DUE);
+        assert_eq!(stored.state(node).0, [0, 1]);
+        stored.pass(100);
+        assert_eq!(stored.state(node).0, [1, 0]);
+    }
+}
+
+#[test]
+fn a_wrong_wall_clock_confirms_no_jump_of_a_member() {
+    for is_ahead in [true, false] {
+        let mut stored = delayed(1);
+        let table = stored.kill(1);
+        let member = stored.start(Table::new());
+        stored.pass_in_steps(1, 2 * DAY);
+        if is_ahead {
+            let right = stored.wall + stored.mesh.now - 2 * DAY;
+            stored.mesh.input(member, Input::Clock(right));
+        } else {
+            stored.wall = DAY;
+        }
+        let node = stored.start(table);
+        assert_eq!(stored.state(node).0, WAITING, "ahead: {is_ahead}");
     }
 }
 
