@@ -49,8 +49,8 @@ pub(super) struct Claims {
     asked_at: Time,
     /// When the last piece of an answer arrived.
     received_at: Time,
-    /// When a node whose answer is missing last sent a piece for a replica.
-    busy_at: Time,
+    /// The awake time of that, or of a later piece for a replica from an awaited node.
+    heard_at: Time,
     patience: Time,
     refused: PartitionSet,
     /// When refused partitions are claimed again.
@@ -103,6 +103,7 @@ impl Claims {
         self.refused = PartitionSet::default();
         self.waiting = context.live.iter().copied().collect();
         (self.received_at, self.patience) = (context.now, PATIENCE);
+        self.heard_at = context.awake_time();
         (self.coordinator, self.asked_at) = (polls::coordinator(context), context.now);
         let (term, partitions) = (self.current, self.partitions.clone());
         match self.coordinator {
@@ -157,11 +158,11 @@ impl Claims {
     }
 
     /// A node has sent a piece of its copy. Its answer also waits behind those for a replica.
-    pub(super) fn note_piece(&mut self, from: Instance, is_offer: bool, now: Time) {
+    pub(super) fn note_piece(&mut self, context: &Context, from: Instance, is_offer: bool) {
         if self.coordinator.is_none() && self.waiting.contains(&from) {
-            match is_offer {
-                true => self.received_at = now,
-                false => self.busy_at = now,
+            self.heard_at = context.awake_time();
+            if is_offer {
+                self.received_at = context.now;
             }
         }
     }
@@ -169,15 +170,15 @@ impl Claims {
     /// A node has answered.
     pub(super) fn handle_answer(
         &mut self,
+        context: &Context,
         from: Instance,
         term: u64,
         refused: &PartitionSet,
-        now: Time,
     ) {
         if term != self.current || !self.waiting.remove(&from) {
             return;
         }
-        self.received_at = now;
+        (self.received_at, self.heard_at) = (context.now, context.awake_time());
         for partition in refused.iter() {
             self.refused.insert(partition);
         }
@@ -200,7 +201,7 @@ impl Claims {
 
     /// The partitions that no node has refused, once all living nodes have answered.
     fn take_granted(&mut self, context: &Context) -> Option<PartitionSet> {
-        let is_silent = context.now >= self.received_at.max(self.busy_at) + CUT_OFF;
+        let is_silent = context.awake_time() >= self.heard_at + CUT_OFF;
         self.waiting
             .retain(|node| context.live.contains(node) && !is_silent);
         if self.partitions.is_empty() || !self.waiting.is_empty() {

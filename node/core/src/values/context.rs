@@ -70,6 +70,11 @@ impl Context {
         }
     }
 
+    /// The current [`Mesh::awake_time`].
+    pub(super) fn awake_time(&self) -> Time {
+        self.mesh.awake_time(self.now)
+    }
+
     /// Replaces the mesh. Returns whether the live nodes or the ring have changed.
     pub(super) fn set_mesh(&mut self, mesh: &Mesh) -> bool {
         let live = match mesh.all_keep() {

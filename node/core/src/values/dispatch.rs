@@ -50,7 +50,7 @@ impl Kept {
                 owner.syncs_mut().check_acks(context, copies);
             }
             Message::Claimed { term, refused } => {
-                claims.handle_answer(from, term, &refused, now);
+                claims.handle_answer(context, from, term, &refused);
                 self.check_claims();
             }
             Message::Elsewhere(partition) => context.output(Inner::Elsewhere(partition | KEPT)),
@@ -141,7 +141,7 @@ impl Kept {
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         let (owner, offers, incoming) = (&mut self.owner, &mut self.offers, &mut self.incoming);
         let (partition, offer, end) = (piece.partition, piece.offer, piece.end.take());
-        self.claims.note_piece(from, offer.is_some(), context.now);
+        self.claims.note_piece(context, from, offer.is_some());
         if offer.is_none() {
             offers.note_piece(from, context.now);
         }
@@ -155,7 +155,7 @@ impl Kept {
         };
         self.claims.note_term(whole.end.term);
         let is_claimed = self.claims.contains(partition);
-        let is_skipped = self.room.skip(copies, &mut whole, context.now);
+        let is_skipped = self.room.skip(copies, &mut whole, context.awake_time());
         match offer {
             Some(offer) => {
                 let offer = (!is_skipped).then_some(offer);

@@ -35,6 +35,7 @@ struct Skipped {
     bytes: usize,
     /// The sender of the copy with that size.
     from: Option<Instance>,
+    /// The awake time of the last offer or request.
     at: Time,
     /// The live nodes whose offers did not fit. Any of them can have the newest values.
     holders: BTreeSet<Instance>,
@@ -96,7 +97,7 @@ impl Room {
     }
 
     /// Removes the values from a copy if they do not fit. Returns whether it has done so.
-    pub(super) fn skip(&mut self, copies: &mut Copies, whole: &mut Whole, now: Time) -> bool {
+    pub(super) fn skip(&mut self, copies: &mut Copies, whole: &mut Whole, awake: Time) -> bool {
         // The first release keeps nothing that it has handed off.
         if self.memory.is_none() && self.skipped.is_empty() || whole.is_converted {
             return false;
@@ -108,7 +109,7 @@ impl Room {
         if !fits {
             whole.contents = Contents::default();
             let it = self.skipped.entry(partition).or_default();
-            (it.bytes, it.at, it.has_fitted) = (bytes, now, false);
+            (it.bytes, it.at, it.has_fitted) = (bytes, awake, false);
             it.from = Some(whole.from);
             it.holders.extend((!whole.is_replica).then_some(whole.from));
         } else if let Some(it) = self.skipped.get_mut(&partition) {
@@ -132,7 +133,7 @@ impl Room {
 
     /// Asks for the replicas that fit by now, and forgets the partitions that need nothing.
     pub(super) fn check(&mut self, context: &mut Context, copies: &mut Copies) {
-        let (mut free, now) = (self.free(copies, true), context.now);
+        let (mut free, now) = (self.free(copies, true), context.awake_time());
         self.skipped.retain(|partition, it| {
             // Only the owner in the ring gets offers.
             let is_mine = context.mine.contains(*partition);

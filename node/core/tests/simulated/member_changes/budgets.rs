@@ -48,6 +48,10 @@ fn filled(nodes: u64, room: usize) -> Mesh<Core> {
 /// The number of intact values, unless the get fails.
 fn get(mesh: &mut Mesh<Core>, node: u64) -> Option<usize> {
     mesh.send_frames(node, CLIENT, &[b"$zmesh.get", b"v"]);
+    read_get(mesh, node)
+}
+
+fn read_get(mesh: &mut Mesh<Core>, node: u64) -> Option<usize> {
     let mut answers = Vec::new();
     for _ in 0..30 {
         mesh.pass(SECOND / 2);
@@ -178,4 +182,31 @@ fn an_offer_that_has_shrunk_to_fit_makes_its_partition_readable() {
     (1..=2).for_each(|node| set_keep(&mut mesh, node, 1, 70));
     mesh.pass(10 * SECOND);
     assert_eq!(get(&mut mesh, 1), Some(TOPICS));
+}
+
+/// Both nodes are paused, and the link to the second one needs five more seconds. Returns a get.
+fn get_after_pause(mesh: &mut Mesh<Core>, seconds: u32) -> Option<usize> {
+    mesh.separated.insert((1, 2));
+    mesh.wait(seconds * SECOND);
+    mesh.send_frames(2, CLIENT, &[b"$zmesh.get", b"v"]);
+    mesh.pass(5 * SECOND);
+    mesh.separated.clear();
+    read_get(mesh, 2)
+}
+
+#[test]
+fn a_pause_does_not_end_the_wait_for_the_answers_to_a_claim() {
+    let mut mesh = filled(1, 70);
+    join(&mut mesh);
+    assert_eq!(get_after_pause(&mut mesh, 25), Some(TOPICS));
+}
+
+#[test]
+fn a_pause_does_not_end_the_wait_for_values_that_did_not_fit() {
+    let mut mesh = filled(1, 70);
+    join(&mut mesh);
+    limit(&mut mesh, 2, 5, false);
+    mesh.input(2, Input::Memory(Some(30 * SIZE)));
+    mesh.pass(10 * SECOND);
+    assert_eq!(get_after_pause(&mut mesh, 700), None);
 }
