@@ -67,19 +67,21 @@ fn a_running_node_tells_the_time_to_one_that_it_has_never_met() {
 
 #[test]
 fn a_wrong_wall_clock_confirms_no_jump_of_a_member() {
-    for is_ahead in [true, false] {
-        let mut stored = delayed(1);
+    // After a longer jump, the member would take its right wall clock to be behind its disk.
+    for (is_ahead, jump) in [(true, Time::from_secs(55)), (false, 2 * DAY)] {
+        let mut stored = Stored::new(1);
+        stored.send(1, &["$zmesh.push-later", "1", "jobs", "55000", "task"]);
         let table = stored.kill(1);
         let member = stored.start(Table::new());
-        stored.pass_in_steps(1, 2 * DAY);
+        stored.pass_in_steps(1, jump);
         if is_ahead {
-            let right = stored.wall + stored.mesh.now - 2 * DAY;
+            let right = stored.wall + stored.mesh.now - jump;
             stored.mesh.input(member, Input::Clock(right));
         } else {
             stored.wall = DAY;
         }
         let node = stored.start(table);
-        assert_eq!(stored.state(node).0, WAITING, "ahead: {is_ahead}");
+        assert_eq!(stored.state(node).0, [0, 1], "ahead: {is_ahead}");
     }
 }
 

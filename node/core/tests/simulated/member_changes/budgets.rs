@@ -198,7 +198,8 @@ fn get_after_pause(mesh: &mut Mesh<Core>, seconds: u32) -> Option<usize> {
 fn a_pause_does_not_end_the_wait_for_the_answers_to_a_claim() {
     let mut mesh = filled(1, 70);
     join(&mut mesh);
-    assert_eq!(get_after_pause(&mut mesh, 25), Some(TOPICS));
+    assert_eq!(get_after_pause(&mut mesh, 25), None);
+    assert_eq!(get(&mut mesh, 2), Some(TOPICS));
 }
 
 #[test]
