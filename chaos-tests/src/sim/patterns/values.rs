@@ -92,7 +92,11 @@ impl Writer {
         self.next[topic] += 1;
         node.outside.watch.value_written(node.process, topic, value);
         let body = value.map(u32::to_be_bytes).concat();
+        let refused = node.core.refused_values();
         node.send(&[VALUES[topic].as_bytes(), &body]);
+        if node.core.refused_values() == refused {
+            node.outside.watch.value_accepted(topic);
+        }
     }
 }
 

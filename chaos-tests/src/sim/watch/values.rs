@@ -98,10 +98,14 @@ impl Watch {
     /// A publisher sends a message.
     pub fn value_written(&mut self, origin: ProcessId, topic: usize, value: Value) {
         self.values.sent.insert((topic, value), (self.now, origin));
-        self.values.written[topic] |= self.calm;
         if !self.may_know_rule(origin) {
             self.values.ordinary.insert((topic, value));
         }
+    }
+
+    /// A node has not refused a message, so it replaces a lost value.
+    pub fn value_accepted(&mut self, topic: usize) {
+        self.values.written[topic] |= self.calm;
     }
 
     /// Checks a message that a subscriber receives.
@@ -238,5 +242,38 @@ impl Watch {
                 });
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zmesh_core::mesh::ClientId;
+
+    use super::super::health::{Exit, Sight};
+    use super::*;
+
+    /// Whether only one of two subscribers may have a lost value, after another one was sent.
+    fn may_differ(is_accepted: bool, has_waited: bool) -> bool {
+        let (mut watch, [dead, live]) = (Watch::default(), [1, 2].map(ProcessId));
+        watch.health.observe(&Sight::of_healthy(&[1]), watch.now);
+        watch.values.sent.insert((0, [1, 1]), (watch.now, dead));
+        watch.reads_values((live, ClientId(1)));
+        watch.value_read((live, ClientId(1)), 0, [1, 1]);
+        watch.health.ended(dead, Exit::Abrupt, watch.now);
+        watch.calm = true;
+        watch.reads_values((live, ClientId(2)));
+        watch.value_written(live, 0, [2, 1]);
+        if is_accepted {
+            watch.value_accepted(0);
+        }
+        watch.compare_values(has_waited);
+        watch.violations.is_empty()
+    }
+
+    #[test]
+    fn a_refused_message_does_not_end_the_wait_for_a_lost_value() {
+        assert!(may_differ(false, false));
+        assert!(!may_differ(false, true));
+        assert!(!may_differ(true, false));
     }
 }
