@@ -44,6 +44,7 @@ impl Queues {
             Message::TellRegistrations => {
                 workers.send_registrations(context, from);
                 owner.handle_linked_back(context, from);
+                pushes.handle_linked_back(context, from);
             }
             Message::Give {
                 queue,

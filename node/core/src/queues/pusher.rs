@@ -261,6 +261,14 @@ impl Pushes {
         }
     }
 
+    /// A node has a new link to this one. Its answers may be lost, and it cannot repeat those for
+    /// queues that it has forgotten since.
+    pub(super) fn handle_linked_back(&mut self, context: &mut Context, peer: Instance) {
+        for (queue, outgoing) in &mut self.queues {
+            outgoing.repeat_last_for(context, queue, peer);
+        }
+    }
+
     /// An owner reports that tasks are missing.
     pub(super) fn handle_missing(&mut self, context: &mut Context, from: Instance, queue: &Bytes) {
         if let Some(outgoing) = self.queues.get_mut(queue) {

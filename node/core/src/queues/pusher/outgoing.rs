@@ -170,6 +170,21 @@ impl Outgoing {
         }
     }
 
+    /// Resends the last task in flight, if this node is the owner. An owner that no longer knows
+    /// the earlier ones then asks for them.
+    pub(super) fn repeat_last_for(&mut self, context: &mut Context, queue: &Bytes, node: Instance) {
+        if self.owner != node || self.sent == 0 {
+            return;
+        }
+        self.sent -= 1;
+        let task = &mut self.tasks[self.sent].task;
+        task.again = true;
+        self.sent_bytes -= task.body.len();
+        let before = self.tasks.range(..self.sent).next_back();
+        self.last = before.map_or(0, |it| it.task.number);
+        self.send(context, queue);
+    }
+
     /// Sends the tasks to the queue's owner, if that is a new one.
     pub(super) fn follow_owner(&mut self, context: &mut Context, queue: &Bytes) {
         let owner = context.owner_of(queue);

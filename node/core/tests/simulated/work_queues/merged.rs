@@ -330,3 +330,26 @@ fn a_task_that_has_overtaken_a_handoff_stays_behind_it_when_the_new_owner_dies()
         assert_eq!(String::from_iter(bodies), "abcd", "{has_arrived}");
     }
 }
+
+#[test]
+fn a_lost_ack_is_replaced_after_its_queue_has_moved_away_and_back() {
+    for count in 1..=3 {
+        let (mut net, [owner, replica, pusher]) = three("jobs");
+        (0..count).for_each(|_| net.push(pusher, 1, "jobs", b"a"));
+        net.carry(pusher, owner);
+        // The pusher's node sees none of these changes.
+        let (live, members) = (without(&net, pusher), BTreeSet::from([replica]));
+        for node in [owner, replica] {
+            net.view_of(node, &live, &members);
+        }
+        net.pass(seconds(5));
+        assert_eq!(net.nodes[&pusher].stats().uncommitted, count);
+        for node in [owner, replica] {
+            net.view(node, &nodes(3));
+            net.link(node, pusher);
+        }
+        net.pass(seconds(5));
+        assert_eq!(net.nodes[&pusher].stats().uncommitted, 0);
+        assert_eq!(net.nodes[&owner].stats().ready, count);
+    }
+}
