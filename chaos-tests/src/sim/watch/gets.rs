@@ -131,8 +131,23 @@ impl Watch {
             Excuse::ValueRestored => self.why_not_merged(get, it, [earlier, later]),
             _ => cause.into(),
         });
+        let is_by_clock = is_by_clock || may_differ && self.may_backdate(&nodes, earlier, later);
         let by_clock = Violation.unless(is_by_clock, Excuse::ClocksWhileApart);
         by_resend.fold(by_clock, Verdict::min)
+    }
+
+    /// Whether a write was resent to nodes that knew neither its id nor the clock of an earlier
+    /// write. Of all its attempts, the one with the lowest stamp counts.
+    fn may_backdate(&self, nodes: &[ProcessId], earlier: &Write, later: &Write) -> bool {
+        let stamped = earlier.acked.unwrap_or(self.now);
+        let is_shared = self.share_clock(nodes, earlier.sent, stamped, later);
+        self.unrecognized(later).any(|(it, _)| {
+            let until = it.acked.unwrap_or(it.sent + TRANSIT);
+            let is_apart =
+                it.is_id_away || self.contacts.between(nodes, it.sent, until).were_apart();
+            let mut pairs = earlier.attempts.iter().map(|one| [one.by.0, it.by.0]);
+            is_apart && (!is_shared || pairs.all(|ids| self.contacts.were_strangers(ids, it.sent)))
+        })
     }
 
     /// Why no merge has undone a resend that its owner could not recognize.
@@ -215,5 +230,41 @@ impl Watch {
             .flat_map(|it| self.contacts.owners(*it, partition, since));
         let owners = owners.filter_map(|it| self.process_of(it));
         owners.chain(nodes.iter().copied()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zmesh_core::mesh::ClientId;
+
+    use super::*;
+    use crate::sim::network::HostId;
+
+    /// Node 1 acks two values, and a new node 2 starts. Judges a get that finds the first value,
+    /// after the second was resent to this node.
+    fn verdict(resent_to: u32, obstacle: Obstacle, skew: Time) -> Verdict {
+        let (mut watch, at) = (Watch::default(), Time::from_secs);
+        (1..=2).for_each(|it| watch.contacts.began(ProcessId(it), HostId(it as u16)));
+        watch.writes.note_clock(ProcessId(1), skew, at(0));
+        watch.writes.note_clock(ProcessId(2), Time::ZERO, at(29));
+        watch.contacts.note([1, 2].map(HostId), obstacle, at(29));
+        let [old, new] = [10, 20].map(|it| watch.writes.add(0, false, at(it)));
+        for (id, node, second) in [(old, 1, 10), (new, 1, 20), (new, resent_to, 30)] {
+            let by = (ProcessId(node), ClientId(1));
+            watch.writes.sent(id, by, true, at(second));
+            watch.writes.answered(id, by, true, at(second));
+        }
+        watch.now = at(60);
+        watch.missing((ProcessId(1), watch.now), 0, Some(old))[0].0
+    }
+
+    #[test]
+    fn a_resend_backdates_its_value_only_at_a_node_that_is_apart_with_another_clock() {
+        let (skew, excused) = (Time::from_secs(60), Excuse::ClocksWhileApart);
+        assert_eq!(verdict(2, Obstacle::Split, skew), excused.into());
+        assert_eq!(verdict(2, Obstacle::Absence, skew), excused.into());
+        assert_eq!(verdict(2, Obstacle::Split, Time::ZERO), Violation);
+        assert_eq!(verdict(2, Obstacle::Delay, skew), Violation);
+        assert_eq!(verdict(1, Obstacle::Split, skew), Violation);
     }
 }
