@@ -22,6 +22,7 @@ mod dispatch;
 mod log;
 mod offers;
 mod older;
+mod overdue;
 mod owner;
 mod ownership;
 mod pages;

@@ -147,6 +147,10 @@ impl Claims {
 
     /// Repeats questions that were not answered.
     pub(super) fn ask_again(&mut self, context: &mut Context) {
+        let awake = context.awake_time();
+        for (node, question) in context.overdue.check(&context.mesh, awake) {
+            context.send(node, question);
+        }
         let last = self.asked_at.max(self.received_at);
         let is_lost = self.coordinator.is_some_and(|it| !context.mesh.is_live(it));
         if is_lost || context.now.saturating_sub(last) >= RETRY_AFTER {
@@ -185,7 +189,7 @@ impl Claims {
     }
 
     /// Makes this node the owner of the partitions that are granted by now, and returns them.
-    pub(super) fn take_over(&mut self, context: &Context, copies: &mut Copies) -> PartitionSet {
+    pub(super) fn take_over(&mut self, context: &mut Context, copies: &mut Copies) -> PartitionSet {
         let Some(granted) = self.take_granted(context) else {
             return PartitionSet::default();
         };
@@ -200,10 +204,19 @@ impl Claims {
     }
 
     /// The partitions that no node has refused, once all living nodes have answered.
-    fn take_granted(&mut self, context: &Context) -> Option<PartitionSet> {
-        let is_silent = context.awake_time() >= self.heard_at + CUT_OFF;
-        self.waiting
-            .retain(|node| context.live.contains(node) && !is_silent);
+    fn take_granted(&mut self, context: &mut Context) -> Option<PartitionSet> {
+        let awake = context.awake_time();
+        self.waiting.retain(|node| context.live.contains(node));
+        if awake >= self.heard_at + CUT_OFF {
+            for node in std::mem::take(&mut self.waiting) {
+                // An older node cannot confirm its offers.
+                if self.is_open() && context.mesh.speaks_13(node) {
+                    context
+                        .overdue
+                        .add(node, self.current, &self.partitions, awake);
+                }
+            }
+        }
         if self.partitions.is_empty() || !self.waiting.is_empty() {
             return None;
         }

@@ -70,7 +70,7 @@ impl Kept {
                 copies.values_mut().merge_overwritten(partition, &topics);
             }
             Message::AskOffered(number, asked) => self.handle_ask_offered(from, number, &asked),
-            Message::Offered(number) => self.roll_call.handle_answer(from, number),
+            Message::Offered(number) => self.handle_offered(from, number),
             Message::Park => offers.require_parking(),
             Message::Locate { .. }
             | Message::Located { .. }
@@ -87,6 +87,11 @@ impl Kept {
         {
             self.context.send(from, Message::Offered(number));
         }
+    }
+
+    fn handle_offered(&mut self, from: Instance, number: u64) {
+        self.roll_call.handle_answer(from, number);
+        self.context.overdue.handle_answer(from, number);
     }
 
     fn handle_ask_finished(&mut self, from: Instance, partitions: &PartitionSet) {
