@@ -44,6 +44,8 @@ pub(super) struct Clock {
     opened_at: Time,
     /// The wall clock of the disk's last write.
     stored_wall: u64,
+    /// For how long the node has seemed paused since `opened_at`.
+    paused: Time,
     /// What the wall clocks of the members have shown at `opened_at`.
     walls: BTreeMap<Instance, u64>,
 }
@@ -58,6 +60,7 @@ impl Clock {
             opened,
             opened_at: now,
             stored_wall: opened.wall,
+            paused: Time::ZERO,
             walls: BTreeMap::new(),
         }
     }
@@ -71,9 +74,14 @@ impl Clock {
         }
     }
 
+    pub(super) fn note_pause(&mut self, length: Time) {
+        self.paused += length;
+    }
+
     /// Whether this node's wall clock is behind its disk, so that nobody should believe it.
     pub(super) fn is_behind(&self, wall: Time, now: Time) -> bool {
-        let wall = self.at_opening(millis(wall), now);
+        // A pause can be a jump of the monotonic clock, which a correct wall clock does not follow.
+        let wall = self.at_opening(millis(wall + self.paused), now);
         wall.saturating_add(TOLERANCE_MS) < self.stored_wall.min(self.opened.wall)
     }
 

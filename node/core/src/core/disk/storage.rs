@@ -308,6 +308,7 @@ impl Storage {
     }
 
     pub(super) fn note_pause(&mut self, length: Time) {
+        self.clock.note_pause(length);
         if let Phase::Starting(start) = &mut self.phase {
             start.note_pause(length);
         }

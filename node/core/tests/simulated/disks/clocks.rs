@@ -67,8 +67,8 @@ fn a_running_node_tells_the_time_to_one_that_it_has_never_met() {
 
 #[test]
 fn a_wrong_wall_clock_confirms_no_jump_of_a_member() {
-    // After a longer jump, the member would take its right wall clock to be behind its disk.
-    for (is_ahead, jump) in [(true, Time::from_secs(55)), (false, 2 * DAY)] {
+    let (short, long) = (Time::from_secs(55), 2 * DAY);
+    for (is_ahead, jump) in [(true, short), (true, long), (false, long)] {
         let mut stored = Stored::new(1);
         stored.send(1, &["$zmesh.push-later", "1", "jobs", "55000", "task"]);
         let table = stored.kill(1);
@@ -81,7 +81,7 @@ fn a_wrong_wall_clock_confirms_no_jump_of_a_member() {
             stored.wall = DAY;
         }
         let node = stored.start(table);
-        assert_eq!(stored.state(node).0, [0, 1], "ahead: {is_ahead}");
+        assert_eq!(stored.state(node).0, [0, 1], "ahead: {is_ahead}, {jump:?}");
     }
 }
 
