@@ -132,7 +132,7 @@ impl World {
         }
         self.watch.note_wall(process.id, wall);
         if is_new(process, self.now) {
-            (self.watch.writes).note_clock(process.id, process.wall_error(), self.now);
+            (self.watch.writes).note_clock(process.id, process.wall(), self.now);
         }
     }
 }

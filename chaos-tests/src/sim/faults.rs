@@ -358,9 +358,7 @@ impl World {
                 // After a clock jump, many time-outs are due at once. They do not count as late.
                 process.freeze(self.now);
                 self.watch.excuse_silence(id, self.now);
-                self.watch
-                    .writes
-                    .note_clock(id, process.wall_error(), self.now);
+                self.watch.writes.note_clock(id, process.wall(), self.now);
             }
         }
         self.agenda.add(self.now, Event::Wake(id));

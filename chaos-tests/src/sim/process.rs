@@ -176,9 +176,9 @@ impl Process {
         })
     }
 
-    /// How far its wall clock is from the world's time.
-    pub fn wall_error(&self) -> Time {
-        (self.wall + self.ahead).abs_diff(CORRECT)
+    /// What its wall clock would show at the world's time zero, with all jumps.
+    pub fn wall(&self) -> Time {
+        self.wall + self.ahead
     }
 
     /// Sets its wall clock, by what that would show at the world's time zero.

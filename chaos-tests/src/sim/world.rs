@@ -208,11 +208,11 @@ impl World {
             process.gossiper.quiet = Quiet::Lossless;
             data.links.quiet = true;
         }
-        let (node, ahead) = (process.node, process.wall_error());
+        let (node, wall) = (process.node, process.wall());
         self.processes.insert(id, process);
         self.watch.began(id, Instance(nonce), node);
         self.watch.contacts.began(id, host);
-        self.watch.writes.note_clock(id, ahead, self.now);
+        self.watch.writes.note_clock(id, wall, self.now);
         if !self.plan.site.topic_rules(host, 1).is_empty() {
             self.watch.keeps_values(id);
         }

@@ -137,7 +137,7 @@ impl Watch {
     }
 
     /// Whether a write was resent to nodes that knew neither its id nor the clock of an earlier
-    /// write. Of all its attempts, the one with the lowest stamp counts.
+    /// write, and can have got a lower stamp than that. Of all its attempts, the lowest counts.
     fn may_backdate(&self, nodes: &[ProcessId], earlier: &Write, later: &Write) -> bool {
         let stamped = earlier.acked.unwrap_or(self.now);
         let is_shared = self.share_clock(nodes, earlier.sent, stamped, later);
@@ -146,7 +146,10 @@ impl Watch {
             let is_apart =
                 it.is_id_away || self.contacts.between(nodes, it.sent, until).were_apart();
             let mut pairs = earlier.attempts.iter().map(|one| [one.by.0, it.by.0]);
-            is_apart && (!is_shared || pairs.all(|ids| self.contacts.were_strangers(ids, it.sent)))
+            let skew = self.writes.clock_lead(stamped) + self.writes.clock_lag(until);
+            it.sent <= stamped + skew
+                && is_apart
+                && (!is_shared || pairs.all(|ids| self.contacts.were_strangers(ids, it.sent)))
         })
     }
 
@@ -166,7 +169,7 @@ impl Watch {
     fn share_clock(&self, nodes: &[ProcessId], from: Time, until: Time, later: &Write) -> bool {
         let is_origin = |id| later.attempts.iter().any(|it| it.by.0 == id);
         let mut changes = self.writes.clock_changes.iter();
-        let changed = changes.rfind(|(at, id)| *at <= until || is_origin(*id));
+        let changed = changes.rfind(|(at, id, _)| *at <= until || is_origin(*id));
         let starts = std::iter::successors(changed.map(|it| it.0), |at| Some(*at + REPAIR));
         starts.take_while(|at| *at + REPAIR <= from).any(|at| {
             let mut obstacles = nodes
@@ -238,15 +241,16 @@ mod tests {
     use zmesh_core::mesh::ClientId;
 
     use super::*;
+    use crate::sim::clocks::CORRECT;
     use crate::sim::network::HostId;
 
     /// Node 1 acks two values, and a new node 2 starts. Judges a get that finds the first value,
     /// after the second was resent to this node.
-    fn verdict(resent_to: u32, obstacle: Obstacle, skew: Time) -> Verdict {
+    fn verdict(resent_to: u32, obstacle: Obstacle, walls: [Time; 2]) -> Verdict {
         let (mut watch, at) = (Watch::default(), Time::from_secs);
         (1..=2).for_each(|it| watch.contacts.began(ProcessId(it), HostId(it as u16)));
-        watch.writes.note_clock(ProcessId(1), skew, at(0));
-        watch.writes.note_clock(ProcessId(2), Time::ZERO, at(29));
+        watch.writes.note_clock(ProcessId(1), walls[0], at(0));
+        watch.writes.note_clock(ProcessId(2), walls[1], at(29));
         watch.contacts.note([1, 2].map(HostId), obstacle, at(29));
         let [old, new] = [10, 20].map(|it| watch.writes.add(0, false, at(it)));
         for (id, node, second) in [(old, 1, 10), (new, 1, 20), (new, resent_to, 30)] {
@@ -259,11 +263,17 @@ mod tests {
     }
 
     #[test]
-    fn a_resend_backdates_its_value_only_at_a_node_that_is_apart_with_another_clock() {
-        let (skew, excused) = (Time::from_secs(60), Excuse::ClocksWhileApart);
+    fn a_resend_backdates_its_value_only_at_a_node_that_is_apart_with_a_slower_clock() {
+        let (enough, less) = (Time::from_secs(21), Time::from_secs(19));
+        let (skew, excused) = ([CORRECT + enough, CORRECT], Excuse::ClocksWhileApart);
+        let split = |first, second| verdict(2, Obstacle::Split, [first, second]);
+        assert_eq!(split(CORRECT, CORRECT - enough), excused.into());
+        assert_eq!(split(CORRECT, CORRECT - less), Violation);
+        assert_eq!(split(CORRECT + less, CORRECT), Violation);
+        assert_eq!(split(CORRECT, CORRECT + enough), Violation);
+        assert_eq!(split(CORRECT, CORRECT), Violation);
         assert_eq!(verdict(2, Obstacle::Split, skew), excused.into());
         assert_eq!(verdict(2, Obstacle::Absence, skew), excused.into());
-        assert_eq!(verdict(2, Obstacle::Split, Time::ZERO), Violation);
         assert_eq!(verdict(2, Obstacle::Delay, skew), Violation);
         assert_eq!(verdict(1, Obstacle::Split, skew), Violation);
     }

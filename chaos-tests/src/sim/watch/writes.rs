@@ -9,6 +9,7 @@ use super::health::{Exit, Exposure};
 use super::tasks::ClientAt;
 use super::{Excuse, Verdict};
 use crate::sim::Time;
+use crate::sim::clocks::CORRECT;
 use crate::sim::patterns::state::{STATE, STATES, topic_index};
 use crate::sim::process::ProcessId;
 
@@ -59,22 +60,36 @@ pub struct Writes {
     copies: BTreeMap<ProcessId, [Time; STATES]>,
     /// When each process last received a message of each topic from its origin.
     records: BTreeMap<ProcessId, [Time; STATES]>,
-    /// When a clock has started or jumped, in order, and its process.
-    pub(super) clock_changes: Vec<(Time, ProcessId)>,
-    /// How far any wall clock was ahead of the world's time.
-    fastest: Time,
+    /// When a clock has started or jumped, in order, with its process and its setting.
+    pub(super) clock_changes: Vec<(Time, ProcessId, Time)>,
 }
 
 impl Writes {
-    /// Notes how far the wall clock of a process is ahead of the world's time.
-    pub fn note_clock(&mut self, process: ProcessId, ahead: Time, now: Time) {
-        self.clock_changes.push((now, process));
-        self.fastest = self.fastest.max(ahead);
+    /// Notes what the wall clock of a process would show at the world's time zero.
+    pub fn note_clock(&mut self, process: ProcessId, wall: Time, now: Time) {
+        self.clock_changes.push((now, process, wall));
     }
 
     /// Whether an earlier write can have a later stamp.
     pub(super) fn do_clocks_differ(&self) -> bool {
-        self.fastest > Time::ZERO
+        self.clock_changes.iter().any(|it| it.2 != CORRECT)
+    }
+
+    /// How far a stamp can be ahead at this time. Nodes adopt the highest clock, so leads add up.
+    pub(super) fn clock_lead(&self, at: Time) -> Time {
+        let mut leads = BTreeMap::<ProcessId, Time>::new();
+        for (_, process, wall) in self.clock_changes.iter().filter(|it| it.0 <= at) {
+            let lead = leads.entry(*process).or_default();
+            *lead = wall.saturating_sub(CORRECT).max(*lead);
+        }
+        leads.values().sum()
+    }
+
+    /// How far a stamp can be behind at this time. A new node adopts any clock of its mesh.
+    pub(super) fn clock_lag(&self, at: Time) -> Time {
+        let changes = self.clock_changes.iter().filter(|it| it.0 <= at);
+        let lags = changes.map(|it| CORRECT.saturating_sub(it.2));
+        lags.max().unwrap_or_default()
     }
 
     /// Adds a write that is about to be sent.
