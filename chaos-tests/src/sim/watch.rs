@@ -6,7 +6,6 @@ mod copies;
 mod delivery;
 mod disks;
 mod excuses;
-mod finished_ids;
 mod gets;
 mod groups;
 mod health;

@@ -50,9 +50,6 @@ impl Watch {
         ) = message
         {
             self.note_ids([from, at], queue, piece);
-            for ids in &piece.finished {
-                self.note_finished([from, at], queue, ids);
-            }
         }
         let has_writes = !self.writes.all.is_empty();
         match message {
@@ -218,8 +215,7 @@ impl Watch {
         let Some(finished_at) = task.finished_at else {
             return;
         };
-        let mut nodes = task.nodes();
-        nodes.extend(task.finished_holders.iter().map(|it| it.0));
+        let nodes = task.nodes();
         let obstacles = self.contacts.between(&nodes, self.now, self.now);
         let verdict = Violation
             .unless(obstacles.were_apart(), Excuse::TaskOnBothSides)

@@ -54,8 +54,6 @@ pub(super) struct Task {
     pub(super) is_exposed: bool,
     /// The copies of its message id, except those that were dropped before its last resend.
     pub(super) id_holders: Vec<Holder>,
-    /// The last processes that have sent or received its id as finished, and when.
-    pub(super) finished_holders: Vec<(ProcessId, Time)>,
     /// Whether its owner ended without a complete replica on a live node.
     was_unreplicated: bool,
     /// Its last delivery.
@@ -159,7 +157,6 @@ impl Watch {
             holders: Vec::new(),
             is_exposed: false,
             id_holders: Vec::new(),
-            finished_holders: Vec::new(),
             was_unreplicated: false,
             last: None,
             finished_at: None,
