@@ -1,5 +1,6 @@
 //! Passes each message to the role that handles it.
 
+use bincode::serde::Compat;
 use bytes::Bytes;
 
 use super::failure::Failure;
@@ -35,10 +36,7 @@ impl Queues {
                 change,
             } => replicas.handle_change(context, (from, queue), after, seq, &change),
             Message::Replicated { queue, seq } => owner.handle_ack(context, from, &queue, seq),
-            Message::Replicas(queues) => {
-                let unlisted = replicas.handle_list(context, from, &queues);
-                owner.promote(context, unlisted);
-            }
+            Message::Replicas(queues) => self.handle_replicas(from, &queues),
             Message::Registrations(all) => owner.handle_registrations(context, from, all),
             Message::Registration(one) => owner.handle_registration(context, from, one),
             Message::TellRegistrations => {
@@ -72,7 +70,10 @@ impl Queues {
                 seq,
                 last,
                 piece,
-            } => owner.handle_piece(context, from, &queue, seq, last, piece),
+            } => {
+                owner.adopt_finished(context, replicas, &queue, &piece);
+                owner.handle_piece(context, from, &queue, seq, last, piece);
+            }
             Message::Moved { queue, seq } => owner.handle_moved(context, from, &queue, seq),
             Message::Ids { queue, tasks, .. } => {
                 replicas.handle_ids(context, (from, queue), older::message_ids(tasks));
@@ -84,6 +85,11 @@ impl Queues {
             Message::FinishedIds { queue, ids } => self.handle_finished(&queue, &ids),
             Message::Park => context.parked.require(),
         }
+    }
+
+    fn handle_replicas(&mut self, from: Instance, queues: &[Compat<Bytes>]) {
+        let unlisted = self.replicas.handle_list(&mut self.context, from, queues);
+        self.owner.promote(&mut self.context, unlisted);
     }
 
     fn handle_finished(&mut self, queue: &Bytes, ids: &[FinishedIds]) {

@@ -6,7 +6,7 @@ use super::QueueOwner;
 use crate::mesh::Instance;
 use crate::queues::context::Context;
 use crate::queues::copy::Store;
-use crate::queues::replica::Replica;
+use crate::queues::replica::{Replica, Replicas};
 use crate::wire::queues::{Message, Piece};
 
 impl QueueOwner {
@@ -29,6 +29,27 @@ impl QueueOwner {
         }
         owned.note_piece(from, seq, last, context.now);
         self.advance(context, queue);
+    }
+
+    /// Merges the finished ids of each replica at this node that knows better than a piece. The
+    /// hand-off of that replica's owner would bring them only after workers have got the tasks.
+    pub(in crate::queues) fn adopt_finished(
+        &mut self,
+        context: &mut Context,
+        replicas: &Replicas,
+        queue: &Bytes,
+        piece: &Piece,
+    ) {
+        for (replica, _) in replicas.of_queue(queue) {
+            let own = self.copy_of(queue);
+            let would_return = |id| {
+                replica.finished.contains(id) && own.is_none_or(|it| !it.finished.contains(id))
+            };
+            if piece.tasks.iter().map(|it| it.task.id).any(would_return) {
+                let finished = replica.finished.export(context.now).into_iter();
+                self.merge(context, queue, finished.map(Piece::of_finished));
+            }
+        }
     }
 
     /// The next owner and its replica have a piece.

@@ -7,9 +7,13 @@ use bytes::Bytes;
 use zmesh_core::mesh::{ClientId, Instance, LinkEvent};
 use zmesh_core::names::groups;
 use zmesh_core::queues::Limits;
-use zmesh_core::wire::queues::Message;
+use zmesh_core::wire::Body;
+use zmesh_core::wire::queues::{
+    Carried, Change, Entry, FinishedIds, Message, Piece, Standing, TaskId,
+};
 
 use super::net::{Net, nodes, owners};
+use crate::support::message;
 
 const WORKER: u32 = 7;
 
@@ -352,4 +356,73 @@ fn a_lost_ack_is_replaced_after_its_queue_has_moved_away_and_back() {
         assert_eq!(net.nodes[&pusher].stats().uncommitted, 0);
         assert_eq!(net.nodes[&owner].stats().ready, count);
     }
+}
+
+/// Which of the tasks 1 to 3 of a hand-off of `jobs` a worker gets, if the owner has another node's
+/// replica of this queue with this range of finished ids.
+fn delivered_beside_replica(queue: &'static str, range: (u64, u64)) -> String {
+    let (mut net, [owner, newer, older]) = three("jobs");
+    net.send(owner, WORKER, &["$zmesh.work", "jobs", "10"]);
+    net.pass(seconds(1));
+    let origin = 99;
+    let finished = Piece {
+        finished: vec![FinishedIds {
+            origin,
+            age_ms: 0,
+            ranges: vec![range],
+        }],
+        ..Piece::default()
+    };
+    let changes = [
+        Change::Reset,
+        Change::Seen(Vec::new()),
+        Change::Merge(finished),
+    ];
+    for (after, change) in (0..).zip(changes) {
+        let change = Message::Replicate {
+            queue: queue.into(),
+            after,
+            seq: after + 1,
+            change,
+        };
+        net.at(owner, |it, now| {
+            it.handle_message(Instance(newer), change, now)
+        });
+    }
+    let tasks = (1..=3).map(|number| Entry {
+        previous: number - 1,
+        task: Carried {
+            id: TaskId { origin, number },
+            attempt: 0,
+            standing: Standing::Ready,
+            body: Body(message(&[number.to_string().as_bytes()])),
+        },
+    });
+    let handoff = Message::Handoff {
+        queue: "jobs".into(),
+        seq: 1,
+        last: true,
+        piece: Piece {
+            tasks: tasks.collect(),
+            ..Piece::default()
+        },
+    };
+    net.at(owner, |it, now| {
+        it.handle_message(Instance(older), handoff, now)
+    });
+    let done = net.finish_all(owner, WORKER);
+    assert_eq!(net.tasks(), 0);
+    done.into_iter().map(|[_, body]| body).collect()
+}
+
+#[test]
+fn a_handoff_brings_back_no_task_that_is_finished_in_a_replica_at_the_owner() {
+    assert_eq!(delivered_beside_replica("jobs", (1, 2)), "3");
+    assert_eq!(delivered_beside_replica("jobs", (1, 3)), "");
+}
+
+#[test]
+fn a_replica_at_the_owner_finishes_no_other_tasks_of_a_handoff() {
+    assert_eq!(delivered_beside_replica("jobs", (4, 5)), "123");
+    assert_eq!(delivered_beside_replica("other", (1, 3)), "123");
 }
