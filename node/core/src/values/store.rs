@@ -229,6 +229,7 @@ impl Values {
         if copy.seen.cost() != copy.id_bytes {
             self.count_ids(partition, now);
         }
+        self.evict_oversized(record, now);
         self.enforce_limits(now);
         is_last
     }
@@ -342,6 +343,14 @@ impl Values {
             limit: self.limit.unwrap_or_default(),
             evicted: self.evicted,
         }
+    }
+}
+
+/// The messages of a record as they are stored.
+pub(super) fn unmarked_body(record: &Record) -> Bytes {
+    match is_acked(record) {
+        true => plain(&record.body),
+        false => record.body.0.clone(),
     }
 }
 

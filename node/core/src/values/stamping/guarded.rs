@@ -12,7 +12,7 @@ use crate::names::{deletes, name_of};
 use crate::pubsub::{Mark, for_each_message, marked, plain};
 use crate::values::clock::nanos;
 use crate::values::log::Log;
-use crate::values::store::{Values, is_acked};
+use crate::values::store::{Values, unmarked_body};
 use crate::wire::edges::guard::Guard;
 use crate::wire::values::Record;
 
@@ -59,11 +59,7 @@ fn last_unpublished(name: &[u8], log: &Log) -> Option<(u64, Bytes)> {
     let entries = log.unfinished.iter().rev();
     let mut entries = entries.take_while(|it| it.logged.first > log.stored);
     entries.find_map(|entry| {
-        let record = &entry.logged.record;
-        let body = match is_acked(record) {
-            true => plain(&record.body),
-            false => record.body.0.clone(),
-        };
+        let body = unmarked_body(&entry.logged.record);
         let (mut stamp, mut last) = (entry.stamp, None);
         // If another node has sent broken bytes, only the messages before them count.
         let _ = for_each_message(&body, 0..body.len(), WIDEST, |span| {

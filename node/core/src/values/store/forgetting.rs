@@ -7,12 +7,15 @@
 
 use bytes::Bytes;
 use zmesh_partition::Partition;
+use zmesh_zmtp::frames::WIDEST;
 
-use super::{Values, clock, has_expired, keep_of};
+use super::{Values, clock, has_expired, keep_of, unmarked_body};
 use crate::mesh::Time;
-use crate::pubsub::Orders;
+use crate::names::name_of;
+use crate::pubsub::{Orders, for_each_message};
 use crate::settings::{Shares, TopicRule};
 use crate::values::topic::Topic;
+use crate::wire::values::Record;
 
 /// How long finished ids and deletions are remembered, in running time.
 const HISTORY: Time = Time::from_secs(7 * 24 * 3600);
@@ -95,6 +98,25 @@ impl Values {
     pub(super) fn accept_size(&mut self) {
         self.taken_over = self.taken_over.max(self.index.bytes());
         self.limit_history();
+    }
+
+    /// Evicts the topics of a new record that would not fit even after evicting all others.
+    pub(super) fn evict_oversized(&mut self, record: &Record, now: Time) {
+        let budget = self.limit.unwrap_or(usize::MAX).max(self.taken_over);
+        if self.index.bytes() <= budget {
+            return;
+        }
+        let room = budget.saturating_sub(self.index.protected.bytes);
+        let body = unmarked_body(record);
+        // Nothing after broken bytes was stored.
+        let _ = for_each_message(&body, 0..body.len(), WIDEST, |span| {
+            let name = name_of(&span, &body);
+            let is_oversized = |it: &Topic| it.messages() > 0 && it.cost() > room;
+            if self.topic(name).is_some_and(is_oversized) && !self.index.is_protected(name) {
+                self.forget_topic(name, now);
+                self.evicted += 1;
+            }
+        });
     }
 
     /// Makes room for new messages: forgets the topics that have been silent longest.

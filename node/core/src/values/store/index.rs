@@ -140,7 +140,7 @@ impl Index {
         }
     }
 
-    fn is_protected(&self, name: &[u8]) -> bool {
+    pub(super) fn is_protected(&self, name: &[u8]) -> bool {
         self.prefixes.iter().any(|it| name.starts_with(it))
     }
 

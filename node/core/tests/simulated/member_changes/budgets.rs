@@ -91,6 +91,20 @@ fn beyond_a_lowered_limit_a_new_value_evicts_only_its_own_size() {
 }
 
 #[test]
+fn a_value_that_can_never_fit_evicts_no_other() {
+    for (is_protected, size) in [(false, 71), (true, 20)] {
+        let mut mesh = filled(2, 70);
+        (1..=2).for_each(|node| limit(&mut mesh, node, 70, is_protected));
+        for (topic, size) in [("cache.small", 1), ("cache.large", size)] {
+            write(&mut mesh, topic, &value().repeat(size));
+            mesh.pass(2 * SECOND);
+        }
+        assert_eq!(topics(&mesh), [TOPICS + 1; 2]);
+        assert_eq!(mesh.nodes[&1].kept().stats().evicted, 1);
+    }
+}
+
+#[test]
 fn values_stay_where_they_are_until_a_node_has_the_memory() {
     let mut mesh = filled(1, 70);
     let hold = [(1, 2), (2, 1)];
