@@ -280,6 +280,19 @@ impl Core {
         self.patterns.kept.read(prefix, after, limit, now)
     }
 
+    /// Like [`Core::read_values`], but with the deletions that wait for a disk. A crash would bring
+    /// their values back, so a repeated deletion must not skip them.
+    pub fn read_undeleted(
+        &mut self,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+        now: Time,
+    ) -> (Vec<(Bytes, Vec<Bytes>)>, Option<Bytes>) {
+        self.enter(now);
+        self.patterns.kept.read_undeleted(prefix, after, limit, now)
+    }
+
     /// Whether some topics with this prefix can have kept messages.
     pub fn may_keep(&self, prefix: &[u8]) -> bool {
         self.patterns.router.may_keep(prefix)

@@ -366,7 +366,7 @@ impl Kept {
         limit: usize,
         now: Time,
     ) -> (Vec<(Bytes, Vec<Bytes>)>, Option<Bytes>) {
-        pages::read(&mut self.copies, prefix, after, limit, now)
+        pages::read(&mut self.copies, None, prefix, after, limit, now)
     }
 
     /// The partitions that this node owns.

@@ -11,7 +11,7 @@ use axum::response::IntoResponse;
 use axum::{Extension, Json};
 use futures_util::future::join_all;
 use serde::Deserialize;
-use zmesh_core::core::DeletedTopic;
+use zmesh_core::core::{Core, DeletedTopic};
 use zmesh_core::pubsub::READ_TICK;
 use zmesh_core::text;
 use zmesh_core::values::NOT_KEPT;
@@ -48,6 +48,9 @@ pub(super) struct ValueQuery {
     limit: Option<usize>,
     /// Another node asks for about so many bytes, in the form of ZMTP.
     bytes: Option<usize>,
+    /// The list is for a deletion: see [`Core::read_undeleted`].
+    #[serde(default)]
+    deleting: bool,
 }
 
 impl ValueQuery {
@@ -105,8 +108,9 @@ pub(super) async fn values(
 pub(super) async fn delete_values(
     State(shared): Asked,
     client: Client,
-    Query(query): Query<ValueQuery>,
+    Query(mut query): Query<ValueQuery>,
 ) -> Answer {
+    query.deleting = true;
     if query.prefix.is_none() {
         let text = "name the topics with ?prefix=, which may be empty for all\n";
         return Ok((StatusCode::BAD_REQUEST, text).into_response());
@@ -143,7 +147,8 @@ pub(super) async fn delete_values(
         }
         tokio::time::sleep(READ_TICK).await;
     }
-    let text = "some deletions are not acked, because a node or a subscriber is slow: try again\n";
+    let text = "some deletions are not acked, because a node, a disk or a subscriber is slow: \
+                try again\n";
     Ok((StatusCode::SERVICE_UNAVAILABLE, text).into_response())
 }
 
@@ -170,6 +175,7 @@ async fn read(
         ("bytes", &bytes),
     ];
     parts.extend(query.after.as_deref().map(|after| ("after", after)));
+    parts.extend(query.deleting.then_some(("deleting", "true")));
     let path = with_query("/api/v1/values-here", &parts);
     let start = Instant::now();
     loop {
@@ -212,9 +218,13 @@ async fn here(
 ) -> Result<(Page, PartitionSet), Stopping> {
     let (prefix, after) = (text::bytes(query.prefix()), query.after.as_deref());
     let (after, limit) = (after.map(text::bytes), query.limit());
+    let read = match query.deleting {
+        true => Core::read_undeleted,
+        false => Core::read_values,
+    };
     let ask = move |hub: &Hub| {
         hub.input(|core, now| {
-            let read = core.read_values(&prefix, after.as_deref(), limit, now);
+            let read = read(core, &prefix, after.as_deref(), limit, now);
             (read, core.kept().readable())
         })
     };

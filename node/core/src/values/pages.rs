@@ -7,9 +7,11 @@ use bytes::{Bytes, BytesMut};
 use zmesh_partition::Partition;
 use zmesh_zmtp::intake::freeze_tight;
 
+use super::Kept;
 use super::context::Context;
 use super::copies::Copies;
 use super::log::Log;
+use super::syncs::Syncs;
 use crate::mesh::{Coverage, Instance, Time};
 use crate::names::stem;
 use crate::output::Inner;
@@ -157,9 +159,24 @@ fn send_start(context: &mut Context, to: Instance, heard: Vec<(u16, Instance, u6
     }
 }
 
-/// See [`Kept::read`](super::Kept::read).
+impl Kept {
+    /// See [`crate::core::Core::read_undeleted`].
+    pub(crate) fn read_undeleted(
+        &mut self,
+        prefix: &[u8],
+        after: Option<&[u8]>,
+        limit: usize,
+        now: Time,
+    ) -> (Vec<(Bytes, Vec<Bytes>)>, Option<Bytes>) {
+        let syncs = Some(self.owner.syncs());
+        read(&mut self.copies, syncs, prefix, after, limit, now)
+    }
+}
+
+/// See [`Kept::read`]. It includes the deletions that wait in `syncs`.
 pub(super) fn read(
     copies: &mut Copies,
+    syncs: Option<&Syncs>,
     prefix: &[u8],
     after: Option<&[u8]>,
     limit: usize,
@@ -174,8 +191,11 @@ pub(super) fn read(
         if count == limit || bytes >= ANSWER_BYTES {
             return (read, last);
         }
-        let messages = copies.values_mut().read(&name, prefix, now);
-        let messages: Vec<Bytes> = messages.cloned().collect();
+        let is_unsynced =
+            |id| syncs.is_some_and(|it| it.holds_ack(Partition::of_topic(&name).get(), id));
+        let entries = copies.values_mut().entries(&name, prefix, now);
+        let listed = entries.filter(|it| !it.is_deletion() || is_unsynced(it.id()));
+        let messages = Vec::from_iter(listed.map(|it| it.message.clone()));
         bytes += messages.iter().map(Bytes::len).sum::<usize>();
         last = Some(name.clone());
         if !messages.is_empty() {

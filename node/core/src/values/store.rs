@@ -277,17 +277,7 @@ impl Values {
     }
 
     /// The messages of a topic that match a prefix, unless it has been silent for too long.
-    pub(super) fn read<'a>(
-        &'a mut self,
-        name: &[u8],
-        prefix: &'a [u8],
-        now: Time,
-    ) -> impl Iterator<Item = &'a Bytes> {
-        let entries = self.entries(name, prefix, now);
-        entries.filter(|it| !it.is_deletion()).map(|it| &it.message)
-    }
-
-    /// The same with their ids, oldest first. The first one can be a deletion.
+    /// They are oldest first, and the first one can be a deletion.
     pub(super) fn entries<'a>(
         &'a mut self,
         name: &[u8],

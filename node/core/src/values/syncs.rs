@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use super::context::Context;
 use super::copies::Copies;
-use crate::copies::SyncBarrier;
+use crate::copies::{Id, SyncBarrier};
 use crate::mesh::Instance;
 use crate::wire::values::{LastRecord, Message, Receipt};
 
@@ -64,6 +64,12 @@ impl Syncs {
 
     pub(super) fn is_restoring(&self, partition: u16) -> bool {
         self.waiting.contains_key(&(partition, Ack::Restored))
+    }
+
+    /// Whether the ack of this message waits for a disk.
+    pub(super) fn holds_ack(&self, partition: u16, (origin, number): Id) -> bool {
+        let key = |receivers| (partition, Ack::Done(origin, number, receivers));
+        self.waiting.range(key(0)..=key(u32::MAX)).next().is_some()
     }
 
     pub(super) fn awaits_batch(&self) -> bool {

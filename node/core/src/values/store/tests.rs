@@ -61,7 +61,8 @@ fn write(values: &mut Values, id: (u64, u64), topic: &str, value: &str, second: 
 }
 
 fn read_at(values: &mut Values, topic: &str, now: Time) -> Vec<String> {
-    let messages = values.read(topic.as_bytes(), b"", now);
+    let entries = values.entries(topic.as_bytes(), b"", now);
+    let messages = entries.filter(|it| !it.is_deletion()).map(|it| &it.message);
     let text = |it: &Bytes| String::from_utf8_lossy(&it[topic.len() + 4..]).into_owned();
     messages.map(text).collect()
 }

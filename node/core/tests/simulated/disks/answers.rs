@@ -63,3 +63,24 @@ fn acks_wait_for_no_timer_when_their_owner_or_replica_changes() {
         assert_eq!(early + acks.len(), VALUES, "from node {origin}");
     }
 }
+
+#[test]
+fn a_topic_counts_as_undeleted_until_both_disks_have_its_deletion() {
+    let undeleted = |it: &mut Stored| -> usize {
+        let read = |node| {
+            it.mesh
+                .at(node, |it, now| it.read_undeleted(b"v", None, 9, now))
+        };
+        [1, 2].map(read).iter().map(|it| it.0.len()).sum()
+    };
+    for stalled in [1, 2] {
+        let mut it = Stored::new(2);
+        it.send(1, &PUBLISH);
+        it.stalled = Some(stalled);
+        assert_eq!(it.send(1, &["$zmesh.publish", "2", "v", ""]), [""; 0]);
+        assert_eq!(undeleted(&mut it), 1);
+        it.stalled = None;
+        assert_eq!(it.read(1), ["$zmesh.published 2 0"]);
+        assert_eq!(undeleted(&mut it), 0);
+    }
+}
