@@ -100,10 +100,10 @@ impl Clients {
     }
 
     pub(super) fn outcome(&self) -> Outcome {
-        Outcome {
-            writes: self.values.writes(),
-            ..self.tasks.outcome()
-        }
+        let mut outcome = self.tasks.outcome();
+        outcome.writes = self.values.writes();
+        outcome.complaints.extend(self.values.went_back());
+        outcome
     }
 
     /// Reads all sockets, and sends what is due.

@@ -45,6 +45,10 @@ pub(super) struct Values {
     writes: u64,
     /// The last message that the running subscriber has received on each topic with a value.
     received: BTreeMap<String, String>,
+    /// The round and step of the newest value that it has received on each topic.
+    newest: BTreeMap<String, Vec<usize>>,
+    /// Each older value that it has received after that.
+    went_back: Vec<String>,
 }
 
 impl Values {
@@ -63,6 +67,8 @@ impl Values {
             visits: 0,
             writes: 0,
             received: BTreeMap::new(),
+            newest: BTreeMap::new(),
+            went_back: Vec::new(),
         }
     }
 
@@ -113,7 +119,31 @@ impl Values {
             self.received.remove(topic);
         } else {
             self.received.insert(topic.into(), value.into());
+            // With a higher `keep`, a merge can repeat a topic's history.
+            if topic.starts_with(RULES[0].0) {
+                self.check_order(topic, value);
+            }
         }
+    }
+
+    fn check_order(&mut self, topic: &str, value: &str) {
+        let numbers = value.split('.').map(str::parse::<usize>);
+        let rank = Vec::from_iter(numbers.map(|it| it.expect("a value has two numbers")));
+        let newest = self.newest.entry(topic.into()).or_default();
+        if rank < *newest {
+            self.went_back
+                .push(format!("{topic} from {newest:?} to {rank:?}"));
+        } else {
+            *newest = rank;
+        }
+    }
+
+    /// A violation if a value has gone back at the subscriber, even if it was repaired later.
+    pub(super) fn went_back(&self) -> Option<String> {
+        let (count, first) = (self.went_back.len(), self.went_back.first()?);
+        Some(format!(
+            "{count} values went back at the subscriber, such as {first}"
+        ))
     }
 
     /// Notes that a new subscriber has taken the place of the running one.
@@ -204,6 +234,16 @@ mod tests {
     fn a_get_with_an_incomplete_or_reordered_history_is_found() {
         assert!(get(|all| all.retain(|it| it[1] != "0.1")).contains("state.three.5"));
         assert!(get(|all| all.swap(3, 4)).contains("state.three.5"));
+    }
+
+    #[test]
+    fn a_value_that_goes_back_is_found_after_its_repair() {
+        let mut values = written();
+        values.handle_message("state.one.4", "0.3");
+        assert_eq!(values.went_back(), None);
+        values.handle_message("state.one.4", "0.2");
+        values.handle_message("state.one.4", "0.3");
+        assert!(values.went_back().unwrap().contains("state.one.4"));
     }
 
     #[test]
