@@ -322,11 +322,9 @@ impl Owner {
         if !is_owned && !context.mine.contains(partition) {
             return;
         }
-        let merged = &mut self.merged;
         // A dead node gets no receipt, so its repeated offers need not cost a copy each.
         let needs_receipt = !whole.is_converted && context.mesh.is_awaited(from);
-        let is_new =
-            needs_receipt && offer.is_some_and(|it| merged.insert((partition, from), it) != offer);
+        let is_new = needs_receipt && offer.is_some_and(|it| self.note_offer(partition, from, it));
         let is_first = copies.log(partition).is_none();
         let takes_log = !is_owned && copies.is_outranked_by(&whole);
         let is_changed = copies.merge(context, whole, takes_log);
@@ -344,6 +342,13 @@ impl Owner {
         } else if replica.is_none_or(|it| it.is_complete) {
             self.confirm_offers(context, copies, partition);
         }
+    }
+
+    /// Returns whether an offer is new. It is not while its receipt waits, because each new copy
+    /// for the replica restarts the wait for that disk, which can be slower than the repetitions.
+    fn note_offer(&mut self, partition: u16, from: Instance, offer: u64) -> bool {
+        let awaits_replica = self.merged.insert((partition, from), offer) == Some(offer);
+        !awaits_replica && !self.syncs.is_waiting(partition, Ack::Receipt(from, offer))
     }
 
     /// The replica has this node's copy of a partition, or there is no other node for it.

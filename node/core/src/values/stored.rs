@@ -156,7 +156,8 @@ impl Kept {
     /// Whether the restored topics of these partitions are replicated and synced.
     pub(crate) fn has_synced(&self, partitions: &PartitionSet) -> bool {
         let withheld = self.copies.ownership().withheld();
-        let is_open = |it| withheld.contains(it) || self.owner.syncs().is_restoring(it);
+        let is_open =
+            |it| withheld.contains(it) || self.owner.syncs().is_waiting(it, Ack::Restored);
         !partitions.iter().any(is_open)
     }
 }

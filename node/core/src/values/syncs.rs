@@ -62,8 +62,8 @@ impl Syncs {
         self.waiting.is_empty()
     }
 
-    pub(super) fn is_restoring(&self, partition: u16) -> bool {
-        self.waiting.contains_key(&(partition, Ack::Restored))
+    pub(super) fn is_waiting(&self, partition: u16, ack: Ack) -> bool {
+        self.waiting.contains_key(&(partition, ack))
     }
 
     /// Whether the ack of this message waits for a disk.
@@ -99,7 +99,7 @@ impl Syncs {
             request: None,
         };
         // A repeated ack must not wait longer than the first.
-        let is_repeated = ack != Ack::Restored && self.waiting.contains_key(&(partition, ack));
+        let is_repeated = ack != Ack::Restored && self.is_waiting(partition, ack);
         if !is_repeated && !self.try_ack(context, copies, partition, ack, &mut wait) {
             *self.batches.next_mut() = has_disk.then_some(wait.number);
             self.waiting.insert((partition, ack), wait);

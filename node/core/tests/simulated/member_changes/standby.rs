@@ -1,9 +1,10 @@
 //! The values of a node that leaves the ring and returns, without draining.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zmesh_core::core::{Core, Input};
 use zmesh_core::disk::Rows;
+use zmesh_core::mesh::Time;
 use zmesh_core::wire::Carried;
 use zmesh_core::wire::values::Message;
 use zmesh_gossip::{Role, Standby};
@@ -31,6 +32,16 @@ fn announce(mesh: &mut Mesh<Core>, reason: Option<Standby>) {
         }
         mesh.input(node, Input::Topology(view));
     }
+}
+
+fn with_disks(count: u64) -> Mesh<Core> {
+    let mut mesh = Mesh::of_seed(0, count, |me| {
+        let mut core = keeping(me);
+        core.open_disk(Rows::default(), START);
+        core
+    });
+    mesh.accept_links();
+    mesh
 }
 
 fn set(mesh: &mut Mesh<Core>, node: u64, value: &str) {
@@ -93,12 +104,7 @@ fn a_node_hands_its_values_off_without_its_failing_disk() {
         }
     };
     for count in [2, 3] {
-        let mut mesh = Mesh::of_seed(0, count, |me| {
-            let mut core = keeping(me);
-            core.open_disk(Rows::default(), START);
-            core
-        });
-        mesh.accept_links();
+        let mut mesh = with_disks(count);
         pass(&mut mesh);
         (1..=count).for_each(|node| mesh.input(node, Input::Joined));
         publish(&mut mesh, FIT, "x");
@@ -133,4 +139,46 @@ fn the_keys_of_values_expire_beside_an_unreachable_node() {
     announce(&mut mesh, None);
     mesh.pass(5 * SECOND);
     assert!(topics_at(&mesh, WEAK) > 0);
+}
+
+#[test]
+fn a_hand_off_ends_although_a_sync_takes_longer_than_its_repetitions() {
+    const PUSHER: u64 = 3;
+    for sync in [SECOND * 11 / 10, 3 * SECOND, 6 * SECOND] {
+        let (mut mesh, mut synced_at) = (with_disks(3), BTreeMap::new());
+        let mut pass = |mesh: &mut Mesh<Core>, seconds: u32, syncs: [Time; 3]| {
+            for _ in 0..10 * seconds {
+                mesh.pass(SECOND / 10);
+                for (node, sync) in [WEAK, FIT, PUSHER].into_iter().zip(syncs) {
+                    if mesh.at(node, |it, now| it.take_batch(now)).is_some() {
+                        synced_at.insert(node, mesh.now + sync);
+                    }
+                    if synced_at.get(&node).is_some_and(|at| *at <= mesh.now) {
+                        synced_at.remove(&node);
+                        mesh.at(node, |it, now| it.handle_synced(now));
+                    }
+                }
+            }
+        };
+        pass(&mut mesh, 3, [Time::ZERO; 3]);
+        (1..=3).for_each(|node| mesh.input(node, Input::Joined));
+        pass(&mut mesh, 3, [Time::ZERO; 3]);
+        publish(&mut mesh, FIT, "x");
+        for queue in b'a'..=b'z' {
+            mesh.send_frames(
+                PUSHER,
+                CLIENT,
+                &[b"$zmesh.push", &[queue], &[queue], b"task"],
+            );
+        }
+        let syncs = [3600 * SECOND, sync, Time::ZERO];
+        pass(&mut mesh, 1, syncs);
+        announce(&mut mesh, Some(Standby::DiskFailing));
+        pass(&mut mesh, 28, syncs);
+        let answers = mesh.read(PUSHER, CLIENT);
+        let acks = answers.iter().filter(|it| it[0] == b"$zmesh.pushed");
+        assert_eq!(acks.count(), 26, "{sync:?}");
+        assert_eq!(topics_at(&mesh, WEAK), 0, "{sync:?}");
+        expect_acks(&mut mesh, FIT);
+    }
 }
