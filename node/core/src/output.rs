@@ -63,6 +63,8 @@ pub enum Output {
         /// Whether another queue needed the room. Otherwise, its time was over.
         needs_room: bool,
     },
+    /// A queue has dropped dead letters for the first time, for newer ones or for another queue.
+    DeadLettersDropped(Bytes),
     /// New values have evicted others for the first time.
     Evicting,
     /// A client has no permission for this name.

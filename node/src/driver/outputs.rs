@@ -68,6 +68,7 @@ impl Hub {
                 messages,
                 needs_room,
             } => log_backlog(&queue, messages, needs_room),
+            Output::DeadLettersDropped(queue) => self.log_dead_letters(&queue),
             Output::Evicting => tracing::warn!("{EVICTING}"),
             Output::TaskTimeout(queue, time) => log_task_timeout(&queue, time),
             Output::Dropped(client, text) => self.log_dropped(client, &text),
@@ -121,6 +122,16 @@ impl Hub {
                 right = right.name(),
                 name = denied.names[0],
                 "a client has no permission: see [[client]] in the settings"
+            );
+        }
+    }
+
+    fn log_dead_letters(&self, queue: &[u8]) {
+        if self.should_log("dead letters") {
+            tracing::warn!(
+                queue = ?text::of(queue),
+                "old dead letters are dropped to make room for new ones, or for a new queue: \
+                 save, retry or discard them with `zmesh queue`"
             );
         }
     }

@@ -56,6 +56,8 @@ pub(super) struct Context {
     pub(super) journal: Option<Box<Journal>>,
     pub(super) abandoned: AbandonedJobs,
     pub(super) parked: Parked,
+    /// By how much this node's own dead letters have grown since the last check, without merges.
+    pub(super) new_dead_bytes: usize,
     /// At an edge: the queues that may have new tasks for the hub.
     pub(super) advanced: Option<BTreeSet<Bytes>>,
     /// The least age of the finished ids that were forgotten lately, by queue.
@@ -82,6 +84,7 @@ impl Context {
             journal: None,
             abandoned: AbandonedJobs::default(),
             parked: Parked::default(),
+            new_dead_bytes: 0,
             advanced: None,
             forgotten_age: BTreeMap::new(),
         }

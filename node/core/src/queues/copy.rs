@@ -230,7 +230,7 @@ pub(super) fn forget_old(context: &mut Context, mut copies: Vec<(&Bytes, Ids<'_>
 
 /// How much each may keep, so that all stay within a limit. Small ones leave the rest of their
 /// share to the others.
-pub(super) fn fair_share(sizes: impl Iterator<Item = usize> + Clone, limit: usize) -> usize {
+fn fair_share(sizes: impl Iterator<Item = usize> + Clone, limit: usize) -> usize {
     if sizes.clone().sum::<usize>() <= limit {
         return limit;
     }

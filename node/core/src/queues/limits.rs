@@ -21,7 +21,7 @@ pub struct Limits {
     /// Bytes of the tasks of all queues. Further tasks stay at their pushers, but each queue may
     /// always have an equal share, so the total can reach twice this limit.
     pub all_bytes: usize,
-    /// Dead letters of one queue. Beyond this, the oldest are removed.
+    /// Dead letters of one queue. Beyond this, new ones evict the oldest.
     pub dead_tasks: usize,
     /// Bytes of the dead letters of one queue.
     pub dead_bytes: usize,

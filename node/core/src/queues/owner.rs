@@ -162,7 +162,8 @@ impl QueueOwner {
         for (_, owned) in self.queues.iter_mut() {
             owned.observe(context);
         }
-        self.admission.count_usage(context, &mut self.queues);
+        admission::limit_dead_letters(context, &mut self.queues);
+        self.admission.count_usage(context, &self.queues);
         let victim = self.groups.victim(context, &self.queues, &self.admission);
         for queue in self.queues.due(context) {
             if let Some(owned) = self.queues.get_mut(&queue) {
@@ -190,6 +191,9 @@ impl QueueOwner {
         else {
             return;
         };
+        if needs_room {
+            self.admission.note_eviction(&self.queues);
+        }
         let mut gone = Vec::new();
         for (fallback, tasks) in abandoned {
             if let Some(fallback) = fallback {
@@ -212,8 +216,8 @@ impl QueueOwner {
             owned.forget(context, &gone);
             owned.activity_mut().note_review(context.now);
         }
-        if needs_room {
-            self.queues.retire_if_empty(context, queue);
+        if needs_room && self.queues.all()[queue].is_empty(false) {
+            self.queues.evict(context, queue);
         }
     }
 

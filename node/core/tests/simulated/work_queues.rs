@@ -9,6 +9,7 @@ mod moved;
 mod multihomed;
 mod net;
 mod older;
+mod overfull;
 mod paused;
 mod returns;
 mod scenarios;

@@ -1,7 +1,7 @@
 //! Applies the limits of work queues: for each queue, for all queues of a node, and for their
 //! number.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use bytes::Bytes;
 
@@ -12,7 +12,7 @@ use crate::mesh::Instance;
 use crate::output::Output;
 use crate::queues::Limits;
 use crate::queues::context::Context;
-use crate::queues::copy::{Store, fair_share};
+use crate::queues::copy::Store;
 use crate::settings::Shares;
 use crate::wire::queues::{Message, Registration};
 
@@ -27,6 +27,8 @@ pub(super) const MAX_REFUSED: usize = 100_000;
 pub(super) struct Admission {
     /// Bytes that tasks may still take, without those of tasks removed since the last check.
     free_bytes: usize,
+    /// Replaces the budget while the node exceeds that: see [`Admission::note_eviction`].
+    ceiling_bytes: usize,
     /// Queues that were refused, and the nodes that have tasks or workers for them.
     refused: BTreeMap<Bytes, BTreeSet<Instance>>,
     strays: Strays,
@@ -38,6 +40,7 @@ impl Admission {
     pub(super) fn new(limits: &Limits) -> Self {
         Self {
             free_bytes: limits.all_bytes,
+            ceiling_bytes: limits.all_bytes,
             refused: BTreeMap::new(),
             strays: Strays::default(),
             shared: Vec::new(),
@@ -162,28 +165,28 @@ impl Admission {
 
     /// Whether a queue waits because the node has too many.
     pub(super) fn lacks_slots(&self, context: &Context, queues: &Registry) -> bool {
-        !self.refused.is_empty() && queues.active_len() >= context.limits.queues
+        !self.refused.is_empty() && queues.free_slots(context) == 0
     }
 
-    /// Counts the free bytes, and removes dead letters if there are too many.
-    pub(super) fn count_usage(&mut self, context: &mut Context, queues: &mut Registry) {
-        let limits = context.limits;
+    /// A backlog is about to be dropped. New tasks get its room even if the node still exceeds its
+    /// budget then. Otherwise, they would also evict for all that the node has taken over.
+    pub(super) fn note_eviction(&mut self, queues: &Registry) {
+        self.ceiling_bytes = self.ceiling_bytes.max(queues.open_bytes());
+    }
+
+    /// Counts the free bytes, and the queues of restricted clients.
+    pub(super) fn count_usage(&mut self, context: &Context, queues: &Registry) {
         let mut shared = vec![0; self.shared.len()];
         let shares = queues
             .active()
             .filter_map(|it| context.shares.find(it.name()));
         shares.for_each(|share| shared[share] += 1);
         self.shared = shared;
-        let stores = queues.all().values().map(|owned| owned.store());
-        let open: usize = stores.clone().map(|it| it.open().1).sum();
-        let dead: usize = stores.clone().map(Store::dead_bytes).sum();
-        self.free_bytes = limits.all_bytes.saturating_sub(open);
-        if dead > limits.all_dead_bytes {
-            let share = fair_share(stores.map(Store::dead_bytes), limits.all_dead_bytes);
-            for (_, owned) in queues.iter_mut() {
-                owned.limit_dead_letters(context, share);
-            }
+        let open = queues.open_bytes();
+        if open < context.limits.all_bytes {
+            self.ceiling_bytes = context.limits.all_bytes;
         }
+        self.free_bytes = self.ceiling_bytes.saturating_sub(open);
     }
 
     /// Whether the node accepts this queue. If not, it asks the sender again when there is room for
@@ -222,7 +225,7 @@ impl Admission {
     pub(super) fn has_slot(&self, context: &Context, queues: &Registry, queue: &[u8]) -> bool {
         let share = context.shares.find(queue);
         let taken = share.map_or(0, |share| self.shared[share]);
-        taken < context.limits.queues.saturating_sub(queues.active_len())
+        taken < queues.free_slots(context)
     }
 
     /// Asks for refused queues again, as far as there is room now.
@@ -234,7 +237,7 @@ impl Admission {
             .refused
             .keys()
             .filter(|it| self.has_slot(context, queues, it));
-        let free = context.limits.queues.saturating_sub(queues.active_len());
+        let free = queues.free_slots(context);
         for queue in due.take(free).cloned().collect::<Vec<Bytes>>() {
             for node in self.refused.remove(&queue).unwrap_or_default() {
                 let queue = queue.clone();
@@ -245,5 +248,28 @@ impl Admission {
         for node in asked {
             context.send(node, Message::TellRegistrations);
         }
+    }
+}
+
+/// New dead letters at a full node evict from the queues with the most, for their own size at most.
+pub(super) fn limit_dead_letters(context: &mut Context, queues: &mut Registry) {
+    let sizes = queues.active().map(|it| it.store().dead_bytes());
+    let excess = sizes
+        .sum::<usize>()
+        .saturating_sub(context.limits.all_dead_bytes);
+    context.new_dead_bytes = context.new_dead_bytes.min(excess);
+    if context.new_dead_bytes == 0 {
+        return;
+    }
+    let sizes = queues
+        .active()
+        .map(|it| (it.store().dead_bytes(), it.name().clone()));
+    let mut largest = BinaryHeap::from_iter(sizes);
+    while context.new_dead_bytes > 0
+        && let Some((1.., queue)) = largest.pop()
+        && let Some(owned) = queues.get_mut(&queue)
+    {
+        owned.evict_dead_letter(context);
+        largest.push((owned.store().dead_bytes(), queue));
     }
 }

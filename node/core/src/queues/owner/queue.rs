@@ -428,9 +428,8 @@ impl OwnedQueue {
         self.copy.forget(context, tasks);
     }
 
-    pub(super) fn limit_dead_letters(&mut self, context: &mut Context, max_bytes: usize) {
-        self.redelivery
-            .limit_dead_letters(context, &mut self.copy, max_bytes);
+    pub(super) fn evict_dead_letter(&mut self, context: &mut Context) {
+        self.redelivery.evict_oldest(context, &mut self.copy);
     }
 
     /// Drops its dead letters, and takes its counts.

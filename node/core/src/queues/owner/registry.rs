@@ -29,6 +29,8 @@ const IDLE_SHARE: usize = 10;
 pub(super) struct Registry {
     queues: BTreeMap<Bytes, OwnedQueue>,
     dormant: usize,
+    /// Slots beyond the limit that evicted queues have left to new ones.
+    vacated: usize,
     releases: Releases,
     /// Counts of queues that are no longer active.
     past: Counts,
@@ -77,6 +79,16 @@ impl Registry {
             .filter(|it| !it.activity().is_dormant())
     }
 
+    /// How many new queues it has room for.
+    pub(super) fn free_slots(&self, context: &Context) -> usize {
+        context.limits.queues.saturating_sub(self.active_len()) + self.vacated
+    }
+
+    /// The bytes that count against the budget for tasks.
+    pub(super) fn open_bytes(&self) -> usize {
+        self.queues.values().map(|it| it.store().open().1).sum()
+    }
+
     /// Whether everything is handed over, so that no other node needs this one as an owner.
     pub(super) fn is_drained(&self, context: &Context) -> bool {
         self.releases.is_idle() && self.queues.values().all(|it| it.is_drained(context))
@@ -84,6 +96,9 @@ impl Registry {
 
     /// The queue with this name, which is created if necessary.
     pub(super) fn open(&mut self, context: &mut Context, queue: &Bytes) -> &mut OwnedQueue {
+        if self.vacated > 0 && self.get_active(queue).is_none() {
+            self.vacated -= 1;
+        }
         let owned = match self.queues.entry(queue.clone()) {
             btree_map::Entry::Occupied(entry) => entry.into_mut(),
             btree_map::Entry::Vacant(entry) => {
@@ -205,13 +220,24 @@ impl Registry {
             false => DORMANT_AFTER,
         };
         // Dead letters do not keep a queue while others wait for its slot.
-        let is_full = self.active_len() + refused > context.limits.queues;
+        let is_full = refused > self.free_slots(context);
         let is_used = self.get_active(queue).is_some_and(|owned| {
             !owned.is_empty(is_full) || context.now < owned.activity().used_at() + dormant_after
         });
-        if !is_used {
-            self.retire(context, queue);
+        match is_used {
+            true => {}
+            false if self.get(queue).is_some_and(|it| it.store().dead() > 0) => {
+                self.evict(context, queue)
+            }
+            false => self.retire(context, queue),
         }
+    }
+
+    /// Retires an active queue for a new one, which gets its slot even if the node still has too
+    /// many. Otherwise, that one would also evict for all that the node has taken over.
+    pub(super) fn evict(&mut self, context: &mut Context, queue: &Bytes) {
+        self.vacated += usize::from(self.active_len() > context.limits.queues);
+        self.retire(context, queue);
     }
 
     /// Makes a queue dormant at once if it has no tasks and no workers.

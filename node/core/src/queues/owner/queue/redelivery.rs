@@ -323,34 +323,47 @@ impl Redelivery {
         }
         if dead {
             copy.note(context, id, Note::Reason(failure.reason.clone()));
-            let max_bytes = context.limits.dead_bytes;
-            self.limit_dead_letters(context, copy, max_bytes);
+            self.make_room_for(context, copy, id);
         }
     }
 
-    /// Removes the oldest dead letters until the others have at most `max_bytes`.
-    pub(super) fn limit_dead_letters(
-        &mut self,
-        context: &mut Context,
-        copy: &mut ReplicatedCopy,
-        max_bytes: usize,
-    ) {
-        let max = context.limits.dead_tasks;
-        while (copy.store().dead() > max || copy.store().dead_bytes() > max_bytes)
-            && let Some(id) = copy.store().first_dead()
-        {
-            copy.forget(context, &[id]);
-            self.dead_dropped += 1;
+    /// A new dead letter evicts the oldest ones of a full queue, but only for its own size.
+    fn make_room_for(&mut self, context: &mut Context, copy: &mut ReplicatedCopy, id: TaskId) {
+        let (store, limits) = (copy.store(), context.limits);
+        let max = limits.dead_tasks.max(store.dead() - 1);
+        let max_bytes = limits.dead_bytes.max(store.dead_bytes() - store.cost(id));
+        context.new_dead_bytes += store.cost(id);
+        while copy.store().dead() > max || copy.store().dead_bytes() > max_bytes {
+            self.evict_oldest(context, copy);
         }
+    }
+
+    /// Finishes the oldest dead letter. If it were only forgotten, each outdated copy would bring
+    /// it back, and take the queue further beyond its limits.
+    pub(super) fn evict_oldest(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
+        let id = copy.store().first_dead().expect("it has dead letters");
+        context.new_dead_bytes = context.new_dead_bytes.saturating_sub(copy.store().cost(id));
+        copy.finish(context, vec![id]);
+        self.note_dropped(context, copy.name(), 1);
+    }
+
+    fn note_dropped(&mut self, context: &mut Context, queue: &Bytes, count: usize) {
+        if self.dead_dropped == 0 && count > 0 {
+            context
+                .outputs
+                .push_back(Output::DeadLettersDropped(queue.clone()));
+        }
+        self.dead_dropped += count as u64;
     }
 
     /// Drops all dead letters, and takes the counts.
     pub(super) fn clear(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) -> Counts {
         let dead: Vec<TaskId> = copy.store().dead_tasks().map(|(id, _)| id).collect();
         copy.forget(context, &dead);
+        self.note_dropped(context, copy.name(), dead.len());
         Counts {
             dead: std::mem::take(&mut self.dead),
-            dead_dropped: std::mem::take(&mut self.dead_dropped) + dead.len() as u64,
+            dead_dropped: std::mem::take(&mut self.dead_dropped),
             expired: std::mem::take(&mut self.expired),
             ..Counts::default()
         }
