@@ -320,6 +320,20 @@ fn a_list_of_queues_fails_if_a_node_is_silent() {
     assert!(run.stderr.contains("without n2"), "{}", run.stderr);
 }
 
+#[test]
+fn a_list_of_tasks_fails_if_a_node_is_silent() {
+    let mut queue = json!(zmesh_node::report::current::Queue::default());
+    queue["name"] = json!("q");
+    let queues: &str = json!({"queues": [queue]}).to_string().leak();
+    for action in ["dead", "tasks", "running"] {
+        let answers = [queues, r#"{"tasks": [], "silent": ["n2"]}"#];
+        let (address, _server) = http_answers("200 OK", &answers);
+        let run = run(&["queue", action, "q", "--node", &address]);
+        assert_eq!(run.code, Some(1), "{}", run.stderr);
+        assert!(run.stderr.contains("without n2"), "{}", run.stderr);
+    }
+}
+
 /// How a node that drains answers, in this state.
 fn drain(state: &str) -> &'static str {
     let nothing = json!({"messages": 0, "bytes": 0});

@@ -8,10 +8,12 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal;
 
 use anyhow::{Result, bail};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use zmesh_node::report::current::{Queue, Queues, Retried};
 
 use self::tasks::{dead_table, running_table, waiting_table};
-use super::{AskArgs, answer};
+use super::AskArgs;
 use crate::confirm::Confirm;
 use crate::exit::Outcome;
 use crate::http::Answer;
@@ -76,19 +78,37 @@ pub(crate) struct QueueArgs {
 }
 
 pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
+    list(args, "queues", &[], table)
+}
+
+/// The members that have not contributed to a list.
+#[derive(Deserialize)]
+struct Silent {
+    #[serde(default)]
+    silent: Vec<String>,
+}
+
+/// Prints a list, and then fails if it may be incomplete.
+fn list<T: DeserializeOwned>(
+    args: &AskArgs,
+    path: &str,
+    query: &[(&str, &str)],
+    table: fn(&T) -> String,
+) -> Result<Outcome> {
     let node = args.target.node();
-    let body = match http::get(node, "queues", &[])? {
+    let body = match http::get(node, path, query)? {
         Answer::Yes(body) => body,
         Answer::No(reason) => {
             eprintln!("{node}: {}", printable(&reason));
             return Ok(Outcome::Negative);
         }
     };
-    let report: Queues = http::read(node, &body)?;
+    let report: T = http::read(node, &body)?;
+    let Silent { silent } = http::read(node, &body)?;
     let absent = Missing::of(&body);
     output::print(&if args.json { body } else { table(&report) })?;
-    if absent.is_empty() && !report.silent.is_empty() {
-        let silent = printable(&report.silent.join(", "));
+    if absent.is_empty() && !silent.is_empty() {
+        let silent = printable(&silent.join(", "));
         eprintln!("the list is incomplete without {silent}: try again");
         return Ok(Outcome::Negative);
     }
@@ -109,9 +129,9 @@ pub(crate) fn one(args: &QueueArgs) -> Result<Outcome> {
             "tasks" | "running" | "pause" | "resume" | "dead" | "save" | "retry",
             name,
         ] if !is_there(ask, name)? => Ok(Outcome::Negative),
-        ["tasks", name] => answer(ask, "tasks", &[("queue", name)], waiting_table),
-        ["dead", name] => answer(ask, "dead-tasks", &[("queue", name)], dead_table),
-        ["running", name] => answer(ask, "running-tasks", &[("queue", name)], running_table),
+        ["tasks", name] => list(ask, "tasks", &[("queue", name)], waiting_table),
+        ["dead", name] => list(ask, "dead-tasks", &[("queue", name)], dead_table),
+        ["running", name] => list(ask, "running-tasks", &[("queue", name)], running_table),
         ["save", name] => save::all(args, name),
         [action @ ("pause" | "resume"), name] => change::switch(args, name, action),
         ["retry", name] => try_again(ask, name),
