@@ -82,6 +82,7 @@ pub(super) fn now(snapshot: &Snapshot, members: Option<u32>) -> Vec<Finding> {
     found.extend(disks::problems_of(mesh));
     found.extend(edges::problems_of(mesh));
     found.extend(queues::unattended(mesh));
+    found.extend(queues::over_budget(mesh));
     for queue in &mesh.queues {
         let lacks_no_worker = edges::is_outbox(mesh, &queue.name) && !queue.paused;
         found.extend(

@@ -1,9 +1,9 @@
 //! The problems of work queues.
 
 use super::findings::overviews;
-use super::words::{printable, thousands};
+use super::words::{bytes, printable, thousands};
 use super::{Finding, Level};
-use crate::report::current::{Mesh, Queue};
+use crate::report::current::{Mesh, Overview, Queue};
 
 /// Time for a new replica to complete after a node has joined or left. If it takes longer,
 /// something is wrong.
@@ -44,6 +44,35 @@ pub(super) fn unattended(mesh: &Mesh) -> Option<Finding> {
         .then(|| Finding::new("workers", Level::Warning, "", text))
 }
 
+/// The owners whose tasks exceed their budget, or would after the loss of another one.
+pub(super) fn over_budget(mesh: &Mesh) -> Vec<Finding> {
+    let is_owner = |name: &str| mesh.members.iter().any(|it| it.in_view && it.name == name);
+    let owners = Vec::from_iter(overviews(mesh).filter(|it| is_owner(&it.node.name)));
+    owners
+        .iter()
+        .filter_map(|it| budget_of(it, &owners))
+        .collect()
+}
+
+/// Assumes that the tasks of the fullest other owner would spread evenly. Replicas use no budget.
+fn budget_of(node: &Overview, owners: &[&Overview]) -> Option<Finding> {
+    let (name, limit) = (&node.node.name, node.tasks_limit_bytes?);
+    let others = owners.iter().filter(|it| it.node.name != *name);
+    let share = others.map(|it| it.tasks_bytes / (owners.len() as u64 - 1));
+    let after_a_loss = node.tasks_bytes.saturating_add(share.max().unwrap_or(0));
+    let state = if node.tasks_bytes > limit {
+        format!("{name} has {}", bytes(node.tasks_bytes))
+    } else if after_a_loss > limit {
+        let size = bytes(after_a_loss);
+        format!("after the loss of a node, {name} would have about {size}")
+    } else {
+        return None;
+    };
+    let limit = bytes(limit);
+    let text = format!("{state} of tasks: raise tasks-budget ({limit}), or add workers or a node");
+    Some(Finding::new("copies", Level::Warning, name, text))
+}
+
 /// New dead letters between two snapshots.
 pub(super) fn died(first: &Mesh, second: &Mesh) -> Option<Finding> {
     let more = overviews(second).map(|now| {
@@ -62,5 +91,28 @@ fn tasks(count: u64, one: &str, more: &str) -> String {
     match count {
         1 => format!("1 task {one}"),
         _ => format!("{} tasks {more}", thousands(count)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_named_if_its_tasks_do_not_fit_now_or_after_a_loss() {
+        let warns = |sizes: &[u64], limit| {
+            let mut nodes = vec![Overview::default(); sizes.len()];
+            for (index, it) in nodes.iter_mut().enumerate() {
+                it.node.name = index.to_string();
+                (it.tasks_bytes, it.tasks_limit_bytes) = (sizes[index], limit);
+            }
+            budget_of(&nodes[0], &Vec::from_iter(&nodes)).is_some()
+        };
+        for sizes in [&[100][..], &[50; 2], &[60; 3], &[80; 6]] {
+            assert!(!warns(sizes, Some(100)), "{sizes:?}");
+        }
+        for sizes in [&[101][..], &[60; 2], &[0, 101], &[80; 3]] {
+            assert!(warns(sizes, Some(100)) && !warns(sizes, None), "{sizes:?}");
+        }
     }
 }

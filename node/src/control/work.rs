@@ -51,6 +51,8 @@ impl WorkSnapshot {
         let (services, queues) = (self.services.into_iter(), self.queues.into_iter());
         overview.requests = requests(&self.requests);
         overview.tasks = tasks(&self.tasks);
+        overview.tasks_bytes = self.tasks.open_bytes as u64;
+        overview.tasks_limit_bytes = Some(self.tasks.limit_bytes as u64);
         overview.services = services
             .map(|it| describe_service(it, node, &names))
             .map(|it| report::Service {

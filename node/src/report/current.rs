@@ -84,6 +84,12 @@ pub struct Overview {
     /// Tasks at this node.
     #[serde(default)]
     pub tasks: Tasks,
+    /// The size of the committed tasks of its queues, without dead letters.
+    #[serde(default)]
+    pub tasks_bytes: u64,
+    /// Its `tasks-budget`. Older nodes report none.
+    #[serde(default)]
+    pub tasks_limit_bytes: Option<u64>,
     /// Last values at this node.
     #[serde(default)]
     pub kept: Kept,

@@ -54,6 +54,10 @@ pub struct Stats {
     pub unattended: usize,
     /// Bytes of all tasks.
     pub bytes: usize,
+    /// Those of them that count against the budget.
+    pub open_bytes: usize,
+    /// That budget.
+    pub limit_bytes: usize,
     /// Queues that this node owns.
     pub queues: usize,
     /// Those of them that have only got tasks of one frame, and never a worker.
@@ -162,6 +166,7 @@ impl Queues {
     pub fn stats(&self) -> Stats {
         let mut stats = self.owner.stats();
         stats.workers = self.workers.len();
+        stats.limit_bytes = self.context.limits.all_bytes;
         self.pushes.add_to(&mut stats);
         stats
     }

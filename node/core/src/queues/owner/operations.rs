@@ -147,6 +147,7 @@ impl QueueOwner {
         let mut stats = Stats {
             queues: self.queues.active_len(),
             stray_queues: self.admission.strays(),
+            open_bytes: self.queues.open_bytes(),
             counts: self.queues.past_counts(),
             ..Stats::default()
         };
