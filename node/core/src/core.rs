@@ -466,6 +466,7 @@ impl Core {
             self.tick_edges();
         }
         self.patterns.handle_timeout(now);
+        self.check_overdue();
         self.disk
             .handle_timeout(&mut self.context, &mut self.patterns, &mut self.absences);
     }

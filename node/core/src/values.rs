@@ -22,7 +22,6 @@ mod dispatch;
 mod log;
 mod offers;
 mod older;
-mod overdue;
 mod owner;
 mod ownership;
 mod pages;
@@ -410,7 +409,9 @@ impl Kept {
         self.offers.check(context, copies);
         self.owner.syncs_mut().check_acks(context, copies);
         self.owner.syncs_mut().send_requests(context, true);
-        self.roll_call.check(context, copies.ownership().owned());
+        let owned = copies.ownership().owned();
+        self.claims.check_overdue(context, owned);
+        self.roll_call.check(context, owned);
         self.room.check(context, copies);
         copies.expire(context);
         if self.has_joined || !self.is_restoring && clock::hears_all(context) {

@@ -84,6 +84,13 @@ impl Core {
         }
     }
 
+    pub(super) fn check_overdue(&mut self) {
+        let nodes = self.patterns.kept.overdue();
+        if self.absences.note_overdue(&nodes, self.awake_time()) {
+            self.review_absences();
+        }
+    }
+
     fn review_absences(&mut self) {
         self.absences
             .review(&mut self.context.mesh, self.context.now);

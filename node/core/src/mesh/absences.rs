@@ -1,10 +1,11 @@
 //! The one place that knows whether tasks or values may be missing: because the nodes that can have
-//! all copies are away or have lost them, or because this node has not met its mesh.
+//! all copies are away, are silent or have lost them, or because this node has not met its mesh.
 
 mod exposure;
 mod history;
 mod losses;
 mod merging;
+mod overdue;
 mod presence;
 mod repairs;
 mod reports;
@@ -24,6 +25,7 @@ use self::exposure::OwnExposure;
 pub use self::history::{History, Stored};
 use self::losses::Losses;
 use self::merging::Merging;
+use self::overdue::Overdue;
 use self::presence::Presence;
 use self::repairs::Repairs;
 use self::reports::Reports;
@@ -63,8 +65,8 @@ pub enum Coverage {
 
 /// The members that are away, and may have the last copy of something.
 ///
-/// Invariant: the coverage of the mesh is partial exactly while a member is awaited, and none is
-/// awaited for more than ten minutes.
+/// Invariant: the coverage of the mesh is partial exactly while a member is awaited and readers
+/// wait for no merge. None is awaited for more than ten minutes.
 #[derive(Debug, Default)]
 pub struct Absences {
     /// The processes that this node has seen alive, unless they have left.
@@ -83,7 +85,9 @@ pub struct Absences {
     exposure: OwnExposure,
     repairs: Repairs,
     sources: Sources,
-    /// The results of the last review.
+    overdue: Overdue,
+    /// The results of the last review. Only `awaited` includes the overdue members.
+    absent: BTreeMap<String, Time>,
     awaited: BTreeMap<String, Time>,
     disks: BTreeSet<String>,
     shared: Option<Shared>,
@@ -163,7 +167,7 @@ impl Absences {
             process.name = format!("{:016x}", peer.instance.0);
             if let Ok(member) = Member::decode(&peer.record) {
                 process.was_awaited |=
-                    !process.has_joined && self.awaited.contains_key(&member.name);
+                    !process.has_joined && self.absent.contains_key(&member.name);
                 process.entry.note(&member, now);
                 process.has_joined |= member.in_view() || is_reserve(&member);
                 if process.has_joined {
@@ -184,7 +188,7 @@ impl Absences {
         if !topology.peers.is_empty() {
             // Its claims bring the copies of the others, so readers need not wait.
             let (seeds, _) = self.seeds.replace(Default::default()).unwrap_or_default();
-            self.awaited.retain(|name, _| !seeds.contains(name));
+            self.absent.retain(|name, _| !seeds.contains(name));
         }
         self.review(mesh, now);
     }
@@ -271,6 +275,8 @@ impl Absences {
     /// Stops waiting for the members that are away, and accepts the losses. Returns their names.
     pub(crate) fn give_up(&mut self, now: Time) -> Vec<String> {
         let mut names = std::mem::take(&mut self.awaited);
+        self.absent.clear();
+        self.overdue.give_up();
         names.extend(self.losses.lost().clone());
         self.losses.accept();
         self.merging.give_up(now);
@@ -364,7 +370,7 @@ impl Absences {
                 it.has_linked |= contact.state().is_accepted();
             }
             it.gone_at = (!mesh.is_live(*node)).then(|| it.gone_at.unwrap_or(now));
-            it.is_missing |= it.gone_at.is_some() && self.awaited.contains_key(&it.name);
+            it.is_missing |= it.gone_at.is_some() && self.absent.contains_key(&it.name);
             it.is_given_up &= it.gone_at.is_some();
         }
         gone.into_iter().for_each(|it| self.note_gone(mesh, it));

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::context::Context;
 use super::copies::Copies;
 use super::offers::Offers;
-use super::polls;
+use super::{Kept, polls};
 use crate::mesh::{Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
@@ -57,6 +57,16 @@ pub(super) struct Claims {
     retry_at: Option<Time>,
     /// The last claim of each other node, while this one cannot answer.
     deferred: BTreeMap<Instance, (u64, PartitionSet)>,
+    /// The partitions that were taken without the answer of a live node, by node and term.
+    unanswered: BTreeMap<(Instance, u64), PartitionSet>,
+    remind_at: Time,
+}
+
+impl Kept {
+    /// The live nodes that have not answered a claim in time, and may still have its values.
+    pub(crate) fn overdue(&self) -> BTreeSet<Instance> {
+        self.claims.unanswered.keys().map(|it| it.0).collect()
+    }
 }
 
 impl Claims {
@@ -98,6 +108,9 @@ impl Claims {
         self.current = self.term;
         if let Some(at) = self.pause_since(context, self.term) {
             self.resumed = (at, self.term);
+        }
+        for earlier in self.unanswered.values_mut() {
+            earlier.subtract(&partitions);
         }
         self.partitions = partitions;
         self.refused = PartitionSet::default();
@@ -147,10 +160,6 @@ impl Claims {
 
     /// Repeats questions that were not answered.
     pub(super) fn ask_again(&mut self, context: &mut Context) {
-        let awake = context.awake_time();
-        for (node, question) in context.overdue.check(&context.mesh, awake) {
-            context.send(node, question);
-        }
         let last = self.asked_at.max(self.received_at);
         let is_lost = self.coordinator.is_some_and(|it| !context.mesh.is_live(it));
         if is_lost || context.now.saturating_sub(last) >= RETRY_AFTER {
@@ -159,6 +168,47 @@ impl Claims {
             self.patience = self.patience.saturating_mul(2);
             self.ask(context);
         }
+    }
+
+    /// Stops waiting for nodes that are cut off, but keeps asking them. Only a later input takes
+    /// their partitions over, so that no reader is served before the mesh knows of the doubt.
+    pub(super) fn check_overdue(&mut self, context: &mut Context, owned: &PartitionSet) {
+        self.unanswered.retain(|(node, _), partitions| {
+            *partitions = partitions.and(owned);
+            context.live.contains(node) && !partitions.is_empty()
+        });
+        if self.remind_at <= context.now {
+            self.remind(context);
+        }
+        if self.is_open() && context.awake_time() >= self.heard_at + CUT_OFF {
+            for node in std::mem::take(&mut self.waiting) {
+                self.unanswered
+                    .insert((node, self.current), self.partitions.clone());
+            }
+        }
+    }
+
+    fn remind(&mut self, context: &mut Context) {
+        for ((node, term), partitions) in self.unanswered.clone() {
+            // An older node can only answer the claim again, with all its copies.
+            let (question, pause) = match context.mesh.speaks_13(node) {
+                true => (
+                    Message::AskOffered(question_of(term), partitions),
+                    RETRY_AFTER,
+                ),
+                false => (Message::Claim { term, partitions }, PATIENCE),
+            };
+            if context.mesh.is_answering(node) {
+                self.remind_at = self.remind_at.max(context.now + pause);
+                context.send(node, question);
+            }
+        }
+    }
+
+    /// A node has confirmed its offers.
+    pub(super) fn handle_offered(&mut self, from: Instance, number: u64) {
+        self.unanswered
+            .retain(|(node, term), _| (*node, question_of(*term)) != (from, number));
     }
 
     /// A node has sent a piece of its copy. Its answer also waits behind those for a replica.
@@ -179,6 +229,9 @@ impl Claims {
         term: u64,
         refused: &PartitionSet,
     ) {
+        if let Some(partitions) = self.unanswered.get_mut(&(from, term)) {
+            *partitions = partitions.and(refused);
+        }
         if term != self.current || !self.waiting.remove(&from) {
             return;
         }
@@ -189,7 +242,7 @@ impl Claims {
     }
 
     /// Makes this node the owner of the partitions that are granted by now, and returns them.
-    pub(super) fn take_over(&mut self, context: &mut Context, copies: &mut Copies) -> PartitionSet {
+    pub(super) fn take_over(&mut self, context: &Context, copies: &mut Copies) -> PartitionSet {
         let Some(granted) = self.take_granted(context) else {
             return PartitionSet::default();
         };
@@ -204,19 +257,8 @@ impl Claims {
     }
 
     /// The partitions that no node has refused, once all living nodes have answered.
-    fn take_granted(&mut self, context: &mut Context) -> Option<PartitionSet> {
-        let awake = context.awake_time();
+    fn take_granted(&mut self, context: &Context) -> Option<PartitionSet> {
         self.waiting.retain(|node| context.live.contains(node));
-        if awake >= self.heard_at + CUT_OFF {
-            for node in std::mem::take(&mut self.waiting) {
-                // An older node cannot confirm its offers.
-                if self.is_open() && context.mesh.speaks_13(node) {
-                    context
-                        .overdue
-                        .add(node, self.current, &self.partitions, awake);
-                }
-            }
-        }
         if self.partitions.is_empty() || !self.waiting.is_empty() {
             return None;
         }
@@ -289,6 +331,11 @@ impl Claims {
         }
         context.reply(from, Message::Claimed { term, refused });
     }
+}
+
+/// The number of the question about a claim. Those of roll calls count up from zero.
+fn question_of(term: u64) -> u64 {
+    u64::MAX - term
 }
 
 /// Whether this node has anything to answer to a claim of a partition.

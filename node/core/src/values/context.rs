@@ -7,7 +7,6 @@ use foldhash::HashSet;
 use zmesh_gossip::Standby;
 use zmesh_partition::Partition;
 
-use super::overdue::Overdue;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::output::{Inner, Output};
 use crate::wire::PartitionSet;
@@ -41,7 +40,6 @@ pub(super) struct Context {
     pub(super) mine: PartitionSet,
     /// The partitions whose owner has gone. The next ring will have new owners for them.
     orphaned: PartitionSet,
-    pub(super) overdue: Overdue,
     messages: BTreeMap<Instance, VecDeque<Message>>,
     /// Short messages, which overtake the others.
     urgent: BTreeMap<Instance, VecDeque<Message>>,
@@ -64,7 +62,6 @@ impl Context {
             gone: HashMap::new(),
             mine: PartitionSet::default(),
             orphaned: PartitionSet::default(),
-            overdue: Overdue::default(),
             messages: BTreeMap::new(),
             urgent: BTreeMap::new(),
             open: BTreeMap::new(),

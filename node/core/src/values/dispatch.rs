@@ -91,7 +91,7 @@ impl Kept {
 
     fn handle_offered(&mut self, from: Instance, number: u64) {
         self.roll_call.handle_answer(from, number);
-        self.context.overdue.handle_answer(from, number);
+        self.claims.handle_offered(from, number);
     }
 
     fn handle_ask_finished(&mut self, from: Instance, partitions: &PartitionSet) {

@@ -98,8 +98,7 @@ impl Fetches {
             return self.waiting.push((from, fetch.clone()));
         }
         // A get must be complete or fail. A subscriber gets the missing values later.
-        let is_partial = context.mesh.coverage() == Coverage::Partial;
-        if is_get && (is_partial || context.overdue.doubts(&wanted)) {
+        if is_get && context.mesh.coverage() == Coverage::Partial {
             let warning = Box::new(Page::warning(context.me, fetch.id));
             context.output(Inner::Page(from, warning));
         }

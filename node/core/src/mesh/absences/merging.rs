@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Absences, LOST_AFTER, REVIEW_EVERY};
+use super::{Absences, LOST_AFTER, REVIEW_EVERY, wait_for};
 use crate::mesh::{Coverage, DOUBT, Instance, Mesh, Time};
 
 /// Older nodes do not confirm their offers. The next piece of a copy arrives within this time, and
@@ -63,7 +63,7 @@ impl Absences {
         absent: BTreeMap<String, Time>,
         now: Time,
     ) {
-        let were_absent = !mesh.is_merging && self.awaited.values().any(|until| now < *until);
+        let were_absent = !mesh.is_merging && self.absent.values().any(|until| now < *until);
         let are_present = absent.is_empty();
         if are_present && were_absent {
             self.merging = Merging::begin(mesh, now);
@@ -76,17 +76,24 @@ impl Absences {
         if now < merging.until && mesh.live.iter().any(|it| !mesh.is_answering(*it)) {
             merging.extend(DOUBT, now);
         }
-        self.awaited = absent;
+        self.absent = absent;
         if are_present && (merging.until..merging.lost_at).contains(&now) {
-            self.awaited
+            self.absent
                 .extend(unmerged.into_iter().map(|it| (it, merging.lost_at)));
         }
-        let coverage = match self.awaited.is_empty() {
+        let mut coverage = match self.absent.is_empty() {
             false => Coverage::Partial,
             true if now < merging.until => Coverage::Merging,
             true => Coverage::Complete,
         };
         let is_merging = are_present && coverage != Coverage::Complete;
+        self.awaited = self.all_overdue(mesh, now);
+        if coverage == Coverage::Complete && !self.awaited.is_empty() {
+            coverage = Coverage::Partial;
+        }
+        for (name, until) in &self.absent {
+            wait_for(&mut self.awaited, name, *until);
+        }
         mesh.is_changed |= (mesh.coverage, mesh.is_merging) != (coverage, is_merging);
         (mesh.coverage, mesh.is_merging) = (coverage, is_merging);
     }

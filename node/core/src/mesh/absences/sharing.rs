@@ -18,6 +18,8 @@ pub struct Doubts {
     pub exposure: Exposure,
     /// The processes with the only copy of values for which it lacks the memory.
     pub sources: Vec<Instance>,
+    /// The live members that have not answered its claims, in the form of `awaited`.
+    pub overdue: Vec<(String, u64)>,
 }
 
 /// The doubts of this node.
@@ -27,6 +29,7 @@ pub(super) struct Shared {
     missed: Vec<Instance>,
     exposure: Exposure,
     sources: Vec<Instance>,
+    overdue: BTreeMap<String, Time>,
 }
 
 impl Absences {
@@ -34,12 +37,15 @@ impl Absences {
     pub(crate) fn doubts(&self, now: Time) -> Option<Doubts> {
         let shared = self.shared.as_ref()?;
         let left_ms = |until: &Time| until.saturating_sub(now).as_millis() as u64;
-        let awaited = shared.awaited.iter();
+        let list = |all: &BTreeMap<String, Time>| {
+            all.iter().map(|it| (it.0.clone(), left_ms(it.1))).collect()
+        };
         Some(Doubts {
-            awaited: awaited.map(|it| (it.0.clone(), left_ms(it.1))).collect(),
+            awaited: list(&shared.awaited),
             missed: shared.missed.clone(),
             exposure: shared.exposure,
             sources: shared.sources.clone(),
+            overdue: list(&shared.overdue),
         })
     }
 
@@ -51,6 +57,7 @@ impl Absences {
     pub(crate) fn note_doubts(&mut self, from: Instance, mut doubts: Doubts, now: Time) {
         self.repairs.note_peer(from, doubts.exposure);
         self.sources.note_peer(from, &doubts.sources);
+        self.overdue.reports.replace(from, doubts.overdue, now);
         doubts.missed.sort_unstable();
         for (node, it) in &mut self.processes {
             it.witnesses
@@ -101,6 +108,7 @@ impl Absences {
             missed: missed.map(|it| *it.0).chain(unknown).collect(),
             exposure: self.exposure.current(),
             sources: self.sources.own(),
+            overdue: self.own_overdue(mesh, now),
         };
         if shared != *self.shared.as_ref().unwrap_or(&Shared::default()) {
             (self.shared, self.is_changed) = (Some(shared), true);

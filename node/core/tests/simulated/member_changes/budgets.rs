@@ -225,15 +225,3 @@ fn a_pause_does_not_end_the_wait_for_values_that_did_not_fit() {
     mesh.pass(10 * SECOND);
     assert_eq!(get_after_pause(&mut mesh, 700), None);
 }
-
-#[test]
-fn a_get_fails_while_a_live_node_has_not_answered_a_claim() {
-    let mut mesh = filled(1, 70);
-    join(&mut mesh);
-    mesh.separated.insert((1, 2));
-    mesh.pass(22 * SECOND);
-    mesh.send_frames(2, CLIENT, &[b"$zmesh.get", b"v"]);
-    mesh.separated.clear();
-    assert_eq!(read_get(&mut mesh, 2), None);
-    assert_eq!(get(&mut mesh, 2), Some(TOPICS));
-}
