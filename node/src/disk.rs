@@ -6,6 +6,7 @@ mod anchor;
 mod checksums;
 mod file;
 mod folder;
+mod guard;
 mod memory;
 mod reserve;
 mod table;

@@ -10,7 +10,7 @@ pub use zmesh_core::life::{Act, Facts, Steps};
 use zmesh_core::pubsub::DropReason;
 use zmesh_core::stats::Amount;
 
-use self::account::{Remaining, failure_text, log_result, log_waiting};
+use self::account::{Remaining, failure_text, log_result, log_waiting, lost_disk_text};
 use crate::driver::{DataHandle, Hub};
 use crate::gossip::view::View;
 use crate::report::current as report;
@@ -173,6 +173,7 @@ impl Drain {
             "draining: disconnecting clients and handing messages over"
         );
         let in_time = tokio::time::timeout(self.timeout(), self.wait()).await;
+        let is_disk_lost = self.data.ask(Hub::update_disk_loss).await == Some(true);
         let is_alone = |hub: &Hub| hub.read(|core| core.mesh().live().is_empty());
         let is_alone = self.data.ask(is_alone).await == Some(true);
         let Some(mut report) = self.report("leaving").await else {
@@ -186,15 +187,18 @@ impl Drain {
             && report.clients.is_empty();
         // Without another node, nobody can take tasks and values, however long this one waits.
         let is_stranded = report.tasks > 0 || is_alone && report.topics > 0;
-        let drained = (in_time.is_ok() || nothing_left) && !is_stranded;
-        report.state = if drained { "drained" } else { "cut_short" }.into();
-        report.waits_for.clear();
         let abandoned = |hub: &Hub| hub.read(|core| core.kept().topics_abandoned());
         let abandoned = self.data.ask(abandoned).await.unwrap_or_default();
         report.topics = report.topics.max(abandoned as u64);
+        let needed_disk = is_disk_lost && report.tasks + report.topics > 0;
+        let drained = (in_time.is_ok() || nothing_left) && !is_stranded && !needed_disk;
+        report.state = if drained { "drained" } else { "cut_short" }.into();
+        report.waits_for.clear();
         log_result(&report);
         let result = if drained {
             Ok(())
+        } else if needed_disk {
+            Err(lost_disk_text(&report))
         } else {
             Err(failure_text(&report))
         };
@@ -214,6 +218,9 @@ impl Drain {
             .is_err()
         {
             self.log_progress().await;
+        }
+        if let Some(verified) = self.data.ask(Hub::verify_last_disk).await.flatten() {
+            let _ = verified.await;
         }
     }
 

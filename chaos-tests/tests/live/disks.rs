@@ -433,3 +433,26 @@ fn a_node_without_its_folder_advises_a_backup_and_confirms_no_retry() {
     node.logged("save the data with `zmesh backup`");
     assert!(!run(node, &["queue", "retry", "jobs"]).status.success());
 }
+
+#[test]
+fn the_drain_of_a_last_node_reports_what_its_disk_has_lost() {
+    for fault in ["removed", "truncated", "overwritten"] {
+        let mut stored = StoredMesh::start(1, &[]);
+        let (folder, node) = (stored.folder(0), &mut stored.mesh.nodes[0]);
+        let file = folder.join("zmesh.redb");
+        let older = fs::read(&file).unwrap();
+        fill(node);
+        match fault {
+            "removed" => fs::rename(&folder, folder.with_extension("old")).unwrap(),
+            "truncated" => fs::write(file, []).unwrap(),
+            _ => {
+                fs::write(file, older).unwrap();
+                node.logged("save the data with `zmesh backup`");
+                assert_eq!(run(node, &["check"]).status.code(), Some(2));
+            }
+        }
+        assert_eq!(run(node, &["drain"]).status.code(), Some(1), "{fault}");
+        assert_eq!(node.wait_end(), Some(2), "{fault}");
+        node.logged("10 tasks and the last values of 10 topics are lost");
+    }
+}

@@ -479,7 +479,7 @@ impl Kept {
     /// Topics whose last values end with this node, because it has no disk and no other node stays.
     pub fn topics_abandoned(&self) -> usize {
         let mesh = &self.context.mesh;
-        usize::from(!mesh.has_successor() && !mesh.has_disk(mesh.me())) * self.stats().topics
+        usize::from(!mesh.has_successor() && !mesh.has_intact_disk()) * self.stats().topics
     }
 
     pub(crate) fn has_only_copies(&self) -> bool {

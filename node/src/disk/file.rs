@@ -11,6 +11,7 @@ use redb::{
 use zmesh_core::disk::{FormatError, Rows};
 
 use super::checksums::{Checked, FORMAT_KEY};
+use super::guard::Guard;
 use super::memory::Estimate;
 use super::table::{Table, add_checksums, write_rows};
 
@@ -112,6 +113,8 @@ pub(super) struct Loaded {
 pub struct DataFile {
     database: Database,
     checked: Checked,
+    /// A file that is still being created has none.
+    guard: Option<Guard>,
 }
 
 impl DataFile {
@@ -124,14 +127,30 @@ impl DataFile {
     pub(super) fn create_with(path: &Path, checked: Checked) -> Result<Self, FileError> {
         create_private(path)?;
         let database = builder().create(path).map_err(redb::Error::from)?;
-        Ok(Self { database, checked })
+        Ok(Self {
+            database,
+            checked,
+            guard: None,
+        })
     }
 
     /// Opens one, and verifies the checksums of its pages.
     pub(super) fn open(path: &Path) -> Result<Self, FileError> {
-        let database = builder().open(path).map_err(redb::Error::from)?;
+        let guard = Guard::open(path).map_err(redb::Error::from)?;
+        let database = builder().create_with_backend(guard.clone());
+        let database = database.map_err(redb::Error::from)?;
         let checked = checked_in(&table_of(&database)?)?;
-        Ok(Self { database, checked })
+        Ok(Self {
+            database,
+            checked,
+            guard: Some(guard),
+        })
+    }
+
+    /// Fails if another program has overwritten or truncated it.
+    pub(super) fn verify(&self) -> Result<(), FileError> {
+        let verified = self.guard.iter().try_for_each(Guard::verify);
+        Ok(verified.map_err(redb::Error::from)?)
     }
 
     /// All rows of a backup, or of a node that does not run.

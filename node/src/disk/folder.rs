@@ -1,5 +1,7 @@
 //! The data folder: its lock, whose it is, and the files that are set aside in it.
 
+mod database;
+
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
@@ -7,7 +9,7 @@ use std::path::{Path, PathBuf};
 use zmesh_core::core::Batch;
 use zmesh_core::disk::Rows;
 
-use super::anchor::{Anchor, is_at};
+use super::anchor::Anchor;
 use super::checksums::Checked;
 use super::file::{DataFile, FileError, Loaded, Stamp, sync_parent};
 use super::reserve::Reserve;
@@ -46,6 +48,8 @@ pub(crate) struct Folder {
     /// It is opened again after an error.
     file: Option<DataFile>,
     anchor: Option<Anchor>,
+    /// The database has shown damage, and has not been opened whole since then.
+    is_damaged: bool,
     /// The size of the database, and of the keys and values in it.
     file_bytes: u64,
     row_bytes: u64,
@@ -70,6 +74,7 @@ impl Folder {
             path: path.into(),
             file: None,
             anchor: None,
+            is_damaged: false,
             lock: lock(path)?,
             file_bytes: 0,
             row_bytes: 0,
@@ -228,61 +233,6 @@ impl Folder {
         let growth = self.with_file(|file| file.commit(rows, Some(&stamp)))?;
         (self.stamp, self.row_bytes) = (stamp, self.row_bytes.saturating_add_signed(growth));
         Ok(self.witness()?)
-    }
-
-    /// Changes the database.
-    pub(super) fn with_file<T>(
-        &mut self,
-        change: impl FnOnce(&mut DataFile) -> Result<T, FileError>,
-    ) -> Result<T, FileError> {
-        let data = self.path.join(DATA);
-        if self.file.is_none() {
-            self.put_back()?;
-        }
-        let file = self.file.take().map_or_else(|| DataFile::open(&data), Ok);
-        let mut file = file?.upgraded();
-        if file
-            .stamp()?
-            .is_none_or(|it| it.commits < self.stamp.commits)
-        {
-            return Err(FileError::Damaged("it lacks its last commits".into()));
-        }
-        let result = change(&mut file)?;
-        self.file = Some(file);
-        // Writes to a file that was removed still succeed.
-        self.put_back()?;
-        self.file_bytes = fs::metadata(&data)?.len();
-        Ok(result)
-    }
-
-    /// Writes the database again if it was removed or replaced, while the folder is still locked.
-    pub(super) fn put_back(&mut self) -> io::Result<()> {
-        let data = self.path.join(DATA);
-        if self
-            .anchor
-            .as_ref()
-            .map_or(Ok(true), |it| it.is_at(&data))?
-        {
-            return Ok(());
-        }
-        if !is_at(&self.lock, &self.path.join(LOCK))? {
-            return Err(io::Error::new(
-                io::ErrorKind::NotFound,
-                "its files were removed",
-            ));
-        }
-        if data.exists() {
-            fs::rename(&data, self.unused_name(STALE))?;
-        }
-        self.file = None;
-        if let Some(anchor) = &mut self.anchor {
-            anchor.copy(&self.path.join(NEW), &data)?;
-        }
-        tracing::warn!(
-            file = %data.display(),
-            "the data file was removed or replaced while this node ran, so it was written again"
-        );
-        Ok(())
     }
 
     /// Repeats a write that finds the disk full, with the space of the reserve.

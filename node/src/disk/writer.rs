@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use zmesh_core::core::Batch;
 use zmesh_core::disk::Rows;
 
@@ -34,6 +34,11 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 type Job = (Batch, oneshot::Sender<Written>);
 
+enum Command {
+    Write(Box<Job>),
+    Verify(oneshot::Sender<()>),
+}
+
 /// What has become of a batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Written {
@@ -53,9 +58,10 @@ struct Status {
 /// A handle to the disk thread, which ends with it.
 #[derive(Debug)]
 pub(crate) struct Writer {
-    jobs: Option<mpsc::Sender<Job>>,
+    jobs: Option<mpsc::Sender<Command>>,
     /// Disconnected when the thread has ended.
     ended: mpsc::Receiver<()>,
+    is_lost: watch::Receiver<bool>,
     status: Arc<Mutex<Status>>,
 }
 
@@ -65,6 +71,7 @@ impl Writer {
         let mut thread = DiskThread {
             folder,
             jobs: received,
+            is_lost: watch::Sender::new(false),
             status: Arc::default(),
             metrics,
             looked_at: Instant::now(),
@@ -76,6 +83,7 @@ impl Writer {
             room_bytes: 0,
         };
         thread.look();
+        let is_lost = thread.is_lost.subscribe();
         let (jobs, status) = (Some(jobs), Arc::clone(&thread.status));
         thread::Builder::new().name("disk".into()).spawn(move || {
             thread.run();
@@ -84,6 +92,7 @@ impl Writer {
         Ok(Self {
             jobs,
             ended,
+            is_lost,
             status,
         })
     }
@@ -94,8 +103,21 @@ impl Writer {
         lock(&self.status)
             .writing_since
             .get_or_insert_with(Instant::now);
-        self.jobs.as_ref()?.send((batch, done)).ok()?;
+        let command = Command::Write(Box::new((batch, done)));
+        self.jobs.as_ref()?.send(command).ok()?;
         written.await.ok()
+    }
+
+    /// Whether the disk has lost what it had synced.
+    pub(crate) fn loss(&self) -> watch::Receiver<bool> {
+        self.is_lost.clone()
+    }
+
+    /// The answer comes when [`Writer::loss`] is up to date.
+    pub(crate) fn verify(&self) -> Option<oneshot::Receiver<()>> {
+        let (done, verified) = oneshot::channel();
+        self.jobs.as_ref()?.send(Command::Verify(done)).ok()?;
+        Some(verified)
     }
 
     pub(crate) fn report(&self) -> report::Disk {
@@ -122,7 +144,8 @@ fn lock(status: &Mutex<Status>) -> MutexGuard<'_, Status> {
 
 struct DiskThread {
     folder: Folder,
-    jobs: mpsc::Receiver<Job>,
+    jobs: mpsc::Receiver<Command>,
+    is_lost: watch::Sender<bool>,
     status: Arc<Mutex<Status>>,
     metrics: Metrics,
     looked_at: Instant,
@@ -143,19 +166,34 @@ impl DiskThread {
                 true => Duration::ZERO,
                 false => LOOK_EVERY,
             };
-            match self.jobs.recv_timeout(pause).map(|job| self.complete(job)) {
+            match self.next_job(pause).map(|job| self.complete(job)) {
                 Ok(None) | Err(RecvTimeoutError::Disconnected) => break,
                 _ => self.look_if_due(),
             }
         }
-        self.put_back();
+        self.verify();
     }
 
-    /// An idle node must notice a removed file, too.
-    fn put_back(&mut self) {
-        if let Err(error) = self.folder.put_back() {
-            self.note_failure(&error.into());
+    fn next_job(&mut self, timeout: Duration) -> Result<Job, RecvTimeoutError> {
+        loop {
+            match self.jobs.recv_timeout(timeout)? {
+                Command::Write(job) => return Ok(*job),
+                Command::Verify(done) => {
+                    self.verify();
+                    let _ = done.send(());
+                }
+            }
         }
+    }
+
+    /// An idle node must notice a removed or overwritten file, too.
+    fn verify(&mut self) {
+        if let Err(error) = self.folder.verify() {
+            self.note_failure(&error);
+        }
+        let is_lost = self.folder.is_lost();
+        self.is_lost
+            .send_if_modified(|it| std::mem::replace(it, is_lost) != is_lost);
     }
 
     /// Repeats a batch until it is synced. Returns `None` if the node has stopped.
@@ -171,7 +209,7 @@ impl DiskThread {
                     self.sleep(ERASE_EVERY)?;
                     done.send(self.written(true)).ok()?;
                     let later;
-                    (later, done) = self.jobs.recv().ok()?;
+                    (later, done) = self.next_job(Duration::MAX).ok()?;
                     batch.absorb(later);
                 }
                 Err(error) => {
@@ -183,8 +221,8 @@ impl DiskThread {
         }
     }
 
-    fn sleep(&self, time: Duration) -> Option<()> {
-        let ended = self.jobs.recv_timeout(time);
+    fn sleep(&mut self, time: Duration) -> Option<()> {
+        let ended = self.next_job(time);
         matches!(ended, Err(RecvTimeoutError::Timeout)).then_some(())
     }
 
@@ -280,7 +318,7 @@ impl DiskThread {
 
     fn look(&mut self) {
         self.looked_at = Instant::now();
-        self.put_back();
+        self.verify();
         self.folder.complete();
         self.room_bytes = self.folder.room_bytes();
         let free = self.folder.free_bytes();

@@ -193,6 +193,17 @@ fn alone_text(report: &report::Drain) -> String {
     )
 }
 
+/// The error of a drain whose data should have stayed on the disk.
+pub(super) fn lost_disk_text(report: &report::Drain) -> String {
+    format!(
+        "the data file is gone or damaged, and no other node took over: {} and the last values \
+         of {} are lost, unless other disks have replicas; add your last backup with \
+         `zmesh restore`",
+        counted(report.tasks, "task"),
+        counted(report.topics, "topic")
+    )
+}
+
 /// Why the drain failed, and how to avoid this.
 pub(super) fn failure_text(report: &report::Drain) -> String {
     if report.seconds < report.timeout_seconds {

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use zmesh_core::disk::Rows;
 
 use super::Hub;
@@ -29,16 +29,41 @@ impl Hub {
         self.input(|core, now| core.open_disk(rows, now));
     }
 
+    /// Has the disk looked at now, if the data of this node stays nowhere else.
+    pub(crate) fn verify_last_disk(&self) -> Option<oneshot::Receiver<()>> {
+        let is_last = self.read(|core| core.mesh().stops_on_disk());
+        self.storage.as_ref().filter(|_| is_last)?.writer.verify()
+    }
+
+    /// Tells the core whether the disk has lost what it had synced, and returns that.
+    pub(crate) fn update_disk_loss(&self) -> bool {
+        let is_lost = self.storage.iter().any(|it| *it.writer.loss().borrow());
+        self.input(|core, now| core.handle_disk_loss(is_lost, now));
+        is_lost
+    }
+
     pub(crate) fn disk_report(&self) -> Option<report::Disk> {
         self.storage.as_ref().map(|it| it.writer.report())
     }
 }
 
-/// Writes batches for as long as the node runs. Changes accumulate while one is being written.
+/// Serves the disk for as long as the node runs.
 pub(crate) async fn store(hub: Rc<Hub>) {
     let Some(Storage { writer, due }) = &hub.storage else {
         return;
     };
+    tokio::join!(write_batches(&hub, writer, due), follow_loss(&hub, writer));
+}
+
+async fn follow_loss(hub: &Hub, writer: &Writer) {
+    let mut loss = writer.loss();
+    while loss.changed().await.is_ok() {
+        hub.update_disk_loss();
+    }
+}
+
+/// Changes accumulate while a batch is being written.
+async fn write_batches(hub: &Hub, writer: &Writer, due: &Notify) {
     loop {
         due.notified().await;
         let mut next = hub.input(|core, now| core.take_batch(now));

@@ -55,6 +55,13 @@ enum Due {
 }
 
 impl Core {
+    /// Whether the disk has lost what it had synced. A drain does not rely on it then.
+    pub fn handle_disk_loss(&mut self, is_lost: bool, now: Time) {
+        self.enter(now);
+        self.context.mesh.handle_disk_loss(is_lost);
+        self.patterns.share_mesh(&mut self.context);
+    }
+
     /// Whether the disk is full, as it was before this node restarted. Waiting will not help then.
     pub(crate) fn is_disk_full_again(&self) -> bool {
         (self.disk.storage.as_ref()).is_some_and(|it| it.is_full_again())

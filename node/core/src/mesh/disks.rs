@@ -17,6 +17,15 @@ impl Mesh {
         }
     }
 
+    pub(crate) fn handle_disk_loss(&mut self, is_lost: bool) {
+        self.is_changed |= std::mem::replace(&mut self.is_disk_lost, is_lost) != is_lost;
+    }
+
+    /// Whether this node has a disk that still holds what it has synced.
+    pub(crate) fn has_intact_disk(&self) -> bool {
+        self.has_own_disk && !self.is_disk_lost
+    }
+
     /// This node begins to drain.
     pub(crate) fn handle_leaving(&mut self) {
         self.is_changed |= self.has_own_disk;
@@ -77,12 +86,12 @@ impl Mesh {
 
     /// Whether this node stops with its copies on its disk, because no other node stays.
     pub fn stops_on_disk(&self) -> bool {
-        self.has_own_disk && self.is_leaving && !self.has_successor()
+        self.has_intact_disk() && self.is_leaving && !self.has_successor()
     }
 
     /// Whether this node's copies end with it, although clients rely on the disks of the mesh.
     pub(crate) fn stops_without_disk(&self) -> bool {
-        self.is_leaving && self.knows_disks && !self.has_own_disk && !self.has_successor()
+        self.is_leaving && self.knows_disks && !self.has_intact_disk() && !self.has_successor()
     }
 
     /// Whether this node must wait for one that is still joining, because no other can take over.

@@ -73,3 +73,23 @@ fn other_versions_are_no_damage() {
         assert!(!matches!(error.into(), FileError::Damaged(_)));
     }
 }
+
+#[test]
+#[cfg(unix)]
+fn a_commit_does_not_hide_that_its_file_was_overwritten_meanwhile() {
+    for is_truncated in [false, true] {
+        let path = NamedTempFile::new().unwrap().into_temp_path();
+        DataFile::create(&path).unwrap().add(&tasks([0])).unwrap();
+        let file = DataFile::open(&path).unwrap();
+        let mut older = std::fs::read(&path).unwrap();
+        file.add(&tasks([1])).unwrap();
+        let same = std::fs::read(&path).unwrap();
+        std::fs::write(&path, &same).unwrap();
+        file.verify().unwrap();
+        older.resize(same.len(), 0);
+        let other = if is_truncated { &same[..4096] } else { &older };
+        let written = file.transact(None, |_| Ok(std::fs::write(&path, other)?));
+        assert!(written.is_err());
+        assert!(matches!(file.verify(), Err(FileError::Damaged(_))));
+    }
+}

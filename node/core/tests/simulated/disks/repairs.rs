@@ -174,3 +174,18 @@ fn an_awaited_disk_is_awaited_again_if_it_fails_during_its_merge() {
         assert_eq!(awaited(&mut stored, 2), 1 + usize::from(is_slow), "{verb}");
     }
 }
+
+#[test]
+fn the_last_node_counts_its_data_as_left_while_its_disk_is_lost() {
+    let mut stored = filled(1, WRITES[0]);
+    write(&mut stored, WRITES[1], 20);
+    stored.mesh.input(1, Input::Leaving);
+    for (is_lost, count) in [(true, 20), (false, 0)] {
+        stored
+            .mesh
+            .at(1, |it, now| it.handle_disk_loss(is_lost, now));
+        let core = &stored.mesh.nodes[&1];
+        assert_eq!(core.queues().tasks_left(), count);
+        assert_eq!(core.kept().topics_abandoned(), count);
+    }
+}

@@ -99,7 +99,7 @@ impl Edge {
     pub(in crate::core::edges) fn is_drained(&self, core: &Core) -> bool {
         let (left, mesh) = (self.own_backlog(core), core.mesh());
         (self.sessions.terms().is_none() || self.topics.is_drained(core))
-            && (mesh.has_disk(mesh.me()) || left.tasks + left.values == 0)
+            && (mesh.has_intact_disk() || left.tasks + left.values == 0)
     }
 
     /// What waits in the outboxes that this node owns.

@@ -1,0 +1,129 @@
+//! Notices that another program has overwritten or truncated the open database.
+//!
+//! The header of a database names its last commit, so it differs in each other copy. A commit would
+//! hide that with its own header, so the check sits between redb and the file.
+
+use std::fs::File;
+use std::io;
+use std::ops::Bound;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use redb::backends::FileBackend;
+use redb::{BackendError, StorageBackend};
+
+/// The header of redb fits into one sector.
+const HEADER_BYTES: usize = 512;
+
+type Result<T> = std::result::Result<T, BackendError>;
+
+/// The file of a database. It compares no times or modes, which harmless programs change.
+///
+/// Invariant: it writes nothing after it has noticed a foreign change.
+#[derive(Clone, Debug)]
+pub(super) struct Guard {
+    file: Arc<FileBackend>,
+    written: Arc<Mutex<Written>>,
+}
+
+/// How this process has left the file.
+#[derive(Debug, Default)]
+struct Written {
+    header: Vec<u8>,
+    length: u64,
+    is_overwritten: bool,
+}
+
+impl Guard {
+    pub(super) fn open(path: &Path) -> Result<Self> {
+        let file = File::options().read(true).write(true).open(path)?;
+        let guard = Self {
+            file: Arc::new(FileBackend::new(file)),
+            written: Arc::default(),
+        };
+        // redb would take an empty file for a new database.
+        guard.written().length = guard.len()?.max(1);
+        guard.verify()?;
+        Ok(guard)
+    }
+
+    /// Fails unless the file still has its header and its length.
+    pub(super) fn verify(&self) -> Result<()> {
+        let (mut written, mut buffer) = (self.written(), [0; HEADER_BYTES]);
+        written.is_overwritten |= self.len()? < written.length;
+        if !written.is_overwritten {
+            let header = &mut buffer[..written.header.len()];
+            self.read(0, header)?;
+            written.is_overwritten = *header != *written.header;
+        }
+        if written.is_overwritten {
+            let why = "it was overwritten or truncated";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, why).into());
+        }
+        Ok(())
+    }
+
+    fn written(&self) -> MutexGuard<'_, Written> {
+        self.written.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl StorageBackend for Guard {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<()> {
+        if offset == 0 || self.written().is_overwritten {
+            self.verify()?;
+        }
+        self.file.write(offset, data)?;
+        if offset == 0 {
+            data[..data.len().min(HEADER_BYTES)].clone_into(&mut self.written().header);
+        }
+        Ok(())
+    }
+
+    fn set_len(&self, length: u64) -> Result<()> {
+        self.verify()?;
+        self.file.set_len(length)?;
+        self.written().length = length;
+        Ok(())
+    }
+
+    fn len(&self) -> Result<u64> {
+        self.file.len()
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<()> {
+        self.file.read(offset, out)
+    }
+
+    fn sync_data(&self) -> Result<()> {
+        self.file.sync_data()
+    }
+
+    fn close(&self) -> Result<()> {
+        self.file.close()
+    }
+
+    fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool> {
+        self.file.try_lock_range(start, end)
+    }
+
+    fn try_lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool> {
+        self.file.try_lock_shared_range(start, end)
+    }
+
+    fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<()> {
+        self.file.lock_range(start, end)
+    }
+
+    fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<()> {
+        self.file.lock_shared_range(start, end)
+    }
+
+    fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<()> {
+        self.file.unlock_range(start, end)
+    }
+
+    fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool> {
+        self.file.query_lock_range(start, end)
+    }
+}
