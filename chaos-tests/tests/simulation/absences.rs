@@ -1,5 +1,7 @@
 //! What clients and operators see while data may be missing, and that they see it only then.
 
+#[path = "absences/losses.rs"]
+mod losses;
 #[path = "absences/witnesses.rs"]
 mod witnesses;
 

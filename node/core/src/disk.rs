@@ -86,6 +86,8 @@ pub(crate) struct Extension {
     pub(crate) rules: Vec<u8>,
     /// The part of the running time of the mesh in which no member is known to have run.
     pub(crate) paused_ms: u64,
+    /// The remembered members that have disks, each with whether it was running.
+    pub(crate) disks: BTreeMap<String, bool>,
 }
 
 /// The clocks that times in rows refer to, in milliseconds.
@@ -281,6 +283,12 @@ impl Rows {
         self.header.members.keys().cloned().collect()
     }
 
+    /// See [`Extension::disks`].
+    pub(crate) fn member_disks(&self) -> BTreeMap<String, bool> {
+        let extension = self.header.extension.as_ref();
+        extension.map(|it| it.disks.clone()).unwrap_or_default()
+    }
+
     /// An empty disk that remembers these members.
     pub fn of_members(names: impl IntoIterator<Item = String>) -> Self {
         let mut rows = Self::default();
@@ -299,11 +307,8 @@ impl Rows {
 
     pub(crate) fn stored(&self) -> Stored {
         let is_new = self.header.clocks == Clocks::default();
-        self.loss.unwrap_or(if is_new {
-            Stored::Empty
-        } else {
-            Stored::Intact
-        })
+        self.loss
+            .unwrap_or(if is_new { Stored::New } else { Stored::Intact })
     }
 
     /// Whether it has data, and its node ran without any other when it last wrote.

@@ -174,7 +174,7 @@ impl Rows {
                 let (header, rest) = header.map_err(|_| FormatError::Malformed)?;
                 self.header = header;
                 self.header.extension = (!rest.is_empty())
-                    .then(|| decode_padded(rest, 3))
+                    .then(|| decode_padded(rest, 4))
                     .transpose()?;
             }
             HORIZON => {

@@ -216,12 +216,18 @@ impl Absences {
     }
 
     /// This node begins to merge a disk that remembers these members.
-    pub(crate) fn note_remembered(&mut self, names: &[String], is_reboot: bool, now: Time) {
+    pub(crate) fn note_remembered(
+        &mut self,
+        names: &[String],
+        disks: &BTreeMap<String, bool>,
+        is_reboot: bool,
+        now: Time,
+    ) {
         for name in names {
             self.roster.note(name, None, now);
         }
         if is_reboot {
-            self.losses.expect(&self.own_name, names);
+            self.losses.expect(&self.own_name, names, disks);
         }
     }
 
@@ -239,6 +245,7 @@ impl Absences {
             stored: self.losses.own(),
             roster: self.roster.to_list(),
             lost: lost.collect(),
+            unmounted: self.losses.unmounted(),
         }
     }
 
@@ -257,9 +264,11 @@ impl Absences {
         if self.knows_predecessor(mesh) {
             self.losses.expect_nobody();
         }
+        let unmounted = BTreeSet::from_iter(&news.unmounted);
         for (name, left_ms) in &news.lost {
             let left = Time::from_millis(*left_ms).min(LOST_AFTER);
-            self.losses.note_lost(name, now + left);
+            self.losses
+                .note_lost(name, now + left, unmounted.contains(name));
         }
         self.review(mesh, now);
     }
@@ -269,6 +278,7 @@ impl Absences {
         for name in names {
             self.unmet
                 .insert(name.clone(), Unmet::with_disk(false, now));
+            self.losses.note_not_returned(name);
         }
     }
 
@@ -314,7 +324,7 @@ impl Absences {
             }
             disks.extend(it.has_disk.then(|| it.name.clone()));
         }
-        self.losses.review(&mut self.processes, mesh, now);
+        self.review_losses(mesh, now);
         for (name, lost_until) in self.losses.lost() {
             wait_for(&mut awaited, name, *lost_until);
             disks.insert(name.clone());
@@ -345,9 +355,7 @@ impl Absences {
             };
             let may_share =
                 |other: &Process| mesh.sites.may_share(&one.site, &other.site, has_replicas);
-            let was_alone =
-                || self.repairs.is_exposed(node, &self.sources) || self.went_unreplicated(one);
-            may_return && (others.any(|it| may_share(it.1)) || was_alone())
+            may_return && (others.any(|it| may_share(it.1)) || self.had_only_copy(node, one))
         };
         let found = gone.iter().filter(|it| has_last_copies(*it.0, it.1));
         found.map(|it| it.1).collect()
@@ -392,6 +400,7 @@ impl Absences {
             if is_awaited && self.unmet.len() < MAX_REMEMBERED {
                 self.unmet
                     .insert(it.name.clone(), Unmet::with_disk(true, now));
+                self.losses.note_stopped(it);
             }
             false
         });

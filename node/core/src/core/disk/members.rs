@@ -1,6 +1,6 @@
 //! The members that the disk remembers, so that the node can wait for them at its next start.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zmesh_gossip::Member;
 
@@ -23,6 +23,7 @@ pub(super) struct Members {
     /// Each with the running time at which it was last alive.
     remembered: BTreeMap<String, u64>,
     live: BTreeMap<String, Instance>,
+    with_disks: BTreeSet<String>,
     /// Those that have just drained, each with the running time at which it counts as retired.
     left: BTreeMap<String, u64>,
 }
@@ -34,8 +35,10 @@ impl Members {
             // The members of a lost disk have no times.
             remembered.values_mut().for_each(|at| *at = clocks.running);
         }
+        let disks = stored.extension.iter().flat_map(|it| it.disks.keys());
         Self {
             remembered,
+            with_disks: disks.cloned().collect(),
             live: BTreeMap::new(),
             left: BTreeMap::new(),
         }
@@ -76,6 +79,25 @@ impl Members {
         self.remembered.len() < count
     }
 
+    /// Notes which live members have disks. Returns whether there is a new one.
+    pub(super) fn note_disks(&mut self, mesh: &Mesh) -> bool {
+        let mut has_new = false;
+        for (name, node) in &self.live {
+            if !mesh.has_disk(*node) {
+                self.with_disks.remove(name);
+            } else if !self.with_disks.contains(name) {
+                has_new |= self.with_disks.insert(name.clone());
+            }
+        }
+        has_new
+    }
+
+    /// See [`crate::disk::Extension::disks`].
+    pub(super) fn disks(&self) -> BTreeMap<String, bool> {
+        let names = self.with_disks.iter();
+        names.map(|it| (it.clone(), self.is_live(it))).collect()
+    }
+
     /// The members for a header with these clocks.
     pub(super) fn for_header(&mut self, clocks: Clocks) -> BTreeMap<String, u64> {
         self.remember(clocks);
@@ -90,5 +112,7 @@ impl Members {
                 members.insert(name.clone(), clocks.running);
             }
         }
+        self.with_disks
+            .retain(|it| members.contains_key(it) || self.live.contains_key(it));
     }
 }

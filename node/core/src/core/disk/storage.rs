@@ -219,6 +219,7 @@ impl Storage {
                 full_at_bytes: full_at_bytes.or(self.was_full_at_bytes),
                 rules: self.rules.clone(),
                 paused_ms: horizon.clock(now).paused_ms,
+                disks: self.members.disks(),
             }),
         };
         rows.horizons = horizon.take_rows();
@@ -339,10 +340,8 @@ impl Storage {
             patterns.kept.note_restored();
             self.phase = Phase::Idle;
         }
-        if self
-            .members
-            .forget_retired(&context.mesh, self.is_leaving, clocks)
-        {
+        let (members, mesh) = (&mut self.members, &context.mesh);
+        if members.note_disks(mesh) | members.forget_retired(mesh, self.is_leaving, clocks) {
             self.header_at = context.now;
         }
         self.groups.update(&patterns.router, self.is_leaving);
@@ -369,7 +368,7 @@ impl Storage {
         let rows = start.rows();
         let (tasks, topics) = (rows.tasks(), rows.topics());
         let Meeting { is_reboot, missing } = meeting;
-        absences.note_remembered(&rows.members(), is_reboot, now);
+        absences.note_remembered(&rows.members(), &rows.member_disks(), is_reboot, now);
         if is_reboot {
             patterns
                 .router

@@ -14,6 +14,8 @@ pub struct History {
     pub roster: Vec<(String, Option<Instance>)>,
     /// The members that have lost data, each with the milliseconds for which reads still fail.
     pub lost: Vec<(String, u64)>,
+    /// Those of them that have returned without any disk, and may still bring theirs.
+    pub unmounted: Vec<String>,
 }
 
 /// What a node finds at its start.
@@ -24,14 +26,16 @@ pub enum Stored {
     NoDisk,
     /// Its disk has all that it has synced.
     Intact,
-    /// Its disk is new, or has lost data of which other disks had replicas.
+    /// Its disk has lost data of which other disks had replicas.
     Empty,
     /// Its disk has lost data that no other one had.
     Lost,
+    /// Its folder is new, so it cannot tell what an earlier one had.
+    New,
 }
 
 impl Stored {
     pub(crate) fn is_empty(self) -> bool {
-        matches!(self, Self::Empty | Self::Lost)
+        matches!(self, Self::Empty | Self::Lost | Self::New)
     }
 }

@@ -1,23 +1,28 @@
-//! Finds the members that have returned with an empty disk while their replicas were gone, too.
+//! Finds the members that have returned without their disk's data, of which no replica may be left.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{LOST_AFTER, MAX_REMEMBERED, Process, Stored};
+use super::{Absences, LOST_AFTER, MAX_REMEMBERED, Process, Stored};
 use crate::mesh::placement::Site;
 use crate::mesh::{Instance, Mesh, Time};
 
-/// Invariant: a loss is named until an operator accepts it, and is not found again after that.
+/// Invariant: a loss is named until an operator accepts it or the disk returns, and is not found
+/// again after that.
 #[derive(Debug, Default)]
 pub(super) struct Losses {
     own: Stored,
     peers: BTreeMap<Instance, Stored>,
     /// The members from before a restart of the whole mesh that have not said what they have.
-    expected: BTreeSet<String>,
+    expected: BTreeMap<String, Held>,
     /// Those that have returned from it without their data.
     emptied: Vec<Emptied>,
+    /// The members that have stopped beside this node with the only copy of something.
+    stopped: BTreeSet<String>,
     /// Each with the time until which reads fail.
     lost: BTreeMap<String, Time>,
+    /// Those of them that have returned without any disk, and may still bring theirs.
+    unmounted: BTreeSet<String>,
     /// The peers may not know all of these.
     has_news: bool,
 }
@@ -26,7 +31,17 @@ pub(super) struct Losses {
 struct Emptied {
     name: String,
     site: Option<Arc<Site>>,
+    held: Held,
     stored: Stored,
+}
+
+/// What a member had before a restart of the whole mesh.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Held {
+    NoKnownDisk,
+    Disk,
+    /// A disk that may have been the last one to run.
+    LastDisk,
 }
 
 impl Losses {
@@ -36,6 +51,10 @@ impl Losses {
 
     pub(super) fn lost(&self) -> &BTreeMap<String, Time> {
         &self.lost
+    }
+
+    pub(super) fn unmounted(&self) -> Vec<String> {
+        self.unmounted.iter().cloned().collect()
     }
 
     /// Whether this node or a peer has started without data.
@@ -58,17 +77,44 @@ impl Losses {
         self.peers.insert(peer, stored);
     }
 
-    /// Returns whether the loss is new.
-    pub(super) fn note_lost(&mut self, name: &str, until: Time) -> bool {
+    /// Returns whether the loss is new, or has become final.
+    pub(super) fn note_lost(&mut self, name: &str, until: Time, is_unmounted: bool) -> bool {
         let is_new = !self.lost.contains_key(name) && self.lost.len() < MAX_REMEMBERED;
         self.lost.extend(is_new.then(|| (name.into(), until)));
-        is_new
+        self.unmounted
+            .extend((is_new && is_unmounted).then(|| name.into()));
+        is_new || !is_unmounted && self.unmounted.remove(name)
     }
 
-    /// This node has stopped together with these members.
-    pub(super) fn expect(&mut self, own_name: &str, members: &[String]) {
-        self.expected = members.iter().cloned().collect();
-        self.note_return(own_name, None, self.own);
+    /// This node has stopped together with these members. Some had disks, and were running or not.
+    pub(super) fn expect(
+        &mut self,
+        own_name: &str,
+        members: &[String],
+        disks: &BTreeMap<String, bool>,
+    ) {
+        let running = disks.values().filter(|it| **it).count();
+        let held = |name: &String| match disks.get(name) {
+            Some(&was_running) if disks.len() == 1 || was_running && running == 1 => Held::LastDisk,
+            Some(_) => Held::Disk,
+            None => Held::NoKnownDisk,
+        };
+        self.expected = members.iter().map(|it| (it.clone(), held(it))).collect();
+        self.note_return(own_name, None, Held::Disk, self.own);
+    }
+
+    /// The mesh has restarted without this member, and waits for it.
+    pub(super) fn note_not_returned(&mut self, name: &str) {
+        if let Some(held @ Held::Disk) = self.expected.get_mut(name) {
+            *held = Held::LastDisk;
+        }
+    }
+
+    /// This member has stopped with the only copy of something.
+    pub(super) fn note_stopped(&mut self, process: &Process) {
+        if process.has_disk && self.stopped.len() < MAX_REMEMBERED {
+            self.stopped.insert(process.name.clone());
+        }
     }
 
     /// The mesh has run all the time after all.
@@ -79,30 +125,17 @@ impl Losses {
 
     pub(super) fn accept(&mut self) {
         self.expect_nobody();
+        self.stopped.clear();
         self.lost.clear();
+        self.unmounted.clear();
         if self.own.is_empty() {
             self.own = Stored::Intact;
         }
     }
 
-    pub(super) fn review(
-        &mut self,
-        processes: &mut BTreeMap<Instance, Process>,
-        mesh: &Mesh,
-        now: Time,
-    ) {
-        self.peers.retain(|it, _| mesh.contacts.contains_key(it));
-        self.observe(processes);
-        let mut found = self.lost_in_restart(mesh);
-        found.extend(lost_while_running(processes, mesh));
-        for name in found {
-            self.has_news |= self.note_lost(&name, now + LOST_AFTER);
-        }
-    }
-
-    /// Notes with what the members have returned.
-    fn observe(&mut self, processes: &mut BTreeMap<Instance, Process>) {
-        let mut live = BTreeMap::new();
+    /// Notes with what the members have returned. Returns the stopped ones that lack their data.
+    fn observe(&mut self, processes: &mut BTreeMap<Instance, Process>) -> Vec<(String, Stored)> {
+        let (mut live, mut found) = (BTreeMap::new(), Vec::new());
         let (gone, running): (Vec<_>, Vec<_>) =
             processes.iter_mut().partition(|it| it.1.gone_at.is_some());
         for (node, it) in &running {
@@ -110,58 +143,101 @@ impl Losses {
                 continue;
             };
             live.insert(&it.name, stored);
-            if self.expected.remove(&it.name) {
-                self.note_return(&it.name, it.site.clone(), stored);
+            if let Some(held) = self.expected.remove(&it.name) {
+                self.note_return(&it.name, it.site.clone(), held, stored);
+            }
+            if self.stopped.remove(&it.name) && stored != Stored::Intact {
+                found.push((it.name.clone(), stored));
+            }
+            if it.has_joined || stored.is_empty() {
+                self.note_mounted(&it.name, stored);
             }
         }
         for (_, it) in gone {
-            it.successor = it.successor.or(live.get(&it.name).copied());
+            if matches!(it.successor, None | Some(Stored::NoDisk)) {
+                it.successor = live.get(&it.name).copied().or(it.successor);
+            }
         }
+        found
     }
 
-    fn note_return(&mut self, name: &str, site: Option<Arc<Site>>, stored: Stored) {
+    fn note_return(&mut self, name: &str, site: Option<Arc<Site>>, held: Held, stored: Stored) {
         if stored != Stored::Intact {
             self.emptied.push(Emptied {
                 name: name.into(),
                 site,
+                held,
                 stored,
             });
         }
     }
 
-    fn lost_in_restart(&self, mesh: &Mesh) -> Vec<String> {
+    /// If a member has run without its disk, the next one that it brings ends or confirms the loss.
+    fn note_mounted(&mut self, name: &str, stored: Stored) {
+        if stored == Stored::NoDisk || !self.unmounted.remove(name) {
+            return;
+        }
+        if stored == Stored::Intact {
+            self.lost.remove(name);
+            self.emptied.retain(|it| it.name != name);
+        }
+        self.has_news |= stored.is_empty();
+    }
+
+    fn lost_in_restart(&self, mesh: &Mesh) -> Vec<(String, Stored)> {
         let lacks_replicas = |one: &Emptied| {
+            // A folder that has survived its database knows that best.
+            let was_alone = match one.stored {
+                Stored::New | Stored::NoDisk => one.held == Held::LastDisk,
+                known => known == Stored::Lost,
+            };
             let mut others = self.emptied.iter().filter(|it| it.name != one.name);
-            one.stored == Stored::Lost || others.any(|it| may_share(mesh, &one.site, &it.site))
+            was_alone || others.any(|it| may_share(mesh, &one.site, &it.site))
         };
-        let disks = self.emptied.iter().filter(|it| it.stored.is_empty());
-        disks
-            .filter(|it| lacks_replicas(it))
-            .map(|it| it.name.clone())
-            .collect()
+        let had_disk = |it: &Emptied| it.stored.is_empty() || it.held != Held::NoKnownDisk;
+        let lost = self
+            .emptied
+            .iter()
+            .filter(|it| had_disk(it) && lacks_replicas(it));
+        lost.map(|it| (it.name.clone(), it.stored)).collect()
     }
 }
 
-fn lost_while_running(processes: &BTreeMap<Instance, Process>, mesh: &Mesh) -> Vec<String> {
-    let is_emptied = |node: Instance, it: &Process| match it.has_disk {
-        true => it.successor.is_some_and(Stored::is_empty),
-        false => it.gone_at.is_some() && !mesh.is_cut_off_from(node),
-    };
-    let emptied = processes
-        .iter()
-        .filter(|it| it.1.has_joined && it.1.presence.confirmed().is_some())
-        .filter(|it| is_emptied(*it.0, it.1));
-    let lacks_replicas = |one: &Process| {
-        let mut others = emptied.clone().filter(|it| one.went_with(it.1));
-        others.any(|(_, it)| may_share(mesh, &one.site, &it.site))
-    };
-    let disks = emptied
-        .clone()
-        .filter(|it| it.1.has_disk && !it.1.is_given_up);
-    disks
-        .filter(|it| lacks_replicas(it.1))
-        .map(|it| it.1.name.clone())
-        .collect()
+impl Absences {
+    pub(super) fn review_losses(&mut self, mesh: &Mesh, now: Time) {
+        let losses = &mut self.losses;
+        losses.peers.retain(|it, _| mesh.contacts.contains_key(it));
+        losses.note_mounted(&self.own_name, losses.own);
+        let mut found = losses.observe(&mut self.processes);
+        found.extend(losses.lost_in_restart(mesh));
+        found.extend(self.lost_while_running(mesh));
+        let losses = &mut self.losses;
+        for (name, stored) in found {
+            losses.has_news |= losses.note_lost(&name, now + LOST_AFTER, stored == Stored::NoDisk);
+        }
+    }
+
+    fn lost_while_running(&self, mesh: &Mesh) -> Vec<(String, Stored)> {
+        let is_emptied = |node: Instance, it: &Process| match it.has_disk {
+            true => it.successor.is_some_and(|it| it != Stored::Intact),
+            false => it.gone_at.is_some() && !mesh.is_cut_off_from(node),
+        };
+        let emptied = self.processes.iter().filter(|it| is_emptied(*it.0, it.1));
+        let has_served = |it: &Process| it.has_joined && it.presence.confirmed().is_some();
+        let lacks_replicas = |one: &Process| {
+            let mut others = emptied
+                .clone()
+                .filter(|it| has_served(it.1) && one.went_with(it.1));
+            has_served(one) && others.any(|(_, it)| may_share(mesh, &one.site, &it.site))
+        };
+        let disks = emptied
+            .clone()
+            .filter(|it| it.1.has_disk && !it.1.is_given_up);
+        disks
+            .filter(|it| self.had_only_copy(*it.0, it.1) || lacks_replicas(it.1))
+            .filter_map(|(_, it)| Some((it.name.clone(), it.successor?)))
+            .collect()
+    }
 }
 
 fn may_share(mesh: &Mesh, one: &Option<Arc<Site>>, other: &Option<Arc<Site>>) -> bool {

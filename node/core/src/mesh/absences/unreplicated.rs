@@ -79,9 +79,10 @@ impl Absences {
     }
 
     /// Whether a process that has gone may have had the only copy of something.
-    pub(super) fn went_unreplicated(&self, one: &Process) -> bool {
+    pub(super) fn had_only_copy(&self, node: Instance, one: &Process) -> bool {
         let has_brought_last_copies = one.was_awaited && one.stored == Stored::Intact;
         one.witnesses.is_empty()
+            || self.repairs.is_exposed(node, &self.sources)
             || has_brought_last_copies && one.entry.is_new(one.presence.last())
             || self.went_unmerged(one)
     }

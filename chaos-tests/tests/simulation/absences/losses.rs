@@ -1,0 +1,110 @@
+//! Members that return without the data of their disks.
+
+use chaos_tests::sim::disk::DiskPlan;
+use chaos_tests::sim::network::HostId;
+use chaos_tests::sim::process::ProcessId;
+use zmesh_core::mesh::Coverage;
+
+use super::{FIRST, Mesh, NAMES, await_status, coverages, crash, get, start, with_values};
+
+#[track_caller]
+fn assert_losses(mesh: &Mesh, count: usize) {
+    for (id, coverage) in mesh.0.ids().into_iter().zip(coverages(mesh)) {
+        let named = mesh.node(id).core.absences().disks().len();
+        assert_eq!((named, coverage == Coverage::Complete), (count, count == 0));
+    }
+}
+
+#[test]
+fn an_empty_folder_is_a_loss_if_its_node_may_have_run_alone() {
+    for nodes in [2, 3] {
+        let mut mesh = Mesh::start(nodes, nodes);
+        for first in (1..nodes).rev() {
+            crash(&mut mesh, first, &[]);
+        }
+        mesh.send_to_all("$zmesh.publish", "value");
+        crash(&mut mesh, 0, &[0]);
+        start(&mut mesh, &[0, 1, 2][..nodes]);
+        assert_losses(&mesh, 1);
+        for id in mesh.0.ids() {
+            (mesh.0).with_data(id, |data, now, _| data.core.accept_loss(now));
+        }
+        mesh.run(5.0);
+        assert_losses(&mesh, 0);
+    }
+}
+
+#[test]
+fn an_empty_folder_does_not_end_the_wait_after_a_restart() {
+    let mut mesh = with_values(3, 3);
+    crash(&mut mesh, 0, &[0]);
+    start(&mut mesh, &[1, 2]);
+    start(&mut mesh, &[0]);
+    assert_losses(&mesh, 1);
+}
+
+#[test]
+fn the_only_copy_is_lost_beside_a_running_node() {
+    let mut mesh = with_values(1, 1);
+    let new = mesh.0.start(HostId(1), false);
+    await_status(&mut mesh, new, FIRST);
+    mesh.0.kill(FIRST);
+    crash(&mut mesh, 1, &[0]);
+    start(&mut mesh, &[0]);
+    assert_losses(&mesh, 1);
+}
+
+#[test]
+fn nodes_without_their_disks_are_a_loss_until_these_are_back() {
+    for (nodes, first, emptied) in [(3, 1, &[][..]), (3, 0, &[]), (2, 0, &[]), (3, 1, &[2])] {
+        let mut mesh = with_values(nodes, nodes);
+        crash(&mut mesh, first, emptied);
+        mesh.0.plan.disks = DiskPlan::everywhere(1);
+        start(&mut mesh, &[0, 1, 2][first..nodes]);
+        assert_losses(&mesh, nodes - 1);
+        crash(&mut mesh, 1, &[]);
+        mesh.0.plan.disks = DiskPlan::everywhere(nodes);
+        start(&mut mesh, &[0, 1, 2][1..nodes]);
+        assert_losses(&mesh, emptied.len());
+        assert_eq!(get(&mut mesh).ok(), emptied.is_empty().then_some(NAMES));
+    }
+}
+
+#[test]
+fn disks_are_added_replaced_and_removed_one_by_one_without_a_loss() {
+    for is_drained in [false, true] {
+        let mut mesh = with_values(2, 0);
+        for disks in [2, 2, 0] {
+            mesh.0.plan.disks = DiskPlan::everywhere(disks);
+            for (host, id) in (0..).zip(mesh.0.ids()) {
+                stop(&mut mesh, id, is_drained);
+                mesh.0.disks.clear();
+                start(&mut mesh, &[host]);
+                assert_losses(&mesh, 0);
+            }
+        }
+        assert_eq!(get(&mut mesh), Ok(NAMES));
+    }
+}
+
+fn stop(mesh: &mut Mesh, id: ProcessId, is_drained: bool) {
+    match is_drained {
+        true => _ = mesh.0.leave(id),
+        false => mesh.0.kill(id),
+    }
+    while mesh.0.ids().contains(&id) {
+        mesh.run(1.0);
+    }
+}
+
+#[test]
+fn a_member_that_never_had_a_disk_loses_none_in_a_restart() {
+    for disks in [1, 2] {
+        let mut mesh = with_values(2, 1);
+        crash(&mut mesh, 0, &[]);
+        mesh.0.plan.disks = DiskPlan::everywhere(disks);
+        start(&mut mesh, &[0]);
+        start(&mut mesh, &[1]);
+        assert_losses(&mesh, 0);
+    }
+}
