@@ -310,7 +310,10 @@ fn a_disk_that_goes_again_before_it_has_joined_is_awaited() {
     mesh.run(15.0);
     assert!(get(&mut mesh).is_err());
     start(&mut mesh, &[0]);
-    assert_eq!(get(&mut mesh), Ok(NAMES));
+    // The node with the empty folder may have run alone.
+    assert_eq!(get(&mut mesh), Err(NAMES));
+    let absences = mesh.node(other).core.absences();
+    assert_eq!((absences.awaited().len(), absences.disks().len()), (1, 1));
 }
 
 #[test]
