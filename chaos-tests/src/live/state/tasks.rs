@@ -237,6 +237,7 @@ impl Tasks {
             group_messages,
             redelivered: self.redelivered,
             writes: 0,
+            late: 0,
             complaints: complaints.collect(),
         }
     }

@@ -49,6 +49,10 @@ pub(super) struct Values {
     newest: BTreeMap<String, Vec<usize>>,
     /// Each older value that it has received after that.
     went_back: Vec<String>,
+    /// `newest` at the last check, and whether the publisher's nodes were cut apart since then.
+    checked: BTreeMap<String, Vec<usize>>,
+    was_cut: bool,
+    late: u64,
 }
 
 impl Values {
@@ -69,6 +73,9 @@ impl Values {
             received: BTreeMap::new(),
             newest: BTreeMap::new(),
             went_back: Vec::new(),
+            checked: BTreeMap::new(),
+            was_cut: false,
+            late: 0,
         }
     }
 
@@ -130,12 +137,28 @@ impl Values {
         let numbers = value.split('.').map(str::parse::<usize>);
         let rank = Vec::from_iter(numbers.map(|it| it.expect("a value has two numbers")));
         let newest = self.newest.entry(topic.into()).or_default();
-        if rank < *newest {
+        if rank >= *newest {
+            *newest = rank;
+        } else if self.was_cut && Some(&rank) > self.checked.get(topic) {
+            self.late += 1;
+        } else {
             self.went_back
                 .push(format!("{topic} from {newest:?} to {rank:?}"));
-        } else {
-            *newest = rank;
         }
+    }
+
+    /// The other side of a cut keeps its messages for the subscriber, so they can follow newer ones.
+    pub(super) fn note_cut(&mut self) {
+        self.was_cut = true;
+    }
+
+    pub(super) fn note_checked(&mut self) {
+        (self.checked, self.was_cut) = (self.newest.clone(), false);
+    }
+
+    /// How many values have followed newer ones after a cut.
+    pub(super) fn late(&self) -> u64 {
+        self.late
     }
 
     /// A violation if a value has gone back at the subscriber, even if it was repaired later.
@@ -244,6 +267,19 @@ mod tests {
         values.handle_message("state.one.4", "0.2");
         values.handle_message("state.one.4", "0.3");
         assert!(values.went_back().unwrap().contains("state.one.4"));
+    }
+
+    #[test]
+    fn after_a_cut_only_values_since_the_last_check_may_be_late() {
+        for (old, is_late) in [("1.0", true), ("0.3", false)] {
+            let mut values = written();
+            values.note_checked();
+            values.note_cut();
+            values.handle_message("state.one.4", "1.1");
+            values.handle_message("state.one.4", old);
+            assert_eq!(values.went_back().is_none(), is_late);
+            assert_eq!(values.late(), u64::from(is_late));
+        }
     }
 
     #[test]
