@@ -186,7 +186,9 @@ fn a_node_that_remembers_nobody_does_not_end_the_wait() {
         start(&mut mesh, &[0]);
         assert_eq!(coverages(&mesh), [Coverage::Partial; 2]);
         start(&mut mesh, &[1]);
-        assert_eq!(get(&mut mesh), Ok(NAMES));
+        // If it had a disk, it may have run alone.
+        let expected = if disks == 3 { Err(NAMES) } else { Ok(NAMES) };
+        assert_eq!(get(&mut mesh), expected);
     }
 }
 

@@ -86,8 +86,8 @@ pub(crate) struct Extension {
     pub(crate) rules: Vec<u8>,
     /// The part of the running time of the mesh in which no member is known to have run.
     pub(crate) paused_ms: u64,
-    /// The remembered members that have disks, each with whether it was running.
-    pub(crate) disks: BTreeMap<String, bool>,
+    /// The remembered members that have disks.
+    pub(crate) disks: BTreeSet<String>,
 }
 
 /// The clocks that times in rows refer to, in milliseconds.
@@ -284,7 +284,7 @@ impl Rows {
     }
 
     /// See [`Extension::disks`].
-    pub(crate) fn member_disks(&self) -> BTreeMap<String, bool> {
+    pub(crate) fn member_disks(&self) -> BTreeSet<String> {
         let extension = self.header.extension.as_ref();
         extension.map(|it| it.disks.clone()).unwrap_or_default()
     }

@@ -19,9 +19,7 @@ fn assert_losses(mesh: &Mesh, count: usize) {
 fn an_empty_folder_is_a_loss_if_its_node_may_have_run_alone() {
     for nodes in [2, 3] {
         let mut mesh = Mesh::start(nodes, nodes);
-        for first in (1..nodes).rev() {
-            crash(&mut mesh, first, &[]);
-        }
+        crash(&mut mesh, 1, &[]);
         mesh.send_to_all("$zmesh.publish", "value");
         crash(&mut mesh, 0, &[0]);
         start(&mut mesh, &[0, 1, 2][..nodes]);

@@ -219,7 +219,7 @@ impl Absences {
     pub(crate) fn note_remembered(
         &mut self,
         names: &[String],
-        disks: &BTreeMap<String, bool>,
+        disks: &BTreeSet<String>,
         is_reboot: bool,
         now: Time,
     ) {
@@ -278,7 +278,6 @@ impl Absences {
         for name in names {
             self.unmet
                 .insert(name.clone(), Unmet::with_disk(false, now));
-            self.losses.note_not_returned(name);
         }
     }
 

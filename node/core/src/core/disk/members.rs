@@ -35,7 +35,7 @@ impl Members {
             // The members of a lost disk have no times.
             remembered.values_mut().for_each(|at| *at = clocks.running);
         }
-        let disks = stored.extension.iter().flat_map(|it| it.disks.keys());
+        let disks = stored.extension.iter().flat_map(|it| &it.disks);
         Self {
             remembered,
             with_disks: disks.cloned().collect(),
@@ -93,9 +93,8 @@ impl Members {
     }
 
     /// See [`crate::disk::Extension::disks`].
-    pub(super) fn disks(&self) -> BTreeMap<String, bool> {
-        let names = self.with_disks.iter();
-        names.map(|it| (it.clone(), self.is_live(it))).collect()
+    pub(super) fn disks(&self) -> BTreeSet<String> {
+        self.with_disks.clone()
     }
 
     /// The members for a header with these clocks.

@@ -14,7 +14,8 @@ pub(super) struct Losses {
     own: Stored,
     peers: BTreeMap<Instance, Stored>,
     /// The members from before a restart of the whole mesh that have not said what they have.
-    expected: BTreeMap<String, Held>,
+    /// Each with whether it had a disk.
+    expected: BTreeMap<String, bool>,
     /// Those that have returned from it without their data.
     emptied: Vec<Emptied>,
     /// The members that have stopped beside this node with the only copy of something.
@@ -31,17 +32,8 @@ pub(super) struct Losses {
 struct Emptied {
     name: String,
     site: Option<Arc<Site>>,
-    held: Held,
+    had_disk: bool,
     stored: Stored,
-}
-
-/// What a member had before a restart of the whole mesh.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Held {
-    NoKnownDisk,
-    Disk,
-    /// A disk that may have been the last one to run.
-    LastDisk,
 }
 
 impl Losses {
@@ -86,28 +78,14 @@ impl Losses {
         is_new || !is_unmounted && self.unmounted.remove(name)
     }
 
-    /// This node has stopped together with these members. Some had disks, and were running or not.
-    pub(super) fn expect(
-        &mut self,
-        own_name: &str,
-        members: &[String],
-        disks: &BTreeMap<String, bool>,
-    ) {
-        let running = disks.values().filter(|it| **it).count();
-        let held = |name: &String| match disks.get(name) {
-            Some(&was_running) if disks.len() == 1 || was_running && running == 1 => Held::LastDisk,
-            Some(_) => Held::Disk,
-            None => Held::NoKnownDisk,
-        };
-        self.expected = members.iter().map(|it| (it.clone(), held(it))).collect();
-        self.note_return(own_name, None, Held::Disk, self.own);
-    }
-
-    /// The mesh has restarted without this member, and waits for it.
-    pub(super) fn note_not_returned(&mut self, name: &str) {
-        if let Some(held @ Held::Disk) = self.expected.get_mut(name) {
-            *held = Held::LastDisk;
-        }
+    /// This node has stopped together with these members, of which some had disks.
+    pub(super) fn expect(&mut self, own_name: &str, members: &[String], disks: &BTreeSet<String>) {
+        self.expected = members
+            .iter()
+            .map(|it| (it.clone(), disks.contains(it)))
+            .collect();
+        // A new folder remembers no earlier one.
+        self.note_return(own_name, None, false, self.own);
     }
 
     /// This member has stopped with the only copy of something.
@@ -143,8 +121,8 @@ impl Losses {
                 continue;
             };
             live.insert(&it.name, stored);
-            if let Some(held) = self.expected.remove(&it.name) {
-                self.note_return(&it.name, it.site.clone(), held, stored);
+            if let Some(had_disk) = self.expected.remove(&it.name) {
+                self.note_return(&it.name, it.site.clone(), had_disk, stored);
             }
             if self.stopped.remove(&it.name) && stored != Stored::Intact {
                 found.push((it.name.clone(), stored));
@@ -161,12 +139,12 @@ impl Losses {
         found
     }
 
-    fn note_return(&mut self, name: &str, site: Option<Arc<Site>>, held: Held, stored: Stored) {
+    fn note_return(&mut self, name: &str, site: Option<Arc<Site>>, had_disk: bool, stored: Stored) {
         if stored != Stored::Intact {
             self.emptied.push(Emptied {
                 name: name.into(),
                 site,
-                held,
+                had_disk,
                 stored,
             });
         }
@@ -186,15 +164,15 @@ impl Losses {
 
     fn lost_in_restart(&self, mesh: &Mesh) -> Vec<(String, Stored)> {
         let lacks_replicas = |one: &Emptied| {
-            // A folder that has survived its database knows that best.
+            // Only its own folder can tell that a node has not outlived the others.
             let was_alone = match one.stored {
-                Stored::New | Stored::NoDisk => one.held == Held::LastDisk,
+                Stored::New | Stored::NoDisk => one.had_disk,
                 known => known == Stored::Lost,
             };
             let mut others = self.emptied.iter().filter(|it| it.name != one.name);
             was_alone || others.any(|it| may_share(mesh, &one.site, &it.site))
         };
-        let had_disk = |it: &Emptied| it.stored.is_empty() || it.held != Held::NoKnownDisk;
+        let had_disk = |it: &Emptied| it.stored.is_empty() || it.had_disk;
         let lost = self
             .emptied
             .iter()
