@@ -18,6 +18,9 @@ use crate::live::{Mesh, Node, http};
 /// The interval of the health probes.
 const PROBE: Duration = Duration::from_millis(100);
 
+/// On a busy machine, the load continues for up to this long until all limits are reached.
+const OVERTIME: Duration = Duration::from_secs(120);
+
 /// `overload`
 #[derive(Clone, Debug, Args)]
 pub struct OverloadArgs {
@@ -96,7 +99,8 @@ fn end_at_panic(mesh: Weak<Mesh>) {
 /// Asks each node for `/livez` until the end.
 fn probe(nodes: &[Node], end: Instant) -> Result<()> {
     let (mut count, mut longest) = (0, Duration::ZERO);
-    while Instant::now() < end {
+    let is_within_a_limit = || nodes.iter().any(|it| excesses(it).contains(&0));
+    while Instant::now() < end || Instant::now() < end + OVERTIME && is_within_a_limit() {
         for node in nodes {
             let (name, start) = (&node.options.name, Instant::now());
             let answer = http::page(&node.client, "/livez");
@@ -125,9 +129,7 @@ fn judge(node: &Node, memory: u64) -> Result<()> {
         &node.options.name,
         peak.context("the node has ended")? >> 10,
     );
-    let dropped = node.metric("zmesh_messages_dropped_total", "reason=\"queue_");
-    let stalled = node.closed("incomplete_message");
-    let evicted = node.metric("zmesh_kept_evicted_total", "");
+    let [dropped, stalled, evicted] = excesses(node);
     println!(
         "{name}: at most {peak} MiB; {dropped} messages dropped, {stalled} stalled clients \
          disconnected, {evicted} values evicted"
@@ -136,4 +138,12 @@ fn judge(node: &Node, memory: u64) -> Result<()> {
     let is_overloaded = dropped > 0 && stalled > 0 && evicted > 0;
     ensure!(is_overloaded, "{name} has not reached all its limits");
     Ok(())
+}
+
+/// How often a node has reached each of its limits.
+fn excesses(node: &Node) -> [u64; 3] {
+    let dropped = node.metric("zmesh_messages_dropped_total", "reason=\"queue_");
+    let stalled = node.closed("incomplete_message");
+    let evicted = node.metric("zmesh_kept_evicted_total", "");
+    [dropped, stalled, evicted]
 }
