@@ -147,7 +147,7 @@ impl Values {
         }
     }
 
-    /// The other side of a cut keeps its messages for the subscriber, so they can follow newer ones.
+    /// The other side of a cut keeps its messages for the subscriber, and delivers them late.
     pub(super) fn note_cut(&mut self) {
         self.was_cut = true;
     }

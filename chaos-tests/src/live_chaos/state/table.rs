@@ -4,7 +4,8 @@ use super::Case;
 use crate::live::state::Outcome;
 
 const HEAD: &str = "\
-| fault | tasks | messages for groups | redelivered | changes and deletions | late values | violations |
+| fault | tasks | messages for groups | redelivered | changes and deletions | \
+late values | violations |
 |---|---|---|---|---|---|---|
 ";
 
