@@ -24,8 +24,6 @@ pub(super) struct Values {
     sent: BTreeMap<(usize, Value), (Time, ProcessId)>,
     /// Those whose node could not know the rule.
     ordinary: BTreeSet<(usize, Value)>,
-    /// Those that were sent while the owner and the replica of their topic were away.
-    unordered: BTreeSet<(usize, Value)>,
     /// When each process first received a copy of each message.
     copies: BTreeMap<(usize, Value), BTreeMap<ProcessId, Time>>,
     /// Topics that were published on since the mesh has recovered.
@@ -103,20 +101,6 @@ impl Watch {
         if !self.may_know_rule(origin) {
             self.values.ordinary.insert((topic, value));
         }
-        if self.are_both_away(self.last_holders(origin, topic).into_iter()) {
-            self.values.unordered.insert((topic, value));
-        }
-    }
-
-    /// The processes with the value of a topic that was copied last, and its owners since then.
-    fn last_holders(&self, origin: ProcessId, topic: usize) -> BTreeSet<ProcessId> {
-        let copies = self.values.copies.iter().filter(|it| it.0.0 == topic);
-        let copies = copies.filter_map(|(_, it)| Some((*it.values().min()?, it)));
-        let Some((since, holders)) = copies.max_by_key(|it| it.0) else {
-            return BTreeSet::new();
-        };
-        let owners = self.with_owners(&[origin], VALUES[topic], since);
-        holders.keys().copied().chain(owners).collect()
     }
 
     /// A node has not refused a message, so it replaces a lost value.
@@ -202,10 +186,7 @@ impl Watch {
             });
         let has_won = were_apart && (is_latest || self.writes.do_clocks_differ());
         let is_lost = self.health.was_exposed(&nodes, since);
-        // A third node has published the winner, while the loser waited in the log of the others.
-        let has_overtaken =
-            is_latest && one < other && self.values.unordered.contains(&(topic, both[1]));
-        Violation.unless(has_won || has_overtaken || is_lost, Excuse::ValueRestored)
+        Violation.unless(has_won || is_lost, Excuse::ValueRestored)
     }
 
     /// A process has ended, with its subscribers.
@@ -270,7 +251,6 @@ mod tests {
 
     use super::super::health::{Exit, Sight};
     use super::*;
-    use crate::sim::network::HostId;
 
     /// Whether only one of two subscribers may have a lost value, after another one was sent.
     fn may_differ(is_accepted: bool, has_waited: bool) -> bool {
@@ -288,33 +268,6 @@ mod tests {
         }
         watch.compare_values(has_waited);
         watch.violations.is_empty()
-    }
-
-    /// Whether a value may arrive again behind an earlier one, after faults of the two holders.
-    fn may_repeat(is_owner_dead: bool, is_replica_paused: bool) -> bool {
-        let (mut watch, at) = (Watch::default(), Time::from_secs);
-        let ([own, owner, replica], [old, new]) = ([1, 2, 3].map(ProcessId), [[1, 1], [2, 1]]);
-        (1..=3).for_each(|it| watch.contacts.began(ProcessId(it), HostId(it as u16)));
-        watch.health.observe(&Sight::of_healthy(&[1, 2, 3]), at(0));
-        watch.value_written(own, 0, old);
-        let holders = [(owner, at(0)), (replica, at(0))];
-        watch.values.copies.insert((0, old), holders.into());
-        if is_owner_dead {
-            watch.health.ended(owner, Exit::Abrupt, at(1));
-        }
-        if is_replica_paused {
-            watch.pauses.insert(replica, vec![(at(1), at(9))]);
-        }
-        watch.now = at(5);
-        watch.value_written(own, 0, new);
-        watch.why_old(own, 0, [old, new], true) != Violation
-    }
-
-    #[test]
-    fn a_value_overtakes_another_only_while_both_holders_are_away() {
-        assert!(may_repeat(true, true));
-        assert!(!may_repeat(true, false));
-        assert!(!may_repeat(false, true));
     }
 
     #[test]
