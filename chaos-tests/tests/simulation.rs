@@ -141,6 +141,7 @@ fn bugs_in_a_calm_mesh_are_found() {
         (Planted::WrongNumber, Kind::Unpublished),
         (Planted::OldValue, Kind::OldValue),
         (Planted::MissedValue, Kind::OtherValue),
+        (Planted::OldStamp, Kind::SkippedValue),
     ];
     finds(&bugs, |plan| plan.trouble = Duration::from_secs(4));
 }

@@ -263,7 +263,7 @@ impl Run {
             3..=5 => Message::Publish(self.batch(peer, script), Trailing(vec![1, u64::MAX])),
             _ => {
                 let origin = script.pick(&[ME, PEERS[0], PEERS[1], PEERS[2], PEERS[3]]);
-                Message::Deliver(self.batch(origin, script))
+                Message::Deliver(self.batch(origin, script), Trailing(vec![u64::MAX, 1]))
             }
         }
     }

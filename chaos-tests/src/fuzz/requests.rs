@@ -241,6 +241,7 @@ impl Trial<'_> {
             batch: Batch::received(ME, Vec::new(), Bytes::new()),
             heard: Vec::new(),
             pruned: Default::default(),
+            stamps: Default::default(),
         };
         let stale = PartitionSet::default();
         self.services.handle_page(ME, &page, &stale, self.now);

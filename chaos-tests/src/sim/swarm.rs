@@ -142,6 +142,7 @@ impl World {
     /// Publishes once more on every topic from every node. Now each message must arrive.
     fn final_round(&mut self) {
         self.watch.forget_promises();
+        let superseded = self.superseded_values();
         if self.plan.planted == Some(Planted::LateCut) {
             for (from, to) in self.paths_of(HostId(0)) {
                 self.net.path(from, to).open = false;
@@ -163,6 +164,10 @@ impl World {
             self.check_at_rest();
             self.watch.check_topic_order();
             self.watch.check_values();
+            if self.superseded_values() > superseded {
+                let text = "a whole mesh has skipped a new value".into();
+                self.watch.report(Kind::SkippedValue, text);
+            }
             self.squeeze();
             self.check_state();
         } else {
@@ -170,6 +175,12 @@ impl World {
             self.watch
                 .report(Kind::NotConverged, format!("at the end: {why}"));
         }
+    }
+
+    fn superseded_values(&self) -> u64 {
+        let all = self.processes.values().filter_map(|it| it.data.as_ref());
+        all.map(|it| it.core.router().stats().superseded_messages)
+            .sum()
     }
 
     fn wind_down_programs(&mut self) {

@@ -312,12 +312,15 @@ impl Watch {
             Message::Done { records } if self.calm && self.planted == Some(Planted::LostDone) => {
                 records.clear();
             }
+            Message::Deliver(_, stamps) if self.calm && self.planted == Some(Planted::OldStamp) => {
+                stamps.fill(1);
+            }
             Message::Publish(batch, _) => {
                 for body in &batch.body {
                     self.note_served(process, body);
                 }
             }
-            Message::Deliver(batch) => {
+            Message::Deliver(batch, _) => {
                 if let Some((by, _)) = self.instances.get(&peer).copied() {
                     for body in &batch.body {
                         self.note_served(by, body);
@@ -437,7 +440,7 @@ impl Watch {
 
     /// Prints that the traced message is sent over a link.
     pub fn leaves(&self, peer: Instance, message: &Message) {
-        let (Message::Publish(batch, _) | Message::Deliver(batch)) = message else {
+        let (Message::Publish(batch, _) | Message::Deliver(batch, _)) = message else {
             return;
         };
         if self.follow.is_some() && batch.body.iter().any(|it| self.carries_followed(it)) {

@@ -213,8 +213,13 @@ impl World {
         self.watch.began(id, Instance(nonce), node);
         self.watch.contacts.began(id, host);
         self.watch.writes.note_clock(id, wall, self.now);
-        if !self.plan.site.topic_rules(host, 1).is_empty() {
-            self.watch.keeps_values(id);
+        if let Some(rule) = self
+            .plan
+            .site
+            .topic_rules(host, self.plan.values.keep)
+            .last()
+        {
+            self.watch.keeps_values(id, rule.keep);
         }
         self.agenda.add(self.now, Event::Wake(id));
         id

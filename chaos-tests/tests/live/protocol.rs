@@ -26,7 +26,9 @@ fn the_deliver_in_the_document_is_the_one_on_the_wire() {
     let body = Bytes::from_static(b"\x01\x0aSTOCK.AAPL\x00\x05187.3");
     let batch = Batch::received(Instance(0x0123_4567_89ab_cdef), vec![header], body);
     let mut sent = Vec::new();
-    wire::encode(&Message::Deliver(batch), |part| sent.extend(part));
+    wire::encode(&Message::Deliver(batch, Default::default()), |part| {
+        sent.extend(part)
+    });
     assert_eq!(hex(&sent), example("Example: a Deliver"));
 }
 

@@ -155,6 +155,7 @@ fn bugs_of_values_are_found() {
         (Planted::RevivedValue, Kind::ValueLost),
         (Planted::StaleSubscriber, Kind::StaleValue),
         (Planted::RepeatedValue, Kind::RepeatedValue),
+        (Planted::LateValue, Kind::ValueWentBack),
         (Planted::ShownDeletion, Kind::ShownDeletion),
     ];
     finds(&bugs, |plan| {

@@ -140,6 +140,8 @@ pub enum Inner {
         header: Header,
         /// The messages.
         body: Bytes,
+        /// The stamp of the first one. There is none in a mesh with older nodes.
+        stamp: Option<u64>,
     },
     /// All interested nodes have messages of this origin that this node published as their owner:
     /// the partition, the last number, and the number of nodes.

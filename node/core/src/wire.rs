@@ -29,7 +29,6 @@ pub use self::body::{Body, Frame};
 pub use self::partitions::PartitionSet;
 use self::pubsub::{Message, Part};
 pub use self::trailing::Trailing;
-use self::values::Page;
 use crate::mesh::Instance;
 
 /// The newest version of the link protocol. Two nodes use the newest that both support.
@@ -234,7 +233,7 @@ pub fn encode_carried(carried: &Carried, put: impl FnMut(Bytes)) -> usize {
 /// Encodes a message of publish/subscribe, and passes its slices to `put` in order.
 pub fn encode(message: &Message, mut put: impl FnMut(Bytes)) {
     let body = match message {
-        Message::Publish(batch, _) | Message::Deliver(batch) => Some(&batch.body),
+        Message::Publish(batch, _) | Message::Deliver(batch, _) => Some(&batch.body),
         Message::Page(page) => Some(&page.batch.body),
         Message::Part(part) => Some(&part.body),
         _ => None,
@@ -298,12 +297,12 @@ pub fn decode(chunk: &Bytes, span: &Span) -> Result<Carried, WireError> {
         (Head::Core(Message::Publish(batch, stamps)), Some(body)) => Ok(Carried::Core(
             Message::Publish(batch.with_body(body), stamps),
         )),
-        (Head::Core(Message::Deliver(batch)), Some(body)) => {
-            Ok(Carried::Core(Message::Deliver(batch.with_body(body))))
-        }
-        (Head::Core(Message::Page(page)), Some(body)) => {
-            let batch = page.batch.clone().with_body(body);
-            Ok(Carried::Core(Message::Page(Page { batch, ..page })))
+        (Head::Core(Message::Deliver(batch, stamps)), Some(body)) => Ok(Carried::Core(
+            Message::Deliver(batch.with_body(body), stamps),
+        )),
+        (Head::Core(Message::Page(mut page)), Some(body)) => {
+            page.batch = page.batch.with_body(body);
+            Ok(Carried::Core(Message::Page(page)))
         }
         (Head::Core(Message::Part(part)), Some(body)) => {
             let body = vec![body];
@@ -311,7 +310,7 @@ pub fn decode(chunk: &Bytes, span: &Span) -> Result<Carried, WireError> {
         }
         (
             Head::Core(
-                Message::Publish(..) | Message::Deliver(_) | Message::Part(_) | Message::Page(_),
+                Message::Publish(..) | Message::Deliver(..) | Message::Part(_) | Message::Page(_),
             ),
             None,
         ) => Err(WireError::Frames),
@@ -341,6 +340,7 @@ fn config<const LIMIT: usize>() -> Configuration<LittleEndian, Fixint, Limit<LIM
 #[cfg(test)]
 mod tests {
     use super::batch::{Batch, Header};
+    use super::values::Page;
     use super::*;
     use proptest::prelude::*;
     use zmesh_zmtp::frames::{FrameLimits, Item, item_at};
@@ -377,10 +377,22 @@ mod tests {
         let body = Bytes::from(vec![9; 300]);
         let batch = Batch::received(Instance(5), vec![header], body);
         for message in [
-            Message::Deliver(batch.clone()),
+            Message::Deliver(batch.clone(), Trailing(vec![8])),
             Message::Publish(batch, Trailing(vec![9])),
         ] {
             assert_eq!(through(&message), message);
+        }
+    }
+
+    #[test]
+    fn each_trailing_list_of_a_page_can_be_empty() {
+        for (pruned, stamps) in [(0, 0), (0, 2), (1, 0), (1, 2)] {
+            let page = Message::Page(Box::new(Page {
+                pruned: Trailing(vec![7; pruned]),
+                stamps: Trailing(vec![9; stamps]),
+                ..Page::warning(Instance(5), 1)
+            }));
+            assert_eq!(through(&page), page);
         }
     }
 

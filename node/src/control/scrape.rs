@@ -242,6 +242,7 @@ fn copy_messages(metrics: &Metrics, stats: &Stats) {
     raise(&catalogue::DELIVERED, stats.delivered_messages);
     raise(&catalogue::DELIVERED_BYTES, stats.delivered_bytes);
     raise(&catalogue::DUPLICATE_RECORDS, stats.duplicate_records);
+    raise(&catalogue::KEPT_SUPERSEDED, stats.superseded_messages);
     for (name, reason) in DropReason::ALL {
         let labels = [name, reason.stage().name()];
         let count = stats.dropped[reason as usize] as f64;

@@ -43,6 +43,7 @@ pub const METRICS: &[Metric] = &[
     KEPT_LIMIT,
     KEPT_EVICTED,
     KEPT_REFUSED,
+    KEPT_SUPERSEDED,
     DISK_SYNC,
     DISK_WAIT,
     DISK_FAILURES,

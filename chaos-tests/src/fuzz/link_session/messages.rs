@@ -23,8 +23,8 @@ pub(super) fn survives(message: &Message) {
         panic!("a message of the core was written");
     };
     match (message, read) {
-        (Message::Publish(sent, _) | Message::Deliver(sent), Message::Publish(read, _))
-        | (Message::Publish(sent, _) | Message::Deliver(sent), Message::Deliver(read)) => {
+        (Message::Publish(sent, _) | Message::Deliver(sent, _), Message::Publish(read, _))
+        | (Message::Publish(sent, _) | Message::Deliver(sent, _), Message::Deliver(read, _)) => {
             assert_eq!((sent.origin, &sent.headers), (read.origin, &read.headers));
             assert_eq!(sent.body.concat(), read.body.concat());
             fits(&read);
@@ -126,7 +126,7 @@ pub(crate) fn messages() -> Vec<Message> {
             changes: vec![(true, b"STOCK.".to_vec()), (false, b"a".to_vec())],
         },
         Message::Publish(batch(PEERS[0]), Trailing(vec![1])),
-        Message::Deliver(batch(PEERS[1])),
+        Message::Deliver(batch(PEERS[1]), Trailing(vec![7])),
         Message::Part(Part {
             last: true,
             body: vec![Bytes::from_static(b"part")],

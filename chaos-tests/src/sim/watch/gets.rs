@@ -98,7 +98,7 @@ impl Watch {
     }
 
     /// Why a write has replaced one that was sent after its ack.
-    fn why_undone(&self, get: Get, earlier: &Write, later: &Write) -> Verdict {
+    pub(super) fn why_undone(&self, get: Get, earlier: &Write, later: &Write) -> Verdict {
         let nodes = self.nodes_of_writes(&[earlier, later], None);
         let until_ack = |it: &Write| {
             self.contacts

@@ -81,12 +81,16 @@ pub enum Kind {
     OldValue,
     /// Two subscribers of a topic with kept messages ended with different last ones.
     OtherValue,
+    /// After the recovery, a node took a new value for a superseded one.
+    SkippedValue,
     /// A get lacked an acked value or deletion.
     ValueLost,
     /// A reader did not end with the current values.
     StaleValue,
     /// A subscriber got an acked value or deletion twice.
     RepeatedValue,
+    /// A subscriber got an acked value after one that was first sent after that ack.
+    ValueWentBack,
     /// A new subscriber or a get saw a deletion.
     ShownDeletion,
     /// A finished task still existed after the nodes had met.
@@ -198,6 +202,8 @@ pub enum Planted {
     OldValue,
     /// Some subscribers of topics with kept messages miss the last ones.
     MissedValue,
+    /// Values reach the nodes of their subscribers with old stamps.
+    OldStamp,
     /// Deletions are acked, but have no effect.
     LostDeletion,
     /// A resent value counts as a new one.
@@ -206,6 +212,8 @@ pub enum Planted {
     StaleSubscriber,
     /// Subscribers get acked values twice.
     RepeatedValue,
+    /// Subscribers get an earlier acked value after the current one.
+    LateValue,
     /// New subscribers get deletions.
     ShownDeletion,
     /// Nodes ignore some acks of workers.

@@ -1,5 +1,6 @@
 //! Checks of the readers of acked values. Each subscriber ends with what a get returns. No
-//! connection gets a message twice, and new readers see no deletion.
+//! connection gets a message twice or goes back to an earlier value, and new readers see no
+//! deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +21,8 @@ pub(super) struct State {
     pub(super) subscribers: BTreeMap<ClientAt, Subscriber>,
     /// Processes whose own rules keep these topics.
     keepers: BTreeSet<ProcessId>,
+    /// One of them keeps several messages, so late ones are delivered.
+    has_history: bool,
     /// The last node cannot tell the loss of the other hosts from a cut, so it deletes nothing.
     pub(super) is_offline: bool,
     /// The results of the gets after the recovery.
@@ -33,6 +36,8 @@ pub(super) struct Subscriber {
     /// Whether it has connected after the last write.
     pub(super) is_new: bool,
     values: Snapshot,
+    /// The same, without deletions.
+    last_values: Snapshot,
     seen: BTreeSet<WriteId>,
     /// For each deletion that was not judged yet, the value before it and the time.
     deletions: [Vec<(Option<WriteId>, Time)>; STATES],
@@ -41,9 +46,10 @@ pub(super) struct Subscriber {
 }
 
 impl Watch {
-    /// Notes that the rules of a process keep the values.
-    pub fn keeps_values(&mut self, process: ProcessId) {
+    /// Notes that the rules of a process keep this many messages of each topic.
+    pub fn keeps_values(&mut self, process: ProcessId, keep: u32) {
         self.state.keepers.insert(process);
+        self.state.has_history |= keep > 1;
     }
 
     /// Notes that a publisher sends a write, for the first time or again.
@@ -78,6 +84,9 @@ impl Watch {
     pub fn state_read(&mut self, reader: ClientAt, topic: usize, value: Option<WriteId>) {
         self.trace(|| format!("{reader:?} gets {value:?} on {}", topic_name(topic)));
         self.values.note_delivered(reader.0);
+        if let Some(id) = value.filter(|_| !self.state.has_history) {
+            self.check_advance(reader, topic, id);
+        }
         let Some(subscriber) = self.state.subscribers.get_mut(&reader) else {
             return;
         };
@@ -108,6 +117,36 @@ impl Watch {
         self.judge(Kind::RepeatedValue, verdict, |watch| {
             let [value, before] = [value, before].map(|it| watch.writes.describe(it));
             format!("{reader:?} got {value} on {} again, after {before}", name())
+        });
+    }
+
+    /// Checks that a subscriber's value does not go back, even if a merge repairs that later.
+    fn check_advance(&mut self, reader: ClientAt, topic: usize, id: WriteId) {
+        let subscriber = self.state.subscribers.get_mut(&reader);
+        let Some(before) = subscriber.and_then(|it| it.last_values[topic].replace(id)) else {
+            return;
+        };
+        let is_planted = self.planted == Some(Planted::LateValue);
+        let ids = if is_planted {
+            [before, id]
+        } else {
+            [id, before]
+        };
+        let [earlier, later] = ids.map(|it| &self.writes.all[it as usize]);
+        if !earlier.precedes(later) {
+            return;
+        }
+        let is_ordinary = earlier.was_ordinary || later.was_ordinary;
+        let verdict = self
+            .why_undone((reader.0, later.sent), earlier, later)
+            .unless(later.loss.is_some(), Excuse::ValueRestored)
+            .unless(is_ordinary, Excuse::AckedValueWithoutRule);
+        self.judge(Kind::ValueWentBack, verdict, |watch| {
+            let [earlier, later] = ids.map(|it| watch.writes.describe(Some(it)));
+            format!(
+                "{reader:?} got {earlier} on {} after {later}",
+                topic_name(topic)
+            )
         });
     }
 

@@ -94,7 +94,10 @@ mod tests {
                 length: length as u32,
             };
             let body = Bytes::from_iter((0..length).map(|it| it as u8));
-            let message = Message::Deliver(Batch::received(Instance(5), vec![header], body));
+            let message = Message::Deliver(
+                Batch::received(Instance(5), vec![header], body),
+                Default::default(),
+            );
             let mut parts = cut(&message);
             assert_eq!(parts.len(), length / PART_BYTES + 1);
             let (last, mut joined) = (parts.pop_back().unwrap(), Joined::default());

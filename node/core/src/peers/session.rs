@@ -130,7 +130,7 @@ impl<OnAck> Session<OnAck> {
             if std::mem::replace(&mut unacked.compacted, true) {
                 return;
             }
-            if let Some(Carried::Core(Message::Publish(batch, _) | Message::Deliver(batch))) =
+            if let Some(Carried::Core(Message::Publish(batch, _) | Message::Deliver(batch, _))) =
                 Rc::get_mut(&mut unacked.message)
             {
                 batch.compact();

@@ -6,3 +6,4 @@ pub(super) mod latest;
 pub(super) mod missed;
 pub(super) mod reader;
 pub(super) mod refresh;
+pub(super) mod stamps;

@@ -99,7 +99,7 @@ impl Peer {
         for unacked in self.end_session() {
             if let OnAck::Published(tally) = unacked.on_ack {
                 let body = match &*unacked.message {
-                    Carried::Core(Message::Deliver(batch)) => batch.body.clone(),
+                    Carried::Core(Message::Deliver(batch, _)) => batch.body.clone(),
                     _ => Vec::new(),
                 };
                 lost.push((body, tally));

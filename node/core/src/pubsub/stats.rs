@@ -125,6 +125,8 @@ pub struct Stats {
     pub dropped_bytes: [u64; DropReason::ALL.len()],
     /// Duplicate records, which were skipped.
     pub duplicate_records: u64,
+    /// Values that were skipped, because subscribers had a later one.
+    pub superseded_messages: u64,
     /// Messages from clients that are not done.
     pub undone_messages: u64,
     /// Bytes of those.

@@ -201,20 +201,24 @@ impl Copies {
                 self.own_records += u64::from(record.origin == context.me);
                 is_behind |= !self.values.store(record, entry.stamp, context.now);
             }
-            let mut header = record.header;
+            let (mut header, mut stamp) = (record.header, entry.stamp);
             match self.values.first_attempt(record) {
                 // A subscriber that has missed the first attempt would end with this old message.
                 Some(FirstAttempt::Outdated) => {
                     entry.skip();
                     continue;
                 }
-                Some(FirstAttempt::Current) => header.publisher |= RESENT,
+                Some(FirstAttempt::Current(first)) => {
+                    header.publisher |= RESENT;
+                    stamp = first;
+                }
                 None => {}
             }
             context.output(Inner::Publish {
                 origin: record.origin,
                 header,
                 body: record.body.0.clone(),
+                stamp: context.mesh.all_speak_13().then_some(stamp),
             });
         }
         log.drop_finished();

@@ -32,6 +32,9 @@ const ANSWER_BYTES: usize = 4 << 20;
 /// all of them.
 const FEW_TOPICS: usize = 1000;
 
+/// One partition can have any number of topics, but the first frame of a page has a limit.
+const MOST_STAMPS: usize = 1 << 20;
+
 /// How many requests can wait until this node owns the partitions. Others get an empty page.
 const MOST_WAITING: usize = 1000;
 
@@ -51,6 +54,9 @@ struct Builder {
     /// The origins that `heard` names as [`RETIRED`].
     retired: BTreeSet<Instance>,
     pruned: Vec<u16>,
+    stamps: Vec<u64>,
+    most_stamps: usize,
+    has_deletions: bool,
     body: Body,
 }
 
@@ -105,12 +111,21 @@ impl Fetches {
         if is_unsure {
             wanted = PartitionSet::default();
         }
-        let (mut read, builder) = read_page(context, copies, fetch, &wanted);
+        let is_stamped = !is_get && context.mesh.all_speak_13() && context.mesh.speaks_13(from);
+        let builder = Builder {
+            most_stamps: if is_stamped { MOST_STAMPS } else { 0 },
+            // No new subscriber gets them, but its node must skip what they have superseded.
+            has_deletions: is_refresh(fetch.id)
+                || is_stamped && context.was_apart_since(context.now),
+            ..Builder::default()
+        };
+        let (mut read, builder) = read_page(context, copies, builder, fetch, &wanted);
         read.allow_list(context.mesh.speaks_13(from));
         let Builder {
             headers,
             mut heard,
             mut pruned,
+            stamps,
             body,
             ..
         } = builder;
@@ -125,6 +140,7 @@ impl Fetches {
             batch: Batch::of_parts(context.me, headers, body.into_parts()),
             heard,
             pruned: Trailing(pruned),
+            stamps: Trailing(stamps),
         };
         context.output(Inner::Page(from, Box::new(page)));
     }
@@ -209,6 +225,7 @@ pub(super) fn read(
 fn read_page(
     context: &mut Context,
     copies: &mut Copies,
+    mut builder: Builder,
     fetch: &Fetch,
     wanted: &PartitionSet,
 ) -> (PartitionSet, Builder) {
@@ -220,7 +237,7 @@ fn read_page(
         Some(found) if !is_refresh(fetch.id) => wanted.and(&found.keys().copied().collect()),
         _ => wanted.clone(),
     };
-    let (mut read, mut builder) = (wanted.clone(), Builder::default());
+    let mut read = wanted.clone();
     for partition in searched.iter() {
         if builder.is_full() {
             read.remove(partition);
@@ -248,13 +265,16 @@ fn read_partition(
     let is_refresh = is_refresh(fetch.id);
     let mut is_pruned = copies.values().has_lost_names(partition);
     for name in names {
-        let before = count;
+        let mut last = None;
         let entries = copies.values_mut().entries(name, &fetch.prefix, now);
-        for entry in entries.filter(|it| is_refresh || !it.is_deletion()) {
+        for entry in entries.filter(|it| builder.has_deletions || !it.is_deletion()) {
             builder.body.add(&entry.message);
-            count += 1;
+            (count, last) = (count + 1, Some(entry.stamp));
         }
-        is_pruned |= count == before && name.starts_with(&fetch.prefix);
+        if builder.stamps.len() < builder.most_stamps {
+            builder.stamps.extend(last);
+        }
+        is_pruned |= last.is_none() && name.starts_with(&fetch.prefix);
     }
     if is_refresh && is_pruned {
         builder.pruned.push(partition);

@@ -135,8 +135,8 @@ pub(super) fn is_acked(record: &Record) -> bool {
 /// The first attempt of a message that was resent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FirstAttempt {
-    /// It is the last message of its topic.
-    Current,
+    /// It is the last message of its topic, with this stamp.
+    Current(u64),
     /// A later message has followed it.
     Outdated,
 }
@@ -240,18 +240,20 @@ impl Values {
         let first = self.keys.get(record.partition(), key).map(|it| it.id);
         let first = first.filter(|it| *it != (record.origin, record.header.first))?;
         let last = self.topic(name).and_then(|it| it.entries().back());
-        Some(match last.is_some_and(|it| it.id() == first) {
-            true => FirstAttempt::Current,
-            false => FirstAttempt::Outdated,
-        })
+        let current = last.filter(|it| it.id() == first);
+        Some(current.map_or(FirstAttempt::Outdated, |it| FirstAttempt::Current(it.stamp)))
     }
 
     /// Whether a record has an acked message of which no attempt is known.
     pub(super) fn lacks_acked(&self, record: &Record) -> bool {
-        let (partition, id) = (record.partition(), (record.origin, record.header.first));
-        let copy = self.copies.get(&partition);
-        key_of(record).is_some_and(|(key, _)| self.keys.get(partition, key).is_none())
-            && !copy.is_some_and(|it| it.seen.contains(id))
+        key_of(record).is_some_and(|(key, _)| self.keys.get(record.partition(), key).is_none())
+            && !self.has_seen(record)
+    }
+
+    /// Whether a record is stored or finished.
+    pub(super) fn has_seen(&self, record: &Record) -> bool {
+        let copy = self.copies.get(&record.partition());
+        copy.is_some_and(|it| it.seen.contains((record.origin, record.header.last())))
     }
 
     fn topic(&self, name: &[u8]) -> Option<&Topic> {

@@ -67,8 +67,8 @@ pub enum Message {
     /// Messages on topics with one order, for the receiver to match as their owner. The stamps
     /// belong to the first records, and 0 stands for none.
     Publish(Batch, Trailing<u64>),
-    /// Messages for the receiver's clients.
-    Deliver(Batch),
+    /// Messages for the receiver's clients. The stamps are those of the owner's log, as above.
+    Deliver(Batch, Trailing<u64>),
     /// A part of a batch that is large.
     Part(Part),
     /// Reports to an origin that messages are done: all interested nodes have them.
@@ -87,7 +87,7 @@ pub enum Message {
     /// About clients that are connected to both nodes.
     Clients(Vec<ClientState>),
     /// Kept messages for a new subscriber.
-    Page(Page),
+    Page(Box<Page>),
     /// The rules of the sender, or of other members.
     Rules(Vec<MemberRules>, Trailing<super::rules::Protected>),
     /// The values of these partitions of the sender have changed by a merge. Subscribers may lack

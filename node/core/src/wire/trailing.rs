@@ -8,7 +8,7 @@ use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
 
 /// A list that takes no bytes if it is empty. Earlier versions ignore the rest of a frame, so it
-/// must be the last field of its message.
+/// must be the last field of its message, or use [`Trailing::encode_before`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trailing<T>(pub Vec<T>);
 
@@ -29,6 +29,20 @@ impl<T> Deref for Trailing<T> {
 impl<T> DerefMut for Trailing<T> {
     fn deref_mut(&mut self) -> &mut Vec<T> {
         &mut self.0
+    }
+}
+
+impl<T: Encode> Trailing<T> {
+    /// Encodes this list and the next one, which must not be mistaken for it.
+    pub(super) fn encode_before<E: Encoder>(
+        &self,
+        next: &Trailing<impl Encode>,
+        encoder: &mut E,
+    ) -> Result<(), EncodeError> {
+        match self.is_empty() && !next.is_empty() {
+            true => (false, next).encode(encoder),
+            false => (self, next).encode(encoder),
+        }
     }
 }
 

@@ -23,3 +23,8 @@ pub(crate) const KEPT_REFUSED: Metric = counter(
     &[],
     "Messages that were refused, because values with `when-full = refuse` fill a node.",
 );
+pub(crate) const KEPT_SUPERSEDED: Metric = counter(
+    "zmesh_kept_superseded_total",
+    &[],
+    "Late values that were not delivered, because this node's subscribers had a later one.",
+);

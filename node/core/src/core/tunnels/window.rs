@@ -91,7 +91,7 @@ impl Window {
 fn body_bytes(message: &Carried) -> usize {
     let sum = |slices: &[Bytes]| slices.iter().map(Bytes::len).sum();
     match message {
-        Carried::Core(Message::Publish(batch, _) | Message::Deliver(batch)) => sum(&batch.body),
+        Carried::Core(Message::Publish(batch, _) | Message::Deliver(batch, _)) => sum(&batch.body),
         Carried::Core(Message::Page(page)) => sum(&page.batch.body),
         Carried::Core(Message::Part(part)) => sum(&part.body),
         Carried::Request(it) => it.body().map_or(0, |body| body.len()),

@@ -12,7 +12,7 @@ use crate::names::name_of;
 use crate::pubsub::publish::owner::for_each_message;
 
 /// The hash of a message, or of a topic's name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Digest(u64);
 
 impl Digest {

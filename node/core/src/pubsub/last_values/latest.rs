@@ -9,11 +9,12 @@ use foldhash::fast::RandomState;
 use zmesh_zmtp::frames::{Span, message};
 
 use super::digest::{Digest, for_each_topic};
-use crate::memory::Shrink;
+use super::stamps::{Deletions, Stamp};
+use crate::memory::{PartitionMap, Shrink};
 use crate::names::deletes;
 
 /// Estimated memory of a topic, without its name.
-const TOPIC_BYTES: usize = 160;
+const TOPIC_BYTES: usize = 184;
 
 /// A topic, as one of its messages names it.
 #[derive(Clone, Copy, Debug)]
@@ -39,7 +40,8 @@ impl<'a> Name<'a> {
 
 /// The values of this node's subscribers. Deleted topics have none.
 ///
-/// Invariant: `names` and `by_partition` have exactly the names of `topics`.
+/// Invariant: `names` and `by_partition` have exactly the names of `topics`. No stamp in a
+/// partition is above its entry in `highest`.
 #[derive(Debug, Default)]
 pub(crate) struct Latest {
     topics: HashMap<Rc<[u8]>, Value, RandomState>,
@@ -51,6 +53,8 @@ pub(crate) struct Latest {
     pub(crate) limit: usize,
     /// Rises whenever a value is set.
     version: u64,
+    deletions: Deletions,
+    highest: PartitionMap<u64>,
 }
 
 /// The value of one topic.
@@ -63,6 +67,7 @@ pub(crate) struct Value {
     pub(crate) only_at: Option<Rc<[u32]>>,
     is_one_frame: bool,
     version: u64,
+    stamp: Stamp,
 }
 
 /// What all subscribers had of a topic before a message, if that is known: a value, or none.
@@ -98,12 +103,17 @@ impl Latest {
     }
 
     /// Published messages are passed to the subscribers.
-    pub(crate) fn note_published(&mut self, partition: u16, messages: &[u8]) -> Replaced {
+    pub(crate) fn note_published(
+        &mut self,
+        partition: u16,
+        stamp: Stamp,
+        messages: &[u8],
+    ) -> Replaced {
         let mut replaced: Option<Replaced> = None;
         for_each_topic(messages, |name, _, last| {
             let is_value = !deletes(&last, messages);
             let digest = is_value.then(|| Digest::of(&messages[last.range()]));
-            let before = self.replace(Name::new(partition, name, &last), digest);
+            let before = self.replace(Name::new(partition, name, &last), digest, stamp);
             match &mut replaced {
                 None => replaced.insert(Replaced::default()).first = before,
                 Some(replaced) => replaced.others.push(before),
@@ -124,15 +134,45 @@ impl Latest {
         is_known
     }
 
-    /// All subscribers of a topic have this value, or none.
-    pub(crate) fn set(&mut self, name: Name<'_>, digest: Option<Digest>) {
-        self.replace(name, digest);
+    /// The stamp of a topic's value or deletion.
+    pub(crate) fn stamp_of(&self, name: &[u8]) -> Stamp {
+        let stamp = self.get(name).map(|it| it.stamp);
+        stamp
+            .or_else(|| self.deletions.get(name))
+            .unwrap_or_default()
     }
 
-    fn replace(&mut self, topic: Name<'_>, digest: Option<Digest>) -> Before {
+    /// Whether any topic of a partition may have a later stamp. That is rare, and cheap to ask.
+    pub(crate) fn may_supersede(&self, partition: u16, stamp: Stamp) -> bool {
+        let highest = self.highest.get(&partition);
+        highest.is_some_and(|it| (1..*it).contains(&stamp.time))
+    }
+
+    /// Changes only the stamp of a topic's value or deletion.
+    pub(crate) fn restamp(&mut self, topic: Name<'_>, stamp: Stamp) {
+        self.note_stamp(topic.partition, stamp.time);
+        match self.topics.get_mut(topic.bytes) {
+            Some(value) => value.stamp = stamp,
+            None => self.deletions.insert(topic.bytes, stamp),
+        }
+    }
+
+    fn note_stamp(&mut self, partition: u16, time: u64) {
+        let highest = self.highest.get_or_default(partition);
+        *highest = time.max(*highest);
+    }
+
+    /// All subscribers of a topic have this value, or none.
+    pub(crate) fn set(&mut self, name: Name<'_>, digest: Option<Digest>, stamp: Stamp) {
+        self.replace(name, digest, stamp);
+    }
+
+    fn replace(&mut self, topic: Name<'_>, digest: Option<Digest>, stamp: Stamp) -> Before {
         let (partition, name) = (topic.partition, topic.bytes);
+        self.note_stamp(partition, stamp.time);
         let before = |known: Value| known.only_at.is_none().then_some(Some(known.digest));
         let Some(digest) = digest else {
+            self.deletions.insert(name, stamp);
             return self.remove(name).map_or(Some(None), before);
         };
         self.version += 1;
@@ -142,6 +182,7 @@ impl Latest {
             only_at: None,
             is_one_frame: topic.is_one_frame,
             version: self.version,
+            stamp,
         };
         if let Some(known) = self.topics.get_mut(name) {
             // Another node has chosen the partition, and a wrong one must not break the index.
@@ -191,7 +232,10 @@ impl Latest {
 
     /// Forgets all topics.
     pub(crate) fn clear(&mut self) {
-        (self.topics, self.names, self.by_partition, self.bytes) = Default::default();
+        *self = Self {
+            limit: self.limit,
+            ..Self::default()
+        };
     }
 
     fn remove(&mut self, name: &[u8]) -> Option<Value> {
@@ -240,6 +284,7 @@ mod tests {
                         is_one_frame: false,
                     },
                     digest,
+                    Stamp::default(),
                 );
             }
             assert_eq!(latest.by_partition.len(), latest.topics.len());

@@ -173,6 +173,7 @@ mod tests {
             batch: Batch::received(OWNER, Vec::new(), Bytes::new()),
             heard: Vec::new(),
             pruned: Default::default(),
+            stamps: Default::default(),
         };
         assert!(reader.has_asked_for(OWNER, &page));
         let none = PartitionSet::default();
@@ -191,6 +192,7 @@ mod tests {
             batch: Batch::received(OWNER, Vec::new(), Bytes::new()),
             heard: Vec::new(),
             pruned: Default::default(),
+            stamps: Default::default(),
         };
         reader.take(OWNER, &page, &partitions, Time::ZERO);
         assert_eq!(ask(&mut reader, &mut last_id, 0), None);
@@ -209,6 +211,7 @@ mod tests {
                 batch: Batch::received(OWNER, Vec::new(), Bytes::new()),
                 heard: Vec::new(),
                 pruned: Default::default(),
+                stamps: Default::default(),
             };
             let read = reader.take(OWNER, &page, &partitions, Time::from_secs(seconds));
             !read.is_empty()

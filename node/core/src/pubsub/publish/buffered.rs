@@ -14,6 +14,8 @@ pub(crate) struct Buffered<'a> {
     pub(crate) header: Header,
     pub(crate) chunk: &'a Bytes,
     pub(crate) range: Range<usize>,
+    /// Its stamp in the owner's log, if it has values.
+    pub(crate) stamp: Option<u64>,
 }
 
 impl<'a> Buffered<'a> {
@@ -24,6 +26,7 @@ impl<'a> Buffered<'a> {
             header,
             chunk,
             range: 0..chunk.len(),
+            stamp: None,
         }
     }
 }

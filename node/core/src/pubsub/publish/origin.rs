@@ -363,6 +363,7 @@ impl Origin {
             header,
             chunk,
             range,
+            stamp: None,
         };
         let served = owner.serve(context, receiver, &mut self.in_flight, source, record);
         debug_assert!(

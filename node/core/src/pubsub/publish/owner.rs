@@ -14,7 +14,7 @@ use super::buffered::Buffered;
 use super::flight::{Flight, Source};
 use super::in_flight::InFlight;
 use super::topics::Topics;
-use crate::mesh::{Instance, Time};
+use crate::mesh::Time;
 use crate::output::{Hop, Inner, Output};
 use crate::peers::Slot;
 use crate::pubsub::DropReason;
@@ -22,7 +22,7 @@ use crate::pubsub::context::{Context, SELF};
 use crate::pubsub::interest::prefixes::SetId;
 use crate::pubsub::remote::batches::Addition;
 use crate::pubsub::remote::slow_links::{self, Verdict};
-use crate::pubsub::subscribers::receiver::Receiver;
+use crate::pubsub::subscribers::receiver::{Receiver, Routed};
 use crate::pubsub::system::{Mark, marked, subject};
 use crate::wire;
 use crate::wire::values::Record;
@@ -38,15 +38,6 @@ pub(crate) struct Owner {
     /// Memory for matching, reused for each record.
     runs: Vec<Run>,
     slots: Vec<Slot>,
-}
-
-/// A record for one node, with only the messages that this node wants.
-#[derive(Clone, Copy, Debug)]
-struct Routed<'a> {
-    origin: Instance,
-    header: Header,
-    chunk: &'a Bytes,
-    ranges: &'a [Range<usize>],
 }
 
 /// Neighbouring messages of a record that match the same nodes.
@@ -118,6 +109,7 @@ impl Owner {
                 header,
                 chunk,
                 range,
+                stamp: None,
             };
             self.serve(context, receiver, in_flight, source, record)
         });
@@ -141,6 +133,7 @@ impl Owner {
             header,
             chunk,
             range,
+            stamp,
         } = record;
         let mark = self.match_messages(context, chunk, range.clone())?;
         count_for_the_unknown(context, &header);
@@ -162,6 +155,7 @@ impl Owner {
             header,
             chunk,
             ranges: std::slice::from_ref(&range),
+            stamp,
         };
         match &self.runs[..] {
             [run] => self.route_whole(context, receiver, run.set, &flight, whole),
@@ -304,12 +298,13 @@ fn route(
         header,
         chunk,
         ranges,
+        stamp,
     } = record;
     let (messages, bytes) = (u64::from(header.messages), header.length as usize);
     context.stats.routed_messages += messages;
     if slot == SELF {
         context.stats.acked_messages += messages;
-        let delivered = receiver.deliver(context, origin, header, chunk, ranges);
+        let delivered = receiver.deliver(context, record);
         return debug_assert!(delivered.is_ok(), "messages are matched before");
     }
     let peer = context.peers.get_mut(slot);
@@ -333,7 +328,7 @@ fn route(
     context.stats.unacked_messages += messages;
     context.stats.unacked_bytes += bytes;
     let mut addition = Addition::new(Some(flight), origin, header);
-    addition.policy = policy;
+    (addition.policy, addition.stamp) = (policy, stamp);
     context.send(slot, addition, chunk, ranges);
 }
 

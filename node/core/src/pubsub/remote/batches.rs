@@ -64,7 +64,7 @@ enum Kind {
     /// It delivers them to its clients.
     Deliver,
     /// It delivers these kept messages to a new subscriber.
-    Page(Page),
+    Page(Box<Page>),
     /// It reports to its clients that messages were dropped here.
     Gap(Gap),
 }
@@ -75,7 +75,7 @@ pub(crate) struct Addition<'a> {
     pub(crate) flight: Option<&'a Rc<Flight>>,
     pub(crate) origin: Instance,
     pub(crate) header: Header,
-    /// Its stamp, if the peer is the owner of these values.
+    /// Its stamp, if it has values.
     pub(crate) stamp: Option<u64>,
     /// The tally of a new batch.
     pub(crate) tally: Tally,
@@ -122,7 +122,7 @@ impl Waiting {
     fn message(&self) -> Message {
         match &self.kind {
             Kind::Publish => Message::Publish(self.batch.clone(), self.stamps.clone()),
-            Kind::Deliver => Message::Deliver(self.batch.clone()),
+            Kind::Deliver => Message::Deliver(self.batch.clone(), self.stamps.clone()),
             Kind::Page(page) => Message::Page(page.clone()),
             Kind::Gap(gap) => Message::Gap(gap.clone()),
         }
@@ -327,7 +327,7 @@ impl Batches {
     /// Adds kept messages.
     pub(crate) fn add_page(&mut self, page: Page) {
         self.last += 1;
-        let waiting = Waiting::new(self.last, page.batch.origin, Kind::Page(page));
+        let waiting = Waiting::new(self.last, page.batch.origin, Kind::Page(page.into()));
         self.queue.push_back(waiting);
     }
 
@@ -354,7 +354,7 @@ impl Batches {
         let message = match (first.parts.into_iter().next(), first.kind) {
             (Some(last), _) => Message::Part(last),
             (None, Kind::Publish) => Message::Publish(first.batch, first.stamps),
-            (None, Kind::Deliver) => Message::Deliver(first.batch),
+            (None, Kind::Deliver) => Message::Deliver(first.batch, first.stamps),
             (None, Kind::Page(page)) => Message::Page(page),
             (None, Kind::Gap(gap)) => Message::Gap(gap),
         };

@@ -39,14 +39,24 @@ impl Router {
 
     /// Sends messages that this node owns to all interested nodes. `Inner::Kept` follows when they
     /// have them.
-    pub fn handle_replicated(&mut self, origin: Instance, header: Header, body: &Bytes, now: Time) {
+    pub fn handle_replicated(
+        &mut self,
+        origin: Instance,
+        header: Header,
+        body: &Bytes,
+        stamp: Option<u64>,
+        now: Time,
+    ) {
         let (owner, receiver) = (&mut self.owner, &mut self.receiver);
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         context.nodes.trim();
         context.clients.matcher.trim();
         let partition = header.partition;
         let source = Source::Stream { origin, partition };
-        let record = Buffered::whole(origin, header, body);
+        let record = Buffered {
+            stamp,
+            ..Buffered::whole(origin, header, body)
+        };
         let served = owner.serve(context, receiver, in_flight, source, record);
         debug_assert!(served.is_ok(), "records contain whole messages");
         receiver.end_buffer(context, body);

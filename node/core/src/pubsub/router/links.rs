@@ -238,7 +238,9 @@ impl Router {
                 let now = context.now;
                 return self.handle_given_batch(batch.with_origin(from), stamps.0, now);
             }
-            Message::Deliver(batch) => return self.receiver.handle_batch(context, &batch),
+            Message::Deliver(batch, stamps) => {
+                return self.receiver.handle_batch(context, &batch, &stamps);
+            }
             Message::Page(page) => return self.receiver.handle_page(context, from, &page),
             Message::Gap(gap) => Receiver::handle_gap(context, &gap),
             Message::Merged(partitions) => context.refresh.doubt(partitions.iter()),

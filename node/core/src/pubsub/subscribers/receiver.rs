@@ -20,7 +20,9 @@ use crate::output::{Hop, Output};
 use crate::pubsub::context::Context;
 use crate::pubsub::interest::prefixes::SetId;
 use crate::pubsub::last_values::catching_up::{self, that_have_read};
+use crate::pubsub::last_values::digest::for_each_topic;
 use crate::pubsub::last_values::refresh;
+use crate::pubsub::last_values::stamps::Stamp;
 use crate::pubsub::publish::owner::{for_each_message, message_at};
 use crate::pubsub::system::{self, Mark, marked};
 use crate::wire::pubsub::Gap;
@@ -54,12 +56,29 @@ pub(crate) struct Receiver {
     next_expiry: Time,
 }
 
+/// A record for one node, with only the messages that this node wants.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Routed<'a> {
+    pub(crate) origin: Instance,
+    pub(crate) header: Header,
+    pub(crate) chunk: &'a Bytes,
+    pub(crate) ranges: &'a [Range<usize>],
+    /// Its stamp in the owner's log, if it has values.
+    pub(crate) stamp: Option<u64>,
+}
+
+/// Where messages on topics with `keep` belong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Place {
+    partition: u16,
+    stamp: Stamp,
+}
+
 /// Neighbouring messages for the same clients that are not in their queues yet.
 #[derive(Debug)]
 struct LocalRun {
     set: SetId,
-    /// The partition, if its topics have kept messages.
-    kept_partition: Option<u16>,
+    place: Option<Place>,
     range: Range<usize>,
     messages: u32,
 }
@@ -83,10 +102,19 @@ impl Receiver {
         &mut self,
         context: &mut Context,
         batch: &Batch,
+        stamps: &[u64],
     ) -> Result<(), BadMessage> {
         context.clients.matcher.trim();
+        let mut stamps = stamps.iter().copied();
         let delivered = batch.for_each_record(|header, chunk, range| {
-            self.deliver(context, batch.origin, header, chunk, &[range])
+            let record = Routed {
+                origin: batch.origin,
+                header,
+                chunk,
+                ranges: &[range],
+                stamp: stamps.next(),
+            };
+            self.deliver(context, record)
         });
         self.end_buffer(context, &batch.chunk());
         delivered
@@ -134,13 +162,10 @@ impl Receiver {
     pub(crate) fn deliver(
         &mut self,
         context: &mut Context,
-        origin: Instance,
-        header: Header,
-        chunk: &Bytes,
-        ranges: &[Range<usize>],
+        record: Routed<'_>,
     ) -> Result<(), FrameError> {
-        let (partition, last) = (header.partition, header.last());
-        let kept_partition = is_kept(partition).then_some(partition & !KEPT);
+        let (origin, header, chunk) = (record.origin, record.header, record.chunk);
+        let (partition, last, place) = (header.partition, header.last(), record.place());
         if partition != DIRECT && !self.received.is_new_of(origin, partition, last) {
             context.stats.duplicate_records += 1;
             return Ok(());
@@ -148,14 +173,14 @@ impl Receiver {
         let publisher = header.publisher & !RESENT;
         let muted = match ClientId(publisher).is_internal() {
             // Subscribers must end with the value that its owner has.
-            true if kept_partition.is_none() && self.fenced.contains(&(origin, publisher)) => {
+            true if place.is_none() && self.fenced.contains(&(origin, publisher)) => {
                 // The next session of the uplink reports this gap.
                 return Ok(());
             }
             true => self.uplink.or((origin == context.me).then_some(publisher)),
             false => None,
         };
-        if muted != self.muted {
+        if muted != self.muted || self.local_run.as_ref().is_some_and(|it| it.place != place) {
             self.end_buffer(context, chunk);
             self.muted = muted;
         }
@@ -164,15 +189,8 @@ impl Receiver {
             .set_record(Some(((origin, partition), header.last())));
         let mut full = Vec::new();
         let is_resent = header.publisher & RESENT != 0;
-        for range in ranges {
-            self.deliver_range(
-                context,
-                kept_partition,
-                is_resent,
-                chunk,
-                range.clone(),
-                &mut full,
-            )?;
+        for range in record.ranges {
+            self.deliver_range(context, place, is_resent, chunk, range.clone(), &mut full)?;
         }
         let run = self.local_run.as_ref();
         let clients = &context.clients;
@@ -192,7 +210,7 @@ impl Receiver {
     fn deliver_range(
         &mut self,
         context: &mut Context,
-        kept_partition: Option<u16>,
+        place: Option<Place>,
         is_resent: bool,
         chunk: &Bytes,
         range: Range<usize>,
@@ -200,6 +218,8 @@ impl Receiver {
     ) -> Result<(), FrameError> {
         let (mut at, mut last) = (range.start, None);
         let buffer = chunk.get(..range.end).ok_or(FrameError::BadFlags)?;
+        let latest = &context.refresh.latest;
+        let late = place.filter(|it| latest.may_supersede(it.partition, it.stamp));
         while at < range.end {
             let span = message_at(buffer, at, context.limits.frames)?;
             at = span.end as usize;
@@ -209,7 +229,8 @@ impl Receiver {
             let span = span.range();
             if let Some(run) = &mut self.local_run
                 && mark.is_none()
-                && (run.set, run.kept_partition) == (set, kept_partition)
+                && late.is_none()
+                && run.set == set
                 && run.range.end == span.start
             {
                 run.range.end = span.end;
@@ -224,19 +245,22 @@ impl Receiver {
                     let segment = self.unmark(context, key, &chunk[span]);
                     if segment.is_none() && !is_resent {
                         // The owner has taken a resend for a new value, so subscribers may lack it.
-                        context.refresh.doubt(kept_partition.into_iter());
+                        context.refresh.doubt(place.iter().map(|it| it.partition));
                     }
                     let is_read = |it: &Segment| context.refresh.latest.is_known(&it.bytes);
-                    if let Some(segment) = segment.filter(|it| !(is_resent && is_read(it))) {
-                        full.extend(put(context, set, self.muted, kept_partition, segment));
-                    } else {
-                        context.clients.skip(set);
+                    let segment = segment.filter(|it| !(is_resent && is_read(it)));
+                    match segment.filter(|it| !skips_late(context, late, &it.bytes)) {
+                        Some(segment) => full.extend(put(context, set, self.muted, place, segment)),
+                        None => context.clients.skip(set),
                     }
+                }
+                None if skips_late(context, late, &chunk[span.clone()]) => {
+                    context.clients.skip(set)
                 }
                 None => {
                     self.local_run = Some(LocalRun {
                         set,
-                        kept_partition,
+                        place,
                         range: span,
                         messages: 1,
                     });
@@ -268,7 +292,7 @@ impl Receiver {
             bytes: extract(chunk, run.range),
             messages: run.messages,
         };
-        put(context, run.set, self.muted, run.kept_partition, segment)
+        put(context, run.set, self.muted, run.place, segment)
     }
 
     /// Ends the run that refers to a buffer.
@@ -314,13 +338,41 @@ impl Receiver {
     }
 }
 
-/// Puts messages into the queues of a set of clients. If their topics have kept messages,
-/// `kept_partition` is their partition. Returns the full queues whose publishers have to wait.
+impl Routed<'_> {
+    fn place(&self) -> Option<Place> {
+        let (time, origin) = (self.stamp.unwrap_or(0), Some(self.origin));
+        is_kept(self.header.partition).then_some(Place {
+            partition: self.header.partition & !KEPT,
+            stamp: Stamp { time, origin },
+        })
+    }
+}
+
+/// Whether to skip a message of a `late` record, because subscribers have a later value. Then this
+/// node asks the owner, which has the last word.
+fn skips_late(context: &mut Context, late: Option<Place>, message: &[u8]) -> bool {
+    let Some(Place { partition, stamp }) = late else {
+        return false;
+    };
+    let mut is_superseded = false;
+    for_each_topic(message, |name, _, _| {
+        is_superseded = context.refresh.latest.stamp_of(name).supersedes(stamp)
+            && context.orders.rule_of(name).is_some_and(|it| it.keep == 1);
+    });
+    if is_superseded {
+        context.stats.superseded_messages += 1;
+        context.refresh.doubt([partition].into_iter());
+    }
+    is_superseded
+}
+
+/// Puts messages into the queues of a set of clients. Returns the full queues whose publishers have
+/// to wait.
 fn put(
     context: &mut Context,
     set: SetId,
     muted: Option<u32>,
-    kept_partition: Option<u16>,
+    place: Option<Place>,
     segment: Segment,
 ) -> Vec<ClientLane> {
     let (ids, lane) = context.clients.matcher.wanted_by(set);
@@ -328,20 +380,21 @@ fn put(
     if let Some(muted) = muted {
         ids.retain(|it| *it != muted);
     }
-    match kept_partition.filter(|_| !ids.is_empty()) {
-        Some(partition) if context.catching_up.is_any_of(&ids) => {
-            put_new(context, &ids, lane, partition, &segment)
+    match place.filter(|_| !ids.is_empty()) {
+        Some(place) if context.catching_up.is_any_of(&ids) => {
+            put_new(context, &ids, lane, place, &segment)
         }
-        partition => {
-            let kept = partition.map(|it| note_published(context, it, &segment));
+        place => {
+            let kept = place.map(|it| note_published(context, it, &segment));
             push(context, &ids, lane, kept, segment)
         }
     }
 }
 
 /// Notes the values that the subscribers get with a segment.
-fn note_published(context: &mut Context, partition: u16, segment: &Segment) -> Kept {
-    let replaced = (context.refresh.latest).note_published(partition, &segment.bytes);
+fn note_published(context: &mut Context, place: Place, segment: &Segment) -> Kept {
+    let Place { partition, stamp } = place;
+    let replaced = (context.refresh.latest).note_published(partition, stamp, &segment.bytes);
     Kept {
         partition,
         replaced,
@@ -353,17 +406,17 @@ fn put_new(
     context: &mut Context,
     ids: &[u32],
     lane: LaneId,
-    partition: u16,
+    place: Place,
     segment: &Segment,
 ) -> Vec<ClientLane> {
     let (mut full, bytes) = (Vec::new(), &segment.bytes);
     let read = for_each_message(bytes, 0..bytes.len(), context.limits.frames, |span| {
-        let ids = that_have_read(context, ids, partition, span.topic(bytes));
+        let ids = that_have_read(context, ids, place.partition, span.topic(bytes));
         let segment = Segment {
             bytes: bytes.slice(span.range()),
             messages: 1,
         };
-        let kept = note_published(context, partition, &segment);
+        let kept = note_published(context, place, &segment);
         full.extend(push(context, &ids, lane, Some(kept), segment));
     });
     debug_assert!(read.is_ok(), "segments contain whole messages");

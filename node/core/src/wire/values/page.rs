@@ -1,5 +1,7 @@
 //! The answer to a request for last values.
 
+use bincode::enc::Encoder;
+use bincode::error::EncodeError;
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 
@@ -21,13 +23,13 @@ pub(crate) const SESSION_START: u64 = 0;
 /// in no other partition.
 pub(crate) const RETIRED: u64 = u64::MAX;
 
-/// Whether a request with this id is for such values. Its page includes deletions.
+/// Whether a request with this id is for such values. Its page always includes deletions.
 pub(crate) fn is_refresh(id: u64) -> bool {
     (FIRST_REFRESH..FIRST_GET).contains(&id)
 }
 
 /// Kept messages in whole partitions, for a subscriber or for a client's `$zmesh.get`.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Decode)]
 pub struct Page {
     /// The request that it answers.
     pub id: u64,
@@ -42,6 +44,22 @@ pub struct Page {
     /// Partitions in which topics may be absent because they were evicted or have expired. Only for
     /// values that subscribers may have missed.
     pub pruned: Trailing<u16>,
+    /// The stamp of each topic's last message, for the first topics. Not for a get.
+    pub stamps: Trailing<u64>,
+}
+
+impl Encode for Page {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        (
+            self.id,
+            &self.partitions,
+            self.more,
+            &self.batch,
+            &self.heard,
+        )
+            .encode(encoder)?;
+        self.pruned.encode_before(&self.stamps, encoder)
+    }
 }
 
 impl Page {
@@ -55,6 +73,7 @@ impl Page {
             batch: Batch::received(owner, Vec::new(), Bytes::new()),
             heard: Vec::new(),
             pruned: Default::default(),
+            stamps: Default::default(),
         }
     }
 

@@ -60,7 +60,7 @@ fn carries_messages(router: &mut Router) -> bool {
     let again: Vec<_> = std::iter::from_fn(|| router.take_resend(PEER)).collect();
     let new = std::iter::from_fn(|| router.take_message(PEER));
     let mut all = again.into_iter().chain(new);
-    all.any(|message| matches!(*message, Carried::Core(Message::Deliver(_))))
+    all.any(|message| matches!(*message, Carried::Core(Message::Deliver(..))))
 }
 
 /// A paused process keeps its connections. When it continues, it may have nothing to send.
@@ -196,7 +196,10 @@ fn a_new_session_announces_the_paused_publishers_again() {
             messages: 1,
             length: body.len() as u32,
         };
-        Message::Deliver(Batch::received(PEER, vec![header], body.clone()))
+        Message::Deliver(
+            Batch::received(PEER, vec![header], body.clone()),
+            Default::default(),
+        )
     };
     take(&mut router, [delivery(1), delivery(2)], Time::ZERO);
     assert_eq!(paused(&mut router), [vec![7]]);

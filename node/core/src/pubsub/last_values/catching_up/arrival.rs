@@ -7,6 +7,7 @@ use zmesh_partition::Partition;
 use super::{ask, has_read_other};
 use crate::memory::extract;
 use crate::mesh::{ClientId, Instance};
+use crate::names::deletes;
 use crate::output::{Inner, Output};
 use crate::pubsub::context::Context;
 use crate::pubsub::last_values::digest::Digest;
@@ -18,9 +19,8 @@ use crate::pubsub::subscribers::queue::Segment;
 use crate::pubsub::subscribers::received::{Heard, Received};
 use crate::pubsub::subscribers::receiver::push;
 use crate::pubsub::system;
-use crate::wire::BadMessage;
-use crate::wire::pubsub::Stream;
 use crate::wire::values::{FIRST_GET, KEPT, Page, SESSION_START};
+use crate::wire::{BadMessage, PartitionSet};
 
 /// Kept messages have arrived.
 pub(crate) fn handle_page(
@@ -57,17 +57,20 @@ pub(crate) fn handle_page(
     let read = reader.take(from, page, &stale, context.now);
     let is_complete = reader.pending.is_empty();
     let (heard, mut got) = (Heard::of(page), BTreeSet::new());
-    let last = page.numbers().filter(|it| read.contains(it.0));
-    let last = last.map(|(partition, origin, last)| ((*origin, partition | KEPT), *last));
-    let last: Vec<(Stream, u64)> = last.collect();
     context.clients.matcher.trim();
     let queued = queued_values(context, client);
+    let mut stamps = page.stamps.iter();
     page.batch.for_each_record(|header, chunk, range| {
         let partition = header.partition & !KEPT;
+        let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
+        let topics = topics.stamped(&mut stamps);
         if read.contains(partition) {
             let is_behind = received.is_ahead_of(&heard, partition);
-            let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
             for topic in topics.iter() {
+                if topic.value().is_none() {
+                    topic.raise_stamp(context);
+                    continue;
+                }
                 deliver(context, client, &prefix, &topic, &queued);
                 refresh::note_first_read(context, client, &prefix, &topic, is_behind);
                 got.insert(topic.key());
@@ -81,17 +84,24 @@ pub(crate) fn handle_page(
     let moved = read.iter().filter(|it| owner(it) != Some(from));
     context.refresh.doubt(moved);
     read.iter().for_each(|it| received.include(&heard, it));
-    // After the withdrawal, only other nodes have the new messages of other subscriptions.
-    if !context.clients.is_withdrawn()
-        && let Some(progress) = context.clients.progress_mut(client)
-    {
-        progress.cover(&last);
-    }
+    cover(context, client, page, &read);
     match is_complete {
         true => finish(context, client, &prefix),
         false => ask(context, client, Some(&prefix)),
     }
     Ok(())
+}
+
+/// A named client needs none of the messages that these partitions of a page include.
+fn cover(context: &mut Context, client: ClientId, page: &Page, read: &PartitionSet) {
+    // After the withdrawal, only other nodes have the new messages of other subscriptions.
+    if !context.clients.is_withdrawn()
+        && let Some(progress) = context.clients.progress_mut(client)
+    {
+        let last = page.numbers().filter(|it| read.contains(it.0));
+        let last = last.map(|(partition, origin, last)| ((*origin, partition | KEPT), *last));
+        progress.cover(&Vec::from_iter(last));
+    }
 }
 
 /// A subscription has all kept messages.
@@ -147,7 +157,10 @@ fn deliver(
     context.clients.set_record(None);
     for (at, span) in topic.spans.iter().enumerate().skip(first) {
         let subject = span.topic(topic.chunk);
-        if !subject.starts_with(prefix) || has_read_other(context, client, prefix, topic, at) {
+        if !subject.starts_with(prefix)
+            || deletes(span, topic.chunk)
+            || has_read_other(context, client, prefix, topic, at)
+        {
             continue;
         }
         let set = context.clients.matcher.find(subject);

@@ -17,6 +17,7 @@ use crate::pubsub::last_values::catching_up;
 use crate::pubsub::last_values::digest::Digest;
 use crate::pubsub::last_values::latest::{Name, Value};
 use crate::pubsub::last_values::missed::{Key, Start};
+use crate::pubsub::last_values::stamps::Stamp;
 use crate::pubsub::publish::owner::for_each_message;
 use crate::pubsub::subscribers::held::{Held, Kept};
 use crate::pubsub::subscribers::queue::Segment;
@@ -30,6 +31,8 @@ pub(crate) struct PageTopics {
     partition: u16,
     chunk: Bytes,
     spans: Vec<Span>,
+    /// Of the first topics.
+    stamps: Vec<u64>,
 }
 
 /// The kept messages of one topic, oldest first. The first can be a deletion.
@@ -39,6 +42,8 @@ pub(crate) struct Topic<'a> {
     name: &'a [u8],
     pub(crate) chunk: &'a Bytes,
     pub(crate) spans: &'a [Span],
+    /// The stamp of the last one.
+    pub(super) stamp: Stamp,
 }
 
 /// What is decided once for a whole page.
@@ -64,17 +69,28 @@ impl PageTopics {
             partition,
             chunk,
             spans,
+            stamps: Vec::new(),
         })
+    }
+
+    /// Takes the next stamps of their page.
+    pub(crate) fn stamped<'a>(self, stamps: impl Iterator<Item = &'a u64>) -> Self {
+        let stamps = self.iter().zip(stamps).map(|(_, it)| *it).collect();
+        Self { stamps, ..self }
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = Topic<'_>> {
         let name = |span: &Span| name_of(span, &self.chunk);
         let topics = self.spans.chunk_by(move |a, b| name(a) == name(b));
-        topics.map(move |spans| Topic {
+        topics.enumerate().map(move |(at, spans)| Topic {
             partition: self.partition,
             name: name(&spans[0]),
             chunk: &self.chunk,
             spans,
+            stamp: Stamp {
+                time: self.stamps.get(at).copied().unwrap_or(0),
+                origin: None,
+            },
         })
     }
 }
@@ -102,7 +118,7 @@ impl<'page> Topic<'page> {
     }
 
     /// The current value, unless it is deleted.
-    pub(super) fn value(&self) -> Option<Digest> {
+    pub(crate) fn value(&self) -> Option<Digest> {
         let is_deleted = deletes(&self.spans[self.last()], self.chunk);
         (!is_deleted).then(|| Digest::of(self.message(self.last())))
     }
@@ -111,6 +127,15 @@ impl<'page> Topic<'page> {
     pub(super) fn is_known(&self, known: Option<&Value>) -> bool {
         let is_at_all = known.is_none_or(|it| it.only_at.is_none());
         is_at_all && known.map(|it| it.digest) == self.value()
+    }
+
+    /// Some subscribers follow an owner that may be behind, and others keep their value. No
+    /// message may take either back.
+    pub(crate) fn raise_stamp(&self, context: &mut Context) {
+        let latest = &mut context.refresh.latest;
+        if self.stamp.time > latest.stamp_of(self.name).time {
+            latest.restamp(self.name(), self.stamp);
+        }
     }
 
     /// Notes that a subscriber has this value, which may not be the current one.
@@ -156,11 +181,11 @@ pub(crate) fn handle_page(
     from: Instance,
     page: &Page,
 ) -> Result<(), BadMessage> {
-    let mut partitions = BTreeMap::new();
+    let (mut partitions, mut stamps) = (BTreeMap::new(), page.stamps.iter());
     page.batch.for_each_record(|header, chunk, range| {
         let partition = header.partition & !KEPT;
         let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
-        partitions.insert(partition, topics);
+        partitions.insert(partition, topics.stamped(&mut stamps));
         Ok(())
     })?;
     let requests = &mut context.refresh.requests;
@@ -276,6 +301,16 @@ impl Pass {
                 let lacking = pass_on(context, &topic, None).into_iter();
                 let others = lacking.filter(|it| waiting.binary_search(it).is_err());
                 clients.extend(others.filter(|it| self.has_room(context, *it)));
+            } else if is_trusted {
+                let latest = &mut context.refresh.latest;
+                let origin = latest.stamp_of(topic.name).origin;
+                latest.restamp(
+                    topic.name(),
+                    Stamp {
+                        origin,
+                        ..topic.stamp
+                    },
+                );
             }
             let whole = |it: ClientId| is_trusted && waiting.binary_search(&it).is_ok();
             refill(context, &topic, &clients, whole);
@@ -316,6 +351,7 @@ impl Pass {
         // The next trusted page corrects them.
         for id in ids {
             topic.note_gap(context, id, topic.value());
+            topic.raise_stamp(context);
         }
     }
 
@@ -358,7 +394,7 @@ pub(super) fn pass_on(
         return Vec::new();
     }
     let (key, value) = (topic.key(), topic.value());
-    context.refresh.latest.set(topic.name(), value);
+    context.refresh.latest.set(topic.name(), value, topic.stamp);
     let subject = topic.spans[topic.last()].topic(topic.chunk);
     let lacks = |id: &ClientId| {
         let has = known.as_ref().filter(|it| it.is_at(id.0));

@@ -31,7 +31,7 @@ pub(crate) fn note_first_read(
         return;
     }
     if topic.is_known(known.as_ref()) {
-        return context.refresh.latest.set(name, topic.value());
+        return topic.raise_stamp(context);
     }
     let has_read = catching_up::has_read_other(context, client, prefix, topic, topic.last());
     if !is_behind {
@@ -51,11 +51,12 @@ pub(crate) fn note_first_read(
     let latest = &mut context.refresh.latest;
     if others.is_empty() || known.map(|it| it.digest) == topic.value() {
         let ids: BTreeSet<u32> = others.iter().copied().chain([client.0]).collect();
-        latest.set(name, topic.value());
+        latest.set(name, topic.value(), topic.stamp);
         latest.restrict(name.bytes(), ids.into_iter().collect());
     } else {
         latest.restrict(name.bytes(), others);
         topic.note_gap(context, client, topic.value());
+        topic.raise_stamp(context);
     }
 }
 

@@ -193,6 +193,7 @@ impl Origin {
                     header: assigned.header,
                     chunk,
                     range: run.range,
+                    stamp: None,
                 };
                 self.give(context, owner, receiver, target, record, assigned.stamp);
             }

@@ -80,21 +80,6 @@ fn the_later_value_of_two_sides_reaches_the_subscriber() {
 }
 
 #[test]
-fn a_value_that_loses_after_a_short_cut_does_not_stay() {
-    let (mut mesh, mut subscriber) = start();
-    mesh.isolate();
-    subscriber.run(&mut mesh, 1);
-    // These wait in the sessions to the subscriber's node.
-    mesh.set(2, 0..TOPICS, "loses");
-    subscriber.run(&mut mesh, 1);
-    mesh.set(HERE, 0..TOPICS, "wins");
-    subscriber.run(&mut mesh, 1);
-    mesh.heal();
-    subscriber.run(&mut mesh, 5);
-    assert_eq!(subscriber.state, state(0..TOPICS, "wins"));
-}
-
-#[test]
 fn a_subscriber_that_came_during_a_cut_gets_what_an_earlier_one_has() {
     let (mut mesh, mut earlier) = start();
     mesh.isolate();

@@ -1,0 +1,80 @@
+//! The stamps of the values that subscribers have, so that no older message follows them.
+//!
+//! Around a network partition, a topic has two owners, and the messages of one can arrive late.
+//! Subscribers get them only if the topic keeps a history. Stamps decide nothing else here: a
+//! trusted page replaces any value, and its stamp, too.
+
+use std::collections::HashMap;
+
+use foldhash::fast::FixedState;
+
+use super::digest::Digest;
+use crate::mesh::Instance;
+
+/// At least this many of the last deletions are remembered, and at most twice as many: 9 MiB.
+const DELETIONS: usize = 100_000;
+
+/// The place of a message among those of its topic. The default is unknown.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Stamp {
+    /// In the owner's log, or 0.
+    pub(crate) time: u64,
+    /// Pages do not name it.
+    pub(crate) origin: Option<Instance>,
+}
+
+impl Stamp {
+    /// Whether this message wins a merge against another. Those of one origin keep the order of
+    /// their numbers instead, which one owner's stamps can contradict.
+    pub(crate) fn supersedes(self, other: Self) -> bool {
+        (1..self.time).contains(&other.time) && self.origin != other.origin
+    }
+}
+
+/// The stamps of the last deletions, by the names of their topics.
+#[derive(Debug, Default)]
+pub(super) struct Deletions {
+    recent: HashMap<Digest, Stamp, FixedState>,
+    older: HashMap<Digest, Stamp, FixedState>,
+}
+
+impl Deletions {
+    pub(super) fn get(&self, name: &[u8]) -> Option<Stamp> {
+        let name = Digest::of(name);
+        self.recent.get(&name).or(self.older.get(&name)).copied()
+    }
+
+    pub(super) fn insert(&mut self, name: &[u8], stamp: Stamp) {
+        self.recent.insert(Digest::of(name), stamp);
+        if self.recent.len() >= DELETIONS {
+            self.older = std::mem::take(&mut self.recent);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stamp(time: u64, origin: u64) -> Stamp {
+        let origin = Some(Instance(origin));
+        Stamp { time, origin }
+    }
+
+    #[test]
+    fn only_a_known_and_earlier_stamp_of_another_origin_is_superseded() {
+        let others = [(4, 2), (4, 1), (5, 2), (6, 2), (0, 2)];
+        let found = others.map(|(time, origin)| stamp(5, 1).supersedes(stamp(time, origin)));
+        assert_eq!(found, [true, false, false, false, false]);
+    }
+
+    #[test]
+    fn the_oldest_deletions_are_forgotten() {
+        let mut deletions = Deletions::default();
+        for number in 0..2 * DELETIONS {
+            deletions.insert(&number.to_le_bytes(), stamp(1, 1));
+        }
+        let known = [DELETIONS - 1, DELETIONS].map(|it| deletions.get(&it.to_le_bytes()));
+        assert_eq!(known, [None, Some(stamp(1, 1))]);
+    }
+}
