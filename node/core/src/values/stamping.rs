@@ -77,6 +77,11 @@ impl Arrival {
             && context.was_apart_since(now.saturating_sub(age))
             && log.next_of(record.origin) <= Some(record.header.first);
         let Some((_, name)) = is_late.then(|| key_of(&record)).flatten() else {
+            // A merge has given this record its place already. Its subscribers must not take it
+            // for a new one.
+            if self.stamp.is_some() && values.has_seen(&record) {
+                return (record, entered);
+            }
             let stamp = values.give_stamp(&record, entered.max(latest.saturating_add(1)), now);
             return (record, stamp);
         };

@@ -114,6 +114,32 @@ fn the_messages_of_both_sides_of_a_split_are_merged_by_their_stamps() {
 }
 
 #[test]
+fn a_record_that_has_lost_a_merge_is_published_again_with_its_first_stamp() {
+    let mut stamps = Vec::new();
+    for alone in ALL {
+        let mut mesh = Owners::new(3);
+        let send = |mesh: &mut Owners, node, origin, stamp| {
+            let record = record(origin, b"a", 1, support::message(&[b"a", b"1"]));
+            mesh.at(node, |it, now| it.handle_record(record, Some(stamp), now));
+            mesh.carry_all();
+        };
+        mesh.split(&[&[alone], &others(alone)]);
+        send(&mut mesh, alone, ORIGIN, 1000);
+        send(&mut mesh, owner_in(&others(alone)), OTHER, 2000);
+        let owner = mesh.heal();
+        mesh.outputs.clear();
+        // The log that continues knows only one of them.
+        send(&mut mesh, owner, ORIGIN, 1000);
+        stamps.extend(mesh.outputs.iter().filter_map(|it| match it.1 {
+            Output::Inner(Inner::Publish { stamp, .. }) => stamp,
+            _ => None,
+        }));
+    }
+    stamps.dedup();
+    assert_eq!(stamps, [1000]);
+}
+
+#[test]
 fn the_first_message_is_published_only_when_the_replica_has_stored_it() {
     let mut mesh = Owners::new(3);
     let [owner, replica] = owners(&ALL);
