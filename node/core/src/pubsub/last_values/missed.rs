@@ -214,6 +214,11 @@ impl Missed {
         self.whole = PartitionSet::all();
     }
 
+    /// The same for these partitions.
+    pub(crate) fn add_whole(&mut self, partitions: Vec<u16>) {
+        self.whole.extend(partitions);
+    }
+
     pub(crate) fn contains(&self, key: Key) -> bool {
         self.topics.contains_key(&key)
     }

@@ -217,6 +217,9 @@ impl NamedClient {
             if self.may_succeed_another(context) {
                 catching_up::read_again(context, self.client);
             }
+            if let Some(progress) = context.clients.progress_mut(self.client) {
+                progress.forget_written();
+            }
             self.claim = self.claim.next(Some(me));
             self.recheck_since = None;
             for (node, other) in &mut self.others {
@@ -337,8 +340,10 @@ impl NamedClient {
         let is_older = since + EQUAL < self.since;
         let is_former = self.has_replaced && is_older;
         self.is_younger |= is_older;
+        let (was_mine, mut crossed) = (self.claim.node == Some(context.me), Vec::new());
         if let Some(progress) = context.clients.progress_mut(self.client) {
             for (stream, position) in &state.received {
+                crossed.extend(progress.crossed(*stream, *position));
                 if !is_former || stream.1 != READ {
                     progress.received.learn(*stream, *position);
                 }
@@ -348,6 +353,10 @@ impl NamedClient {
             // A node knows its own current claim. A higher one is of an earlier connection, whose
             // queue is gone.
             self.give_up(state.claim, context.me);
+        }
+        let may_continue = was_mine && self.claim.node.is_none_or(|it| it == context.me);
+        if may_continue && let Some(client) = context.clients.get_mut(self.client) {
+            client.missed_mut().add_whole(crossed);
         }
         let is_behind = state.claim < self.claim;
         if let Some(other) = self.others.get_mut(&from) {

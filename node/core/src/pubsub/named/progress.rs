@@ -8,11 +8,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use zmesh_zmtp::frames::WIDEST;
 
 pub(crate) use self::marks::READ;
+use super::RECHECK_AFTER;
 use super::positions::Positions;
 use crate::mesh::{Instance, Time};
 use crate::names::CLIENT;
 use crate::pubsub::publish::owner::message_at;
 use crate::pubsub::subscribers::queue::Segment;
+use crate::wire::PartitionSet;
 use crate::wire::pubsub::{Position, Stream};
 
 /// A node writes nothing more while the client's host has to ack this much. If the node fails, at
@@ -55,6 +57,8 @@ pub(crate) struct Progress {
     /// While this node stands by: the position of the latest message in the queue that the client
     /// had received when [`Progress::forget_old`] was last called.
     passed: u64,
+    /// The partitions of the values that this node has written since it took over.
+    written: PartitionSet,
 }
 
 #[derive(Debug)]
@@ -65,6 +69,8 @@ struct Sent {
     number: u64,
     bytes: usize,
     position: Option<(Stream, Position)>,
+    /// Its partition, if it has values.
+    kept: Option<u16>,
 }
 
 impl Progress {
@@ -258,6 +264,7 @@ impl Progress {
             number,
             bytes,
             position,
+            kept: None,
         });
         segment
     }
@@ -310,8 +317,10 @@ impl Progress {
         }
     }
 
-    /// The client's host has acked all segments up to this one.
-    pub(crate) fn handle_acked(&mut self, number: u64, now: Time) {
+    /// The client's host has acked all segments up to this one. Returns the partitions of values
+    /// that have taken so long that another node may have delivered later ones.
+    pub(crate) fn handle_acked(&mut self, number: u64, now: Time) -> Vec<u16> {
+        let (is_late, mut late) = (self.stuck_for(now) >= RECHECK_AFTER, Vec::new());
         while self.sent.front().is_some_and(|it| it.number <= number)
             && let Some(sent) = self.sent.pop_front()
         {
@@ -320,7 +329,10 @@ impl Progress {
             if let Some((stream, position)) = sent.position {
                 self.received.confirm(stream, position);
             }
+            late.extend(sent.kept.filter(|_| is_late));
         }
+        late.iter().for_each(|it| self.mark_late(*it));
+        late
     }
 }
 

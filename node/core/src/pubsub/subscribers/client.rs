@@ -235,8 +235,10 @@ impl Client {
             lane,
             freed,
         } = popped?;
+        let mut kept = None;
         let segment = match what {
             Waiting::Messages(held) => {
+                kept = held.kept();
                 self.queue.missed.note_written(&held);
                 held.take()
             }
@@ -256,6 +258,9 @@ impl Client {
             Some(progress) => progress.send(at, self.segments, segment, now),
             None => segment,
         };
+        if let Some((progress, partition)) = self.progress.as_mut().zip(kept) {
+            progress.note_written(partition);
+        }
         stats.elsewhere_messages += messages - u64::from(segment.messages);
         self.writing = is_large(&segment.bytes).then(|| segment.bytes.clone());
         Some(Taken {
@@ -412,7 +417,11 @@ impl Client {
         let Some(progress) = &mut self.progress else {
             return false;
         };
-        progress.handle_acked(number, now);
+        let late = progress.handle_acked(number, now);
+        if !progress.is_active() {
+            // This node may take over again before another has repeated them.
+            self.queue.missed.add_whole(late);
+        }
         progress.confirm_read(self.queue.first());
         Some(progress.received.version()) != before
     }

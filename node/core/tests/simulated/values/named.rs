@@ -70,6 +70,28 @@ fn start() -> (Nodes, Program) {
     (mesh, program)
 }
 
+/// The same, after so long that a takeover repeats no values.
+fn settled() -> (Nodes, Program) {
+    let (mut mesh, mut program) = start();
+    program.run(&mut mesh, 121);
+    (mesh, program)
+}
+
+/// Cuts a node off from the others, but not from the program.
+fn isolate(mesh: &mut Nodes, node: u64) {
+    let rest = Vec::from_iter(mesh.ids().into_iter().filter(|it| *it != node));
+    mesh.cut_off(node, &rest, Time::MAX);
+    mesh.view_of(node, &[node], &[node]);
+    rest.iter()
+        .for_each(|it| mesh.view_of(*it, &rest[..], &rest[..]));
+}
+
+fn heal(mesh: &mut Nodes) {
+    mesh.cuts.clear();
+    mesh.move_links();
+    mesh.update_views();
+}
+
 /// `DYING` crashes, and the others notice it.
 fn crash(mesh: &mut Nodes) {
     let rest = [READER, NEXT];
@@ -232,4 +254,70 @@ fn a_successor_that_stands_by_gets_the_values_when_the_other_node_crashes() {
         mesh.input(node, Input::LinkRefused(Instance(DYING)));
     }
     assert_eq!(program.run(&mut mesh, 5), vec!["value"; TOPICS]);
+}
+
+#[test]
+fn a_value_that_waits_in_the_socket_of_a_cut_off_node_is_not_the_last_one() {
+    // The node keeps its claim, gives it up, or claims again after that.
+    for gives_up in [None, Some(0), Some(5)] {
+        let (mut mesh, mut program) = settled();
+        isolate(&mut mesh, READER);
+        program.run(&mut mesh, 5);
+        let (client, segments) = program
+            .connections
+            .remove(&READER)
+            .expect("it is connected");
+        mesh.publish(READER, "0", "late");
+        program.run(&mut mesh, 1);
+        assert!(
+            mesh.at(READER, |it, now| it.take_segment(client, now))
+                .is_some()
+        );
+        mesh.publish(NEXT, "0", "later");
+        assert_eq!(program.run(&mut mesh, 1), ["later"]);
+        if let Some(seconds) = gives_up {
+            mesh.input(READER, Input::ClientSilent(client));
+            program.run(&mut mesh, seconds);
+        }
+        heal(&mut mesh);
+        program.run(&mut mesh, 1);
+        mesh.input(READER, Input::ClientAcked(client, segments + 1));
+        program.connections.insert(READER, (client, segments + 1));
+        let received = program.run(&mut mesh, 10);
+        assert_eq!(
+            received.last().map(String::as_str),
+            Some("later"),
+            "{gives_up:?}"
+        );
+    }
+}
+
+#[test]
+fn a_superseded_message_does_not_shift_the_position_of_a_named_client() {
+    let (mut mesh, mut program) = settled();
+    isolate(&mut mesh, NEXT);
+    program.run(&mut mesh, 1);
+    for (node, topic, value) in [
+        (NEXT, "a 1", "late"),
+        (NEXT, "a 2", "other"),
+        (READER, "a 1", "later"),
+    ] {
+        mesh.publish(node, topic, value);
+        mesh.pass(TICK);
+    }
+    heal(&mut mesh);
+    assert_eq!(program.run(&mut mesh, 8), ["later", "other"]);
+    crash(&mut mesh);
+    assert_eq!(program.run(&mut mesh, 2), [""; 0]);
+}
+
+#[test]
+fn a_cut_of_the_node_that_stands_by_repeats_no_value() {
+    let (mut mesh, mut program) = settled();
+    isolate(&mut mesh, READER);
+    program.run(&mut mesh, 5);
+    mesh.publish(NEXT, "0", "new");
+    assert_eq!(program.run(&mut mesh, 1), ["new"]);
+    heal(&mut mesh);
+    assert_eq!(program.run(&mut mesh, 10), [""; 0]);
 }

@@ -1,10 +1,13 @@
 //! What the nodes of a named client report to each other about its last values. The reports are
 //! positions in streams that have no messages.
 
+use zmesh_partition::PARTITIONS;
+
 use super::Progress;
 use crate::mesh::Instance;
 use crate::wire::DIRECT;
 use crate::wire::pubsub::{Position, Stream};
+use crate::wire::values::{KEPT, is_kept};
 
 /// The partition of these streams.
 pub(crate) const READ: u16 = DIRECT - 1;
@@ -14,6 +17,9 @@ const BEHIND: Stream = (Instance(0), READ);
 
 /// Its position is the term of the last claim whose node hands over because it is about to stop.
 const LEAVING: Stream = (Instance(1), READ);
+
+/// The origin of the first of the streams that count the late values of each partition.
+const FIRST_LATE: u64 = 2;
 
 /// The stream in which a node reports that a client has received all kept messages of a
 /// subscription.
@@ -102,6 +108,35 @@ impl Progress {
     /// Whether the node that delivered in this term was about to stop.
     pub(crate) fn was_leaving(&self, term: u64) -> bool {
         self.received.get(LEAVING).last >= term
+    }
+
+    /// The last written segment has values of this partition.
+    pub(crate) fn note_written(&mut self, partition: u16) {
+        self.written.insert(partition);
+        if let Some(sent) = self.sent.back_mut() {
+            sent.kept = Some(partition);
+        }
+    }
+
+    /// This node takes over. Values from an earlier claim may still wait in its socket.
+    pub(crate) fn forget_written(&mut self) {
+        self.written = self.sent.iter().filter_map(|it| it.kept).collect();
+    }
+
+    /// Reports that values of a partition have waited in this node's socket.
+    pub(super) fn mark_late(&mut self, partition: u16) {
+        let stream = (Instance(FIRST_LATE + u64::from(partition)), READ);
+        self.mark(stream, self.received.get(stream).last.saturating_add(1));
+    }
+
+    /// The partition in which another node's values may have arrived after this one's later values,
+    /// according to a reported position. The client must get the current ones again.
+    pub(crate) fn crossed(&self, stream: Stream, position: Position) -> Option<u16> {
+        let partition = match stream {
+            (origin, READ) => u16::try_from(origin.0.checked_sub(FIRST_LATE)?).ok(),
+            (_, it) => (is_kept(it) && self.written.contains(it & !KEPT)).then_some(it & !KEPT),
+        };
+        partition.filter(|it| *it < PARTITIONS && self.received.get(stream) < position)
     }
 
     fn mark(&mut self, stream: Stream, last: u64) {
