@@ -44,6 +44,10 @@ impl Publisher {
         for endpoint in endpoints {
             let socket = socket::connect(context, zmq::DEALER, &[]);
             socket.set_identity(b"writer").expect("the id is valid");
+            // As docs/failover.md advises. Otherwise, attempts wait here until their node restarts.
+            socket
+                .set_immediate(true)
+                .expect("any socket has this option");
             socket.connect(endpoint).expect("the endpoint is valid");
             self.sockets.push(socket);
         }
@@ -71,8 +75,11 @@ impl Publisher {
             if message.due.is_some_and(|due| due <= now) {
                 let socket = &self.sockets[(id + message.attempts) % self.sockets.len()];
                 let (topic, body) = (&message.topic, &message.body);
-                socket::send(socket, &["$zmesh.publish", &id.to_string(), topic, body]);
+                let frames = ["$zmesh.publish", &id.to_string(), topic, body];
                 message.attempts += 1;
+                if socket.send_multipart(frames, zmq::DONTWAIT).is_err() {
+                    continue;
+                }
                 // A single node is alive, so it answers in the end.
                 message.due = (self.sockets.len() > 1).then_some(now + RESEND_AFTER);
             }
