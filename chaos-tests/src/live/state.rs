@@ -57,8 +57,6 @@ pub struct Outcome {
     pub redelivered: usize,
     /// Acked changes and deletions of last values.
     pub writes: u64,
-    /// Values that have reached the subscriber behind newer ones after a cut.
-    pub late: u64,
     /// All violations.
     pub complaints: Vec<String>,
 }
@@ -119,11 +117,6 @@ impl State {
         self.clients().publisher.connect(&self.context, &endpoints);
     }
 
-    /// The publisher writes on both sides of a cut, until the next check.
-    pub fn note_cut(&self) {
-        self.clients().values.note_cut();
-    }
-
     /// Starts or continues the load, and waits until it has run for a while. It runs until the
     /// next check.
     pub fn flow(&self) {
@@ -156,7 +149,6 @@ impl State {
                 }
             } else if right_since.get_or_insert_with(Instant::now).elapsed() >= STABLE {
                 self.clients().tasks.confirm_finished();
-                self.clients().values.note_checked();
                 return last;
             }
             thread::sleep(RETRY);

@@ -102,7 +102,6 @@ impl Clients {
     pub(super) fn outcome(&self) -> Outcome {
         let mut outcome = self.tasks.outcome();
         outcome.writes = self.values.writes();
-        outcome.late = self.values.late();
         outcome.complaints.extend(self.values.went_back());
         outcome
     }

@@ -237,7 +237,6 @@ impl Tasks {
             group_messages,
             redelivered: self.redelivered,
             writes: 0,
-            late: 0,
             complaints: complaints.collect(),
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! A topic has at most one unacked write, so the order of its writes is known.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The prefix of all topics.
 pub(super) const PREFIX: &str = "state.";
@@ -36,6 +36,8 @@ struct Topic {
     acked: Vec<String>,
     /// The rest of the current visit. The first one is in flight. A deletion is empty.
     unacked: VecDeque<String>,
+    /// The round and step of each deletion.
+    deletions: Vec<Vec<usize>>,
 }
 
 /// All topics, by their number.
@@ -47,12 +49,10 @@ pub(super) struct Values {
     received: BTreeMap<String, String>,
     /// The round and step of the newest value that it has received on each topic.
     newest: BTreeMap<String, Vec<usize>>,
+    /// The topics on which a deletion has followed that value.
+    deleted: BTreeSet<String>,
     /// Each older value that it has received after that.
     went_back: Vec<String>,
-    /// `newest` at the last check, and whether the publisher's nodes were cut apart since then.
-    checked: BTreeMap<String, Vec<usize>>,
-    was_cut: bool,
-    late: u64,
 }
 
 impl Values {
@@ -64,6 +64,7 @@ impl Values {
                 keep,
                 acked: Vec::new(),
                 unacked: VecDeque::new(),
+                deletions: Vec::new(),
             }
         });
         Self {
@@ -72,10 +73,8 @@ impl Values {
             writes: 0,
             received: BTreeMap::new(),
             newest: BTreeMap::new(),
+            deleted: BTreeSet::new(),
             went_back: Vec::new(),
-            checked: BTreeMap::new(),
-            was_cut: false,
-            late: 0,
         }
     }
 
@@ -95,7 +94,10 @@ impl Values {
         let writes = VISITS[(number / RULES.len() + round) % VISITS.len()];
         let values = writes.iter().enumerate().map(|(step, write)| match write {
             Write::Change => format!("{round}.{step}"),
-            Write::Delete => String::new(),
+            Write::Delete => {
+                topic.deletions.push(vec![round, step]);
+                String::new()
+            }
         });
         topic.unacked.extend(values);
         Some(number)
@@ -124,6 +126,7 @@ impl Values {
     pub(super) fn handle_message(&mut self, topic: &str, value: &str) {
         if value.is_empty() {
             self.received.remove(topic);
+            self.deleted.insert(topic.into());
         } else {
             self.received.insert(topic.into(), value.into());
             // With a higher `keep`, a merge can repeat a topic's history.
@@ -137,28 +140,23 @@ impl Values {
         let numbers = value.split('.').map(str::parse::<usize>);
         let rank = Vec::from_iter(numbers.map(|it| it.expect("a value has two numbers")));
         let newest = self.newest.entry(topic.into()).or_default();
-        if rank >= *newest {
-            *newest = rank;
-        } else if self.was_cut && Some(&rank) > self.checked.get(topic) {
-            self.late += 1;
-        } else {
+        // Deletions look alike. One that was sent between the two values explains any number.
+        let mut sent = self
+            .topics
+            .iter()
+            .filter(|it| it.name == topic)
+            .flat_map(|it| &it.deletions);
+        if self.deleted.remove(topic) && !sent.any(|it| *newest < *it && *it < rank) {
+            self.went_back.push(format!(
+                "{topic} with a deletion between {newest:?} and {rank:?}"
+            ));
+        }
+        if rank < *newest {
             self.went_back
                 .push(format!("{topic} from {newest:?} to {rank:?}"));
+        } else {
+            *newest = rank;
         }
-    }
-
-    /// The other side of a cut keeps its messages for the subscriber, and delivers them late.
-    pub(super) fn note_cut(&mut self) {
-        self.was_cut = true;
-    }
-
-    pub(super) fn note_checked(&mut self) {
-        (self.checked, self.was_cut) = (self.newest.clone(), false);
-    }
-
-    /// How many values have followed newer ones after a cut.
-    pub(super) fn late(&self) -> u64 {
-        self.late
     }
 
     /// A violation if a value has gone back at the subscriber, even if it was repaired later.
@@ -270,16 +268,12 @@ mod tests {
     }
 
     #[test]
-    fn after_a_cut_only_values_since_the_last_check_may_be_late() {
-        for (old, is_late) in [("1.0", true), ("0.3", false)] {
-            let mut values = written();
-            values.note_checked();
-            values.note_cut();
-            values.handle_message("state.one.4", "1.1");
-            values.handle_message("state.one.4", old);
-            assert_eq!(values.went_back().is_none(), is_late);
-            assert_eq!(values.late(), u64::from(is_late));
-        }
+    fn a_late_deletion_and_a_value_after_its_deletion_are_found() {
+        let [mut deleted, mut revived] = [written(), written()];
+        deleted.handle_message("state.one.4", "");
+        deleted.handle_message("state.one.4", "0.3");
+        revived.handle_message("state.one.2", "0.0");
+        assert!(deleted.went_back().is_some() && revived.went_back().is_some());
     }
 
     #[test]

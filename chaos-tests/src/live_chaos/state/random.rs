@@ -50,12 +50,9 @@ fn inject(run: &mut Run, dice: &mut Dice, draining: &mut BTreeSet<usize>) {
         1 if run.site.nodes[host].page("/livez").is_ok() && draining.insert(host) => {
             run.site.begin_leaving(host);
         }
-        kind @ (2 | 3) => {
-            run.state.note_cut();
-            run.isolate(&[host, other][..kind - 1], Duration::ZERO);
-        }
+        2 => run.isolate(&[host], Duration::ZERO),
+        3 => run.isolate(&[host, other], Duration::ZERO),
         4 => {
-            run.state.note_cut();
             run.site
                 .log_event(format!("n{} and n{} are cut", host + 1, other + 1));
             run.site.network.cut(host, other);

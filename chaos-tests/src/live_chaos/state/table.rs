@@ -4,9 +4,8 @@ use super::Case;
 use crate::live::state::Outcome;
 
 const HEAD: &str = "\
-| fault | tasks | messages for groups | redelivered | changes and deletions | \
-late values | violations |
-|---|---|---|---|---|---|---|
+| fault | tasks | messages for groups | redelivered | changes and deletions | violations |
+|---|---|---|---|---|---|
 ";
 
 /// One run of a case.
@@ -25,15 +24,14 @@ impl Row {
     fn line(&self) -> String {
         let cells = match &self.outcome {
             Ok(it) => format!(
-                "{} | {} | {} | {} | {} | {}",
+                "{} | {} | {} | {} | {}",
                 it.tasks,
                 it.group_messages,
                 it.redelivered,
                 it.writes,
-                it.late,
                 it.complaints.len()
             ),
-            Err(error) => format!("| | | | | {}", error.lines().next().unwrap_or_default()),
+            Err(error) => format!("| | | | {}", error.lines().next().unwrap_or_default()),
         };
         format!("| `{}`: {} | {cells} |\n", self.case.name, self.case.what)
     }
@@ -61,7 +59,7 @@ mod tests {
         let rows = [Ok(lost), Err("why\nmore".into())].map(|outcome| Row { case, outcome });
         assert!(!rows.iter().any(Row::is_good));
         let text = table(&rows);
-        assert!(text.contains(" | 7 | 0 | 0 | 0 | 0 | 1 |\n"), "{text}");
-        assert!(text.ends_with(" | | | | | | why |\n"), "{text}");
+        assert!(text.contains(" | 7 | 0 | 0 | 0 | 1 |\n"), "{text}");
+        assert!(text.ends_with(" | | | | | why |\n"), "{text}");
     }
 }
