@@ -12,7 +12,6 @@
 mod compare;
 mod first_read;
 mod lost;
-mod shortfall;
 mod trust;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +20,6 @@ use zmesh_partition::Partition;
 
 pub(crate) use self::compare::{PageTopics, Topic, handle_page};
 pub(crate) use self::first_read::{note_first_read, note_unread};
-use self::shortfall::Shortfall;
 use self::trust::Trust;
 use super::latest::Latest;
 use crate::mesh::{ClientId, Instance, Ring, Time};
@@ -63,8 +61,6 @@ pub(crate) struct Refresh {
     requests: BTreeMap<Instance, Request>,
     sent: u64,
     trust: Trust,
-    /// By partition, while its owner is behind.
-    shortfalls: BTreeMap<u16, Shortfall>,
     /// Partitions of this node whose values have changed by a merge since the last tick.
     merged: PartitionSet,
 }
@@ -175,7 +171,6 @@ pub(crate) fn narrow(context: &mut Context) {
     }
     if had_subscribers && refresh.prefix.is_none() {
         refresh.latest.clear();
-        refresh.shortfalls.clear();
     }
     context.refresh = refresh;
 }

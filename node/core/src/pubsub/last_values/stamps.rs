@@ -1,8 +1,8 @@
 //! The stamps of the values that subscribers have, so that no older message follows them.
 //!
 //! Around a network partition, a topic has two owners, and the messages of one can arrive late.
-//! Subscribers get them only if the topic keeps a history. Stamps decide nothing else here: a
-//! trusted page replaces any value, and its stamp, too.
+//! Subscribers get them only if the topic keeps a history. An owner that is behind can only give
+//! them later values. But a trusted page replaces any value, and its stamp, too.
 
 use std::collections::HashMap;
 

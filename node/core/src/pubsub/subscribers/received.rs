@@ -2,7 +2,6 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::ops::RangeInclusive;
 
 use foldhash::fast::FixedState;
 
@@ -40,9 +39,6 @@ struct Process {
     gone_since: Option<Time>,
 }
 
-/// An origin, and those of its numbers that this node has received and an owner lacks.
-pub(crate) type Lack = (Instance, RangeInclusive<u64>);
-
 /// The last message of each origin that the owner of a partition has published.
 #[derive(Debug)]
 pub(crate) struct Heard {
@@ -70,15 +66,9 @@ impl Heard {
 impl Received {
     /// Whether this node has received a kept message that the owner of its partition lacks.
     pub(crate) fn is_ahead_of(&self, heard: &Heard, partition: u16) -> bool {
-        self.lacks_of(heard, partition).next().is_some()
-    }
-
-    /// All such messages, in any order.
-    pub(crate) fn lacks_of(&self, heard: &Heard, partition: u16) -> impl Iterator<Item = Lack> {
-        self.processes.iter().filter_map(move |(origin, process)| {
-            let last = *process.partitions.get(&(partition | KEPT))?;
-            let has = heard.last_of(*origin, partition).unwrap_or(0);
-            (has < last).then(|| (*origin, has + 1..=last))
+        self.processes.iter().any(|(origin, process)| {
+            let last = process.partitions.get(&(partition | KEPT));
+            last.is_some_and(|last| heard.last_of(*origin, partition).unwrap_or(0) < *last)
         })
     }
 

@@ -6,7 +6,6 @@ use std::ops::Range;
 use bytes::Bytes;
 use zmesh_zmtp::frames::{FrameError, FrameLimits, Span};
 
-use super::shortfall::Shortfall;
 use super::{READ_AHEAD_BYTES, ask, choose, lost};
 use crate::memory::extract;
 use crate::mesh::{ClientId, Instance};
@@ -15,7 +14,7 @@ use crate::output::Output;
 use crate::pubsub::context::Context;
 use crate::pubsub::last_values::catching_up;
 use crate::pubsub::last_values::digest::Digest;
-use crate::pubsub::last_values::latest::{Name, Value};
+use crate::pubsub::last_values::latest::{Latest, Name, Value};
 use crate::pubsub::last_values::missed::{Key, Start};
 use crate::pubsub::last_values::stamps::Stamp;
 use crate::pubsub::publish::owner::for_each_message;
@@ -127,6 +126,14 @@ impl<'page> Topic<'page> {
     pub(super) fn is_known(&self, known: Option<&Value>) -> bool {
         let is_at_all = known.is_none_or(|it| it.only_at.is_none());
         is_at_all && known.map(|it| it.digest) == self.value()
+    }
+
+    /// Whether its stamp shows that it takes no subscriber back.
+    fn is_current(&self, latest: &Latest) -> bool {
+        match latest.stamp_of(self.name).time {
+            0 => self.stamp.time > 0 && latest.get(self.name).is_none(),
+            known => self.stamp.time >= known,
+        }
     }
 
     /// Some subscribers follow an owner that may be behind, and others keep their value. No
@@ -243,22 +250,14 @@ impl Pass {
         topics: &[PageTopics; 3],
     ) -> bool {
         let ([kept, lost, _], now) = (topics, context.now);
-        let lacks = Vec::from_iter(received.lacks_of(heard, partition));
-        let is_behind =
-            !lacks.is_empty() || lost.iter().any(|it| !it.subscribers(context, 0).is_empty());
-        let refresh = &mut context.refresh;
+        let is_behind = received.is_ahead_of(heard, partition)
+            || lost.iter().any(|it| !it.subscribers(context, 0).is_empty());
+        let refresh = &context.refresh;
         let is_trusted = refresh.trust.trusts(partition, is_behind, now);
-        let known = refresh
-            .shortfalls
-            .remove(&partition)
-            .filter(|_| !is_trusted);
-        let covering = known
-            .as_ref()
-            .filter(|it| refresh.trust.is_calm() && it.covers(&lacks));
-        let spared = kept
-            .iter()
-            .filter(|topic| covering.is_some_and(|it| it.spares(topic, &refresh.latest)));
-        let spared = BTreeSet::from_iter(spared.map(|it| it.name));
+        // An owner that is behind can still have later values of other topics.
+        let may_spare = !is_trusted && refresh.trust.is_calm();
+        let spared = may_spare.then(|| kept.iter().filter(|it| it.is_current(&refresh.latest)));
+        let spared = BTreeSet::from_iter(spared.into_iter().flatten().map(|it| it.name));
         let is_settled = self.take_partition(context, partition, topics, is_trusted, &spared);
         let refresh = &mut context.refresh;
         refresh.trust.note(partition, is_behind && !is_settled, now);
@@ -267,13 +266,6 @@ impl Pass {
         }
         if !is_trusted && (!is_settled || !refresh.trust.is_calm()) {
             refresh.deferred.insert(partition);
-        }
-        if is_behind {
-            // An owner that lacks even more is usually cut off, and the other one returns.
-            let is_renewed = covering.is_some();
-            let known = known.filter(|it| !is_renewed && it.overlaps(&lacks));
-            let shortfall = known.unwrap_or_else(|| Shortfall::new(lacks, topics, &refresh.latest));
-            refresh.shortfalls.insert(partition, shortfall);
         }
         is_trusted
     }

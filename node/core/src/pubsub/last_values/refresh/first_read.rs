@@ -35,7 +35,6 @@ pub(crate) fn note_first_read(
     }
     let has_read = catching_up::has_read_other(context, client, prefix, topic, topic.last());
     if !is_behind {
-        context.refresh.shortfalls.remove(&topic.partition);
         pass_on(context, topic, (!has_read).then_some(client));
         return;
     }
