@@ -140,6 +140,11 @@ impl Values {
         let numbers = value.split('.').map(str::parse::<usize>);
         let rank = Vec::from_iter(numbers.map(|it| it.expect("a value has two numbers")));
         let newest = self.newest.entry(topic.into()).or_default();
+        let when = format!(
+            "during visit {}.{}",
+            self.visits / TOPICS,
+            self.visits % TOPICS
+        );
         // Deletions look alike. One that was sent between the two values explains any number.
         let mut sent = self
             .topics
@@ -148,12 +153,12 @@ impl Values {
             .flat_map(|it| &it.deletions);
         if self.deleted.remove(topic) && !sent.any(|it| *newest < *it && *it < rank) {
             self.went_back.push(format!(
-                "{topic} with a deletion between {newest:?} and {rank:?}"
+                "{topic} with a deletion between {newest:?} and {rank:?}, {when}"
             ));
         }
         if rank < *newest {
             self.went_back
-                .push(format!("{topic} from {newest:?} to {rank:?}"));
+                .push(format!("{topic} from {newest:?} to {rank:?}, {when}"));
         } else {
             *newest = rank;
         }

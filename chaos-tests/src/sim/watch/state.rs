@@ -122,32 +122,45 @@ impl Watch {
 
     /// Checks that a subscriber's value does not go back, even if a merge repairs that later.
     fn check_advance(&mut self, reader: ClientAt, topic: usize, id: WriteId) {
-        let subscriber = self.state.subscribers.get_mut(&reader);
-        let Some(before) = subscriber.and_then(|it| it.last_values[topic].replace(id)) else {
+        let Some(subscriber) = self.state.subscribers.get_mut(&reader) else {
             return;
         };
-        let is_planted = self.planted == Some(Planted::LateValue);
-        let ids = if is_planted {
-            [before, id]
-        } else {
-            [id, before]
-        };
-        let [earlier, later] = ids.map(|it| &self.writes.all[it as usize]);
-        if !earlier.precedes(later) {
+        let was_deleted = subscriber.values[topic].is_none();
+        let Some(before) = subscriber.last_values[topic].replace(id) else {
             return;
+        };
+        let mut ids = [before, id];
+        if self.planted == Some(Planted::LateValue) {
+            ids.reverse();
         }
-        let is_ordinary = earlier.was_ordinary || later.was_ordinary;
-        let verdict = self
-            .why_undone((reader.0, later.sent), earlier, later)
-            .unless(later.loss.is_some(), Excuse::ValueRestored)
-            .unless(is_ordinary, Excuse::AckedValueWithoutRule);
+        let [first, second] = ids.map(|it| &self.writes.all[it as usize]);
+        let mut verdict = self.why_back(reader.0, first, second);
+        if was_deleted && first.loss.is_none() {
+            // Deletions look alike, so the one that fits best counts.
+            let deletions = self.sources(topic, None).map(|it| {
+                (self.why_back(reader.0, first, it)).max(self.why_back(reader.0, it, second))
+            });
+            verdict = verdict.max(deletions.min().flatten());
+        }
+        let Some(verdict) = verdict else { return };
         self.judge(Kind::ValueWentBack, verdict, |watch| {
-            let [earlier, later] = ids.map(|it| watch.writes.describe(Some(it)));
-            format!(
-                "{reader:?} got {earlier} on {} after {later}",
-                topic_name(topic)
-            )
+            let [first, second] = ids.map(|it| watch.writes.describe(Some(it)));
+            let (name, deletion) = (
+                topic_name(topic),
+                if was_deleted { " and a deletion" } else { "" },
+            );
+            format!("{reader:?} got {second} on {name} after {first}{deletion}")
         });
+    }
+
+    /// If a subscriber goes back with the second of two writes: why.
+    fn why_back(&self, reader: ProcessId, first: &Write, second: &Write) -> Option<Verdict> {
+        let is_ordinary = first.was_ordinary || second.was_ordinary;
+        second.precedes(first).then(|| {
+            self.why_undone((reader, first.sent), second, first)
+                .unless(first.loss.is_some(), Excuse::ValueRestored)
+                .unless(is_ordinary, Excuse::AckedValueWithoutRule)
+        })
     }
 
     fn why_repeated(&self, reader: ProcessId, before: Option<WriteId>, id: WriteId) -> Verdict {
