@@ -147,32 +147,28 @@ fn a_wrong_stamp_blocks_no_topic() {
 fn an_old_copy_revives_no_value_while_those_with_its_deletion_are_away() {
     let mut mesh = Nodes::with_settings(Settings::keeping(1), 1, false);
     let mut subscriber = Subscriber::new(&mut mesh, 10);
-    // One node owns everything. The others have no copy, or are cut off.
-    let own = |mesh: &mut Nodes, side: &[u64], owner: u64| {
+    // The subscriber's node has no copy. The third node alone gets the deletions.
+    let phases: [(&[u64], &[u64], Option<&str>); 4] = [
+        (&ALL, &[2, 3], Some("old")),
+        (&[HERE, 3], &[3], Some("")),
+        (&[HERE], &[HERE], None),
+        (&[HERE, 2], &[2], None),
+    ];
+    for (side, owners, value) in phases {
         mesh.cuts.clear();
         for node in ALL {
             if side.contains(&node) {
-                mesh.view_of(node, side, &[owner]);
+                mesh.view_of(node, side, owners);
             } else {
-                mesh.cut_off(
-                    node,
-                    &Vec::from_iter(ALL.into_iter().filter(|it| *it != node)),
-                    Time::MAX,
-                );
+                let others = Vec::from_iter(ALL.into_iter().filter(|it| *it != node));
+                mesh.cut_off(node, &others, Time::MAX);
                 mesh.view_of(node, &[node], &[node]);
             }
         }
-    };
-    for (owner, value) in [(2, "old"), (3, "")] {
-        own(&mut mesh, &[HERE, owner], owner);
         subscriber.run(&mut mesh, 8);
-        mesh.set(owner, 0..TOPICS, value);
+        value.inspect(|it| mesh.set(owners[0], 0..TOPICS, it));
         subscriber.run(&mut mesh, 1);
     }
-    for (side, owner) in [(&[HERE][..], HERE), (&[HERE, 2], 2)] {
-        own(&mut mesh, side, owner);
-        subscriber.run(&mut mesh, 8);
-    }
-    assert_eq!(mesh.at(2, |it, _| it.kept().stats().topics), TOPICS);
+    assert_eq!(mesh.nodes[&2].kept().stats().topics, TOPICS);
     check(&subscriber, &["old", ""]);
 }
