@@ -73,9 +73,15 @@ pub fn run(args: &OverloadArgs) -> Result<()> {
         stop.0.store(true, Ordering::Relaxed);
         let checks: Vec<_> = checks.into_iter().map(|it| it.join()).collect();
         probed?;
+        let mut failures = Vec::new();
         for check in checks {
-            println!("{}", check.ok().context("a healthy client has failed")??);
+            match check.ok().context("a healthy client has failed").flatten() {
+                Ok(summary) => println!("{summary}"),
+                Err(error) => failures.push(format!("{error:#}")),
+            }
         }
+        let logs = || String::from_iter(nodes.iter().map(tail));
+        ensure!(failures.is_empty(), "{failures:#?}\n{}", logs());
         nodes.iter().try_for_each(|node| judge(node, args.memory))
     })
 }
@@ -87,7 +93,7 @@ fn end_at_panic(mesh: Weak<Mesh>) {
         once.call_once(|| {
             report(info);
             for node in mesh.upgrade().iter().flat_map(|it| &it.nodes) {
-                eprintln!("{}:\n{}", node.options.name, tail(node));
+                eprint!("{}", tail(node));
                 let _ = Command::new("kill")
                     .args(["-KILL", &node.pid().to_string()])
                     .status();
@@ -104,7 +110,7 @@ fn probe(nodes: &[Node], end: Instant) -> Result<()> {
         for node in nodes {
             let (name, start) = (&node.options.name, Instant::now());
             let answer = http::page(&node.client, "/livez");
-            let (status, _) = answer.with_context(|| format!("{name}:\n{}", tail(node)))?;
+            let (status, _) = answer.with_context(|| tail(node))?;
             ensure!(status == 200, "/livez of {name} has the status {status}");
             (count, longest) = (count + 1, longest.max(start.elapsed()));
         }
@@ -114,10 +120,13 @@ fn probe(nodes: &[Node], end: Instant) -> Result<()> {
     Ok(())
 }
 
+/// The end of a node's log, without the many lines about harmful clients.
 fn tail(node: &Node) -> String {
     let log = node.log();
-    let lines: Vec<&str> = log.lines().collect();
-    lines[lines.len().saturating_sub(10)..].join("\n")
+    let is_news = |line: &&str| !line.contains("\"slow.") && !line.contains("incomplete_message");
+    let lines: Vec<&str> = log.lines().filter(is_news).collect();
+    let end = lines[lines.len().saturating_sub(20)..].join("\n");
+    format!("{}:\n{end}\n", node.options.name)
 }
 
 /// Checks that a node has reached its limits, and has stayed within its memory.
