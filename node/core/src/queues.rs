@@ -163,6 +163,12 @@ impl Queues {
         }
         self.owner.mark_cut_off(context, pause.is_some());
         self.workers.mark_cut_off(context);
+        if !gone.is_empty() && mesh.live().is_empty() && mesh.knows_disks() {
+            // The others have left their tasks on their disks. They can start again beyond a
+            // network partition and deliver them, and this node would not notice.
+            self.owner.mark_all();
+            self.workers.mark_all();
+        }
         if has_ring_changed {
             self.owner.handle_ring(context);
         }

@@ -138,6 +138,10 @@ impl QueueOwner {
         }
     }
 
+    pub(super) fn mark_all(&mut self) {
+        self.queues.iter_mut().for_each(|(_, it)| it.mark_all());
+    }
+
     /// The ring has changed.
     pub(super) fn handle_ring(&mut self, context: &Context) {
         for (_, owned) in self.queues.iter_mut() {

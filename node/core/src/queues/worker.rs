@@ -214,6 +214,12 @@ impl Workers {
         }
     }
 
+    pub(super) fn mark_all(&mut self) {
+        for worker in self.clients.values_mut() {
+            worker.mark_waiting(|_| true);
+        }
+    }
+
     /// The next bytes to write to a client: whole messages.
     pub(super) fn take_bytes(&mut self, context: &mut Context, client: ClientId) -> Option<Bytes> {
         let worker = self.clients.get_mut(&client)?;

@@ -389,6 +389,10 @@ impl OwnedQueue {
         }
     }
 
+    pub(super) fn mark_all(&mut self) {
+        self.copy.states().mark_all();
+    }
+
     /// There is a new link to a node. Messages on the old one may be lost.
     pub(super) fn handle_link_up(
         &mut self,

@@ -6,6 +6,25 @@ use zmesh_gossip::{Role, Standby};
 use super::{DISKLESS, Stored, Table};
 use crate::support::{member, topology};
 
+/// The stopped node can start in a network partition, and deliver what its disk has.
+#[test]
+fn the_last_node_marks_its_tasks_after_the_others_have_left_with_disks() {
+    for (nodes, is_marked) in [(2, true), (3, false)] {
+        for leaving in 1..=nodes {
+            let mut stored = Stored::new(nodes as usize);
+            let stays = leaving % nodes + 1;
+            stored.send(stays, &["$zmesh.push", "1", "jobs", "task"]);
+            stored.mesh.leaving.insert(leaving);
+            stored.mesh.input(leaving, Input::Leaving);
+            stored.mesh.update_views();
+            stored.pass(3);
+            stored.leave(leaving);
+            let task = stored.send(stays, &["$zmesh.work", "jobs", "1"]).remove(0);
+            assert_eq!(task.contains('.'), is_marked, "{task} without {leaving}");
+        }
+    }
+}
+
 #[test]
 fn tasks_stay_parked_while_a_withdrawn_node_without_a_disk_is_in_the_ring() {
     let mut stored = Stored::new(2);
