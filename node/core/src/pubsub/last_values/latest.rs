@@ -136,10 +136,13 @@ impl Latest {
 
     /// The stamp of a topic's value or deletion.
     pub(crate) fn stamp_of(&self, name: &[u8]) -> Stamp {
+        self.find_stamp(name).unwrap_or_default()
+    }
+
+    /// The same, or `None` if subscribers have got neither.
+    pub(crate) fn find_stamp(&self, name: &[u8]) -> Option<Stamp> {
         let stamp = self.get(name).map(|it| it.stamp);
-        stamp
-            .or_else(|| self.deletions.get(name))
-            .unwrap_or_default()
+        stamp.or_else(|| self.deletions.get(name))
     }
 
     /// Whether any topic of a partition may have a later stamp. That is rare, and cheap to ask.

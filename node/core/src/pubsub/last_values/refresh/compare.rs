@@ -130,9 +130,9 @@ impl<'page> Topic<'page> {
 
     /// Whether its stamp shows that it takes no subscriber back.
     fn is_current(&self, latest: &Latest) -> bool {
-        match latest.stamp_of(self.name).time {
-            0 => self.stamp.time > 0 && latest.get(self.name).is_none(),
-            known => self.stamp.time >= known,
+        match latest.find_stamp(self.name) {
+            None => self.stamp.time > 0,
+            Some(known) => (1..=self.stamp.time).contains(&known.time),
         }
     }
 

@@ -145,7 +145,22 @@ fn a_wrong_stamp_blocks_no_topic() {
 
 #[test]
 fn an_old_copy_revives_no_value_while_those_with_its_deletion_are_away() {
+    return_with_old_copy(Nodes::with_settings(Settings::keeping(1), 1, false));
+}
+
+/// Messages have no stamps while a node of an earlier release is a member.
+#[test]
+fn an_old_copy_revives_no_value_whose_deletion_came_without_a_stamp() {
     let mut mesh = Nodes::with_settings(Settings::keeping(1), 1, false);
+    mesh.intercept = |_, _, message| {
+        if let Carried::Core(Message::Deliver(_, stamps)) = message {
+            stamps.clear();
+        }
+    };
+    return_with_old_copy(mesh);
+}
+
+fn return_with_old_copy(mut mesh: Nodes) {
     let mut subscriber = Subscriber::new(&mut mesh, 10);
     // The subscriber's node has no copy. The third node alone gets the deletions.
     let phases: [(&[u64], &[u64], Option<&str>); 4] = [
