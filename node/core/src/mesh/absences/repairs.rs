@@ -60,6 +60,11 @@ impl Repairs {
         });
     }
 
+    /// Whether a peer has said that it has handed off everything.
+    pub(super) fn is_drained(&self, peer: Instance) -> bool {
+        matches!(self.peers.get(&peer), Some((Exposure::Drained, _)))
+    }
+
     /// Whether a peer has the only copy of something, or had it when it went.
     pub(super) fn is_exposed(&self, peer: Instance, sources: &Sources) -> bool {
         match self.peers.get(&peer) {

@@ -10,7 +10,7 @@ const EXCHANGE: Time = Time::from_secs(1);
 
 /// The nodes that could have the replicas of a process when it went.
 ///
-/// Invariant: a node that says that it was starting, stopping or paused then does not count.
+/// Invariant: a node that says that it could not have them does not count.
 #[derive(Debug, Default)]
 pub(super) struct Witnesses {
     /// The peers that seemed able to have them, if this node was not.
@@ -64,6 +64,10 @@ impl Absences {
         let was_paused = mesh
             .pause
             .is_some_and(|it| present_at < Some(it.resumed_at + DOUBT));
+        // A drain does not wait for a node that it takes for dead.
+        let was_skipped = (has_left || one.is_leaving)
+            && one.presence.is_returning()
+            && !self.repairs.is_drained(node);
         let has_replicas = |it: &Process| {
             // After a pause, all peers can seem to go together. The wait ends when one is back.
             let may_be_there = is_ready && !has_left && one.went_with(it);
@@ -73,7 +77,7 @@ impl Absences {
         };
         let has_data = one.has_joined || one.is_leaving || one.stored == Stored::Intact;
         let others = self.processes.iter().filter(|it| has_replicas(it.1));
-        let is_missed = has_data && (was_paused || !is_ready);
+        let is_missed = has_data && (was_paused || was_skipped || !is_ready);
         let others = is_missed.then(|| others.map(|it| *it.0).collect());
         (self.processes.entry(node)).and_modify(|it| it.witnesses.others = others);
     }

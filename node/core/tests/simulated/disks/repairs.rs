@@ -1,7 +1,7 @@
 //! Data may be missing if a node goes before it has replaced its lost replicas, however late.
 
 use zmesh_core::core::Input;
-use zmesh_core::mesh::Instance;
+use zmesh_core::mesh::{Instance, Time};
 
 use super::{Stored, Table};
 use crate::support::{member, topology};
@@ -68,6 +68,21 @@ fn one_of_two_nodes_is_awaited_until_they_have_merged_after_a_cut() {
         stored.pass(10);
         stored.kill(1);
         assert_eq!(awaited(&mut stored, 2), usize::from(is_slow));
+    }
+}
+
+#[test]
+fn a_node_that_drains_at_the_end_of_a_cut_is_awaited_unless_it_has_had_time_to_merge() {
+    for (seconds, expected) in [(0, 1), (3, 0)] {
+        let mut stored = filled(2, WRITES[1]);
+        name_as_first(&mut stored, 1, true);
+        for _ in 0..30 {
+            stored.mesh.wait(Time::from_millis(100));
+        }
+        stored.mesh.input(2, Input::LinkHeard(Instance(1)));
+        stored.pass(seconds);
+        stored.leave(1);
+        assert_eq!(awaited(&mut stored, 2), expected);
     }
 }
 
