@@ -14,7 +14,7 @@ use self::abandoned::AbandonedJobs;
 pub(super) use self::outbox::Acks;
 use self::outbox::Outbox;
 use self::rings::FormerRings;
-pub(super) use self::rings::HANDOFF_TIMEOUT;
+pub(super) use self::rings::{HANDOFF_TIMEOUT, REGISTRATION_TIMEOUT};
 use super::Limits;
 use super::copy::{Deduplication, QueueCopy, Store};
 use super::disk::{Journal, Parked};
@@ -144,6 +144,13 @@ impl Context {
     pub(super) fn is_in_doubt(&self, from: Instance) -> bool {
         let (mesh, now) = (&self.mesh, self.now);
         from != self.me && (mesh.is_in_doubt(from, now) || mesh.is_delayed(from, now))
+    }
+
+    /// Whether the next owner of a queue may have delivered the tasks that arrive from this one. It
+    /// gets the uncommitted ones from their pushers' nodes, too.
+    pub(super) fn is_succeeded(&mut self, owner: Instance, queue: &Bytes) -> bool {
+        self.cached_owner_of(queue) != owner
+            && !self.former_rings.has_just_owned(owner, queue, self.now)
     }
 
     pub(super) fn owner_of(&self, queue: &[u8]) -> Instance {

@@ -189,7 +189,8 @@ impl Workers {
         let mut wakes = false;
         // If a stall has outlasted the time of a task, the owner has given it to another worker.
         let is_late = context.mesh.backlog_age(from, context.now) >= Some(time);
-        let is_in_doubt = is_late || context.is_in_doubt(from);
+        let is_in_doubt =
+            is_late || context.is_in_doubt(from) || context.is_succeeded(from, &queue);
         for mut task in tasks {
             if is_in_doubt {
                 task.mark();

@@ -10,6 +10,9 @@ use crate::mesh::{Instance, Ring, Time};
 /// How long a new owner waits for the tasks of the former one, so that tasks keep their order.
 pub(in crate::queues) const HANDOFF_TIMEOUT: Time = Time::from_secs(2);
 
+/// How long a new owner waits for workers' registrations.
+pub(in crate::queues) const REGISTRATION_TIMEOUT: Time = Time::from_millis(500);
+
 /// How many former rings are remembered.
 const MAX_FORMER_RINGS: usize = 8;
 
@@ -38,6 +41,12 @@ impl FormerRings {
     /// The owner of a queue in the ring before this one.
     pub(in crate::queues) fn owner_of(&self, queue: &[u8]) -> Option<Instance> {
         self.0.back().and_then(|(ring, _)| first_owner(ring, queue))
+    }
+
+    /// Whether a node has owned a queue so recently that the next owner delivers nothing yet.
+    pub(super) fn has_just_owned(&self, node: Instance, queue: &[u8], now: Time) -> bool {
+        let mut rings = self.0.iter().filter(|it| now < it.1 + REGISTRATION_TIMEOUT);
+        rings.any(|(ring, _)| first_owner(ring, queue) == Some(node))
     }
 
     /// The recent owners other than this node, if known, and until when, beginning with the last.

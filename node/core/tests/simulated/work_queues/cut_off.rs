@@ -174,6 +174,21 @@ fn tasks_are_marked_if_the_link_that_carries_them_stalls_or_comes_up_late() {
 }
 
 #[test]
+fn tasks_of_a_former_owner_are_marked_once_the_next_one_can_have_delivered_them() {
+    for (millis, is_marked) in [(300, false), (700, true)] {
+        let (mut mesh, [owner, _, other]) = with_tasks();
+        mesh.separated.insert((owner, other));
+        work(&mut mesh, other);
+        mesh.carry(other, owner);
+        mesh.leaving.insert(owner);
+        mesh.update_view(other);
+        mesh.pass(Duration::from_millis(millis));
+        mesh.separated.clear();
+        assert_eq!(marks(&mut mesh, other), [is_marked; 3]);
+    }
+}
+
+#[test]
 fn a_short_stall_marks_tasks_if_it_outlasts_their_time() {
     for (seconds, is_marked) in [(1, true), (30, false)] {
         let (mut mesh, [owner, _, other]) = with_tasks();

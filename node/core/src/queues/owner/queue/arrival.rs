@@ -5,12 +5,9 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 
 use crate::mesh::{Instance, Time};
-use crate::queues::context::{Context, HANDOFF_TIMEOUT};
+use crate::queues::context::{Context, HANDOFF_TIMEOUT, REGISTRATION_TIMEOUT};
 use crate::queues::older::UNACKED;
 use crate::wire::queues::Message;
-
-/// How long the next owner waits for workers' registrations after the death of an owner.
-const REGISTRATION_TIMEOUT: Time = Time::from_millis(500);
 
 /// The delay before a queue is handed back to its sender. It must be shorter than
 /// [`HANDOFF_TIMEOUT`], or the sender starts delivery without this node's finished ids.
