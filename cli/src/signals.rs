@@ -9,12 +9,25 @@ use crate::{shell, stderr};
 /// A second signal within this time counts as the same request.
 const DEBOUNCE: Duration = Duration::from_millis(200);
 
+fn runtime() -> Result<tokio::runtime::Runtime> {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().build();
+    runtime.context("cannot listen for signals")
+}
+
+/// Lets a write beyond `ulimit -f` fail like one to a full disk, instead of ending the process.
+#[cfg(unix)]
+pub(crate) fn survive_file_limit() -> Result<()> {
+    use tokio::signal::unix::{SignalKind, signal};
+    let kind = SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw());
+    // The handler stays for the life of the process.
+    let listener = runtime()?.block_on(async { signal(kind) });
+    listener.map(drop).context("cannot listen for SIGXFSZ")
+}
+
 /// Calls `stop` in a thread of its own at the first signal; a second one ends the process.
 pub(crate) fn on_stop(stop: impl FnOnce() + Send + 'static) -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .context("cannot listen for signals")?;
+    let runtime = runtime()?;
     let mut signals = runtime.block_on(async { Signals::listen() })?;
     std::thread::Builder::new()
         .name("signals".into())
@@ -46,10 +59,7 @@ impl Hangups {
     /// Starts to receive SIGHUP, which then no longer ends the process.
     pub(crate) fn listen() -> Result<Self> {
         use tokio::signal::unix::{SignalKind, signal};
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .context("cannot listen for signals")?;
+        let runtime = runtime()?;
         let signal = runtime.block_on(async { signal(SignalKind::hangup()) });
         let signal = signal.context("cannot listen for SIGHUP")?;
         Ok(Self { runtime, signal })

@@ -273,6 +273,16 @@ fn a_full_disk_makes_only_pushers_wait() {
     assert_eq!(node.queues()[0].ready, 1);
 }
 
+#[test]
+fn a_limit_for_the_size_of_files_counts_as_a_full_disk() {
+    let folder = tempfile::tempdir().unwrap();
+    let flags = ["--data-dir", folder.path().to_str().unwrap()];
+    let limit = ["prlimit", "--fsize=10000000"];
+    let mesh = Mesh::start_each(1, |_, options| options.flags(&flags).wrapped(&limit));
+    assert!((1..200).contains(&push_large(&mesh.nodes[0], 200)));
+    mesh.nodes[0].logged("free some space");
+}
+
 /// Pushes tasks of 100 kB, until the disk is full or this many are acked.
 fn push_large(node: &Node, most: u64) -> u64 {
     let client = connect(&zmq::Context::new(), zmq::DEALER, &[node.endpoint()]);

@@ -157,6 +157,8 @@ impl NodeArgs {
 pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     // This comes first, because until then a SIGHUP would end the process.
     let hangups = signals::Hangups::listen()?;
+    #[cfg(unix)]
+    signals::survive_file_limit()?;
     stderr::start();
     let mut sources = args.sources(std::env::vars_os().collect());
     if !args.print_config {
