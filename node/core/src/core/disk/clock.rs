@@ -11,6 +11,12 @@ use crate::mesh::{Instance, Mesh, PAUSE, Time};
 /// Two wall clocks that differ by less confirm each other.
 const TOLERANCE_MS: u64 = 60_000;
 
+/// A wall clock that gains this much on the running time was set.
+const STEP_MS: u64 = 1000;
+
+/// 1 January 2020. A wall clock before this has never been set.
+const EARLIEST_MS: u64 = 1_577_836_800_000;
+
 /// How many running processes a header names.
 const MAX_WITNESSES: usize = 16;
 
@@ -112,7 +118,10 @@ impl Clock {
         walls.sort_unstable();
         let others = walls.get(walls.len() / 2).copied().unwrap_or(own);
         let since = |wall: u64| wall.saturating_sub(self.stored_wall);
-        let agreed_ms = since(own.min(others));
+        let agreed_ms = match self.stored_wall {
+            ..EARLIEST_MS => 0,
+            _ => since(own.min(others)),
+        };
         let ran = self.counted(MeshTime::of(stored), mesh, agreed_ms, now);
         // The running time jumps when an older mesh joins, so some wall clock must support it.
         let ran = ran.min(since(own.max(others)));
@@ -142,6 +151,13 @@ impl Clock {
     fn at_opening(&self, ms: u64, now: Time) -> u64 {
         ms.saturating_sub(millis(now - self.opened_at))
     }
+}
+
+/// Whether the wall clock was set forward between two readings. Unless the disk learns that, the
+/// next start counts the step as downtime.
+pub(super) fn was_set(before: Clocks, after: Clocks) -> bool {
+    let ran_ms = after.running.saturating_sub(before.running);
+    after.wall.saturating_sub(before.wall) >= ran_ms.saturating_add(STEP_MS)
 }
 
 /// The processes for a header.

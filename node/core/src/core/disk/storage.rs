@@ -3,7 +3,7 @@
 use zmesh_gossip::Standby;
 
 use super::batch::Batch;
-use super::clock::{Clock, witnesses};
+use super::clock::{Clock, was_set, witnesses};
 use super::groups::Groups;
 use super::horizon::Horizon;
 use super::members::Members;
@@ -11,7 +11,7 @@ use super::recent::Recent;
 use super::shortage::{Shortage, has_grown};
 use super::start::{Meeting, Start};
 use crate::core::{Context, Patterns};
-use crate::disk::{Extension, Header, RecentIds, Rows};
+use crate::disk::{Clocks, Extension, Header, RecentIds, Rows};
 use crate::mesh::{Absences, Instance, Mesh, Time, Topology};
 use crate::output::Output;
 use crate::rules::MeshRules;
@@ -36,6 +36,8 @@ const SHORTAGE_EVERY: Time = Time::from_secs(2);
 #[derive(Debug)]
 pub(super) struct Storage {
     clock: Clock,
+    /// The clocks of the last batch.
+    written: Clocks,
     /// See [`Header::sequence`].
     sequence: u64,
     phase: Phase,
@@ -74,6 +76,7 @@ impl Storage {
         let clocks = clock.read(wall, now);
         Self {
             clock,
+            written: clocks,
             sequence: rows.header.sequence,
             members: Members::new(&rows.header, clocks),
             groups: Groups::new(rows.groups.clone().unwrap_or_default()),
@@ -205,6 +208,7 @@ impl Storage {
         let (mesh, now) = (&context.mesh, context.now);
         let (mut rows, mut recent) = (Rows::default(), RecentIds::default());
         let clocks = self.clock.read(patterns.kept.wall(now), now);
+        self.written = clocks;
         let (mesh_ms, forgotten_ms) = horizon.times(now);
         let full_at_bytes = self.shortage.as_ref().map(Shortage::full_at_bytes);
         rows.header = Header {
@@ -341,7 +345,9 @@ impl Storage {
             self.phase = Phase::Idle;
         }
         let (members, mesh) = (&mut self.members, &context.mesh);
-        if members.note_disks(mesh) | members.forget_retired(mesh, self.is_leaving, clocks) {
+        if members.note_disks(mesh) | members.forget_retired(mesh, self.is_leaving, clocks)
+            || was_set(self.written, clocks)
+        {
             self.header_at = context.now;
         }
         self.groups.update(&patterns.router, self.is_leaving);

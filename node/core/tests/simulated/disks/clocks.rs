@@ -129,6 +129,34 @@ fn a_clock_behind_the_disk_counts_no_time_when_it_is_corrected() {
 }
 
 #[test]
+fn a_clock_that_is_set_forward_just_before_a_crash_counts_no_time() {
+    let mut stored = delayed(1);
+    stored.wall += 2 * DAY;
+    let wall = stored.wall + stored.mesh.now;
+    stored.mesh.input(1, Input::Clock(wall));
+    stored.pass(1);
+    let node = stored.restart(1);
+    assert_eq!(stored.state(node).0, WAITING);
+}
+
+#[test]
+fn a_disk_that_has_only_seen_an_unset_clock_counts_no_time_at_the_next_start() {
+    let mut stored = Stored::new(0);
+    let right = std::mem::replace(&mut stored.wall, DAY);
+    let node = stored.start(Table::new());
+    stored.send(
+        node,
+        &["$zmesh.push-later", "1", "jobs", "86400000", "task"],
+    );
+    stored.wall = right;
+    let node = stored.restart(node);
+    assert_eq!(stored.state(node).0, [0, 1]);
+    stored.wall += DAY;
+    let node = stored.restart(node);
+    assert_eq!(stored.state(node).0, [1, 0]);
+}
+
+#[test]
 fn a_running_node_confirms_a_clock_that_was_set_back() {
     let mut stored = delayed(1);
     stored.wall -= 100 * DAY;
