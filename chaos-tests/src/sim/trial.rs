@@ -34,8 +34,8 @@ const WEIGHTED: usize = 3;
 /// A fault lasts for up to this long after its detection, so that some outlast a session.
 const LONGEST: Time = Time::from_secs(28);
 
-/// Within this time, the clients' random names give each node something to store.
-const FIRST_WRITE: Time = Time::from_secs(60);
+/// Within this time, the clients give each node something to store.
+const FIRST_WRITE: Time = Time::from_secs(10);
 
 /// The mesh for the trial of a run. It has the network, the disks and the zones of that run.
 fn plan_of(run: &Plan, defect: Defect) -> Plan {

@@ -109,8 +109,6 @@ pub struct Watch {
     claims: BTreeMap<(ProcessId, NodeId), Claim>,
     /// The incarnation that each instance last announced itself, and whether it left.
     announced: BTreeMap<Instance, (u64, bool)>,
-    /// When a process last took an ended instance for alive again, even if on standby.
-    revived: BTreeMap<(ProcessId, Instance), Time>,
     heard: BTreeMap<ProcessId, Heard>,
     suspected_at: BTreeMap<(ProcessId, Instance), Time>,
     now: Time,
@@ -408,11 +406,8 @@ impl Watch {
         self.excuse_groups(process);
         // A crashed process's last refutation can arrive late, so that it is found dead again.
         let deaths = self.not_alive.get(&(process, peer));
-        let died_at = deaths.filter(|it| it.len() > 1).and_then(|it| it.last());
-        let since = died_at
-            .map(|it| &it.0)
-            .max(self.revived.get(&(process, peer)));
-        let is_dead_again = !self.lives(peer) && since.is_some_and(|at| now < *at + SESSION);
+        let is_dead_again = !self.lives(peer)
+            && deaths.is_some_and(|it| matches!(it[..], [.., _, (at, _)] if now < at + SESSION));
         let verdict = Verdict::Violation
             .unless(!self.is_orderly && !self.calm, Excuse::SessionEnded)
             .unless(!self.is_orderly && is_dead_again, Excuse::LateRefutation);

@@ -78,11 +78,10 @@ impl Watch {
         if let Some(&(from, until)) = pause.filter(|it| self.now <= it.1 + PROMPT)
             && let Some(tag) = self.tag_of(id)
         {
-            // An ack from the end of the pause is only confirmed later.
-            let acked_at = self.tasks.acks.iter().find(|it| it.2 == tag).map(|it| it.0);
             let task = &mut self.tasks.tasks[tag as usize];
-            let finished_at = task.finished_at.or(acked_at);
-            let is_late = finished_at.is_some_and(|it| (from..until).contains(&it));
+            let is_late = task
+                .finished_at
+                .is_some_and(|it| (from..until).contains(&it));
             task.late_deliveries += u32::from(is_late);
         }
     }

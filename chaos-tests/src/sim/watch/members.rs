@@ -80,7 +80,6 @@ impl Watch {
                 "{process:?} reports {} as alive again, although it has ended",
                 member.name
             );
-            self.revived.insert((process, instance), self.now);
             let verdict = Violation.unless(!self.calm, Excuse::LateRefutation);
             self.judge(Kind::Resurrected, verdict, |_| text);
         }

@@ -342,12 +342,8 @@ impl Watch {
         let alive = self.alive.get(&process).cloned().unwrap_or_default();
         let mut lost = Vec::new();
         for (replica, owner, queue, at) in &self.tasks.orphans {
-            // It ended before it knew that it had the only remaining replica. An owner that was
-            // reported dead earlier counts as running until it falls silent.
-            let is_kept = |name| queues.has_replica(*owner, &name);
-            let is_unaware =
-                alive.contains(owner) || queue_names().nth(*queue).is_some_and(is_kept);
-            if *replica == me && is_unaware {
+            // It ended before it knew that it had the only remaining replica.
+            if *replica == me && alive.contains(owner) {
                 lost.push((*queue, *at, true));
             }
         }

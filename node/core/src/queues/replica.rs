@@ -63,10 +63,6 @@ impl Replicas {
         replicas.map(|((_, queue), it)| (queue, it.copy.ids()))
     }
 
-    pub(super) fn contains(&self, owner: Instance, queue: &Bytes) -> bool {
-        self.queues.contains_key(&(owner, queue.clone()))
-    }
-
     /// The replicas of a queue from any owner, each with its former tasks.
     pub(super) fn of_queue(&self, queue: &Bytes) -> Vec<(&QueueCopy, Option<&Store>)> {
         let next_owner = |from: u64| {

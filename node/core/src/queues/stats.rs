@@ -162,11 +162,6 @@ impl Queues {
         copies.any(|it| !it.deduplication.is_empty())
     }
 
-    /// Whether this node has the replica of an owner's queue, and has not promoted it.
-    pub fn has_replica(&self, owner: Instance, name: &Bytes) -> bool {
-        self.replicas.contains(owner, name)
-    }
-
     /// Counters and sizes.
     pub fn stats(&self) -> Stats {
         let mut stats = self.owner.stats();
