@@ -160,6 +160,7 @@ impl Queues {
         if let Some(pause) = pause {
             context.handle_pause(pause);
             self.owner.handle_pause(context, pause);
+            self.workers.check_pause(context);
         }
         self.owner.mark_cut_off(context, pause.is_some());
         self.workers.mark_cut_off(context);

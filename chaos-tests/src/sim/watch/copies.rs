@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use zmesh_core::mesh::Instance;
 use zmesh_core::queues::Queues;
-use zmesh_core::wire::queues::{Change, Message, TaskId};
+use zmesh_core::wire::queues::{Change, Message};
 use zmesh_core::wire::{self, Carried};
 use zmesh_node::zmtp::frames::frames;
 
@@ -61,28 +61,12 @@ impl Watch {
                 self.message(at, peer, message);
             }
             Carried::Kept(_) if has_writes => self.writes.note_copies([from, at], bytes, self.now),
-            Carried::Queue(Message::Give { tasks, .. }) => {
-                tasks.iter().for_each(|it| self.note_late(at, it.id))
-            }
+            Carried::Queue(Message::Give { .. }) => {}
             Carried::Kept(_) | Carried::Request(_) | Carried::Tunnel(_) | Carried::Edge(_) => {}
             Carried::Queue(Message::Push { .. } | Message::Tasks { .. }) => {
                 self.note_tasks(bytes, |it| &mut it.owners, &[at])
             }
             Carried::Queue(_) => self.note_tasks(bytes, |it| &mut it.holders, &[from, at]),
-        }
-    }
-
-    /// Notes a task for a worker that has waited in the socket of a paused node until now.
-    fn note_late(&mut self, at: ProcessId, id: TaskId) {
-        let pause = self.pauses.get(&at).and_then(|it| it.last());
-        if let Some(&(from, until)) = pause.filter(|it| self.now <= it.1 + PROMPT)
-            && let Some(tag) = self.tag_of(id)
-        {
-            let task = &mut self.tasks.tasks[tag as usize];
-            let is_late = task
-                .finished_at
-                .is_some_and(|it| (from..until).contains(&it));
-            task.late_deliveries += u32::from(is_late);
         }
     }
 
@@ -222,9 +206,7 @@ impl Watch {
             .unless(self.health.was_lost(&nodes, finished_at), Excuse::IdLost)
             .unless(task.has_two_queues, Excuse::IdLost)
             .unless(task.again && self.has_id_expired(task), Excuse::ClockJumped)
-            .unless(self.was_resent_apart(task), Excuse::TaskOnBothSides)
-            .unless(task.late_deliveries > 0, Excuse::Redelivery);
-        self.tasks.tasks[tag as usize].late_deliveries = task.late_deliveries.saturating_sub(1);
+            .unless(self.was_resent_apart(task), Excuse::TaskOnBothSides);
         self.judge(Kind::TaskReturned, verdict, |watch| {
             format!("{} the finished {}", place(), watch.name_of(tag))
         });

@@ -60,8 +60,6 @@ pub(super) struct Task {
     pub(super) last: Option<(ClientAt, Time)>,
     /// When a worker sent an ack that has reached the owner and the replica for certain.
     pub(super) finished_at: Option<Time>,
-    /// Deliveries that were on their way to a paused node when it was finished.
-    pub(super) late_deliveries: u32,
     /// Whether the nodes that knew the task have ended, so that another owner may not recognize it.
     is_forgotten: bool,
     /// Whether it was sent more than once, so that it may arrive after later tasks.
@@ -160,7 +158,6 @@ impl Watch {
             was_unreplicated: false,
             last: None,
             finished_at: None,
-            late_deliveries: 0,
             is_forgotten: false,
             again: false,
             has_two_queues: false,

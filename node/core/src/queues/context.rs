@@ -139,6 +139,10 @@ impl Context {
         self.now < self.held_until
     }
 
+    pub(super) fn is_held_after_long_pause(&self) -> bool {
+        self.was_pause_long && self.is_held()
+    }
+
     /// Whether tasks from a node may have gone to others, too, while they waited during a pause or
     /// a cut.
     pub(super) fn is_in_doubt(&self, from: Instance) -> bool {

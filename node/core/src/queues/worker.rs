@@ -42,6 +42,8 @@ pub(super) struct Workers {
     isolating: BTreeSet<ClientId>,
     /// The node is about to stop, so its workers get no more tasks.
     is_leaving: bool,
+    /// The node has continued after a long pause, so its workers get no tasks for a moment.
+    is_held: bool,
 }
 
 impl Workers {
@@ -86,6 +88,7 @@ impl Workers {
 
     /// Does everything whose time has come.
     pub(super) fn check(&mut self, context: &mut Context) {
+        self.check_pause(context);
         self.check_held(context);
         self.progressed.retain(|client| {
             let worker = self.clients.get_mut(client);
@@ -104,7 +107,7 @@ impl Workers {
             return;
         };
         // The owner would mark tasks that are missing in a registration, so this comes first.
-        let registration = worker.registration(key.clone(), self.is_leaving);
+        let registration = worker.registration(key.clone(), self.is_leaving || self.is_held);
         self.reports.send_one(context, *owner, registration);
         for id in &tasks {
             worker.end(*id);
@@ -125,7 +128,7 @@ impl Workers {
     /// Whether something waits for [`Workers::check`].
     pub(super) fn needs_checks(&self) -> bool {
         let has_reports = !self.progressed.is_empty() || !self.unmatched.is_empty();
-        has_reports || !self.isolating.is_empty()
+        has_reports || !self.isolating.is_empty() || self.is_held
     }
 
     /// A message may not have reached a node that has gone.
@@ -176,7 +179,7 @@ impl Workers {
         let time = context.rule(&queue).time;
         let worker = self.clients.get_mut(&client);
         let worker = worker.and_then(|it| it.admit(context, from, &queue, seq).then_some(it));
-        let Some(worker) = worker else {
+        let Some(worker) = worker.filter(|_| !self.is_held) else {
             let tasks = tasks.into_iter().map(|task| task.id).collect();
             let unseen = Failure::new(FailureKind::Unseen, "");
             send_failed(context, (from, queue, client), tasks, unseen);

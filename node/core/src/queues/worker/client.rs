@@ -132,14 +132,14 @@ impl Worker {
         self.credits.leave(queue, &self.in_flight)
     }
 
-    /// Its registration with an owner. If the node `is_leaving`, it takes no tasks.
+    /// Its registration with an owner. If the node `is_closed`, it takes no tasks.
     pub(super) fn registration(
         &self,
         (owner, queue, client): Key,
-        is_leaving: bool,
+        is_closed: bool,
     ) -> Registration {
         let credit = self.credits.get(&queue);
-        let takes_none = is_leaving || self.is_blocked(&queue);
+        let takes_none = is_closed || self.is_blocked(&queue);
         Registration {
             credit: credit.filter(|_| !takes_none).unwrap_or(0),
             sticky: self.credits.is_sticky(&queue),

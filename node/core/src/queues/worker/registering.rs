@@ -120,6 +120,20 @@ impl Workers {
     /// The node is about to stop.
     pub(in crate::queues) fn handle_leaving(&mut self, context: &mut Context) {
         self.is_leaving = true;
+        self.update_all(context);
+    }
+
+    /// Other workers may have finished the tasks that have waited in this node's sockets during a
+    /// long pause. So all tasks go back to their owners until those have arrived.
+    pub(in crate::queues) fn check_pause(&mut self, context: &mut Context) {
+        let is_held = context.is_held_after_long_pause();
+        if std::mem::replace(&mut self.is_held, is_held) != is_held {
+            self.update_all(context);
+            context.start_ticking();
+        }
+    }
+
+    fn update_all(&mut self, context: &mut Context) {
         for (client, worker) in &self.clients {
             self.reports.update_all(context, *client, worker);
         }
@@ -127,8 +141,9 @@ impl Workers {
 
     /// The current registration of a worker with an owner.
     pub(super) fn registration(&self, (owner, queue, client): Key) -> Registration {
+        let is_closed = self.is_leaving || self.is_held;
         match self.clients.get(&client) {
-            Some(worker) => worker.registration((owner, queue, client), self.is_leaving),
+            Some(worker) => worker.registration((owner, queue, client), is_closed),
             None => Registration::end(queue, client, Vec::new(), 0),
         }
     }

@@ -146,7 +146,7 @@ fn tasks_that_wait_for_a_worker_or_on_a_link_are_marked_after_a_pause_or_a_cut()
             mesh.carry_all();
         }
         match is_paused {
-            true => mesh.now += Duration::from_secs(3),
+            true => mesh.now += Duration::from_millis(1900),
             false => cut(&mut mesh, (other, owner)),
         }
         assert_eq!(marks(&mut mesh, other), [true; 3]);
@@ -154,6 +154,17 @@ fn tasks_that_wait_for_a_worker_or_on_a_link_are_marked_after_a_pause_or_a_cut()
         mesh.send_frames(other, PUSHER, &[b"jobs", b"b"]);
         assert_eq!(marks(&mut mesh, other), [false], "a new task");
     }
+}
+
+#[test]
+fn tasks_that_wait_on_a_link_during_a_long_pause_return_to_their_owner() {
+    let (mut mesh, [owner, _, other]) = with_tasks();
+    work(&mut mesh, other);
+    mesh.carry(other, owner);
+    mesh.now += Duration::from_secs(3);
+    assert_eq!(marks(&mut mesh, other).len(), 0);
+    mesh.pass(Duration::from_secs(3));
+    assert_eq!(marks(&mut mesh, other).len(), 3);
 }
 
 #[test]
