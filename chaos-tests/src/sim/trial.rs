@@ -34,8 +34,8 @@ const WEIGHTED: usize = 3;
 /// A fault lasts for up to this long after its detection, so that some outlast a session.
 const LONGEST: Time = Time::from_secs(28);
 
-/// Within this time, the clients give each node something to store.
-const FIRST_WRITE: Time = Time::from_secs(10);
+/// Within this time, each node has got something to store.
+const FIRST_WRITE: Time = Time::from_secs(5);
 
 /// The mesh for the trial of a run. It has the network, the disks and the zones of that run.
 fn plan_of(run: &Plan, defect: Defect) -> Plan {
@@ -174,6 +174,7 @@ impl<'a> Trial<'a> {
             return;
         }
         self.probes.judge_only(&[]);
+        self.probes.write_to(self.world, self.host);
         self.world.run_until(FIRST_WRITE, |world| {
             self.probes.run(world);
             let mut nodes = world.processes.values().flat_map(|it| &it.data);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use zmesh_core::core::Input;
+use zmesh_partition::Partition;
 
 use crate::sim::Time;
 use crate::sim::network::HostId;
@@ -169,6 +170,21 @@ impl Probes {
         for probe in self.open.values_mut() {
             probe.is_judged &= judged.contains(&probe.operation);
         }
+    }
+
+    /// Writes a value that the node of a host owns. It may own none of the usual names.
+    pub(super) fn write_to(&self, world: &mut World, host: HostId) -> Option<()> {
+        let mesh = world.processes[&world.process_at(host)?]
+            .data
+            .as_ref()?
+            .core
+            .mesh();
+        let is_owned =
+            |it: &String| mesh.owner_of(Partition::of_topic(it.as_bytes())) == Some(mesh.me());
+        let topic = (0..1000).map(|it| format!("v.own{it}")).find(is_owned)?;
+        let writer = world.connect(self.healthy[0], Socket::Dealer);
+        world.send(writer, &["$zmesh.publish", &topic, &topic, "value"]);
+        Some(())
     }
 
     /// Starts a node on the last host.
