@@ -311,11 +311,11 @@ impl Kept {
         self.enter(now);
         self.activate();
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
-        if self.owner.refuse_if_delayed(context, &record) {
+        let arrival = Arrival::new(record, stamp);
+        if self.owner.refuse_if_delayed(context, &arrival.record) {
             return;
         }
-        self.owner
-            .route(context, copies, replicas, Arrival { record, stamp });
+        self.owner.route(context, copies, replicas, arrival);
         // While a claim is open, there is nothing to decide before its answers.
         if self.owner.holds_records() && !self.claims.is_open() {
             self.review();

@@ -73,7 +73,7 @@ impl Owner {
         context: &mut Context,
         copies: &mut Copies,
         replicas: &mut Replicas,
-        arrival: Arrival,
+        mut arrival: Arrival,
     ) {
         let record = &arrival.record;
         let partition = record.partition();
@@ -86,6 +86,7 @@ impl Owner {
             self.add(context, copies, replicas, arrival);
         } else if context.mine.contains(partition) {
             let key = (record.origin, partition, record.header.first);
+            arrival.has_waited = true;
             self.held.insert(key, arrival);
         } else {
             self.refusals.refuse(context, record);

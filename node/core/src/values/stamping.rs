@@ -17,10 +17,11 @@ use crate::copies::Id;
 use crate::mesh::{ClientId, Time};
 use crate::names::name_of;
 use crate::pubsub::for_each_message;
+use crate::wire::RESENT;
 use crate::wire::edges::{IF_LOST, stamp_in};
 use crate::wire::values::Record;
 
-/// A record that reaches the log within this time has not waited.
+/// A record that reaches the log within this time has not waited on a link.
 const TRANSIT: Time = Time::from_millis(500);
 
 /// At most this many unpublished messages are searched for a topic. Beyond that, a late message
@@ -36,9 +37,21 @@ pub(super) struct Arrival {
     pub(super) record: Record,
     /// The stamp of its origin. There is none in a mesh with older nodes.
     pub(super) stamp: Option<u64>,
+    /// Whether it has waited for an owner, at its origin or here.
+    pub(super) has_waited: bool,
 }
 
 impl Arrival {
+    pub(super) fn new(mut record: Record, stamp: Option<u64>) -> Self {
+        let has_waited = record.header.publisher & RESENT != 0;
+        record.header.publisher &= !RESENT;
+        Self {
+            record,
+            stamp,
+            has_waited,
+        }
+    }
+
     /// Whether a log has had this record, and its acked message is not stored. Its origin has
     /// missed the failure, and must not get an ack instead.
     pub(super) fn has_failed(&self, values: &Values, log: &Log) -> bool {
@@ -72,9 +85,10 @@ impl Arrival {
         }
         let age = Time::from_nanos(present.saturating_sub(entered));
         let (latest, converted) = values.stamps_of(record.partition());
+        let has_waited_apart = self.has_waited && context.may_be_split()
+            || age >= TRANSIT && context.was_apart_since(now.saturating_sub(age));
         let is_late = entered <= latest
-            && age >= TRANSIT
-            && context.was_apart_since(now.saturating_sub(age))
+            && has_waited_apart
             && log.next_of(record.origin) <= Some(record.header.first);
         let Some((_, name)) = is_late.then(|| key_of(&record)).flatten() else {
             // A merge has given this record its place already. Its subscribers must not take it

@@ -23,7 +23,8 @@ const BATCH_RECORDS: usize = 4096;
 pub const DIRECT: u16 = u16::MAX;
 
 /// Set in [`Header::publisher`] by an owner if the record repeats an acked message that is the last
-/// value of its topic. No client has such a number.
+/// value of its topic, and by an origin if an acked value has waited for its owner. No client has
+/// such a number.
 pub(crate) const RESENT: u32 = 1 << 31;
 
 /// Describes a record: neighbouring messages of one publisher and one stream.

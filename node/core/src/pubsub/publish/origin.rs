@@ -34,7 +34,7 @@ use crate::pubsub::subscribers::receiver::Receiver;
 use crate::pubsub::system;
 use crate::settings::TopicOrder;
 use crate::wire::values::{KEPT, Record, is_kept};
-use crate::wire::{Batch, DIRECT, Header};
+use crate::wire::{Batch, DIRECT, Header, RESENT};
 
 /// The origin's state: unfinished messages, topic orders and groups.
 ///
@@ -385,9 +385,7 @@ impl Origin {
         let Buffered { header, chunk, .. } = record;
         let (me, in_flight) = (context.me, &mut self.in_flight);
         let is_value = is_kept(header.partition);
-        // Older owners stamp on arrival, so their values would seem to be the later ones.
-        let is_stamped = is_value && context.mesh.all_speak_13() && context.mesh.speaks_13(target);
-        let stamp = is_stamped.then_some(stamp);
+        let stamp = is_stamped(context, header, target).then_some(stamp);
         if target == me && is_value {
             let (origin, body) = (me, chunk.slice(record.range).into());
             let keep = Inner::Keep(
@@ -438,7 +436,11 @@ impl Origin {
         receiver: &mut Receiver,
     ) {
         while let Some((target, record)) = self.in_flight.next_due() {
-            let whole = Buffered::whole(context.me, record.header, &record.body);
+            let mut header = record.header;
+            if record.acked_on.is_some() && is_stamped(context, header, target) {
+                header.publisher |= RESENT;
+            }
+            let whole = Buffered::whole(context.me, header, &record.body);
             self.give(context, owner, receiver, target, whole, record.stamp);
             receiver.end_buffer(context, &record.body);
             context.close_batches(&record.body);
@@ -448,4 +450,9 @@ impl Origin {
     pub(crate) fn ordered_records(&self) -> u64 {
         self.ordered.records + self.accumulated_messages
     }
+}
+
+/// Older owners stamp on arrival, so their values would seem to be the later ones.
+fn is_stamped(context: &Context, header: Header, owner: Instance) -> bool {
+    is_kept(header.partition) && context.mesh.all_speak_13() && context.mesh.speaks_13(owner)
 }

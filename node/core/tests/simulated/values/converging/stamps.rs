@@ -120,6 +120,30 @@ fn a_late_attempt_fails_instead_of_replacing_a_later_value() {
 }
 
 #[test]
+fn an_attempt_that_has_waited_briefly_for_a_new_owner_replaces_no_later_value() {
+    let mut mesh = Nodes::with_clocks([1; 3]);
+    let mut subscriber = Subscriber::new(&mut mesh, 2);
+    // The third node owns everything, and the second one is the last to notice its cut.
+    ALL.iter().for_each(|it| mesh.view_of(*it, &ALL[..], &[3]));
+    mesh.run(8);
+    mesh.cut_off(3, &[1, 2], Time::MAX);
+    mesh.view_of(3, &[3], &[3]);
+    mesh.view_of(1, &[1, 2][..], &[1]);
+    mesh.run(1);
+    for (node, value) in [(2, "first"), (3, "first"), (1, "second")] {
+        mesh.attempt(node, value);
+        mesh.carry_all();
+        mesh.now += Time::from_millis(20);
+    }
+    mesh.view_of(2, &[1, 2][..], &[1]);
+    subscriber.run(&mut mesh, 4);
+    assert_eq!(mesh.answers(3, "timeout"), [TOPICS, 0]);
+    subscriber.check(&state(0..TOPICS, "second"));
+    assert_eq!(mesh.answers(2, "timeout"), [0, TOPICS]);
+    mesh.check_healed("second");
+}
+
+#[test]
 fn in_a_whole_mesh_the_order_of_the_owner_decides_and_nothing_fails() {
     let mut mesh = Nodes::with_clocks([1; 3]);
     let mut subscriber = Subscriber::new(&mut mesh, 2);
