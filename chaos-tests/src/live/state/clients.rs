@@ -123,6 +123,9 @@ impl Clients {
                 self.write(topic);
             }
         }
+        for (topic, attempt) in self.publisher.take_attempts() {
+            self.values.note_attempt(topic, &attempt);
+        }
         for message in unread(&self.sockets.subscriber) {
             self.values.handle_message(&message[0], &message[1]);
         }

@@ -32,12 +32,15 @@ pub(super) struct Publisher {
     sockets: Vec<zmq::Socket>,
     unacked: BTreeMap<usize, Unacked>,
     next_id: usize,
+    endpoints: Vec<String>,
+    attempts: Vec<(usize, String)>,
 }
 
 impl Publisher {
     /// Replaces its connections. Answers are lost with the old ones, so it resends.
     pub(super) fn connect(&mut self, context: &zmq::Context, endpoints: &[String]) {
         self.sockets.clear();
+        self.endpoints = endpoints.to_vec();
         for message in self.unacked.values_mut() {
             message.due = Some(Instant::now());
         }
@@ -73,18 +76,28 @@ impl Publisher {
         let acked = acked.collect();
         for (id, message) in &mut self.unacked {
             if message.due.is_some_and(|due| due <= now) {
-                let socket = &self.sockets[(id + message.attempts) % self.sockets.len()];
+                let node = (id + message.attempts) % self.sockets.len();
+                let socket = &self.sockets[node];
                 let (topic, body) = (&message.topic, &message.body);
                 let frames = ["$zmesh.publish", &id.to_string(), topic, body];
                 message.attempts += 1;
                 if socket.send_multipart(frames, zmq::DONTWAIT).is_err() {
                     continue;
                 }
+                if let Purpose::Value(topic) = message.purpose {
+                    let text = format!("{body:?} to {}", self.endpoints[node]);
+                    self.attempts.push((topic, text));
+                }
                 // A single node is alive, so it answers in the end.
                 message.due = (self.sockets.len() > 1).then_some(now + RESEND_AFTER);
             }
         }
         acked
+    }
+
+    /// The topic and a description of each attempt for a value, since the last call.
+    pub(super) fn take_attempts(&mut self) -> Vec<(usize, String)> {
+        std::mem::take(&mut self.attempts)
     }
 
     /// A violation if messages still wait for their ack.

@@ -3,6 +3,7 @@
 //! A topic has at most one unacked write, so the order of its writes is known.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::SystemTime;
 
 /// The prefix of all topics.
 pub(super) const PREFIX: &str = "state.";
@@ -38,6 +39,8 @@ struct Topic {
     unacked: VecDeque<String>,
     /// The round and step of each deletion.
     deletions: Vec<Vec<usize>>,
+    /// The attempts of the last visit, to explain a violation.
+    attempts: Vec<String>,
 }
 
 /// All topics, by their number.
@@ -65,6 +68,7 @@ impl Values {
                 acked: Vec::new(),
                 unacked: VecDeque::new(),
                 deletions: Vec::new(),
+                attempts: Vec::new(),
             }
         });
         Self {
@@ -91,6 +95,7 @@ impl Values {
         if !topic.unacked.is_empty() {
             return None;
         }
+        topic.attempts.clear();
         let writes = VISITS[(number / RULES.len() + round) % VISITS.len()];
         let values = writes.iter().enumerate().map(|(step, write)| match write {
             Write::Change => format!("{round}.{step}"),
@@ -107,6 +112,11 @@ impl Values {
     pub(super) fn next_write(&self, topic: usize) -> Option<(String, String)> {
         let topic = &self.topics[topic];
         Some((topic.name.clone(), topic.unacked.front()?.clone()))
+    }
+
+    pub(super) fn note_attempt(&mut self, topic: usize, text: &str) {
+        let attempt = format!("{text} at {}", unix_time());
+        self.topics[topic].attempts.push(attempt);
     }
 
     pub(super) fn handle_ack(&mut self, topic: usize) {
@@ -140,17 +150,11 @@ impl Values {
         let numbers = value.split('.').map(str::parse::<usize>);
         let rank = Vec::from_iter(numbers.map(|it| it.expect("a value has two numbers")));
         let newest = self.newest.entry(topic.into()).or_default();
-        let when = format!(
-            "during visit {}.{}",
-            self.visits / TOPICS,
-            self.visits % TOPICS
-        );
+        let known = self.topics.iter().filter(|it| it.name == topic);
+        let attempts = String::from_iter(known.clone().map(|it| it.attempts.join(", ")));
+        let when = format!("at {}, after the attempts {attempts}", unix_time());
         // Deletions look alike. One that was sent between the two values explains any number.
-        let mut sent = self
-            .topics
-            .iter()
-            .filter(|it| it.name == topic)
-            .flat_map(|it| &it.deletions);
+        let mut sent = known.flat_map(|it| &it.deletions);
         if self.deleted.remove(topic) && !sent.any(|it| *newest < *it && *it < rank) {
             self.went_back.push(format!(
                 "{topic} with a deletion between {newest:?} and {rank:?}, {when}"
@@ -209,6 +213,12 @@ impl Values {
             "{count} topics are wrong, such as {name} with {found:?} instead of {expected:?}"
         ))
     }
+}
+
+/// The logs of the nodes have the same clock.
+fn unix_time() -> String {
+    let time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    format!("{:.3}", time.as_secs_f64())
 }
 
 #[cfg(test)]
