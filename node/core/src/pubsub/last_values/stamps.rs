@@ -19,7 +19,8 @@ const DELETIONS: usize = 100_000;
 pub(crate) struct Stamp {
     /// In the owner's log, or 0.
     pub(crate) time: u64,
-    /// Pages do not name it.
+    /// Pages do not name it. Nor does it count for a message that an uplink has brought, which can
+    /// be older than those before it.
     pub(crate) origin: Option<Instance>,
 }
 
@@ -27,7 +28,8 @@ impl Stamp {
     /// Whether this message wins a merge against another. Those of one origin keep the order of
     /// their numbers instead, which one owner's stamps can contradict.
     pub(crate) fn supersedes(self, other: Self) -> bool {
-        (1..self.time).contains(&other.time) && self.origin != other.origin
+        let is_numbered = other.origin.is_some() && self.origin == other.origin;
+        (1..self.time).contains(&other.time) && !is_numbered
     }
 }
 

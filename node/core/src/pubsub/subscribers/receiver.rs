@@ -340,7 +340,9 @@ impl Receiver {
 
 impl Routed<'_> {
     fn place(&self) -> Option<Place> {
-        let (time, origin) = (self.stamp.unwrap_or(0), Some(self.origin));
+        let is_of_uplink = ClientId(self.header.publisher & !RESENT).is_internal();
+        let time = self.stamp.unwrap_or(0);
+        let origin = (!is_of_uplink).then_some(self.origin);
         is_kept(self.header.partition).then_some(Place {
             partition: self.header.partition & !KEPT,
             stamp: Stamp { time, origin },

@@ -141,6 +141,32 @@ fn nodes_that_restart_in_turn_pass_on_the_age_of_a_write() {
 }
 
 #[test]
+fn a_waiting_write_replaces_no_later_value_whose_nodes_are_away() {
+    let mut world = World::new(&[3, 1]);
+    let values = |value| Vec::from_iter((10..30).map(|it| format!("v{it} {value}")));
+    let subscriber = world.subscriber(HUB, &["v"]);
+    world.cut(A);
+    values("old").iter().for_each(|it| write(&mut world, A, it));
+    for value in values("new") {
+        write(&mut world, HUB, &value);
+    }
+    let disks = [HUB + 1, HUB + 2].map(|it| world.kill(it));
+    world.pass(5);
+    // The node that has taken the later values also passes on the earlier ones.
+    world.connect(A, HUB);
+    world.pass(5);
+    for disk in disks {
+        world.sites[0].start(disk);
+        world.pass(5);
+    }
+    world.pass(15);
+    // This get ends with an error, because the returning nodes have no names here.
+    let got = world.ask(HUB, "$zmesh.get v");
+    assert_eq!(got.iter().filter(|it| it.ends_with(" new")).count(), 20);
+    assert_eq!(world.read(subscriber), values("new"));
+}
+
+#[test]
 fn the_order_in_the_outbox_does_not_decide() {
     for (first, second) in [(A, A + 1), (A + 1, A)] {
         let mut world = World::new(&[1, 2]);

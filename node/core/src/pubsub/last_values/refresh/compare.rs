@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use zmesh_zmtp::frames::{FrameError, FrameLimits, Span};
 
-use super::{READ_AHEAD_BYTES, ask, choose, lost};
+use super::{READ_AHEAD_BYTES, Refresh, ask, choose, lost};
 use crate::memory::extract;
 use crate::mesh::{ClientId, Instance};
 use crate::names::{deletes, name_of};
@@ -136,6 +136,14 @@ impl<'page> Topic<'page> {
         }
     }
 
+    /// Whether its stamp shows that its owner is behind. The numbers of an origin hide that once
+    /// the owner has a later message of it. Without a cut, a merge has lowered the stamp.
+    pub(super) fn is_behind(&self, refresh: &Refresh) -> bool {
+        refresh.trust.is_cut()
+            && (1..refresh.latest.stamp_of(self.name).time).contains(&self.stamp.time)
+            && !self.is_known(refresh.latest.get(self.name))
+    }
+
     /// Some subscribers follow an owner that may be behind, and others keep their value. No
     /// message may take either back.
     pub(crate) fn raise_stamp(&self, context: &mut Context) {
@@ -251,6 +259,7 @@ impl Pass {
     ) -> bool {
         let ([kept, lost, _], now) = (topics, context.now);
         let is_behind = received.is_ahead_of(heard, partition)
+            || kept.iter().any(|it| it.is_behind(&context.refresh))
             || lost.iter().any(|it| !it.subscribers(context, 0).is_empty());
         let refresh = &context.refresh;
         let is_trusted = refresh.trust.trusts(partition, is_behind, now);
@@ -293,7 +302,7 @@ impl Pass {
                 let lacking = pass_on(context, &topic, None).into_iter();
                 let others = lacking.filter(|it| waiting.binary_search(it).is_err());
                 clients.extend(others.filter(|it| self.has_room(context, *it)));
-            } else if is_trusted {
+            } else if is_trusted && topic.stamp.time > 0 {
                 let latest = &mut context.refresh.latest;
                 let origin = latest.stamp_of(topic.name).origin;
                 latest.restamp(

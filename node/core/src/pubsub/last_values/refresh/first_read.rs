@@ -34,7 +34,7 @@ pub(crate) fn note_first_read(
         return topic.raise_stamp(context);
     }
     let has_read = catching_up::has_read_other(context, client, prefix, topic, topic.last());
-    if !is_behind {
+    if !is_behind && !topic.is_behind(&context.refresh) {
         pass_on(context, topic, (!has_read).then_some(client));
         return;
     }

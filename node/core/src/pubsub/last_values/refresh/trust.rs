@@ -24,6 +24,7 @@ pub(super) struct Trust {
     is_unsettled: bool,
     /// When any node was last cut off, or awaited with its disk.
     cut_at: Time,
+    is_cut: bool,
     /// This node is cut off from all others, which probably still have what it lacks.
     is_offline: bool,
     /// Since when the owner of a partition has lacked a message.
@@ -38,7 +39,8 @@ impl Trust {
         let since = self.unsettled_since;
         self.is_unsettled = since.is_some_and(|it| now < it + MOST_UNSETTLED);
         self.is_offline = mesh.is_split() && mesh.live().is_empty();
-        if mesh.is_split() || mesh.coverage() != Coverage::Complete {
+        self.is_cut = mesh.is_split() || mesh.coverage() != Coverage::Complete;
+        if self.is_cut {
             self.cut_at = now;
         }
     }
@@ -46,6 +48,11 @@ impl Trust {
     /// Whether no published messages are delayed by a cut.
     pub(super) fn is_calm(&self) -> bool {
         !self.is_unsettled
+    }
+
+    /// Whether a node is cut off, or awaited with its disk.
+    pub(super) fn is_cut(&self) -> bool {
+        self.is_cut
     }
 
     /// Whether subscribers wait for an owner that is behind.

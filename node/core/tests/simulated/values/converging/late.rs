@@ -120,6 +120,22 @@ fn subscribe_after(value: &str) -> Subscriber {
 }
 
 #[test]
+fn a_page_without_stamps_leaves_the_known_ones() {
+    let mut mesh = Nodes::with_settings(Settings::keeping(1), 1, false);
+    let mut subscriber = Subscriber::new(&mut mesh, 10);
+    mesh.set(2, 0..TOPICS, "new");
+    mesh.intercept = |_, _, message| match message {
+        Carried::Core(Message::Page(page)) => page.stamps.0.clear(),
+        Carried::Core(Message::Deliver(_, stamps)) => stamps.fill(1),
+        _ => {}
+    };
+    ALL.iter().for_each(|it| mesh.view_of(*it, &ALL[..], &[3]));
+    subscriber.run(&mut mesh, 5);
+    mesh.set(3, 0..TOPICS, "late");
+    assert_eq!(superseded(&mesh), TOPICS);
+}
+
+#[test]
 fn a_wrong_stamp_blocks_no_topic() {
     for next in ["wrong", "other"] {
         let mut mesh = Nodes::with_settings(Settings::keeping(1), 1, false);
@@ -170,20 +186,47 @@ fn return_with_old_copy(mut mesh: Nodes) {
         (&[HERE, 2], &[2], None),
     ];
     for (side, owners, value) in phases {
-        mesh.cuts.clear();
-        for node in ALL {
-            if side.contains(&node) {
-                mesh.view_of(node, side, owners);
-            } else {
-                let others = Vec::from_iter(ALL.into_iter().filter(|it| *it != node));
-                mesh.cut_off(node, &others, Time::MAX);
-                mesh.view_of(node, &[node], &[node]);
-            }
-        }
+        regroup(&mut mesh, side, owners);
         subscriber.run(&mut mesh, 8);
         value.inspect(|it| mesh.set(owners[0], 0..TOPICS, it));
         subscriber.run(&mut mesh, 1);
     }
     assert_eq!(mesh.nodes[&2].kept().stats().topics, TOPICS);
     check(&subscriber, &["old", ""]);
+}
+
+/// Cuts off all nodes that are not on this side.
+fn regroup(mesh: &mut Nodes, side: &[u64], owners: &[u64]) {
+    mesh.cuts.clear();
+    for node in ALL {
+        if side.contains(&node) {
+            mesh.view_of(node, side, owners);
+        } else {
+            let others = Vec::from_iter(ALL.into_iter().filter(|it| *it != node));
+            mesh.cut_off(node, &others, Time::MAX);
+            mesh.view_of(node, &[node], &[node]);
+        }
+    }
+}
+
+#[test]
+fn an_old_copy_takes_no_value_back_when_its_origin_writes_another_topic() {
+    let mut mesh = Nodes::with_settings(Settings::keeping(1), 1, false);
+    let mut subscriber = Subscriber::new(&mut mesh, 10);
+    // The subscriber's node never has a copy of the second value. Both topics share a partition.
+    let phases: [(&[u64], &[u64], &str, &str); 3] = [
+        (&ALL, &[2, 3], "S.a 1", "old"),
+        (&[HERE, 3], &[3], "S.a 1", "new"),
+        (&[HERE, 2], &[2], "S.a 2", "other"),
+    ];
+    for (side, owners, topic, value) in phases {
+        regroup(&mut mesh, side, owners);
+        subscriber.run(&mut mesh, 8);
+        mesh.publish(HERE, topic, value);
+        subscriber.run(&mut mesh, 3);
+    }
+    Subscriber::new(&mut mesh, 11).run(&mut mesh, 3);
+    subscriber.run(&mut mesh, 1);
+    assert_eq!(subscriber.history("S.a 2"), ["other"]);
+    assert_eq!(subscriber.history("S.a 1"), ["old", "new"]);
 }
