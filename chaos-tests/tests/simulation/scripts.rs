@@ -239,6 +239,36 @@ fn no_task_overtakes_one_that_is_held_after_a_pause() {
 }
 
 #[test]
+fn a_node_passes_on_no_task_that_was_finished_during_its_pause() {
+    let mut mesh = Mesh::start(3, 0);
+    let (holders, mut others) = (mesh.holders("jobs"), mesh.0.ids());
+    others.retain(|it| !holders.contains(it));
+    let (owner, paused) = (holders[0], others[0]);
+    let worker = mesh.command(paused, &[b"$zmesh.work", b"jobs", b"2"]);
+    mesh.0.stall(paused, Duration::from_secs(8));
+    mesh.command(owner, &[b"$zmesh.push", b"1", b"jobs", b"first"]);
+    let other = mesh.command(owner, &[b"$zmesh.work", b"jobs", b"1"]);
+    mesh.run(5.0);
+    let task = mesh.receive(other).remove(0);
+    mesh.send(other, &[b"$zmesh.done", &task[0]]);
+    mesh.send(other, &[b"$zmesh.unwork", b"jobs"]);
+    mesh.command(owner, &[b"$zmesh.push", b"2", b"jobs", b"second"]);
+    mesh.run(8.0);
+    let bodies = Vec::from_iter(mesh.receive(worker).into_iter().map(|it| it[1].clone()));
+    assert_eq!(bodies, ["second"]);
+}
+
+#[test]
+fn a_link_shows_the_version_of_a_node_before_gossip_does() {
+    let mut mesh = Mesh::start(2, 0);
+    (mesh.0).with_data(FIRST, |data, _, _| data.view_lag = Duration::from_secs(5));
+    let new = mesh.0.start(mesh.0.free_hosts()[0], false);
+    mesh.run(3.0);
+    let [known, own] = [FIRST, new].map(|it| mesh.node(it).core.mesh());
+    assert!(!known.is_live(own.me()) && known.speaks_13(own.me()));
+}
+
+#[test]
 fn a_later_drain_does_not_prolong_an_earlier_one() {
     let mut mesh = Mesh::start_with(4, |plan| plan.tasks.is_small = true);
     let [early, middle, late] = [2, 3, 4].map(ProcessId);

@@ -182,6 +182,15 @@ impl Mesh {
         (self.live, self.ring, self.standings) = (live, Arc::clone(ring), Arc::new(standings));
     }
 
+    /// A peer has sent its record. Gossip may list it as alive only later.
+    pub(crate) fn note_greeting(&mut self, peer: Instance, record: &[u8]) {
+        if let Some(contact) = self.contacts.get_mut(&peer).filter(|it| it.protocol == 0)
+            && let Ok(member) = Member::decode(record)
+        {
+            (contact.protocol, self.is_changed) = (member.versions.1, true);
+        }
+    }
+
     /// Something has happened on a link.
     pub fn handle_link(&mut self, peer: Instance, event: LinkEvent, now: Time) {
         self.change_link(peer, event, now);
