@@ -6,6 +6,8 @@ mod absences;
 mod disks;
 #[path = "simulation/edges.rs"]
 mod edges;
+#[path = "simulation/resends.rs"]
+mod resends;
 #[path = "simulation/scripts.rs"]
 mod scripts;
 #[path = "simulation/seeds.rs"]
