@@ -84,6 +84,13 @@ impl Ids {
         })
     }
 
+    /// Whether an earlier number of the same origin is missing.
+    pub(crate) fn has_gap_before(&self, (origin, number): Id) -> bool {
+        let ranges = self.find(origin).map(|it| &self.origins[it].ranges);
+        let from_start = ranges.ok().and_then(|it| it.overlap(1, 1));
+        from_start.map_or(0, |it| it.1) < number.saturating_sub(1)
+    }
+
     /// All ranges in order, each with its origin and the time of its last use.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Instance, RangeInclusive<u64>, Time)> {
         self.origins.iter().flat_map(|it| {

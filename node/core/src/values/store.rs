@@ -29,11 +29,12 @@ use self::keys::{Attempt, Keys};
 pub(super) use self::rows::topic_entries;
 use self::topics::Topics;
 use super::clock::{StampClock, nanos};
+use super::stamping::is_of_edge;
 use super::topic::{Entry, Topic};
 use super::{Stats, topic};
 use crate::copies::{Id, Ids};
 use crate::memory::PartitionMap;
-use crate::mesh::Time;
+use crate::mesh::{Instance, Time};
 use crate::names;
 use crate::pubsub::{Mark, Orders, for_each_message, marked, plain};
 use crate::settings::{MAX_KEEP, TopicRule};
@@ -94,7 +95,8 @@ struct PartitionCopy {
 struct Run<'a> {
     record: &'a Record,
     spans: &'a [Span],
-    /// The number and the stamp of the first one.
+    /// The id and the stamp of the first one.
+    origin: Instance,
     number: u64,
     stamp: u64,
     /// Whether a merge may have brought them already.
@@ -203,6 +205,7 @@ impl Values {
             let run = Run {
                 record,
                 spans,
+                origin: record.origin,
                 number: header.first + index,
                 stamp: stamp.saturating_add(index),
                 may_be_seen,
@@ -384,8 +387,15 @@ impl PartitionCopy {
             keys.overwritten
                 .note_before(record.partition(), topic, run.stamp);
         }
-        let spans = &[span];
-        self.store_plain(&Run { spans, ..*run }, &message, rules, index)
+        let (spans, id) = (&[span], attempt.id);
+        let mut run = Run { spans, ..*run };
+        // A merge keeps the order of an origin's numbers. But an edge's write can be older than
+        // the earlier messages of its origin, so only its stamp may count against those.
+        if is_of_edge(record) && self.seen.has_gap_before(id) && !self.seen.contains(id) {
+            let seed = (key >> 64) as u64 ^ key as u64;
+            (run.origin, run.number) = Entry::stand_in(seed, Bytes::new(), false).id();
+        }
+        self.store_plain(&run, &message, rules, index)
     }
 
     /// Stores a run of messages without marks, which are in `body`.
@@ -401,7 +411,7 @@ impl PartitionCopy {
         let (keep, keep_for) = (keep_in(rule), rule.and_then(|it| it.keep_for));
         let deletion = run.spans.iter().rposition(|it| names::deletes(it, body));
         let first = run.spans.len().saturating_sub(keep);
-        let (origin, seen) = (run.record.origin, &self.seen);
+        let (origin, seen) = (run.origin, &self.seen);
         index.change(&mut self.topics, name, |topic| {
             // Another node has chosen the partition, so it can be wrong.
             if topic.is_void() && Partition::of_topic(name).get() != run.record.partition() {

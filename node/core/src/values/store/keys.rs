@@ -8,8 +8,6 @@ use super::overwritten::Overwritten;
 use crate::copies::{Id, KeyOrder, MOST_KEYS, REMEMBERED};
 use crate::memory::Shrink;
 use crate::mesh::Time;
-use crate::values::topic::Entry;
-use crate::wire::edges::{IF_LOST, stamp_in};
 
 /// An attempt to publish an acked message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,13 +161,6 @@ impl Keys {
     pub(super) fn of(&self, partition: u16) -> impl Iterator<Item = (u128, Attempt)> {
         let all = self.attempts.get(&partition).into_iter().flatten();
         all.map(|(key, attempt)| (*key, *attempt))
-    }
-
-    /// Whether an entry has the stamp that an edge has put into its key. This is slow.
-    pub(super) fn is_dated(&self, partition: u16, entry: &Entry) -> bool {
-        let stamp = |key| stamp_in(key).max(IF_LOST + 1);
-        self.of(partition)
-            .any(|(key, it)| it.id == entry.id() && stamp(key) == entry.stamp)
     }
 
     /// Forgets the keys of a partition.

@@ -354,7 +354,7 @@ impl Merge<'_> {
         united.retain(|it| !self.drops_ours(it));
         united.extend(theirs.iter().filter(|it| !drops_theirs(it)).cloned());
         united.extend(firsts);
-        order_by_origin(&mut united, |it| self.keys.is_dated(self.partition, it));
+        order_by_origin(&mut united);
         // Two owners can order the same messages differently, so that each has finished the last
         // one of the other. Unless a later message stays, one of them must, with a new id.
         if let Some((one, other)) = ours.last().zip(theirs.last())
@@ -415,18 +415,14 @@ impl Merge<'_> {
 }
 
 /// Keeps the messages of each origin in their order. One owner can have raised a stamp above that
-/// of the next message, which went to another owner. A message that an edge has dated keeps its
-/// stamp, because it can be older than those that its origin has sent before.
-fn order_by_origin(entries: &mut Vec<Entry>, is_dated: impl Fn(&Entry) -> bool) {
+/// of the next message, which went to another owner.
+fn order_by_origin(entries: &mut Vec<Entry>) {
     entries.sort_by_key(|it| (it.id(), it.stamp));
     entries.dedup_by_key(|it| it.id());
     let mut last = (STAND_IN, 0_u64);
     for entry in entries.iter_mut().filter(|it| it.origin != STAND_IN) {
-        if entry.origin == last.0 && entry.stamp <= last.1 {
-            if is_dated(entry) {
-                continue;
-            }
-            entry.stamp = last.1.saturating_add(1);
+        if entry.origin == last.0 {
+            entry.stamp = entry.stamp.max(last.1.saturating_add(1));
         }
         last = (entry.origin, entry.stamp);
     }

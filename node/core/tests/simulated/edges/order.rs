@@ -155,15 +155,16 @@ fn a_waiting_write_replaces_no_later_value_whose_nodes_are_away() {
     // The node that has taken the later values also passes on the earlier ones.
     world.connect(A, HUB);
     world.pass(5);
+    assert_eq!(world.read(subscriber), values("new"));
+    // The hub forgets the keys of the writes.
+    world.pass(15 * 60);
     for disk in disks {
         world.sites[0].start(disk);
         world.pass(5);
     }
     world.pass(15);
-    // This get ends with an error, because the returning nodes have no names here.
     let got = world.ask(HUB, "$zmesh.get v");
     assert_eq!(got.iter().filter(|it| it.ends_with(" new")).count(), 20);
-    assert_eq!(world.read(subscriber), values("new"));
 }
 
 #[test]
