@@ -7,7 +7,7 @@ use foldhash::HashSet;
 use zmesh_gossip::Standby;
 use zmesh_partition::Partition;
 
-use crate::mesh::{Instance, Mesh, Time};
+use crate::mesh::{Instance, Mesh, Standing, Time};
 use crate::output::{Inner, Output};
 use crate::wire::PartitionSet;
 use crate::wire::values::{KEPT, LastRecord, Message, Stamped};
@@ -34,6 +34,8 @@ pub(super) struct Context {
     lost: BTreeSet<Instance>,
     /// When this node last met another one, or stopped missing one.
     met_at: Option<Time>,
+    /// The same, but a node that joins does not count.
+    healed_at: Option<Time>,
     /// Since when other nodes have not been alive.
     gone: HashMap<Instance, Time>,
     /// The partitions that the ring assigns to this node.
@@ -59,6 +61,7 @@ impl Context {
             mesh: Mesh::new(me),
             lost: BTreeSet::new(),
             met_at: None,
+            healed_at: None,
             gone: HashMap::new(),
             mine: PartitionSet::default(),
             orphaned: PartitionSet::default(),
@@ -83,6 +86,10 @@ impl Context {
         };
         if self.may_be_split() || !live.is_subset(&self.live) {
             self.met_at = Some(self.now);
+        }
+        let was_dead = |it: &Instance| self.mesh.state_of(*it).standing() == Standing::Dead;
+        if self.may_be_split() || live.iter().any(was_dead) {
+            self.healed_at = Some(self.now);
         }
         self.lost.extend(&self.live);
         self.lost.retain(|node| mesh.is_cut_off_from(*node));
@@ -117,6 +124,11 @@ impl Context {
     /// Whether the network may be split, so that other nodes own the same partitions.
     pub(super) fn may_be_split(&self) -> bool {
         !self.lost.is_empty()
+    }
+
+    /// Whether it may have been split since this time, or has not merged yet.
+    pub(super) fn was_split_since(&self, since: Time) -> bool {
+        self.may_be_split() || self.healed_at.is_some_and(|at| since < at + MERGING)
     }
 
     /// Whether another owner may have acked messages since this time, unknown to this node.

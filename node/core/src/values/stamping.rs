@@ -85,8 +85,10 @@ impl Arrival {
         }
         let age = Time::from_nanos(present.saturating_sub(entered));
         let (latest, converted) = values.stamps_of(record.partition());
-        let has_waited_apart = self.has_waited && context.may_be_split()
-            || age >= TRANSIT && context.was_apart_since(now.saturating_sub(age));
+        let since = now.saturating_sub(age);
+        // Each join lets records wait briefly, and concurrent writers must not fail for that.
+        let has_waited_apart = self.has_waited && context.was_split_since(since)
+            || age >= TRANSIT && context.was_apart_since(since);
         let is_late = entered <= latest
             && has_waited_apart
             && log.next_of(record.origin) <= Some(record.header.first);

@@ -141,7 +141,6 @@ impl<'page> Topic<'page> {
     pub(super) fn is_behind(&self, refresh: &Refresh) -> bool {
         refresh.trust.is_cut()
             && (1..refresh.latest.stamp_of(self.name).time).contains(&self.stamp.time)
-            && !self.is_known(refresh.latest.get(self.name))
     }
 
     /// Some subscribers follow an owner that may be behind, and others keep their value. No
@@ -258,8 +257,11 @@ impl Pass {
         topics: &[PageTopics; 3],
     ) -> bool {
         let ([kept, lost, _], now) = (topics, context.now);
+        let is_older = |it: Topic<'_>| {
+            it.is_behind(&context.refresh) && !it.is_known(context.refresh.latest.get(it.name))
+        };
         let is_behind = received.is_ahead_of(heard, partition)
-            || kept.iter().any(|it| it.is_behind(&context.refresh))
+            || kept.iter().any(is_older)
             || lost.iter().any(|it| !it.subscribers(context, 0).is_empty());
         let refresh = &context.refresh;
         let is_trusted = refresh.trust.trusts(partition, is_behind, now);
@@ -302,7 +304,7 @@ impl Pass {
                 let lacking = pass_on(context, &topic, None).into_iter();
                 let others = lacking.filter(|it| waiting.binary_search(it).is_err());
                 clients.extend(others.filter(|it| self.has_room(context, *it)));
-            } else if is_trusted && topic.stamp.time > 0 {
+            } else if is_trusted && topic.stamp.time > 0 && !topic.is_behind(&context.refresh) {
                 let latest = &mut context.refresh.latest;
                 let origin = latest.stamp_of(topic.name).origin;
                 latest.restamp(

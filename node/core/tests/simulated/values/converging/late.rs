@@ -136,6 +136,27 @@ fn a_page_without_stamps_leaves_the_known_ones() {
 }
 
 #[test]
+fn an_old_copy_of_the_same_value_lowers_no_stamp_during_a_cut() {
+    let mut mesh = Nodes::with_settings(Settings::keeping(1), 1, false);
+    let mut subscriber = Subscriber::new(&mut mesh, 10);
+    regroup(&mut mesh, &[HERE, 2], &[2]);
+    subscriber.run(&mut mesh, 8);
+    mesh.set(2, 0..TOPICS, "on");
+    mesh.intercept = |_, _, message| match message {
+        Carried::Core(Message::Page(page)) => page.stamps.0.fill(1),
+        Carried::Core(Message::Deliver(_, stamps)) => stamps.fill(2),
+        _ => {}
+    };
+    // A skipped message makes the node read the pages.
+    for _ in 0..2 {
+        let before = superseded(&mesh);
+        mesh.set(HERE, 0..TOPICS, "on");
+        assert_eq!(superseded(&mesh), before + TOPICS);
+        subscriber.run(&mut mesh, 2);
+    }
+}
+
+#[test]
 fn a_wrong_stamp_blocks_no_topic() {
     for next in ["wrong", "other"] {
         let mut mesh = Nodes::with_settings(Settings::keeping(1), 1, false);

@@ -2,7 +2,7 @@
 //! way and whatever the wall clocks say.
 
 use zmesh_core::core::{ClientKind, Core, Input};
-use zmesh_core::mesh::{ClientId, Time};
+use zmesh_core::mesh::{ClientId, Instance, Time};
 
 use super::{ALL, HERE, NOW, Nodes, Settings, Subscriber, TOPICS, state};
 use crate::support::{topology, wide_limits};
@@ -121,6 +121,15 @@ fn a_late_attempt_fails_instead_of_replacing_a_later_value() {
 
 #[test]
 fn an_attempt_that_has_waited_briefly_for_a_new_owner_replaces_no_later_value() {
+    wait_briefly(false);
+}
+
+#[test]
+fn nor_does_it_between_the_end_of_a_cut_and_the_merge() {
+    wait_briefly(true);
+}
+
+fn wait_briefly(is_healed: bool) {
     let mut mesh = Nodes::with_clocks([1; 3]);
     let mut subscriber = Subscriber::new(&mut mesh, 2);
     // The third node owns everything, and the second one is the last to notice its cut.
@@ -134,6 +143,12 @@ fn an_attempt_that_has_waited_briefly_for_a_new_owner_replaces_no_later_value() 
         mesh.attempt(node, value);
         mesh.carry_all();
         mesh.now += Time::from_millis(20);
+    }
+    if is_healed {
+        mesh.cuts.clear();
+        mesh.input(1, Input::LinkHeard(Instance(3)));
+        mesh.view_of(1, &ALL[..], &[1]);
+        mesh.cut_off(3, &[1, 2], Time::MAX);
     }
     mesh.view_of(2, &[1, 2][..], &[1]);
     subscriber.run(&mut mesh, 4);
