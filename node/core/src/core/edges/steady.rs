@@ -6,6 +6,10 @@ use crate::mesh::Time;
 /// The readings of other nodes move the clock by fewer nanoseconds.
 const JITTER: u64 = 100_000_000;
 
+/// A steady period begins at a multiple of these nanoseconds. So edges find the same beginning,
+/// although they get its age in milliseconds. They date the writes of a downtime from there.
+pub(super) const GRID: u64 = 16_000_000;
+
 /// Invariant: the values that the node has restored have stamps from before `since`.
 #[derive(Debug, Default)]
 pub(super) struct Steady {
@@ -18,7 +22,8 @@ impl Steady {
     pub(super) fn watch(&mut self, core: &Core, now: Time) {
         let start = core.kept().clock_start();
         if start.abs_diff(self.start) > JITTER || core.is_restoring() {
-            self.since = now + Time::from_millis(1);
+            let stamp = start.saturating_add(now.as_nanos() as u64);
+            self.since = now + Time::from_nanos(GRID - stamp % GRID);
         }
         self.start = start;
     }

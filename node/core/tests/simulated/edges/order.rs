@@ -4,7 +4,7 @@ use zmesh_core::core::Input;
 
 use super::losses::{restart, write};
 use super::site::DAY;
-use super::{A, HUB, STEP, World};
+use super::{A, B, HUB, STEP, World};
 
 fn write_all(world: &mut World, writes: &[(u64, &str)]) {
     writes.iter().for_each(|it| write(world, it.0, it.1));
@@ -49,6 +49,26 @@ fn waiting_writes_keep_their_place_when_the_hub_restarts_with_another_clock() {
         world.pass(4);
         let expected = [1, 2, 3, 4, 5].map(|it| format!("v{it} new"));
         assert_eq!(world.get(hub, "v"), expected, "{days} {writer}");
+    }
+}
+
+#[test]
+fn two_edges_keep_the_order_of_their_writes_when_the_hub_loses_its_downtime() {
+    for (first, second) in [(A, B), (B, A)] {
+        let mut world = World::new(&[1, 1, 1]);
+        write(&mut world, HUB, "v0 stored");
+        let disk = world.kill(HUB);
+        write_all(&mut world, &[(first, "v1 old"), (second, "v1 new")]);
+        world.sites[0].wall = 19_990 * DAY;
+        let hub = world.sites[0].start(disk);
+        world.pass(3);
+        for edge in [A, B] {
+            // The two get differently rounded times.
+            world.step(STEP / 500);
+            world.connect(edge, hub);
+            world.pass(2);
+        }
+        assert_eq!(world.get(hub, "v1"), ["v1 new"], "{first}");
     }
 }
 

@@ -8,6 +8,7 @@ use std::num::Saturating;
 use super::uptimes::Uptimes;
 use super::write::Moment;
 use crate::core::edges::context::Context;
+use crate::core::edges::steady::GRID;
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::Notice;
 use crate::wire::edges::clocks::{Era, Nanos, Readings, nanos, stamp_of};
@@ -50,12 +51,13 @@ impl Probe {
     /// The hub has read its clock between `sent` and `now`, when it had not stepped for `steady`.
     pub(super) fn new(sent: Time, now: Time, reading: u64, steady: Time) -> Self {
         let (reading, sent) = (Saturating(reading.into()), nanos(sent.min(now)));
+        let since = reading - nanos(steady);
         Self {
             least: reading - nanos(now),
             most: reading - sent,
             trips: 1,
             sent,
-            since: reading - nanos(steady),
+            since: since - since % Saturating(GRID.into()),
         }
     }
 
