@@ -393,6 +393,12 @@ impl Mesh {
         self.contacts.values().any(|it| it.state().is_cut_off())
     }
 
+    /// Whether a member is dead that this node has never met. It cannot tell that from a cut.
+    pub(crate) fn has_unmet_dead(&self) -> bool {
+        let mut dead = self.standings.iter().filter(|it| *it.1 == Standing::Dead);
+        dead.any(|it| !self.contacts.contains_key(it.0))
+    }
+
     /// Whether this node has withdrawn because nobody can link to it, so that it counts as dead.
     pub(crate) fn is_unreachable(&self) -> bool {
         self.own_standby() == Some(Standby::Unreachable)

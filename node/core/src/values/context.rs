@@ -22,6 +22,9 @@ const MEMORY: Time = Time::from_secs(600);
 /// Nodes that meet have merged their copies within this time.
 const MERGING: Time = Time::from_secs(5);
 
+/// After a cut, records go to their new owners within this time.
+const HEALING: Time = Time::from_secs(2);
+
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) me: Instance,
@@ -128,7 +131,8 @@ impl Context {
 
     /// Whether it may have been split since this time, or has not merged yet.
     pub(super) fn was_split_since(&self, since: Time) -> bool {
-        self.may_be_split() || self.healed_at.is_some_and(|at| since < at + MERGING)
+        let is_healing = self.healed_at.is_some_and(|at| since < at + HEALING);
+        self.may_be_split() || is_healing || self.mesh.has_unmet_dead()
     }
 
     /// Whether another owner may have acked messages since this time, unknown to this node.

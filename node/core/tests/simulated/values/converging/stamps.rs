@@ -121,19 +121,40 @@ fn a_late_attempt_fails_instead_of_replacing_a_later_value() {
 
 #[test]
 fn an_attempt_that_has_waited_briefly_for_a_new_owner_replaces_no_later_value() {
-    wait_briefly(false);
+    wait_briefly(Cut::Lasts);
 }
 
 #[test]
 fn nor_does_it_between_the_end_of_a_cut_and_the_merge() {
-    wait_briefly(true);
+    wait_briefly(Cut::HasEnded);
 }
 
-fn wait_briefly(is_healed: bool) {
+#[test]
+fn nor_does_it_at_an_owner_that_has_never_met_the_other_side() {
+    wait_briefly(Cut::IsUnknown);
+}
+
+/// The cut, as the new owner sees it.
+#[derive(PartialEq)]
+enum Cut {
+    Lasts,
+    HasEnded,
+    IsUnknown,
+}
+
+fn wait_briefly(cut: Cut) {
     let mut mesh = Nodes::with_clocks([1; 3]);
     let mut subscriber = Subscriber::new(&mut mesh, 2);
     // The third node owns everything, and the second one is the last to notice its cut.
     ALL.iter().for_each(|it| mesh.view_of(*it, &ALL[..], &[3]));
+    if cut == Cut::IsUnknown {
+        mesh.cut_off(3, &[1], Time::MAX);
+        mesh.run(1);
+        mesh.input(1, Input::LinkDown(Instance(3)));
+        mesh.input(1, Input::LinkClosed(Instance(3)));
+        let view = topology(1, &[1, 2].into(), &[2].into());
+        mesh.input(1, Input::Topology(view));
+    }
     mesh.run(8);
     mesh.cut_off(3, &[1, 2], Time::MAX);
     mesh.view_of(3, &[3], &[3]);
@@ -144,7 +165,8 @@ fn wait_briefly(is_healed: bool) {
         mesh.carry_all();
         mesh.now += Time::from_millis(20);
     }
-    if is_healed {
+    assert_eq!(mesh.nodes[&1].mesh().is_split(), cut != Cut::IsUnknown);
+    if cut == Cut::HasEnded {
         mesh.cuts.clear();
         mesh.input(1, Input::LinkHeard(Instance(3)));
         mesh.view_of(1, &ALL[..], &[1]);
