@@ -145,6 +145,11 @@ impl Latest {
         stamp.or_else(|| self.deletions.get(name))
     }
 
+    /// Whether a topic has the stamp of its deletion, although new subscribers may have a value.
+    pub(crate) fn ends_with_deletion(&self, name: &[u8]) -> bool {
+        self.deletions.get(name) == Some(self.stamp_of(name))
+    }
+
     /// Whether any topic of a partition may have a later stamp. That is rare, and cheap to ask.
     pub(crate) fn may_supersede(&self, partition: u16, stamp: Stamp) -> bool {
         let highest = self.highest.get(&partition);

@@ -129,7 +129,7 @@ impl<'page> Topic<'page> {
     }
 
     /// Whether its stamp shows that it takes no subscriber back.
-    fn is_current(&self, latest: &Latest) -> bool {
+    pub(super) fn is_current(&self, latest: &Latest) -> bool {
         match latest.find_stamp(self.name) {
             None => self.stamp.time > 0,
             Some(known) => (1..=self.stamp.time).contains(&known.time),
@@ -336,7 +336,9 @@ impl Pass {
     /// the topic. They cannot go back, and a new subscriber would get these, too.
     fn serve_newcomers(&mut self, context: &mut Context, topic: &Topic<'_>) {
         let known = context.refresh.latest.get(topic.name).cloned();
-        let is_due = context.refresh.trust.is_calm() && topic.value().is_some();
+        let is_due = context.refresh.trust.is_calm()
+            && topic.value().is_some()
+            && !context.refresh.latest.ends_with_deletion(topic.name);
         let Some(known) = known.filter(|_| is_due) else {
             return;
         };

@@ -50,7 +50,12 @@ pub(crate) fn note_first_read(
     let latest = &mut context.refresh.latest;
     if others.is_empty() || known.map(|it| it.digest) == topic.value() {
         let ids: BTreeSet<u32> = others.iter().copied().chain([client.0]).collect();
-        latest.set(name, topic.value(), topic.stamp);
+        // The others may have got a later deletion.
+        let stamp = match topic.is_current(latest) {
+            true => topic.stamp,
+            false => latest.stamp_of(name.bytes()),
+        };
+        latest.set(name, topic.value(), stamp);
         latest.restrict(name.bytes(), ids.into_iter().collect());
     } else {
         latest.restrict(name.bytes(), others);

@@ -213,6 +213,11 @@ fn return_with_old_copy(mut mesh: Nodes) {
         subscriber.run(&mut mesh, 1);
     }
     assert_eq!(mesh.nodes[&2].kept().stats().topics, TOPICS);
+    // A new subscriber gets the old values, and the running one must not follow it.
+    let mut new = Subscriber::new(&mut mesh, 11);
+    new.run(&mut mesh, 3);
+    assert_eq!(new.state, state(0..TOPICS, "old"));
+    subscriber.run(&mut mesh, 1);
     check(&subscriber, &["old", ""]);
 }
 
