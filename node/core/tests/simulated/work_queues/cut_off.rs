@@ -146,6 +146,8 @@ fn tasks_that_wait_for_a_worker_or_on_a_link_are_marked_after_a_pause_or_a_cut()
             mesh.carry_all();
         }
         match is_paused {
+            true if has_arrived => mesh.now += Duration::from_secs(3),
+            // After a longer pause, they return to their owner.
             true => mesh.now += Duration::from_millis(1900),
             false => cut(&mut mesh, (other, owner)),
         }
