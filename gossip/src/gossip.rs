@@ -7,6 +7,7 @@ mod context;
 mod dissemination;
 mod helpers;
 mod indirect;
+mod invitations;
 mod join;
 mod learn;
 mod leave;
@@ -34,6 +35,7 @@ use self::admission::Admission;
 use self::context::Context;
 use self::dissemination::Dissemination;
 use self::indirect::IndirectProbes;
+use self::invitations::Invitations;
 use self::join::Join;
 use self::leave::Leave;
 use self::name_conflict::NameConflict;
@@ -133,6 +135,7 @@ pub struct Gossip {
     indirect: IndirectProbes,
     unconfirmed: UnconfirmedDeaths,
     reconnects: Reconnects,
+    invitations: Invitations,
     dissemination: Dissemination,
     sync: AntiEntropy,
     leave: Option<Leave>,
@@ -165,6 +168,7 @@ impl Gossip {
             indirect: IndirectProbes::default(),
             unconfirmed: UnconfirmedDeaths::default(),
             reconnects: Reconnects::default(),
+            invitations: Invitations::default(),
             dissemination: Dissemination::default(),
             sync: AntiEntropy::default(),
             leave: None,
@@ -200,6 +204,7 @@ impl Gossip {
         deaths.into_iter().for_each(|death| self.learn(death));
         let context = &mut self.context;
         self.reconnects.due(context);
+        self.invitations.due(context);
         self.dissemination.due(context, &self.probes.targets.recent);
         view::due(context);
         self.housekeeping_due();
@@ -291,7 +296,8 @@ impl Gossip {
     pub fn leave(&mut self, now: Duration) {
         self.enter(now);
         if self.leave.is_none() {
-            self.leave = Some(Leave::start(&mut self.context, self.conflict.lost));
+            let ticket = self.join.ticket(&self.context);
+            self.leave = Some(Leave::start(&mut self.context, ticket, self.conflict.lost));
         }
     }
 
@@ -389,6 +395,7 @@ impl Gossip {
             self.indirect.deadline(),
             self.unconfirmed.deadline(),
             self.reconnects.deadline(context),
+            self.invitations.deadline(context),
             self.dissemination.deadline(context),
             context.view.deadline(&context.config),
             self.next_housekeeping,

@@ -9,7 +9,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::context::Context;
-use super::name_conflict;
+use super::{invitations, name_conflict};
 use crate::id::NodeId;
 use crate::member::{InvalidMember, Member};
 use crate::output::Output;
@@ -244,6 +244,12 @@ impl Join {
 
     pub(super) fn has_seeds(&self) -> bool {
         self.given > 0
+    }
+
+    /// What identifies the processes that have this node's name and seeds.
+    pub(super) fn ticket(&self, context: &Context) -> Option<NodeId> {
+        let given = self.seeds[..self.given].iter();
+        invitations::ticket(context.id, given.map(|seed| &seed.address))
     }
 
     pub(super) fn is_seed(&self, address: &str) -> bool {

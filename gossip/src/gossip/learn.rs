@@ -27,6 +27,7 @@ impl Gossip {
         if change.died {
             self.reconnects.plan(context, id);
         }
+        self.invitations.plan(context, id);
         if change.joined {
             self.probes.targets.include(id, &mut context.rng);
         }

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::context::Context;
+use super::invitations::leave_ticket;
 use crate::id::NodeId;
 use crate::member::State;
 use crate::output::Output;
@@ -28,8 +29,11 @@ pub(super) struct Leave {
 
 impl Leave {
     /// A `silent` node notifies no member.
-    pub(super) fn start(context: &mut Context, silent: bool) -> Self {
-        context.amend(|me| me.state = State::Left);
+    pub(super) fn start(context: &mut Context, ticket: Option<NodeId>, silent: bool) -> Self {
+        context.amend(|me| {
+            me.state = State::Left;
+            leave_ticket(me, ticket);
+        });
         let mut leave = Self {
             waiting: BTreeSet::new(),
             tries: 0,

@@ -100,8 +100,7 @@ impl Gossip {
             }
             self.strangers.introduce(context, header.nonce);
         }
-        let has_seeds = self.join.has_seeds();
-        if self.strangers.admit(context, &packet, has_seeds) {
+        if self.strangers.admit(context, &packet, &self.join) {
             return self.receive_member(&packet.header, packet.body, packet.records);
         }
         // A stranger learns nothing and teaches nothing, except that a member is no longer there.

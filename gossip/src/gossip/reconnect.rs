@@ -56,8 +56,8 @@ impl Reconnects {
     }
 }
 
-/// Time between two attempts of this node to reach a dead member.
-fn interval(context: &Context, id: NodeId) -> Duration {
+/// Time between two attempts of this node to reach a member that has gone.
+pub(super) fn interval(context: &Context, id: NodeId) -> Duration {
     let config = &context.config;
     let members = u32::try_from(context.table.live().len()).unwrap_or(u32::MAX);
     let mine = config.reconnect_interval.saturating_mul(members.max(1));

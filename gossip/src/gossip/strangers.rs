@@ -4,6 +4,7 @@
 use alloc::collections::BTreeSet;
 
 use super::context::Context;
+use super::join::Join;
 use crate::packet::{Body, Packet};
 
 /// The processes without a record that have shown that they mean this node.
@@ -25,17 +26,18 @@ impl Strangers {
     /// Whether a packet comes from this node's mesh. Names do not show this, because two meshes can
     /// have the same ones. Only a node that has found no mesh through seeds accepts the mesh of an
     /// earlier process with its name.
-    pub(super) fn admit(&mut self, context: &Context, packet: &Packet, has_seeds: bool) -> bool {
+    pub(super) fn admit(&mut self, context: &Context, packet: &Packet, join: &Join) -> bool {
         let header = &packet.header;
         let known = context.table.get(header.from).map(|entry| &entry.member);
         if known.is_some_and(|it| it.nonce == header.nonce) {
             return true;
         }
-        let is_free = !has_seeds || !context.table.has_others();
+        let is_alone = !context.table.has_others();
         let is_meant = match packet.body {
-            Body::Ping { target, nonce, .. } => {
-                target == context.id && (nonce == context.nonce || is_free)
+            Body::Ping { target, nonce, .. } if target == context.id => {
+                nonce == context.nonce || is_alone || !join.has_seeds()
             }
+            Body::Ping { target, .. } => is_alone && join.ticket(context) == Some(target),
             // A restarted member has accepted this node's ping.
             Body::WrongTarget { .. } => {
                 known.is_some_and(|it| it.gossip == header.address) && !packet.records.is_empty()

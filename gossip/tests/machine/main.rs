@@ -3,6 +3,7 @@
 mod addresses;
 mod cuts;
 mod faults;
+mod invitations;
 mod joining;
 mod lateness;
 mod link_activity;
