@@ -404,13 +404,8 @@ impl Watch {
             times.or_default().push((now, Time::MAX));
         }
         self.excuse_groups(process);
-        // A crashed process's last refutation can arrive late, so that it is found dead again.
-        let deaths = self.not_alive.get(&(process, peer));
-        let is_dead_again = !self.lives(peer)
-            && deaths.is_some_and(|it| matches!(it[..], [.., _, (at, _)] if now < at + SESSION));
-        let verdict = Verdict::Violation
-            .unless(!self.is_orderly && !self.calm, Excuse::SessionEnded)
-            .unless(!self.is_orderly && is_dead_again, Excuse::LateRefutation);
+        let verdict =
+            Verdict::Violation.unless(!self.is_orderly && !self.calm, Excuse::SessionEnded);
         self.judge(Kind::PassedOver, verdict, |_| {
             format!("{process:?} ended its session with {peer:?}")
         });

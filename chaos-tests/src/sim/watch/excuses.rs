@@ -147,7 +147,7 @@ pub enum Excuse {
     ///
     /// It cannot keep messages for a silent peer for ever.
     SessionEnded,
-    /// A crashed node is reported alive once more, or its session ends a second time.
+    /// A crashed node is reported alive once more.
     ///
     /// Its last refutation can arrive after its death.
     LateRefutation,

@@ -34,6 +34,8 @@ pub(crate) struct Peer<T, A> {
     has_left: bool,
     /// It was unreachable before its reported death, so its address may refuse although it runs.
     was_unreachable: bool,
+    /// Its session began when gossip revoked its death, and no link has confirmed that.
+    is_revived: bool,
     is_ack_due: bool,
     times_up: u64,
     given: Amount,
@@ -55,6 +57,7 @@ impl<T, A> Peer<T, A> {
             unknown_since: Some(now),
             has_left: false,
             was_unreachable: false,
+            is_revived: false,
             is_ack_due: false,
             times_up: 0,
             given: Amount::default(),
@@ -143,6 +146,17 @@ impl<T, A> Peer<T, A> {
         self.has_left || self.state.has_ended() && !may_run
     }
 
+    /// Whether only gossip has reported its return, and has withdrawn that. The last refutation of
+    /// a crashed process can arrive long after its death.
+    pub(crate) fn is_dead_again(&self) -> bool {
+        self.is_revived && self.state.standing() == Standing::Dead
+    }
+
+    /// Gossip reports that it is alive, after its last session had ended.
+    pub(crate) fn note_revived(&mut self) {
+        self.is_revived = !self.state.is_any_up();
+    }
+
     /// Gossip, another member or the peer itself has described it.
     pub(crate) fn handle_record(&mut self, record: Bytes) {
         self.record = record;
@@ -150,6 +164,7 @@ impl<T, A> Peer<T, A> {
 
     pub(super) fn set_state(&mut self, state: PeerState) {
         self.state = state.after(self.state);
+        self.is_revived &= !state.is_any_up();
         if state.standing() != Standing::Dead {
             self.was_unreachable = state.standing() == Standing::Unreachable;
         }

@@ -1,6 +1,7 @@
 //! Nothing waits for a node that is reported dead, or that nobody can link to.
 
 mod draining;
+mod revived;
 
 use std::collections::BTreeSet;
 

@@ -36,6 +36,8 @@ pub(crate) struct Members {
     pub(crate) joining: Joining,
     /// Processes whose session has ended since [`Members::take_ended`].
     ended: Vec<Instance>,
+    /// The processes that gossip has last reported as dead.
+    dead: BTreeSet<Instance>,
     /// The groups of processes that have gone, until this node has inherited them.
     orphaned_groups: Vec<Vec<u8>>,
 }
@@ -49,10 +51,15 @@ impl Members {
         topology: Topology,
     ) {
         for alive in &topology.peers {
+            let is_new = context.peers.find(alive.instance).is_none();
             let slot = self.meet(context, in_flight, alive.instance);
             let known = context.peers.get_mut(slot);
             known.handle_record(alive.record.clone());
+            if is_new && self.dead.contains(&alive.instance) {
+                known.note_revived();
+            }
         }
+        self.dead = topology.dead.iter().copied().collect();
         context.ring = Arc::clone(&topology.ring);
         context.peers.set_own_record(topology.record);
         context
@@ -196,7 +203,7 @@ impl Members {
         if !peer.is_member() {
             return;
         }
-        let is_silent = peer.liveness().is_silent(now);
+        let is_silent = peer.liveness().is_silent(now) || peer.is_dead_again();
         let (is_dead, is_stalled) = (!peer.state().is_awaited(), peer.liveness().is_stalled());
         let has_messages = || peer.unacked_amount().messages > 0;
         let delays_drain = context.clients.is_withdrawn() && has_messages();
