@@ -126,7 +126,7 @@ impl Replicas {
     /// Sends all acks again, because the owner may have missed some with the old link.
     pub(super) fn handle_link_up(&self, context: &mut Context, peer: Instance) {
         let replicas = self.queues.iter().filter(|((owner, _), _)| *owner == peer);
-        replicas.for_each(|(key, replica)| context.ack_replicated(key.clone(), replica.seq));
+        replicas.for_each(|(key, replica)| confirm(context, key.clone(), replica.seq));
         context.wake_link(peer);
     }
 
@@ -190,7 +190,7 @@ impl Replicas {
             replica.is_reported = true;
             replica.seq
         };
-        context.ack_replicated(key, ack);
+        confirm(context, key, ack);
         context.start_ticking();
     }
 
@@ -259,6 +259,15 @@ impl Replica {
             }
             change => self.copy.apply(change, context.now),
         }
+    }
+}
+
+/// Acks a replica's changes, unless its owner counts as dead. This node would notice neither that
+/// owner's real death nor that it has the last copy, so the owner must keep its former replica.
+/// Its return begins a session, which repeats the acks.
+fn confirm(context: &mut Context, key: (Instance, Bytes), seq: u64) {
+    if matches!(seq, NO_REPLICA | FORGOTTEN) || context.mesh.is_awaited(key.0) {
+        context.ack_replicated(key, seq);
     }
 }
 

@@ -126,6 +126,40 @@ fn a_replica_is_not_promoted_while_an_owner_that_was_reported_dead_earlier_answe
     assert_eq!(marks(&mut mesh, next), [true]);
 }
 
+/// The owner takes a node back as its replica, which still considers it dead.
+fn with_unaware_replica() -> (Mesh<Core>, [u64; 3]) {
+    let (mut mesh, roles @ [owner, next, other]) = with_tasks();
+    mesh.view_of(next, &[next, other], &[next, other]);
+    mesh.view_of(owner, &[owner, other], &[owner, other]);
+    mesh.pass(Duration::from_secs(3));
+    mesh.send_frames(owner, PUSHER, &[b"jobs", b"b"]);
+    mesh.pass(Duration::from_secs(1));
+    mesh.view_of(owner, &roles, &roles);
+    mesh.pass(Duration::from_secs(1));
+    (mesh, roles)
+}
+
+#[test]
+fn an_owner_keeps_its_former_replica_while_the_next_one_considers_it_dead() {
+    let (mut mesh, [owner, next, other]) = with_unaware_replica();
+    mesh.end(owner);
+    mesh.end(next);
+    mesh.view_of(other, &[other], &[other]);
+    work(&mut mesh, other);
+    mesh.pass(Duration::from_secs(5));
+    assert_eq!(marks(&mut mesh, other).len(), 4);
+}
+
+#[test]
+fn a_replica_acks_once_it_learns_that_its_owner_lives() {
+    let (mut mesh, roles @ [owner, next, _]) = with_unaware_replica();
+    let replica = |it: &Mesh<Core>| it.nodes[&owner].queues().queue(b"jobs").unwrap().replica;
+    assert_eq!(replica(&mesh), Some((Instance(next), false)));
+    mesh.view_of(next, &roles, &roles);
+    mesh.pass(Duration::from_secs(1));
+    assert_eq!(replica(&mesh), Some((Instance(next), true)));
+}
+
 #[test]
 fn an_owner_marks_nothing_if_the_process_of_the_replica_has_ended() {
     let (mut mesh, [owner, next, _]) = with_tasks();
