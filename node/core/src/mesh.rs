@@ -98,6 +98,7 @@ pub struct Mesh {
     received_at: Time,
     answered_at: Time,
     coverage: Coverage,
+    incomplete_since: Option<Time>,
     is_merging: bool,
     has_own_disk: bool,
     is_disk_lost: bool,
@@ -124,6 +125,7 @@ impl Mesh {
             received_at: Time::ZERO,
             answered_at: Time::ZERO,
             coverage: Coverage::Complete,
+            incomplete_since: None,
             is_merging: false,
             has_own_disk: false,
             is_disk_lost: false,
@@ -451,6 +453,11 @@ impl Mesh {
     /// Whether the live nodes have all data, as [`Absences`] has last judged it.
     pub fn coverage(&self) -> Coverage {
         self.coverage
+    }
+
+    /// Since when the coverage is not complete.
+    pub(crate) fn incomplete_since(&self) -> Option<Time> {
+        self.incomplete_since
     }
 
     /// Whether the copies of returned members are being merged, also if that has stalled.

@@ -156,7 +156,7 @@ impl Copies {
     pub(super) fn add(&mut self, context: &Context, arrival: Arrival) -> (Added, &Log) {
         let partition = arrival.record.partition();
         let log = self.logs.get_or_default(partition);
-        let has_failed = arrival.has_failed(&self.values, log);
+        let has_failed = arrival.has_failed(&mut self.values, log);
         let (record, stamp) = arrival.place(context, &mut self.values, log);
         let mut added = log.add(record, stamp);
         match &mut added {

@@ -5,9 +5,9 @@
 //! have been resent and acked elsewhere. It must not replace a value that has entered since. So it
 //! fails instead, and a publisher that still waits for its ack sends it again.
 
+mod edges;
 mod guarded;
 
-use zmesh_partition::Partition;
 use zmesh_zmtp::frames::WIDEST;
 
 use super::context::Context;
@@ -18,7 +18,6 @@ use crate::mesh::{ClientId, Time};
 use crate::names::name_of;
 use crate::pubsub::for_each_message;
 use crate::wire::RESENT;
-use crate::wire::edges::{IF_LOST, stamp_in};
 use crate::wire::values::Record;
 
 /// A record that reaches the log within this time has not waited on a link.
@@ -27,9 +26,6 @@ const TRANSIT: Time = Time::from_millis(500);
 /// At most this many unpublished messages are searched for a topic. Beyond that, a late message
 /// fails, which is always safe.
 const MOST_SEARCHED: u32 = 1024;
-
-/// A topic that keeps several messages takes an edge's write of this age even after a later one.
-const CONCURRENT: Time = Time::from_secs(2);
 
 /// A record that has reached its owner.
 #[derive(Debug)]
@@ -54,11 +50,11 @@ impl Arrival {
 
     /// Whether a log has had this record, and its acked message is not stored. Its origin has
     /// missed the failure, and must not get an ack instead.
-    pub(super) fn has_failed(&self, values: &Values, log: &Log) -> bool {
+    pub(super) fn has_failed(&self, values: &mut Values, log: &Log) -> bool {
         let record = &self.record;
         log.next_of(record.origin) > Some(record.header.last())
             && self.stamp.is_some()
-            && !is_of_edge(record)
+            && (!is_of_edge(record) || edges::may_postpone(record, values))
             && values.lacks_acked(record)
     }
 
@@ -69,19 +65,9 @@ impl Arrival {
         let entered = self.stamp.unwrap_or(present);
         if is_of_edge(&record)
             && let Some(placed) = guarded::place(&record, entered, values, log, now)
+                .or_else(|| edges::place(context, &record, entered, values, log))
         {
             return placed;
-        }
-        if is_of_edge(&record)
-            && let Some((key, name)) = key_of(&record)
-        {
-            return match stamp_of_edge(stamp_in(key), entered, name, values, log) {
-                Some(stamp) => {
-                    let stamp = values.give_stamp(&record, stamp, now);
-                    (record, stamp)
-                }
-                None => (record.emptied(), entered),
-            };
         }
         let age = Time::from_nanos(present.saturating_sub(entered));
         let (latest, converted) = values.stamps_of(record.partition());
@@ -116,25 +102,6 @@ impl Arrival {
 /// Whether a record has come over an uplink.
 pub(super) fn is_of_edge(record: &Record) -> bool {
     ClientId(record.header.publisher).is_internal()
-}
-
-/// The stamp of an edge's write, unless a later value has beaten it. It counts from when it was
-/// `written`, but no later than it has `entered` this mesh: an edge cannot move the clock.
-fn stamp_of_edge(
-    written: u64,
-    entered: u64,
-    name: &[u8],
-    values: &mut Values,
-    log: &Log,
-) -> Option<u64> {
-    let stamp = written.min(entered);
-    let (last, _) = last_since(stamp, name, log, u32::MAX).max(values.last_of(name));
-    if written == IF_LOST {
-        let may_be_deleted = values.has_lost_names(Partition::of_topic(name).get());
-        return (last == 0 && !may_be_deleted).then_some(1);
-    }
-    let is_concurrent = Time::from_nanos(entered - stamp) < CONCURRENT && values.has_history(name);
-    (last < stamp || is_concurrent).then(|| stamp.max(last.saturating_add(1)))
 }
 
 /// The last stamp and id of the last unpublished record with a topic. It may ignore those before

@@ -1,5 +1,6 @@
 //! A hub with edges: several meshes of cores with disks, and lines between them that can break.
 
+mod absences;
 mod handovers;
 mod limits;
 mod losses;

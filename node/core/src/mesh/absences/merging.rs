@@ -96,6 +96,8 @@ impl Absences {
         }
         mesh.is_changed |= (mesh.coverage, mesh.is_merging) != (coverage, is_merging);
         (mesh.coverage, mesh.is_merging) = (coverage, is_merging);
+        let since = mesh.incomplete_since.unwrap_or(now);
+        mesh.incomplete_since = (coverage != Coverage::Complete).then_some(since);
     }
 }
 

@@ -1,0 +1,58 @@
+//! The writes of an edge at an owner of its hub.
+//!
+//! A write counts from when it was made, but no later than it has entered the hub: an edge cannot
+//! move the clock. It loses against a later value, and waits while such a value may be missing.
+
+use zmesh_partition::Partition;
+
+use super::{TRANSIT, last_since};
+use crate::mesh::Time;
+use crate::values::context::Context;
+use crate::values::log::Log;
+use crate::values::store::{Values, key_of};
+use crate::wire::edges::guard::GUARDED;
+use crate::wire::edges::{IF_LOST, stamp_in};
+use crate::wire::values::Record;
+
+/// A topic that keeps several messages takes a write of this age even after a later one.
+const CONCURRENT: Time = Time::from_secs(2);
+
+/// If a record is a write: that record or an empty one, and its stamp.
+pub(super) fn place(
+    context: &Context,
+    record: &Record,
+    entered: u64,
+    values: &mut Values,
+    log: &Log,
+) -> Option<(Record, u64)> {
+    let (key, name) = key_of(record)?;
+    let (written, now) = (stamp_in(key).min(entered), context.now);
+    let (last, _) = last_since(written, name, log, u32::MAX).max(values.last_of(name));
+    let delay = Time::from_nanos(entered - written);
+    let stamp = if stamp_in(key) == IF_LOST {
+        let may_be_deleted = values.has_lost_names(Partition::of_topic(name).get());
+        (last == 0 && !may_be_deleted).then_some(1)
+    } else {
+        let is_concurrent = delay < CONCURRENT && values.has_history(name);
+        (last < written || is_concurrent).then(|| written.max(last.saturating_add(1)))
+    };
+    let Some(stamp) = stamp else {
+        return Some((record.clone().emptied(), entered));
+    };
+    let age = Time::from_nanos(values.clock().read(now).saturating_sub(written));
+    let incomplete_since = context.mesh.incomplete_since();
+    let may_have_lost = last == 0 && incomplete_since.is_some_and(|it| it + age > now);
+    if may_have_lost && delay >= TRANSIT && may_postpone(record, values) {
+        // It fails as the record of a client does, so the edge sends it again.
+        let mut failed = record.clone().emptied();
+        failed.header.publisher = 0;
+        return Some((failed, entered));
+    }
+    Some((record.clone(), values.give_stamp(record, stamp, now)))
+}
+
+/// Whether a record is a write that can wait. In a topic that keeps several messages, later writes
+/// would overtake it.
+pub(super) fn may_postpone(record: &Record, values: &mut Values) -> bool {
+    key_of(record).is_some_and(|(key, name)| stamp_in(key) != GUARDED && !values.has_history(name))
+}

@@ -1,0 +1,73 @@
+//! An edge returns while the hub's values may be missing.
+
+use super::{A, HUB, World, split};
+use crate::disks::Table;
+
+fn values(prefix: &str, value: &str) -> Vec<String> {
+    Vec::from_iter((10..40).map(|it| format!("{prefix}{it} {value}")))
+}
+
+fn write_all(world: &mut World, node: u64, values: &[String]) {
+    values.iter().for_each(|it| world.publish(node, it));
+    world.pass(2);
+}
+
+/// The values that the hub returns before its error.
+fn partial_get(world: &mut World, prefix: &str) -> Vec<String> {
+    let mut all = world.ask(HUB, &format!("$zmesh.get {prefix}"));
+    assert!(all.pop().is_some_and(|it| it.starts_with("$zmesh.error")));
+    let mut all = Vec::from_iter(all.iter().map(|it| split(it).1.to_owned()));
+    all.sort();
+    all
+}
+
+/// The hub has overwritten the offline writes in `va`, but not those in `vb` and `h`. Then two of
+/// its three nodes have crashed. Returns their disks.
+fn after_two_crashes() -> (World, [Table; 2]) {
+    let mut world = World::new(&[3, 1]);
+    world.cut(A);
+    for prefix in ["va", "vb", "h"] {
+        write_all(&mut world, A, &values(prefix, "edge"));
+    }
+    write_all(&mut world, HUB, &values("va", "hub"));
+    let disks = [HUB + 1, HUB + 2].map(|it| world.kill(it));
+    world.pass(3);
+    (world, disks)
+}
+
+#[test]
+fn an_offline_write_waits_for_the_nodes_that_may_have_a_later_value() {
+    let (mut world, disks) = after_two_crashes();
+    world.connect(A, HUB);
+    world.pass(8);
+    let meanwhile = partial_get(&mut world, "va");
+    assert!(meanwhile.len() < 30 && meanwhile.iter().all(|it| it.ends_with("hub")));
+    for disk in disks {
+        world.sites[0].start(disk);
+    }
+    world.pass(8);
+    // These nodes have no names, so the hub does not recognise their return.
+    world.mesh(HUB).at(HUB, |it, now| it.accept_loss(now));
+    world.pass(4);
+    let expected = [values("va", "hub"), values("vb", "edge")].concat();
+    assert_eq!([HUB, A].map(|it| world.get(it, "v")), [&expected[..]; 2]);
+}
+
+#[test]
+fn later_writes_and_those_of_topics_with_a_history_do_not_wait() {
+    let (mut world, _) = after_two_crashes();
+    write_all(&mut world, A, &values("vc", "edge"));
+    world.connect(A, HUB);
+    world.pass(4);
+    for prefix in ["vc", "h"] {
+        assert_eq!(partial_get(&mut world, prefix), values(prefix, "edge"));
+    }
+}
+
+#[test]
+fn an_offline_write_enters_once_the_nodes_count_as_lost() {
+    let (mut world, _) = after_two_crashes();
+    world.connect(A, HUB);
+    (0..1300).for_each(|_| world.step(4 * super::STEP));
+    assert_eq!(world.get(HUB, "vb"), values("vb", "edge"));
+}
