@@ -22,6 +22,9 @@ pub(crate) const MAX_ITEMS: usize = 8192;
 /// The stamp of a write that counts only if the hub has lost every trace of its topic.
 pub(crate) const IF_LOST: u64 = 0;
 
+/// The code of a write that has failed with `timeout` while the hub's data may be missing.
+pub(crate) const DEFERRED: &str = "deferred";
+
 /// The origin and the number of a task in an outbox.
 pub(crate) type OutboxId = (u64, u64);
 
@@ -134,7 +137,7 @@ pub(crate) enum Frame {
     },
     /// It follows the last values of the new prefixes, and says whether these are complete.
     Subscribed(bool),
-    /// Messages are missing here.
+    /// Messages are missing here. Before a get: the hub lacks earlier writes.
     Gap,
     /// A value with its stamp in the hub's time.
     Write(OutboxId, u64, Bytes),
@@ -278,7 +281,8 @@ pub(crate) enum Notice {
     Forget(String),
     /// The keeper answers with `Flushed` and this number, once the hub has its current writes.
     Flush(u64),
-    Flushed(u64),
+    /// Also says whether the hub has deferred some.
+    Flushed(u64, bool),
     Carriers(Vec<Carrier>),
 }
 

@@ -206,7 +206,7 @@ impl Edge {
                 self.sessions.handle(number, step, context.now);
             }
             Notice::Flush(number) => self.flushes.handle_question(peer, number),
-            Notice::Flushed(number) => self.flushes.handle_answer(number),
+            Notice::Flushed(number, is_partial) => self.flushes.handle_answer(number, is_partial),
             Notice::Clock(readings) => self.clock.adopt(context, peer, &readings),
             _ => {}
         }

@@ -8,6 +8,9 @@ use crate::names::Prefixes;
 use crate::settings::{ClientRule, Right, TopicOrder, TopicRule};
 use crate::wire::edges::{HubRule, Terms};
 
+pub(super) const BEHIND: &str =
+    "earlier writes of this edge still wait for the hub: ask again later";
+
 pub(super) const TOO_LARGE: &str =
     "it exceeds max-message or max-frames of the hub: send less, or raise them there";
 

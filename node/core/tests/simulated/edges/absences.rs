@@ -1,5 +1,7 @@
 //! An edge returns while the hub's values may be missing.
 
+use zmesh_core::mesh::Time;
+
 use super::{A, HUB, World, split};
 use crate::disks::Table;
 
@@ -70,4 +72,78 @@ fn an_offline_write_enters_once_the_nodes_count_as_lost() {
     world.connect(A, HUB);
     (0..1300).for_each(|_| world.step(4 * super::STEP));
     assert_eq!(world.get(HUB, "vb"), values("vb", "edge"));
+}
+
+#[test]
+fn waiting_writes_delay_no_other_write_or_get_and_hide_no_value() {
+    let mut world = World::new(&[3, 1]);
+    let subscriber = world.subscriber(A, &["v3999"]);
+    world.pass(1);
+    world.cut(A);
+    let many = Vec::from_iter((1000..4000).map(|it| format!("v{it} edge")));
+    write_all(&mut world, A, &many);
+    write_all(&mut world, HUB, &values("h", "hub"));
+    _ = [HUB + 1, HUB + 2].map(|it| world.kill(it));
+    world.pass(3);
+    world.connect(A, HUB);
+    world.pass(6);
+    write_all(&mut world, A, &values("vc", "edge"));
+    assert_eq!(partial_get(&mut world, "vc"), values("vc", "edge"));
+
+    let client = world.dealer(A, "$zmesh.get h");
+    world.pass(4);
+    assert_eq!(
+        world.read(client).len(),
+        1 + partial_get(&mut world, "h").len()
+    );
+
+    world.publish(HUB, "v3999 hub");
+    world.pass(4);
+    assert_eq!(world.read(subscriber), ["v3999 edge", "v3999 hub"]);
+
+    let before = world.bytes[0];
+    world.pass(10);
+    assert!(
+        world.bytes[0] - before < 30_000,
+        "{}",
+        world.bytes[0] - before
+    );
+
+    world.mesh(HUB).at(HUB, |it, now| it.accept_loss(now));
+    world.pass(8);
+    assert_eq!(world.get(HUB, "v").len(), many.len() + 30);
+}
+
+#[test]
+fn a_get_succeeds_only_with_the_writes_that_have_waited() {
+    let (mut world, _) = after_two_crashes();
+    world.connect(A, HUB);
+    world.pass(6);
+    world.mesh(HUB).at(HUB, |it, now| it.accept_loss(now));
+    let early = world.ask(A, "$zmesh.get v");
+    assert!(
+        early.len() == 1 && early[0].contains("earlier writes"),
+        "{early:?}"
+    );
+    world.pass(2);
+    assert_eq!(world.get(A, "v").len(), 60);
+}
+
+#[test]
+fn a_waiting_write_is_not_acked_by_the_successor_of_its_owner() {
+    let mut world = World::new(&[5, 1]);
+    world.cut(A);
+    write_all(&mut world, A, &values("v", "edge"));
+    _ = [HUB + 3, HUB + 4].map(|it| world.kill(it));
+    world.pass(5);
+    world.connect(A, HUB);
+    // The origin misses the failures, and asks the next owner.
+    world.mesh(HUB).cut((HUB + 1, HUB), Time::MAX);
+    world.pass(2);
+    world.kill(HUB + 1);
+    world.pass(5);
+    world.mesh(HUB).at(HUB, |it, now| it.accept_loss(now));
+    world.mesh(HUB).at(HUB + 2, |it, now| it.accept_loss(now));
+    world.pass(8);
+    assert_eq!(world.get(HUB, "v"), values("v", "edge"));
 }

@@ -15,11 +15,18 @@ use crate::wire::edges::Notice;
 /// Invariant: the keeper has at most one question of a node, so new writes postpone no answer.
 #[derive(Debug, Default)]
 pub(super) struct Flushes {
-    /// The gets up to this number may go to the hub.
-    flushed: u64,
+    flushed: Flushed,
     is_asked: bool,
     /// At the keeper: the number of each node, and the end of the outbox when it asked.
     questions: BTreeMap<Instance, (u64, Option<u64>)>,
+}
+
+/// Which gets may go to the hub.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Flushed {
+    pub(super) up_to: u64,
+    /// Those up to this number overtake deferred writes, so they must not succeed.
+    pub(super) partial_up_to: u64,
 }
 
 impl Flushes {
@@ -27,8 +34,12 @@ impl Flushes {
         self.questions.entry(node).or_insert((number, None));
     }
 
-    pub(super) fn handle_answer(&mut self, number: u64) {
-        (self.flushed, self.is_asked) = (self.flushed.max(number), false);
+    pub(super) fn handle_answer(&mut self, number: u64, is_partial: bool) {
+        let flushed = &mut self.flushed;
+        (flushed.up_to, self.is_asked) = (flushed.up_to.max(number), false);
+        if is_partial {
+            flushed.partial_up_to = flushed.up_to;
+        }
     }
 
     /// The keeper may have changed.
@@ -36,15 +47,15 @@ impl Flushes {
         self.is_asked = false;
     }
 
-    /// Only the keeper has `writes`. Returns the number of the last get that may go.
+    /// Only the keeper has `writes`.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
         last_get: u64,
         writes: Option<&Writes>,
-    ) -> u64 {
+    ) -> Flushed {
         let me = context.core.mesh().me();
-        if self.flushed < last_get && !std::mem::replace(&mut self.is_asked, true) {
+        if self.flushed.up_to < last_get && !std::mem::replace(&mut self.is_asked, true) {
             let keeper = context
                 .core
                 .mesh()
@@ -65,12 +76,10 @@ impl Flushes {
             if !writes.has_moved(end) {
                 self.questions.insert(node, (number, Some(end)));
             } else if node == me {
-                self.handle_answer(number);
+                self.handle_answer(number, writes.has_deferred());
             } else {
-                context
-                    .common
-                    .members
-                    .send(context.core, node, Notice::Flushed(number));
+                let answer = Notice::Flushed(number, writes.has_deferred());
+                context.common.members.send(context.core, node, answer);
             }
         }
         self.flushed

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 
+use super::flushes::Flushed;
 use super::proxy::Proxy;
 use super::sessions::{Sessions, Slot};
 use crate::core::edges::context::Context;
@@ -141,10 +142,10 @@ impl Proxies {
         &mut self,
         context: &mut Context<'_>,
         sessions: &mut Sessions,
-        flushed: u64,
+        flushed: Flushed,
     ) {
-        let before = std::mem::replace(&mut self.flushed, flushed);
-        if before < flushed {
+        let before = std::mem::replace(&mut self.flushed, flushed.up_to);
+        if before < flushed.up_to {
             self.due.extend(self.all.keys().filter(|it| it.1 > before));
         }
         for key in std::mem::take(&mut self.due) {
@@ -152,7 +153,7 @@ impl Proxies {
                 continue;
             };
             self.by_session.remove(&proxy.slot().number());
-            match proxy.advance(context, sessions, key.0, key.1 > flushed) {
+            match proxy.advance(context, sessions, key, flushed) {
                 true => _ = self.by_session.insert(proxy.slot().number(), key),
                 false => self.remove(sessions, key),
             }

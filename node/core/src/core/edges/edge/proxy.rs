@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
+use super::flushes::Flushed;
 use super::sessions::{Sessions, Slot};
 use crate::command::MAX_CREDIT;
 use crate::core::Segment;
 use crate::core::edges::context::Context;
+use crate::core::edges::terms::BEHIND;
 use crate::mesh::{ClientId, Time};
 use crate::output::Output;
 use crate::wire::edges::{Frame, Kind};
@@ -23,8 +25,6 @@ const MAX_REPORT_BYTES: usize = MAX_CREDIT as usize * 128;
 
 pub(super) const OFFLINE: &str = "the uplink is down, and this edge may lack values with this \
     prefix: ask again later, and stay subscribed to keep them for the next outage";
-
-const BEHIND: &str = "earlier writes of this edge still wait for the hub: ask again later";
 
 /// Invariant: each session begins with the registrations, and with the reports that the hub may
 /// lack. A get has only one session.
@@ -159,9 +159,10 @@ impl Proxy {
         &mut self,
         context: &mut Context<'_>,
         sessions: &mut Sessions,
-        client: ClientId,
-        has_writes: bool,
+        (client, number): (ClientId, u64),
+        flushed: Flushed,
     ) -> bool {
+        let has_writes = number > flushed.up_to;
         let is_lost = self.phase == Phase::Retiring && !sessions.is_open(self.slot);
         match self.get.clone() {
             Some(_) if !self.is_busy() => return false,
@@ -180,6 +181,11 @@ impl Proxy {
             }
             Some((message, _)) => {
                 if !has_writes && sessions.open(&mut self.slot, &self.kind, context.now) {
+                    if let Some(stream) = sessions.stream(self.slot)
+                        && number <= flushed.partial_up_to
+                    {
+                        stream.send(&Frame::Gap);
+                    }
                     self.send(sessions, message);
                     self.retire(sessions);
                 }

@@ -217,6 +217,7 @@ impl Values {
                     let name = |span: &Span| name_of(span, &chunk);
                     for run in spans(&chunk, WIDEST)?.chunk_by(|a, b| name(a) == name(b)) {
                         if let keep @ 1.. = rules.keep_of(run[0].topic(&chunk)) {
+                            self.writes.note_known(name(&run[0]));
                             self.mirror.handle_run(
                                 &chunk,
                                 run,

@@ -13,10 +13,13 @@ use crate::core::edges::terms::TOO_LARGE;
 use crate::mesh::Instance;
 use crate::settings::Right;
 use crate::wire::edges::clocks::Era;
-use crate::wire::edges::{Failure, Frame, OutboxId, Terms};
+use crate::wire::edges::{DEFERRED, Failure, Frame, OutboxId, Terms};
 
 /// How many writes may wait for the hub's answer.
 const WINDOW: usize = 2048;
+
+/// How many deferred writes are retried at a time while the hub keeps deferring them.
+const PROBES: usize = 64;
 
 /// Offline, or behind so many others, a write replaces those that its topic no longer keeps.
 const LONG_BACKLOG: usize = 10_000;
@@ -40,6 +43,10 @@ pub(super) struct Writes {
     sent: BTreeMap<OutboxId, (u64, Write)>,
     /// Those that the hub could not take now.
     postponed: Vec<(u64, Write)>,
+    /// Those that wait while the hub's data may be missing. They delay no other write, and no get.
+    deferred: VecDeque<(u64, Write)>,
+    /// Whether the hub has deferred one since the last retry.
+    is_deferring: bool,
     topics: BTreeMap<Bytes, Topic>,
     /// All writes in this index. A merge can move them, so the cursor can meet one again.
     ids: BTreeSet<OutboxId>,
@@ -53,7 +60,10 @@ struct Topic {
     /// In the order of writing.
     unsent: VecDeque<Write>,
     sent: usize,
+    /// Includes the deferred writes.
     postponed: usize,
+    /// Whether the hub has sent a message of it since its last write was sent.
+    is_known: bool,
     /// The latest write that was sent, with its stamp at the hub.
     latest: Option<(u64, Write)>,
     /// The highest stamp that the hub has taken.
@@ -65,7 +75,7 @@ struct Topic {
 
 impl Writes {
     pub(super) fn len(&self) -> usize {
-        self.unsent.len() + self.sent.len() + self.postponed.len()
+        self.unsent.len() + self.sent.len() + self.postponed.len() + self.deferred.len()
     }
 
     pub(super) fn is_reordered(&self) -> bool {
@@ -83,17 +93,28 @@ impl Writes {
             .is_some_and(|it| it.is_written && !it.is_held)
     }
 
+    /// The hub has sent a message, so it can judge the deferred writes of that topic.
+    pub(super) fn note_known(&mut self, name: &[u8]) {
+        if let Some(topic) = self.topics.get_mut(name) {
+            topic.is_known = true;
+        }
+    }
+
     /// The position of the last task that was read.
     pub(super) fn end_position(&self) -> u64 {
         self.after
     }
 
-    /// Whether all writes up to a position are answered or held.
+    /// Whether all writes up to a position are answered, held or deferred.
     pub(super) fn has_moved(&self, position: u64) -> bool {
         let open = self.sent.values().chain(&self.postponed);
         let next = self.unsent.range(self.next..).take(1).map(|it| *it.0);
         next.chain(open.map(|it| it.1.position))
             .all(|it| it > position)
+    }
+
+    pub(super) fn has_deferred(&self) -> bool {
+        !self.deferred.is_empty()
     }
 
     pub(super) fn held(&self) -> impl Iterator<Item = &Bytes> {
@@ -221,6 +242,7 @@ impl Writes {
     }
 
     pub(super) fn retry(&mut self, context: &mut Context<'_>, stream: &mut Stream) {
+        self.take_deferred();
         self.postponed.sort_by_key(|it| it.0);
         let due = self.postponed.extract_if(.., |(time, write)| {
             let topic = &self.topics[&write.name];
@@ -237,10 +259,27 @@ impl Writes {
         }
     }
 
+    /// Selects the deferred writes for a retry: those that the hub can judge now, and the others
+    /// in turn.
+    fn take_deferred(&mut self) {
+        let is_deferring = std::mem::take(&mut self.is_deferring);
+        let room = WINDOW.saturating_sub(self.sent.len() + self.postponed.len());
+        let mut turns = if is_deferring { room.min(PROBES) } else { room };
+        for (time, write) in std::mem::take(&mut self.deferred) {
+            let topic = &self.topics[&write.name];
+            if turns > 0 || topic.is_known || time < topic.taken {
+                turns = turns.saturating_sub(1);
+                self.postponed.push((time, write));
+            } else {
+                self.deferred.push_back((time, write));
+            }
+        }
+    }
+
     fn transmit(&mut self, stream: &mut Stream, time: u64, write: Write) {
         stream.send(&Frame::Write(write.id, time, write.message.clone()));
         let topic = self.topics.get_mut(&write.name).expect("it has a write");
-        topic.sent += 1;
+        (topic.sent, topic.is_known) = (topic.sent + 1, false);
         self.sent.insert(write.id, (time, write));
     }
 
@@ -260,7 +299,12 @@ impl Writes {
                 topic.taken = topic.taken.max(time);
                 self.end(context, &write, None);
             }
-            Err((code, _)) if code == "busy" || code == "timeout" => {
+            Err((code, _)) if code == DEFERRED && topic.keep == 1 => {
+                topic.postponed += 1;
+                self.is_deferring = true;
+                self.deferred.push_back((time, write));
+            }
+            Err((code, _)) if ["busy", "timeout", DEFERRED].contains(&&*code) => {
                 topic.postponed += 1;
                 self.postponed.push((time, write));
             }

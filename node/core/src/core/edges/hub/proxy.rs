@@ -5,8 +5,9 @@ use zmesh_zmtp::frames::WIDEST;
 use crate::core::edges::Broken;
 use crate::core::edges::context::{Context, Owner, spans};
 use crate::core::edges::stream::Stream;
+use crate::core::edges::terms::BEHIND;
 use crate::core::{ClientKind, Input, Segment};
-use crate::mesh::ClientId;
+use crate::mesh::{ClientId, Coverage};
 use crate::wire::edges::Frame;
 
 /// Invariant: a task counts as written only when the edge has written it to its client.
@@ -15,6 +16,8 @@ pub(super) struct Proxy {
     client: ClientId,
     undelivered: u64,
     is_retiring: bool,
+    /// Its get has overtaken deferred writes, so it runs only if it ends with an error anyway.
+    lacks_writes: bool,
 }
 
 impl Proxy {
@@ -23,6 +26,7 @@ impl Proxy {
             client: context.open(kind, owner),
             undelivered: 0,
             is_retiring: false,
+            lacks_writes: false,
         }
     }
 
@@ -46,6 +50,13 @@ impl Proxy {
             && let Some(frame) = stream.take_part()?
         {
             match frame {
+                Frame::Gap => self.lacks_writes = true,
+                Frame::Messages(chunk)
+                    if self.lacks_writes && context.core.mesh().coverage() != Coverage::Partial =>
+                {
+                    let services = &mut context.core.patterns.services;
+                    services.fail_get(client, &chunk, BEHIND);
+                }
                 Frame::Messages(chunk) => context.send(
                     client,
                     &chunk,

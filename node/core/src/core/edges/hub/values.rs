@@ -13,11 +13,11 @@ use crate::core::edges::interest::Subscriber;
 use crate::core::edges::stream::Stream;
 use crate::core::edges::terms::HubRules;
 use crate::core::protection::REFUSAL;
-use crate::mesh::{ClientId, Time};
+use crate::mesh::{ClientId, Coverage, Time};
 use crate::names::is_reserved;
 use crate::settings::Right;
 use crate::wire::edges::guard::GUARDED;
-use crate::wire::edges::{Frame, IF_LOST, OutboxId, encode, stamped_key};
+use crate::wire::edges::{DEFERRED, Frame, IF_LOST, OutboxId, encode, stamped_key};
 
 /// No further write is taken while so many have no answer.
 const MAX_WRITES: usize = 4096;
@@ -76,8 +76,15 @@ impl Values {
                 _ => return Err(Broken),
             }
         }
+        let is_partial = context.core.mesh().coverage() == Coverage::Partial;
         context.read(self.publisher, |message| {
-            let (id, answer) = answer_in(message);
+            let (id, mut answer) = answer_in(message);
+            if let Err((code, _)) = &mut answer
+                && is_partial
+                && code == "timeout"
+            {
+                *code = DEFERRED.into();
+            }
             if let Ok(id) = postcard::from_bytes(&id) {
                 self.subscriber.answer(Frame::Written(id, answer.map(drop)));
             }
