@@ -1,7 +1,5 @@
 //! An edge returns while the hub's values may be missing.
 
-use zmesh_core::mesh::Time;
-
 use super::{A, HUB, World, split};
 use crate::disks::Table;
 
@@ -138,12 +136,10 @@ fn a_waiting_write_is_not_acked_by_the_successor_of_its_owner() {
     world.pass(5);
     world.connect(A, HUB);
     // The origin misses the failures, and asks the next owner.
-    world.mesh(HUB).cut((HUB + 1, HUB), Time::MAX);
+    world.mesh(HUB).separated.insert((HUB + 1, HUB));
     world.pass(2);
     world.kill(HUB + 1);
     world.pass(5);
-    world.mesh(HUB).at(HUB, |it, now| it.accept_loss(now));
-    world.mesh(HUB).at(HUB + 2, |it, now| it.accept_loss(now));
-    world.pass(8);
-    assert_eq!(world.get(HUB, "v"), values("v", "edge"));
+    let outbox = world.core(A).queues().queue(b"$zmesh.uplink values");
+    assert_eq!(outbox.unwrap().ready, 30);
 }
