@@ -3,7 +3,7 @@
 //! A node can also leave to run alone, or to join another mesh. So it leaves a ticket that depends
 //! on its seeds, and only a process with the same seeds accepts that.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -71,8 +71,7 @@ impl Invitations {
 
 /// The ticket of a node with these seeds. It takes the place of the id in a ping.
 pub(super) fn ticket<'a>(id: NodeId, seeds: impl Iterator<Item = &'a String>) -> Option<NodeId> {
-    let mut seeds = Vec::from_iter(seeds);
-    seeds.sort_unstable();
+    let seeds = BTreeSet::from_iter(seeds);
     let mut hasher = blake3::Hasher::new_derive_key("zmesh v1 ticket");
     hasher.update(&id.0);
     for seed in &seeds {

@@ -25,7 +25,7 @@ fn it_rejoins_with_the_same_seeds_even_if_its_clock_went_back() {
     for (minutes, epoch) in [(0, 1_800_000_000_000), (50, 1_800_000_000_000), (0, 1)] {
         let mut net = without_seed();
         net.run(secs(60 * minutes));
-        net.start_as("n1", &host(1), epoch, &[&host(0)]);
+        net.start_as("n1", &host(1), epoch, &[&host(0), &host(0)]);
         net.run_until(secs(10), |net| net.agree(3));
     }
 }
