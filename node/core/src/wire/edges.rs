@@ -22,6 +22,9 @@ pub(crate) const MAX_ITEMS: usize = 8192;
 /// The stamp of a write that counts only if the hub has lost every trace of its topic.
 pub(crate) const IF_LOST: u64 = 0;
 
+/// This bit of a stamp says that the write must not be deferred, because the edge could lose it.
+pub(crate) const URGENT: u64 = 1 << 63;
+
 /// The code of a write that has failed with `timeout` while the hub's data may be missing.
 pub(crate) const DEFERRED: &str = "deferred";
 

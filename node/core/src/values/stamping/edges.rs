@@ -10,8 +10,7 @@ use crate::mesh::Time;
 use crate::values::context::Context;
 use crate::values::log::Log;
 use crate::values::store::{Values, key_of};
-use crate::wire::edges::guard::GUARDED;
-use crate::wire::edges::{IF_LOST, stamp_in};
+use crate::wire::edges::{IF_LOST, URGENT, stamp_in};
 use crate::wire::values::Record;
 
 /// A topic that keeps several messages takes a write of this age even after a later one.
@@ -26,10 +25,11 @@ pub(super) fn place(
     log: &Log,
 ) -> Option<(Record, u64)> {
     let (key, name) = key_of(record)?;
-    let (written, now) = (stamp_in(key).min(entered), context.now);
+    let (claimed, now) = (stamp_in(key) & !URGENT, context.now);
+    let written = claimed.min(entered);
     let (last, _) = last_since(written, name, log, u32::MAX).max(values.last_of(name));
     let delay = Time::from_nanos(entered - written);
-    let stamp = if stamp_in(key) == IF_LOST {
+    let stamp = if claimed == IF_LOST {
         let may_be_deleted = values.has_lost_names(Partition::of_topic(name).get());
         (last == 0 && !may_be_deleted).then_some(1)
     } else {
@@ -52,7 +52,8 @@ pub(super) fn place(
 }
 
 /// Whether a record is a write that can wait. In a topic that keeps several messages, later writes
-/// would overtake it.
+/// would overtake it. The key of a guard has the same bit as an urgent write.
 pub(super) fn may_postpone(record: &Record, values: &mut Values) -> bool {
-    key_of(record).is_some_and(|(key, name)| stamp_in(key) != GUARDED && !values.has_history(name))
+    key_of(record)
+        .is_some_and(|(key, name)| stamp_in(key) & URGENT == 0 && !values.has_history(name))
 }

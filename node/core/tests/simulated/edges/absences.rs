@@ -1,6 +1,8 @@
 //! An edge returns while the hub's values may be missing.
 
-use super::{A, HUB, World, split};
+use zmesh_core::core::Input;
+
+use super::{A, HUB, NOTHING, World, split};
 use crate::disks::Table;
 
 fn values(prefix: &str, value: &str) -> Vec<String> {
@@ -142,4 +144,28 @@ fn a_waiting_write_is_not_acked_by_the_successor_of_its_owner() {
     world.pass(5);
     let outbox = world.core(A).queues().queue(b"$zmesh.uplink values");
     assert_eq!(outbox.unwrap().ready, 30);
+}
+
+#[test]
+fn the_writes_of_an_edge_do_not_wait_if_it_drains_or_has_no_disk() {
+    for has_disk in [true, false] {
+        let mut world = World::apart(&[3, 0]);
+        world.sites[1].opens_disks.set(has_disk);
+        world.sites[1].start(Default::default());
+        world.pass(4);
+        world.connect(A, HUB);
+        world.pass(3);
+        world.cut(A);
+        write_all(&mut world, A, &values("v", "edge"));
+        _ = [HUB + 1, HUB + 2].map(|it| world.kill(it));
+        world.pass(3);
+        world.connect(A, HUB);
+        world.pass(3);
+        if has_disk {
+            assert_eq!(partial_get(&mut world, "v"), NOTHING);
+            world.mesh(A).input(A, Input::Leaving);
+            world.pass(3);
+        }
+        assert_eq!(partial_get(&mut world, "v"), values("v", "edge"));
+    }
 }

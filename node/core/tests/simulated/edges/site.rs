@@ -1,7 +1,7 @@
 //! One mesh: the hub or an edge. Topics that begin with `v` keep one value and with `h` three,
 //! `block` has that policy, and names that begin with `local` or `vlocal` stay at an edge.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -31,6 +31,8 @@ pub(super) struct Site {
     pub(super) wall: Time,
     pub(super) joining: BTreeSet<u64>,
     pub(super) are_disks_stuck: bool,
+    /// Whether the next node has a disk.
+    pub(super) opens_disks: Rc<Cell<bool>>,
     /// The rows and the clocks of the next node.
     next: Rc<RefCell<(Rows, Time, Time)>>,
 }
@@ -38,13 +40,16 @@ pub(super) struct Site {
 impl Site {
     pub(super) fn new(number: u64) -> Self {
         let next: Rc<RefCell<(Rows, Time, Time)>> = Rc::default();
-        let shared = Rc::clone(&next);
+        let opens_disks = Rc::new(Cell::new(true));
+        let (shared, has_disk) = (Rc::clone(&next), Rc::clone(&opens_disks));
         let mut mesh = Mesh::apart(0, START, move |me| {
             let (rows, now, wall) = shared.take();
             let mut core = Core::new(me, wide_limits(), now);
             core.handle(Input::Clock(wall), now);
             configure(&mut core, number, me.0 != 1000 * number + ODD, now);
-            core.open_disk(rows, now);
+            if has_disk.get() {
+                core.open_disk(rows, now);
+            }
             core
         });
         mesh.number_from(1000 * number + 1);
@@ -55,6 +60,7 @@ impl Site {
             wall,
             joining: BTreeSet::new(),
             are_disks_stuck: false,
+            opens_disks,
             next,
         }
     }

@@ -13,7 +13,7 @@ use crate::core::edges::terms::TOO_LARGE;
 use crate::mesh::Instance;
 use crate::settings::Right;
 use crate::wire::edges::clocks::Era;
-use crate::wire::edges::{DEFERRED, Failure, Frame, OutboxId, Terms};
+use crate::wire::edges::{DEFERRED, Failure, Frame, OutboxId, Terms, URGENT};
 
 /// How many writes may wait for the hub's answer.
 const WINDOW: usize = 2048;
@@ -236,7 +236,7 @@ impl Writes {
                 topic.postponed += 1;
                 self.postponed.push((time, write));
             } else {
-                self.transmit(stream, time, write);
+                self.transmit(context, stream, time, write);
             }
         }
     }
@@ -254,7 +254,7 @@ impl Writes {
             let loss = (topic.keep > 1).then_some(OVERTAKEN);
             match time < topic.taken {
                 true => self.end(context, &write, loss),
-                false => self.transmit(stream, time, write),
+                false => self.transmit(context, stream, time, write),
             }
         }
     }
@@ -276,9 +276,13 @@ impl Writes {
         }
     }
 
-    fn transmit(&mut self, stream: &mut Stream, time: u64, write: Write) {
-        stream.send(&Frame::Write(write.id, time, write.message.clone()));
+    fn transmit(&mut self, context: &Context<'_>, stream: &mut Stream, time: u64, write: Write) {
+        let can_wait = context.core.mesh().has_intact_disk() && !context.common.is_leaving;
         let topic = self.topics.get_mut(&write.name).expect("it has a write");
+        // A history is never deferred, and the hub recognises its resends by their stamps.
+        let is_urgent = !can_wait && topic.keep == 1;
+        let stamp = time.min(URGENT - 1) | if is_urgent { URGENT } else { 0 };
+        stream.send(&Frame::Write(write.id, stamp, write.message.clone()));
         (topic.sent, topic.is_known) = (topic.sent + 1, false);
         self.sent.insert(write.id, (time, write));
     }

@@ -17,7 +17,7 @@ use crate::mesh::{ClientId, Coverage, Time};
 use crate::names::is_reserved;
 use crate::settings::Right;
 use crate::wire::edges::guard::GUARDED;
-use crate::wire::edges::{DEFERRED, Frame, IF_LOST, OutboxId, encode, stamped_key};
+use crate::wire::edges::{DEFERRED, Frame, IF_LOST, OutboxId, URGENT, encode, stamped_key};
 
 /// No further write is taken while so many have no answer.
 const MAX_WRITES: usize = 4096;
@@ -134,7 +134,7 @@ impl Values {
         if self.writes.insert(id, digest).is_some() {
             return Err(Broken);
         }
-        if stamp != IF_LOST {
+        if stamp & !URGENT != IF_LOST {
             self.by_message.insert(digest, id);
         }
         let (topic, rest) = (span.topic(message), &message[span.topic_end as usize..]);
