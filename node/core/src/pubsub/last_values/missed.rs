@@ -161,10 +161,13 @@ impl Missed {
     #[inline]
     pub(crate) fn note_taken(&mut self, held: &Held, at: u64) {
         if !self.topics.is_empty() {
-            for_each_key(held, |key, _, _| {
-                if self.topics.get(&key).is_some_and(|gap| gap.at <= at) {
-                    self.remove(key);
+            for_each_key(held, |key, _, last| match self.topics.get_mut(&key) {
+                Some(gap) if gap.at <= at => self.remove(key),
+                // A value that was sent again is never dropped, so it can lie within a gap.
+                Some(gap) if !gap.is_open(at) => {
+                    gap.before = Some((!is_deletion(last)).then(|| Digest::of(last)));
                 }
+                _ => {}
             });
         }
     }
@@ -184,7 +187,7 @@ impl Missed {
 
     /// Keeps a message of a gap if it is a deletion.
     fn note_message(&mut self, key: Key, message: &[u8]) {
-        if matches!(item_at(message, 0, WIDEST), Ok(Item::Message(it)) if deletes(&it, message))
+        if is_deletion(message)
             && self.topics.contains_key(&key)
             && !self.deletions.contains_key(&key)
             && self.count.add(weight(message))
@@ -349,6 +352,10 @@ impl Count {
     }
 }
 
+fn is_deletion(message: &[u8]) -> bool {
+    matches!(item_at(message, 0, WIDEST), Ok(Item::Message(it)) if deletes(&it, message))
+}
+
 fn weight(deletion: &[u8]) -> usize {
     deletion.len().div_ceil(TOPIC_BYTES)
 }
@@ -371,7 +378,38 @@ pub(crate) fn for_each_key(held: &Held, mut each: impl FnMut(Key, &[u8], &[u8]))
 
 #[cfg(test)]
 mod tests {
+    use zmesh_zmtp::frames::message;
+
     use super::*;
+    use crate::pubsub::last_values::latest::Latest;
+    use crate::pubsub::last_values::stamps::Stamp;
+    use crate::pubsub::subscribers::held::{Kept, Memory};
+    use crate::pubsub::subscribers::queue::Segment;
+
+    #[test]
+    fn a_value_between_two_drops_counts_as_received() {
+        let mut latest = Latest::default();
+        latest.limit = usize::MAX;
+        let [first, refill, last] = [b"1", b"2", b"3"].map(|value| {
+            let bytes = message(&[&b"topic"[..], value]);
+            let replaced = latest.note_published(0, Stamp::default(), &bytes);
+            let segment = Segment {
+                bytes: bytes.into(),
+                messages: 1,
+            };
+            let partition = 0;
+            Held::new(segment, &Memory::default(), false).of(Some(Kept {
+                partition,
+                replaced,
+            }))
+        });
+        let (mut missed, key) = (Missed::default(), (0, Digest::of(b"topic")));
+        missed.note_dropped(&first, 0..3);
+        missed.note_dropped(&last, 2..3);
+        missed.note_taken(&refill, 1);
+        assert!(!missed.cancel(key, None, 3), "it lacks a deletion");
+        assert!(missed.cancel(key, Some(Digest::of(&refill.segment().bytes)), 3));
+    }
 
     #[test]
     fn beyond_the_limit_whole_partitions_are_remembered() {
