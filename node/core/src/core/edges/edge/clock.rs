@@ -17,7 +17,7 @@ use crate::wire::edges::clocks::{Era, Nanos, Readings, nanos, stamp_of};
 pub(super) const STEP: Nanos = Saturating(250_000_000);
 
 /// The widest bounds that a first round trip may leave. Each further one may leave so much more,
-/// because the line may just be slow.
+/// because the line may just be slow. Answers within this time count as one: they show a stall.
 const PRECISION: Nanos = Saturating(500_000_000);
 
 const SHARE_EVERY: Time = Time::from_secs(1);
@@ -40,7 +40,9 @@ pub(super) struct HubClock {
 pub(super) struct Probe {
     least: Nanos,
     most: Nanos,
+    /// The trips that count, and the uptime when the last of them ended.
     trips: u32,
+    counted_at: Nanos,
     /// The uptime when the last one began.
     sent: Nanos,
     /// See [`Era::since`].
@@ -56,6 +58,7 @@ impl Probe {
             least: reading - nanos(now),
             most: reading - sent,
             trips: 1,
+            counted_at: nanos(now),
             sent,
             since: since - since % Saturating(GRID.into()),
         }
@@ -66,8 +69,15 @@ impl Probe {
         if least <= most {
             (self.least, self.most) = (least, most);
         }
-        self.trips = earlier.trips.saturating_add(1);
+        (self.trips, self.counted_at) = match self.counted_at - earlier.counted_at >= PRECISION {
+            true => (earlier.trips.saturating_add(1), self.counted_at),
+            false => (earlier.trips, earlier.counted_at),
+        };
         self
+    }
+
+    fn is_precise(&self) -> bool {
+        self.most - self.least <= PRECISION * Saturating(self.trips.into())
     }
 }
 
@@ -147,8 +157,7 @@ impl HubClock {
         let holds = |(era, at): (Era, Nanos)| {
             (probe.least..=probe.most).contains(&era.start) && probe.since <= probe.least + at
         };
-        probe.most - probe.least <= PRECISION * Saturating(probe.trips.into())
-            || self.own(context).is_some_and(holds)
+        probe.is_precise() || self.own(context).is_some_and(holds)
     }
 
     pub(super) fn measure(&mut self, context: &mut Context<'_>, probe: &Probe) {
@@ -196,5 +205,28 @@ impl HubClock {
         let lead = self.uptimes.lead_of(context, era.node)?;
         (era.node, era.start) = (context.core.mesh().me().0, era.start + lead);
         Some((era, at - lead))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The number of answers that date writes, if a ping is sent and read each second.
+    fn answers_needed(arrival: fn(u64) -> u64) -> Option<usize> {
+        let mut probe: Option<Probe> = None;
+        let found = (0..12).position(|second| {
+            let [sent, now] = [second, arrival(second)].map(Time::from_secs);
+            let next = Probe::new(sent, now, sent.as_nanos() as u64, Time::ZERO);
+            probe = Some(probe.map_or(next, |it| next.after(it)));
+            probe.is_some_and(|it| it.is_precise())
+        });
+        found.map(|it| it + 1)
+    }
+
+    #[test]
+    fn a_slow_line_widens_the_tolerance_but_a_stall_does_not() {
+        assert_eq!(answers_needed(|sent| sent + 3), Some(6));
+        assert_eq!(answers_needed(|_| 13), None);
     }
 }
