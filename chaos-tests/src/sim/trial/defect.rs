@@ -64,7 +64,7 @@ impl Defect {
     /// The time in which all healthy nodes must have detected it, on a network without latency.
     pub fn bound(self) -> Time {
         Time::from_secs(match self {
-            Self::FailingDisk | Self::FullDisk => 12,
+            Self::FailingDisk => 12,
             Self::Flaps(_) | Self::NewAddress => 10,
             _ => 5,
         })

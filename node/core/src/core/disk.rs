@@ -62,6 +62,10 @@ impl Core {
         self.patterns.share_mesh(&mut self.context);
     }
 
+    pub(crate) fn is_disk_full(&self) -> bool {
+        (self.disk.storage.as_ref()).is_some_and(|it| it.lacks_room())
+    }
+
     /// Whether the disk is full, as it was before this node restarted. Waiting will not help then.
     pub(crate) fn is_disk_full_again(&self) -> bool {
         (self.disk.storage.as_ref()).is_some_and(|it| it.is_full_again())

@@ -19,6 +19,10 @@ const CANNOT_DIAL_AFTER: Time = Time::from_secs(6);
 /// not count, because a hand-off adds to the load.
 const DISK_FAILS_AFTER: Time = Time::from_secs(10);
 
+/// A full disk is not merely slow. Within this time, a batch is repeated twice with the space of
+/// finished tasks. Meanwhile, nothing is committed, so a power failure loses what has no ack yet.
+const DISK_FULL_AFTER: Time = Time::from_secs(3);
+
 /// After this much silence, the others may have continued without this node.
 const ABSENT_AFTER: Time = Time::from_secs(2);
 
@@ -112,7 +116,11 @@ impl Fitness {
         if lasts(unlinked_since, UNREACHABLE_AFTER) || lasts(dialing_since, CANNOT_DIAL_AFTER) {
             Some(Standby::Unreachable)
         } else {
-            let fails = lasts(core.disk_failing_since(), DISK_FAILS_AFTER);
+            let limit = match core.is_disk_full() {
+                true => DISK_FULL_AFTER,
+                false => DISK_FAILS_AFTER,
+            };
+            let fails = lasts(core.disk_failing_since(), limit);
             (fails || core.is_disk_full_again()).then_some(Standby::DiskFailing)
         }
     }

@@ -25,6 +25,7 @@ struct Node {
     /// Whether the link that it dials works.
     reaches: bool,
     syncs: bool,
+    is_writing: bool,
 }
 
 impl Node {
@@ -40,6 +41,7 @@ impl Node {
             hears: true,
             reaches: true,
             syncs: true,
+            is_writing: false,
         }
     }
 
@@ -85,11 +87,12 @@ impl Node {
         self.core.handle(Input::Timeout, now);
         while let Some(output) = self.core.poll_output() {
             if matches!(output, Output::Disk) {
-                self.core.take_batch(now);
+                self.is_writing = self.core.take_batch(now).is_some();
             }
         }
         if self.syncs {
             self.core.handle_synced(now);
+            self.is_writing = false;
         }
         let unused = |_: &Core| -> Connections { panic!("it does not drain") };
         while let Some(event) = self.life.poll(&mut self.core, unused, now) {
@@ -237,6 +240,22 @@ fn a_full_node_returns_only_with_more_room_or_less_data() {
         assert_eq!(node.pass(30), Some(DiskFailing));
         tell(&mut node, room, held);
         assert_eq!(node.pass(3), expected);
+    }
+}
+
+#[test]
+fn a_full_disk_yields_sooner_than_a_slow_one() {
+    for (is_full, expected) in [(true, Some(DiskFailing)), (false, None)] {
+        let mut node = beside_disk(true);
+        node.syncs = false;
+        while !node.is_writing {
+            node.pass(1);
+        }
+        if is_full {
+            node.core.handle_full(100 << 20, node.now).unwrap();
+        }
+        assert_eq!([node.pass(2), node.pass(1)], [None, expected]);
+        assert_eq!([node.pass(6), node.pass(1)], [expected, Some(DiskFailing)]);
     }
 }
 
