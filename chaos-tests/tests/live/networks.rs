@@ -126,6 +126,26 @@ fn a_link_returns_at_its_last_address_while_dns_is_down() {
 }
 
 #[test]
+fn an_edge_connects_if_each_round_trip_of_its_handshake_is_within_the_timeout() {
+    let hub = Mesh::start(1);
+    let path = Path {
+        delay: Duration::from_millis(200),
+        ..Path::default()
+    };
+    // The first answer takes 0.8 s, and the last one 1.2 s.
+    let relay = Relay::start(&hub.nodes[0].client, path);
+    let uplink = format!("{LOOPBACK}:{}", relay.port);
+    let edge = Mesh::start_with(1, &["--uplink", &uplink, "--handshake-timeout", "1s"]);
+    let context = zmq::Context::new();
+    let worker = connect(&context, zmq::DEALER, &[hub.nodes[0].endpoint()]);
+    worker.send_multipart(["$zmesh.work", "q", "1"], 0).unwrap();
+    let pusher = connect(&context, zmq::DEALER, &[edge.nodes[0].endpoint()]);
+    let push = ["$zmesh.push", "1", "q", "task"];
+    pusher.send_multipart(push, 0).unwrap();
+    assert_eq!(receive(&worker, TIMEOUT).unwrap().last().unwrap(), b"task");
+}
+
+#[test]
 fn a_named_subscriber_loses_nothing_where_the_system_reports_no_acks() {
     let release = tempfile::NamedTempFile::new().unwrap();
     fs::write(&release, "3.10.0\n").unwrap();

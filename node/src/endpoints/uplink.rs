@@ -1,11 +1,13 @@
 //! Keeps an edge connected to one of its hub's addresses, while this node is the one to connect.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::io::InspectReader;
 use zmesh_core::core::{ClientKind, UPLINK_ELECTION as CONTESTED, UPLINK_RESUMABLE};
 
 use super::connect::dial;
@@ -30,6 +32,11 @@ const LAST_CHANCE: Duration = Duration::from_secs(2);
 
 const OLDER_HUB: &str = "this port accepts no uplinks: use the hub's client port, and upgrade the \
                          hub if it is older than 0.2.0";
+
+const NO_ANSWER: &str = "no node answers: check that this is a client address, and on a slow line \
+                         raise handshake-timeout at the edge and the hub";
+
+const SLOW_LINE: &str = "the line is slow, so raise handshake-timeout at the edge and the hub";
 
 /// Runs until the node has drained.
 pub(crate) async fn keep_uplink(hub: Rc<Hub>) {
@@ -136,20 +143,26 @@ async fn open(hub: &Hub, address: &str, known: &mut Vec<SocketAddr>) -> Result<S
         server,
     });
     let (is_encrypted, properties) = (keys.is_some(), [(UPLINK, &b"1"[..])]);
-    let shaken = handshake::connect_with(&mut stream, "DEALER", &properties, keys);
-    let shaken = timeout(hub.limits.handshake_timeout, shaken).await;
-    let shaken =
-        shaken.map_err(|_| "no node answers: check that this is a client address".to_string())?;
-    let (remote, cipher, metadata) = shaken.map_err(|error| match error {
-        HandshakeError::Refused(why) => why,
-        _ if is_encrypted => format!(
-            "{error}: check uplink-server-key, and that the hub's clients include uplink-key"
-        ),
-        HandshakeError::Closed(_) => "the connection was closed: check the hub and any proxy, \
-            and if the hub has a key, set uplink-server-key"
-            .into(),
-        _ => format!("{error}: if the hub has a key, set uplink-server-key"),
-    })?;
+    let (limit, has_answered) = (hub.limits.handshake_timeout, Cell::new(false));
+    let (remote, cipher, metadata) = {
+        let note = |bytes: &[u8]| has_answered.set(has_answered.get() || !bytes.is_empty());
+        let mut stream = InspectReader::new(&mut stream, note);
+        let shaken = handshake::connect_with(&mut stream, "DEALER", &properties, keys);
+        let mut shaken = std::pin::pin!(shaken);
+        match timeout(limit, &mut shaken).await {
+            Ok(shaken) => shaken.map_err(|error| explain(error, is_encrypted))?,
+            Err(_) if !has_answered.get() => return Err(NO_ANSWER.into()),
+            // A node answers, and the handshake needs up to two more round trips.
+            Err(_) => match timeout(limit.saturating_mul(2), shaken).await {
+                Ok(Ok(shaken)) => shaken,
+                Ok(Err(error @ HandshakeError::Closed(_))) => {
+                    return Err(format!("{SLOW_LINE} ({})", explain(error, is_encrypted)));
+                }
+                Ok(Err(error)) => return Err(explain(error, is_encrypted)),
+                Err(_) => return Err(SLOW_LINE.into()),
+            },
+        }
+    };
     property_of(&metadata, UPLINK).ok_or(OLDER_HUB)?;
     if !holds(hub) {
         return Err("another node of this edge has taken over".into());
@@ -166,4 +179,17 @@ async fn open(hub: &Hub, address: &str, known: &mut Vec<SocketAddr>) -> Result<S
         web: None,
         successor: None,
     })
+}
+
+fn explain(error: HandshakeError, is_encrypted: bool) -> String {
+    match error {
+        HandshakeError::Refused(why) => why,
+        _ if is_encrypted => format!(
+            "{error}: check uplink-server-key, and that the hub's clients include uplink-key"
+        ),
+        HandshakeError::Closed(_) => "the connection was closed: check the hub and any proxy, \
+            and if the hub has a key, set uplink-server-key"
+            .into(),
+        _ => format!("{error}: if the hub has a key, set uplink-server-key"),
+    }
 }
