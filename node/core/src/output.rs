@@ -209,6 +209,8 @@ pub enum PublishError {
     Full,
     /// Refused: it is a value, and may have waited while the node was paused.
     Paused,
+    /// Refused: no member has told this node its rules, so it could ack a value without storing it.
+    Unlinked,
 }
 
 /// What a node did with a trace message.

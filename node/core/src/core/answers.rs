@@ -56,6 +56,11 @@ pub(super) fn notify_unpublished(
             "this node was paused, so the value may be outdated: unless another node has acked \
              it, send it again with the same id",
         ),
+        PublishError::Unlinked => (
+            "busy",
+            "no other node has reached this one yet, so it knows neither their subscribers nor \
+             their rules: publish at another node, and check the link ports with `zmesh doctor`",
+        ),
         PublishError::GroupFull => (
             "busy",
             "a group that wants the message does not keep up and has no room for more; the \

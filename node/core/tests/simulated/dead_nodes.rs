@@ -2,6 +2,7 @@
 
 mod draining;
 mod revived;
+mod unlinked;
 
 use std::collections::BTreeSet;
 

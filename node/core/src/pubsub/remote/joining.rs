@@ -44,6 +44,11 @@ impl Joining {
     /// The node has joined. Some members may not have answered.
     pub(crate) fn handle_joined(&mut self, context: &mut Context) {
         context.has_joined = true;
+        let is_greeted = context
+            .peers
+            .iter()
+            .any(|it| it.traffic.interest.is_known());
+        context.is_stranger = !is_greeted && context.peers.awaited().next().is_some();
         for peer in context.peers.iter_mut() {
             if peer.is_member() && !peer.traffic.interest.is_known() {
                 peer.traffic.answers.is_missing = true;
