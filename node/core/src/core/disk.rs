@@ -62,8 +62,9 @@ impl Core {
         self.patterns.share_mesh(&mut self.context);
     }
 
-    pub(crate) fn is_disk_full(&self) -> bool {
-        (self.disk.storage.as_ref()).is_some_and(|it| it.lacks_room())
+    /// Whether the disk is full, and retries have not helped.
+    pub(crate) fn disk_stays_full(&self) -> bool {
+        (self.disk.storage.as_ref()).is_some_and(|it| it.stays_full())
     }
 
     /// Whether the disk is full, as it was before this node restarted. Waiting will not help then.

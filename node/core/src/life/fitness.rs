@@ -19,8 +19,8 @@ const CANNOT_DIAL_AFTER: Time = Time::from_secs(6);
 /// not count, because a hand-off adds to the load.
 const DISK_FAILS_AFTER: Time = Time::from_secs(10);
 
-/// A full disk is not merely slow. Within this time, a batch is repeated twice with the space of
-/// finished tasks. Meanwhile, nothing is committed, so a power failure loses what has no ack yet.
+/// A disk that stays full is not merely slow. Until the hand-off, nothing is committed, so a power
+/// failure loses what has no ack yet.
 const DISK_FULL_AFTER: Time = Time::from_secs(3);
 
 /// After this much silence, the others may have continued without this node.
@@ -116,7 +116,7 @@ impl Fitness {
         if lasts(unlinked_since, UNREACHABLE_AFTER) || lasts(dialing_since, CANNOT_DIAL_AFTER) {
             Some(Standby::Unreachable)
         } else {
-            let limit = match core.is_disk_full() {
+            let limit = match core.disk_stays_full() {
                 true => DISK_FULL_AFTER,
                 false => DISK_FAILS_AFTER,
             };

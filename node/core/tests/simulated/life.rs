@@ -244,17 +244,21 @@ fn a_full_node_returns_only_with_more_room_or_less_data() {
 }
 
 #[test]
-fn a_full_disk_yields_sooner_than_a_slow_one() {
-    for (is_full, expected) in [(true, Some(DiskFailing)), (false, None)] {
+fn a_disk_that_stays_full_yields_sooner_than_a_slow_one() {
+    // After a single refusal, the disk may still be compacting its file.
+    for (refusals, expected) in [(3, Some(DiskFailing)), (1, None), (0, None)] {
         let mut node = beside_disk(true);
         node.syncs = false;
         while !node.is_writing {
             node.pass(1);
         }
-        if is_full {
-            node.core.handle_full(100 << 20, node.now).unwrap();
-        }
-        assert_eq!([node.pass(2), node.pass(1)], [None, expected]);
+        let states = [0, 1, 2].map(|second| {
+            if second < refusals {
+                node.core.handle_full(100 << 20, node.now).unwrap();
+            }
+            node.pass(1)
+        });
+        assert_eq!(states, [None, None, expected]);
         assert_eq!([node.pass(6), node.pass(1)], [expected, Some(DiskFailing)]);
     }
 }

@@ -10,10 +10,15 @@ use crate::mesh::{Instance, Mesh, Time};
 /// Less growth than this is filled by a single pusher at once.
 const MIN_GROWTH_BYTES: u64 = 4 << 20;
 
+/// A batch that does not fit is repeated every second, with the space of finished tasks.
+const CONFIRMED_AFTER: Time = Time::from_secs(2);
+
 /// Invariant: `peak_bytes` is the highest sum of `held` so far.
 #[derive(Debug)]
 pub(super) struct Shortage {
     since: Time,
+    /// When the disk first and last reported that the batch does not fit.
+    refusals: (Time, Time),
     /// The space that the node had when its disk was full, and that it has now.
     full_at_bytes: u64,
     room_bytes: u64,
@@ -23,9 +28,10 @@ pub(super) struct Shortage {
 }
 
 impl Shortage {
-    pub(super) fn new(since: Time, room_bytes: u64) -> Self {
+    pub(super) fn new(since: Time, room_bytes: u64, now: Time) -> Self {
         Self {
             since,
+            refusals: (now, now),
             full_at_bytes: room_bytes,
             room_bytes,
             held: BTreeMap::new(),
@@ -35,6 +41,15 @@ impl Shortage {
 
     pub(super) fn since(&self) -> Time {
         self.since
+    }
+
+    pub(super) fn note_refusal(&mut self, now: Time) {
+        self.refusals.1 = now;
+    }
+
+    /// Whether retries have failed, too. One that is still compacting the file may succeed.
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.refusals.1 >= self.refusals.0 + CONFIRMED_AFTER
     }
 
     pub(super) fn full_at_bytes(&self) -> u64 {

@@ -110,6 +110,10 @@ impl Storage {
         self.shortage.is_some()
     }
 
+    pub(super) fn stays_full(&self) -> bool {
+        self.shortage.as_ref().is_some_and(Shortage::is_confirmed)
+    }
+
     pub(super) fn is_full_again(&self) -> bool {
         self.lacks_room() && self.was_full_at_bytes.is_some()
     }
@@ -188,7 +192,8 @@ impl Storage {
             return None;
         };
         self.shortage
-            .get_or_insert_with(|| Shortage::new(since, room_bytes));
+            .get_or_insert_with(|| Shortage::new(since, room_bytes, context.now))
+            .note_refusal(context.now);
         Some(self.take_changes(context, patterns, horizon))
     }
 
