@@ -36,7 +36,11 @@ const OLDER_HUB: &str = "this port accepts no uplinks: use the hub's client port
 const NO_ANSWER: &str = "no node answers: check that this is a client address, and on a slow line \
                          raise handshake-timeout at the edge and the hub";
 
-const SLOW_LINE: &str = "the line is slow, so raise handshake-timeout at the edge and the hub";
+const TOO_SLOW: &str = "the handshake took too long: on a slow line, raise handshake-timeout at \
+                        the edge and the hub";
+
+/// By default, a hub closes the connection if the handshake takes this long.
+const HUB_GIVES_UP: Duration = Duration::from_secs(5);
 
 /// Runs until the node has drained.
 pub(crate) async fn keep_uplink(hub: Rc<Hub>) {
@@ -149,18 +153,18 @@ async fn open(hub: &Hub, address: &str, known: &mut Vec<SocketAddr>) -> Result<S
         let mut stream = InspectReader::new(&mut stream, note);
         let shaken = handshake::connect_with(&mut stream, "DEALER", &properties, keys);
         let mut shaken = std::pin::pin!(shaken);
-        match timeout(limit, &mut shaken).await {
+        let (began, mut result) = (Instant::now(), timeout(limit, &mut shaken).await);
+        if result.is_err() && has_answered.get() {
+            // The handshake needs up to two more round trips.
+            result = timeout(limit.saturating_mul(2), shaken).await;
+        }
+        match result {
+            Ok(Err(error @ HandshakeError::Closed(_))) if began.elapsed() >= HUB_GIVES_UP => {
+                return Err(format!("{TOO_SLOW} ({})", explain(error, is_encrypted)));
+            }
             Ok(shaken) => shaken.map_err(|error| explain(error, is_encrypted))?,
-            Err(_) if !has_answered.get() => return Err(NO_ANSWER.into()),
-            // A node answers, and the handshake needs up to two more round trips.
-            Err(_) => match timeout(limit.saturating_mul(2), shaken).await {
-                Ok(Ok(shaken)) => shaken,
-                Ok(Err(error @ HandshakeError::Closed(_))) => {
-                    return Err(format!("{SLOW_LINE} ({})", explain(error, is_encrypted)));
-                }
-                Ok(Err(error)) => return Err(explain(error, is_encrypted)),
-                Err(_) => return Err(SLOW_LINE.into()),
-            },
+            Err(_) if has_answered.get() => return Err(TOO_SLOW.into()),
+            Err(_) => return Err(NO_ANSWER.into()),
         }
     };
     property_of(&metadata, UPLINK).ok_or(OLDER_HUB)?;
