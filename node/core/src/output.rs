@@ -210,7 +210,7 @@ pub enum PublishError {
     /// Refused: it is a value, and may have waited while the node was paused.
     Paused,
     /// Refused: no member has told this node its rules, so it could ack a value without storing it.
-    Unlinked,
+    LacksRules,
 }
 
 /// What a node did with a trace message.

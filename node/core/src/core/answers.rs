@@ -56,7 +56,7 @@ pub(super) fn notify_unpublished(
             "this node was paused, so the value may be outdated: unless another node has acked \
              it, send it again with the same id",
         ),
-        PublishError::Unlinked => (
+        PublishError::LacksRules => (
             "busy",
             "no other node has reached this one yet, so it knows neither their subscribers nor \
              their rules: publish at another node, and check the link ports with `zmesh doctor`",

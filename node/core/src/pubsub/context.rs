@@ -54,7 +54,7 @@ pub(super) struct Context {
     /// This node has joined the mesh.
     pub(super) has_joined: bool,
     /// It has joined without a greeting, although members were alive, and has got none since.
-    pub(super) is_stranger: bool,
+    pub(super) lacks_rules: bool,
     pub(super) ring: Arc<Ring>,
     pub(super) peers: Peers,
     /// Matches topics with nodes, including this one.
@@ -90,7 +90,7 @@ impl Context {
             now,
             next_tick: now + TICK,
             has_joined: false,
-            is_stranger: false,
+            lacks_rules: false,
             ring: Arc::clone(mesh.ring()),
             peers: Peers::new(),
             nodes: PrefixIndex::default(),

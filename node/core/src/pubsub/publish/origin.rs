@@ -179,11 +179,11 @@ impl Origin {
             Some(PublishError::Leaving)
         } else if context.now < self.stale_until && is_kept(Self::stream_of(context, &topic)) {
             Some(PublishError::Paused)
-        } else if context.is_stranger
+        } else if context.lacks_rules
             && !context.mesh.live().is_empty()
             && !is_kept(Self::stream_of(context, &topic))
         {
-            Some(PublishError::Unlinked)
+            Some(PublishError::LacksRules)
         } else if acked.is_full_for(context, &topic, rest.len(), of_topic) {
             Some(PublishError::Full)
         } else {

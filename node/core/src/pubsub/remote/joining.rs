@@ -48,7 +48,7 @@ impl Joining {
             .peers
             .iter()
             .any(|it| it.traffic.interest.is_known());
-        context.is_stranger = !is_greeted && context.peers.awaited().next().is_some();
+        context.lacks_rules = !is_greeted && context.peers.awaited().next().is_some();
         for peer in context.peers.iter_mut() {
             if peer.is_member() && !peer.traffic.interest.is_known() {
                 peer.traffic.answers.is_missing = true;

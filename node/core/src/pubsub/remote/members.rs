@@ -415,7 +415,7 @@ impl Members {
         if !knows {
             traffic.due.queue_greeting();
         }
-        context.is_stranger = false;
+        context.lacks_rules = false;
         context.refresh.handle_session(instance, &context.ring);
         context.catching_up.handle_session(instance);
         context.outputs.push_back(Output::Link(instance));
