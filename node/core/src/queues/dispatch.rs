@@ -82,7 +82,7 @@ impl Queues {
             Message::Relayed(relayed) => workers.handle_relayed(context, from, relayed),
             Message::Job(job) => self.dispatch_job(from, job),
             Message::AskFinished { queue } => self.owner.tell_finished(context, from, &queue),
-            Message::FinishedIds { queue, ids } => self.handle_finished(&queue, &ids),
+            Message::FinishedIds { queue, ids } => self.handle_finished(&queue, ids),
             Message::Park => context.parked.require(),
         }
     }
@@ -92,11 +92,12 @@ impl Queues {
         self.owner.promote(&mut self.context, unlisted);
     }
 
-    fn handle_finished(&mut self, queue: &Bytes, ids: &[FinishedIds]) {
+    fn handle_finished(&mut self, queue: &Bytes, ids: Vec<FinishedIds>) {
         let (parked, now) = (&mut self.context.parked, self.context.now);
         if let Some(journal) = &mut self.context.journal {
-            parked.handle_finished(journal, queue, ids, now);
+            parked.handle_finished(journal, queue, &ids, now);
         }
+        self.owner.handle_finished(&mut self.context, queue, ids);
     }
 
     fn dispatch_job(&mut self, from: Instance, job: Job) {

@@ -366,7 +366,7 @@ pub enum Message {
     },
     /// Reports of progress, and the search for tasks.
     Job(Job),
-    /// Node with parked tasks → owner: asks for [`Message::FinishedIds`].
+    /// Node with parked tasks or a waiting hand-off → owner: asks for [`Message::FinishedIds`].
     AskFinished {
         /// The queue.
         #[bincode(with_serde)]

@@ -5,9 +5,9 @@ use bytes::Bytes;
 use super::QueueOwner;
 use crate::mesh::Instance;
 use crate::queues::context::Context;
-use crate::queues::copy::Store;
+use crate::queues::copy::{Finished, Store};
 use crate::queues::replica::{Replica, Replicas};
-use crate::wire::queues::{Message, Piece};
+use crate::wire::queues::{FinishedIds, Message, Piece};
 
 impl QueueOwner {
     /// A former owner hands off a piece of a queue.
@@ -117,7 +117,26 @@ impl QueueOwner {
         self.queues.handle_linked_back(context, peer);
     }
 
-    /// A node with parked tasks asks which are finished.
+    /// The owner of a queue has sent its finished ids. A copy that is being handed off drops these
+    /// tasks without waiting for the ack.
+    pub(in crate::queues) fn handle_finished(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        ids: Vec<FinishedIds>,
+    ) {
+        let Some(copy) = self.copy_of(queue).filter(|_| !context.owns(queue)) else {
+            return;
+        };
+        let mut finished = Finished::default();
+        ids.iter().for_each(|it| finished.merge(it, context.now));
+        if copy.store.iter().any(|(id, _)| finished.contains(id)) {
+            self.merge(context, queue, [Piece::of_finished(ids)]);
+            self.advance(context, queue);
+        }
+    }
+
+    /// A node with parked tasks or a waiting hand-off asks which tasks are finished.
     pub(in crate::queues) fn tell_finished(
         &self,
         context: &mut Context,

@@ -3,7 +3,7 @@
 use zmesh_core::core::{Input, Rules};
 use zmesh_core::settings::TopicRule;
 
-use super::{CLIENT, Stored};
+use super::{CLIENT, Stored, Table};
 use crate::support::{plain_rules, wide_limits};
 
 /// A task and a value end while newer ones do not fit.
@@ -126,4 +126,22 @@ fn a_lower_keep_frees_a_full_disk() {
     let node = stored.restart(1);
     assert_eq!(stored.mesh.nodes[&node].kept().stats().messages, 1);
     assert_eq!(stored.state(node).1, ["$zmesh.value v 3"]);
+}
+
+/// A former owner forgets its tasks only after a sync, for which full disks need their room.
+#[test]
+fn finished_tasks_leave_full_disks_although_their_hand_off_waits() {
+    let (mut stored, queues) = (Stored::new(2), ["a", "b", "c", "d", "e", "f", "g", "h"]);
+    for queue in queues {
+        stored.send(1, &["$zmesh.push", queue, queue, "task"]);
+    }
+    stored.is_full = true;
+    stored.send(1, &["$zmesh.publish", "1", "v", "too much"]);
+    let node = stored.start(Table::new());
+    for queue in queues {
+        let task = stored.send(node, &["$zmesh.work", queue, "1"]).remove(0);
+        stored.send(node, &["$zmesh.done", task.split(' ').next().unwrap()]);
+    }
+    stored.pass(3);
+    assert_eq!(tasks_on_each_disk(stored), [0; 3]);
 }

@@ -17,6 +17,10 @@ use crate::wire::queues::{AGAIN, Change, Message, TaskId};
 const REPEAT_AFTER: Time = Time::from_secs(5);
 const MAX_REPEAT_AFTER: Time = Time::from_secs(80);
 
+/// How often a hand-off that waits for disks asks which tasks are finished. Full disks can only
+/// sync it once all copies have dropped these.
+const ASK_EVERY: Time = Time::from_secs(2);
+
 /// How far a queue has moved to another owner.
 ///
 /// **Invariant:** a task is only forgotten when the next owner has acked its piece. If a hand-off
@@ -48,6 +52,7 @@ struct Transfer {
     /// When the last piece was sent or acked, and for how long the next ack may be missing.
     progress_at: Time,
     patience: Time,
+    asked_at: Time,
 }
 
 impl Handoff {
@@ -86,6 +91,12 @@ impl Handoff {
                 if context.outbox.is_handing_off(to) || context.mesh.is_unreachable() {
                     transfer.progress_at = now;
                 }
+                let is_waiting = now >= transfer.progress_at.max(transfer.asked_at) + ASK_EVERY;
+                if is_waiting && context.mesh.knows_disks() && copy.store().len() > 0 {
+                    transfer.asked_at = now;
+                    let queue = copy.name().clone();
+                    context.send(to, Message::AskFinished { queue });
+                }
                 if now < transfer.progress_at + transfer.patience {
                     return;
                 }
@@ -103,6 +114,7 @@ impl Handoff {
                 pieces: send_pieces(context, copy, to),
                 progress_at: now,
                 patience,
+                asked_at: now,
             });
         }
     }
