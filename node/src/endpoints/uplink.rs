@@ -159,8 +159,8 @@ async fn open(hub: &Hub, address: &str, known: &mut Vec<SocketAddr>) -> Result<S
             result = timeout(limit.saturating_mul(2), shaken).await;
         }
         match result {
-            Ok(Err(error @ HandshakeError::Closed(_))) if began.elapsed() >= HUB_GIVES_UP => {
-                return Err(format!("{TOO_SLOW} ({})", explain(error, is_encrypted)));
+            Ok(Err(HandshakeError::Closed(_))) if began.elapsed() >= HUB_GIVES_UP => {
+                return Err(format!("{TOO_SLOW}, or else check the keys and any proxy"));
             }
             Ok(shaken) => shaken.map_err(|error| explain(error, is_encrypted))?,
             Err(_) if has_answered.get() => return Err(TOO_SLOW.into()),
