@@ -64,13 +64,22 @@ fn a_node_that_restarts_on_a_full_disk_hands_off_at_once() {
     let (mut mesh, host) = (Mesh::start(3, 3), HostId(2));
     mesh.0.limit_disk(host, Some(isize::MIN));
     let client = mesh.send_without_acks(FIRST, "$zmesh.push", "first");
-    mesh.run(5.0);
-    assert!(mesh.0.receive(client).len() < NAMES);
+    mesh.run(2.5);
+    let acked = mesh.0.receive(client).len();
+    assert!(acked < NAMES);
+    mesh.run(2.5);
+    assert_eq!(acked + mesh.0.receive(client).len(), NAMES);
     mesh.run(15.0);
     mesh.0.kill(mesh.0.process_at(host).unwrap());
     mesh.0.start(host, false);
-    mesh.run(2.0);
-    mesh.send_to_all("$zmesh.push", "second");
+    // No push waits for the 3 s of the first hand-off.
+    for round in 0..6 {
+        let client = mesh.send_without_acks(FIRST, "$zmesh.push", &round.to_string());
+        mesh.run(1.5);
+        let answers = mesh.0.receive(client);
+        let acks = answers.iter().filter(|it| it[0] == "$zmesh.pushed");
+        assert_eq!(acks.count(), NAMES, "round {round}");
+    }
 }
 
 /// A round trip takes as long as a writer needs to use up its budget, so origins accumulate values.
