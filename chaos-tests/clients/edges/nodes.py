@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import subprocess
 import tempfile
 import time
@@ -103,6 +104,14 @@ class Node:
         self.process = self.lab.start(*self.command, stdout=subprocess.PIPE)
         ready = dict(it.split("=") for it in output(self.process).readline().split()[1:])
         self.address, self.gossip = ready["client"], ready["gossip"]
+
+    def pause(self) -> None:
+        self.process.send_signal(signal.SIGSTOP)
+        # On a busy machine, threads keep running until one of them handles the signal.
+        os.waitpid(self.process.pid, os.WUNTRACED)
+
+    def resume(self) -> None:
+        self.process.send_signal(signal.SIGCONT)
 
     def kill(self) -> None:
         self.process.kill()

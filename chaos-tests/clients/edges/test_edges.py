@@ -42,7 +42,7 @@ def test_the_backlog_survives_a_kill_and_moves_to_the_next_address(lab: Lab) -> 
     name = until(lambda: edge.uplink()["hub_node"])
     until(lambda: "$zmesh.uplink rules" in edge.run("queues"))
     other, used = sorted(hub, key=lambda it: it.name == name)
-    used.process.send_signal(signal.SIGSTOP)
+    used.pause()
     dealer = edge.socket()
     for number in range(5):
         assert dealer.ask(f"$zmesh.push {number} jobs {number}") == f"$zmesh.pushed {number}"
@@ -139,22 +139,22 @@ def test_a_backup_of_an_edge_has_its_backlog_and_the_rules(lab: Lab) -> None:
     edge.run("backup", "edge.zmesh")
     edge.kill()
     hub = Node(lab, "hub", *RULES)
-    hub.process.send_signal(signal.SIGSTOP)
+    hub.pause()
     edge = Node(lab, "edge", uplink([hub]), "--data-dir=new")
     # The first restore brings the rules, which the values need.
     until(lambda: edge.run("restore", "edge.zmesh") and edge.values("v1")[:-1] == ["v1 1"])
-    hub.process.send_signal(signal.SIGCONT)
+    hub.resume()
     assert hub.socket(zmq.PULL, "work:jobs").receive() == "task"
     until(lambda: hub.values("v")[:-1] == ["v1 1"])
 
 
 def test_a_drain_without_a_disk_waits_for_the_hub(lab: Lab) -> None:
     hub = Node(lab, "hub")
-    hub.process.send_signal(signal.SIGSTOP)
+    hub.pause()
     edge = Node(lab, "edge", uplink([hub]), "--drain-timeout=2m")
     assert edge.socket().ask("$zmesh.push 1 jobs task") == "$zmesh.pushed 1"
     edge.process.terminate()
     until(lambda: edge.uplink()["last_error"], 1)
-    hub.process.send_signal(signal.SIGCONT)
+    hub.resume()
     assert hub.socket(zmq.PULL, "work:jobs").receive() == "task"
     assert edge.process.wait(TIMEOUT) == 0

@@ -4,6 +4,7 @@ import json
 import os
 import queue
 import re
+import signal
 import subprocess
 import sys
 import threading
@@ -41,6 +42,14 @@ class Program:
 
     def line(self):
         return self.lines.get(timeout=TIMEOUT)
+
+    def pause(self):
+        self.process.send_signal(signal.SIGSTOP)
+        # On a busy machine, threads keep running until one of them handles the signal.
+        os.waitpid(self.process.pid, os.WUNTRACED)
+
+    def resume(self):
+        self.process.send_signal(signal.SIGCONT)
 
     def kill(self):
         self.process.kill()

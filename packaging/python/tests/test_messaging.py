@@ -2,7 +2,6 @@
 
 import asyncio
 import queue
-import signal
 import subprocess
 import threading
 from collections.abc import Callable
@@ -108,11 +107,11 @@ def test_the_state_and_unacked_publishing_follow_a_failover(mesh: Mesh) -> None:
 
 def test_each_operation_has_its_own_timeout(mesh: Mesh) -> None:
     with pyzmesh.Client(mesh.start(1)) as client:
-        mesh.nodes["a"].process.send_signal(signal.SIGSTOP)
+        mesh.nodes["a"].pause()
         for operation in operations(client):
             with pytest.raises(pyzmesh.Timeout, match=r"0\.05 s"):
                 operation(timeout=0.05)
-        mesh.nodes["a"].process.send_signal(signal.SIGCONT)
+        mesh.nodes["a"].resume()
         client.push("a")
     assert mesh.queue("a")["ready"] == 1
 
