@@ -16,6 +16,7 @@ mod name_conflict;
 mod probe;
 mod receive;
 mod reconnect;
+mod rules;
 mod strangers;
 pub(crate) mod suspicion;
 mod sync;

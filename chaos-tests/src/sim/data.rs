@@ -314,6 +314,7 @@ impl Data {
                     outside.watch.note_joined(self.process);
                 }
                 Some(Event::Role { new, .. }) => gossiper.machine.set_role(new, now),
+                Some(Event::Rules) => gossiper.machine.set_rules(self.life.rules(), now),
                 Some(Event::Ready) => self.phase = Phase::Ready,
                 Some(Event::Drain(Act::AnnounceHandOff)) => gossiper.machine.set_handed_off(now),
                 Some(Event::Drain(Act::Withdraw)) => self.withdrawn = true,

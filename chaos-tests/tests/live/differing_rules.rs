@@ -1,10 +1,12 @@
 //! Nodes whose rules differ lose no values, and the tools name the setting and the nodes.
 #![cfg(target_os = "linux")]
 
+use std::net::TcpListener;
 use std::process::Command;
 
 use chaos_tests::live::browser::Browser;
-use chaos_tests::live::options::zmesh;
+use chaos_tests::live::mesh::new_cluster;
+use chaos_tests::live::options::{Options, own_host, zmesh};
 use chaos_tests::live::running::Program;
 use chaos_tests::live::socket::{connect, receive};
 use chaos_tests::live::wait::{self, TIMEOUT};
@@ -78,6 +80,23 @@ fn values_survive_while_the_only_node_with_the_rule_restarts() {
     mesh.nodes[2].restart();
     mesh.nodes[0].logged("settings no longer differ");
     assert_ne!(run(&mesh.nodes[0], &["get", "STATE."]).0, Some(0));
+}
+
+#[test]
+fn a_node_that_no_link_reaches_gets_the_rule_by_gossip() {
+    let (cluster, host) = (new_cluster(), own_host());
+    let [client, gossip, silent] = [(); 3].map(|()| TcpListener::bind((&*host, 0)).unwrap());
+    let [client, gossip] = [client, gossip].map(|it| it.local_addr().unwrap().port());
+    let link = silent.local_addr().unwrap().port();
+    let ports = format!("--advertise={host}:{client},{gossip},{link}");
+    let options = Options::new("closed", &cluster).at(&host, [client, gossip, 0]);
+    let closed = Node::start(options.flags(&[&ports]));
+    let options = Options::new("ruled", &cluster).seed(&closed.gossip);
+    let mut ruled = Node::spawn(options.flags(&RULE));
+    closed.logged("1 at ruled, 0 at closed; 1 applies");
+    ruled.kill();
+    publish(&closed);
+    assert_eq!(values(&closed), TOPICS);
 }
 
 #[test]

@@ -199,3 +199,16 @@ fn a_node_that_leaves_keeps_its_record_when_its_table_is_full() {
     assert_eq!(net.node(0).machine.me().state, State::Left);
     assert_eq!(net.node(0).state_of("n3"), None, "there is no room");
 }
+
+#[test]
+fn rules_spread_unless_they_would_block_other_updates() {
+    let mut net = Network::started(13, 3);
+    for (given, expected) in [(800, 800), (1000, 0), (10, 10), (100_000, 0)] {
+        net.with(0, |machine, now| machine.set_rules(&vec![1; given], now));
+        net.run(secs(2));
+        for node in net.nodes.values() {
+            assert_eq!(node.record_of("n0").unwrap().rules().len(), expected);
+        }
+    }
+    assert!(net.agree(3));
+}

@@ -47,6 +47,8 @@ pub enum Event {
     Ready,
     /// A step of the drain has ended.
     Drain(Act),
+    /// Announce [`Life::rules`] by gossip.
+    Rules,
 }
 
 #[derive(Debug)]
@@ -72,6 +74,8 @@ pub struct Life {
     fitness: Fitness,
     /// The last role that was announced.
     role: Role,
+    /// The last rules that were announced.
+    rules: Vec<u8>,
     check_at: Time,
 }
 
@@ -83,6 +87,7 @@ impl Life {
             members: None,
             fitness: Fitness::new(is_weightless),
             role: Role::default(),
+            rules: Vec::new(),
             check_at: Time::ZERO,
         }
     }
@@ -125,7 +130,8 @@ impl Life {
         if now < self.check_at {
             return None;
         }
-        let event = self.judge(core, now).or_else(|| match &mut self.phase {
+        let news = self.judge(core, now).or_else(|| self.review_rules(core));
+        let event = news.or_else(|| match &mut self.phase {
             Phase::Draining(drain) => {
                 let (members, connections) = (self.members.as_ref(), connections(core));
                 let act = drain.advance(core, members, connections, now);
@@ -139,6 +145,11 @@ impl Life {
             (_, None) => now + CHANGING_EVERY,
         };
         event
+    }
+
+    /// The rules for this node's gossip record. They are empty while links reach all members.
+    pub fn rules(&self) -> &[u8] {
+        &self.rules
     }
 
     /// What a draining node waits for, as text.
@@ -163,6 +174,13 @@ impl Life {
         }
         let old = std::mem::replace(&mut self.role, new);
         (old != new).then_some(Event::Role { old, new })
+    }
+
+    fn review_rules(&mut self, core: &Core) -> Option<Event> {
+        let others = self.members.as_ref()?.others();
+        let unlinked = others.filter(|it| !core.mesh().is_linked(*it));
+        let old = std::mem::replace(&mut self.rules, core.rules().to_gossiped(unlinked));
+        (old != self.rules).then_some(Event::Rules)
     }
 
     fn join(&mut self, core: &mut Core, now: Time) -> Option<Event> {

@@ -158,8 +158,10 @@ impl Mesh {
     fn note_record(&mut self, record: &[u8], now: Time) {
         let record = Member::decode(record).ok().map(Arc::new);
         let changes = |old: &Member, new: &Member| {
-            let role = (new.ready, &new.fields) != (old.ready, &old.fields);
-            u64::from(role) + u64::from(new.leaving != old.leaving)
+            let role = |it: &Member| (it.ready, it.role().reason, it.role().returns);
+            u64::from(role(new) != role(old))
+                + u64::from(new.rules() != old.rules())
+                + u64::from(new.leaving != old.leaving)
         };
         if let Some((old, new)) = self.record.as_ref().zip(record.as_ref())
             && new.incarnation > old.incarnation + changes(old, new)

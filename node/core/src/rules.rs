@@ -1,12 +1,14 @@
 //! The rules of all members, so that differing rules destroy nothing.
 //!
-//! Members tell each other their rules, before any other message. Each node applies the merge of
-//! all topic rules that it knows (`merge`), and can name the settings that differ (`differences`).
+//! Members tell each other their rules, before any other message, or by gossip if links fail
+//! (`gossiped`). Each node applies the merge of all topic rules that it knows (`merge`), and can
+//! name the settings that differ (`differences`).
 //!
 //! The rules of an absent member still count for a while, because it may be restarting. Nodes
 //! relay them to each other, and the newest version of a member's rules wins.
 
 mod differences;
+mod gossiped;
 mod merge;
 mod stored;
 
@@ -44,6 +46,9 @@ pub struct MeshRules {
     others: BTreeMap<Id, Known>,
     /// For each session, the members whose rules the peer still has to get.
     due: BTreeMap<Instance, Due>,
+    /// The live processes whose gossip records have their rules. These must not expire, even if
+    /// the process counts as dead for lack of links.
+    gossiping: BTreeSet<Instance>,
     /// The merge of all topic rules.
     merged: Vec<TopicRule>,
     /// Rises with each change that can affect the differences.
@@ -74,6 +79,7 @@ impl MeshRules {
             own_protected: BTreeSet::new(),
             others: BTreeMap::new(),
             due: BTreeMap::new(),
+            gossiping: BTreeSet::new(),
             merged: Vec::new(),
             changes: 0,
         }
@@ -253,7 +259,8 @@ impl MeshRules {
         self.due.retain(|peer, _| is_present(*peer));
         let mut gone = Vec::new();
         for known in self.others.values_mut() {
-            let is_present = is_present(known.rules.version.instance);
+            let instance = known.rules.version.instance;
+            let is_present = is_present(instance) || self.gossiping.contains(&instance);
             if is_present == known.until.is_some() {
                 known.until = (!is_present).then_some(now + REMEMBERED);
                 gone.extend(known.until.map(|_| known.rules.id));

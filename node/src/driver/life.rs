@@ -33,8 +33,9 @@ impl Hub {
 
     pub(crate) fn poll_life(&self) {
         let mut life = self.life.borrow_mut();
-        let mut poll = || self.input(|core, now| life.poll(core, |_| self.connections(now), now));
-        while let Some(event) = poll() {
+        while let Some(event) =
+            self.input(|core, now| life.poll(core, |_| self.connections(now), now))
+        {
             match event {
                 Event::Joined { is_complete: false } => tracing::warn!(
                     "joining without the subscriptions of some nodes, because there is no link \
@@ -46,6 +47,7 @@ impl Hub {
                         log_role(old, new);
                     }
                 }
+                Event::Rules => self.gossip.set_rules(life.rules()),
                 Event::Ready => self.become_ready(),
                 Event::Drain(Act::AnnounceHandOff) => self.gossip.set_handed_off(),
                 Event::Drain(Act::Withdraw) => self.enter(DrainPhase::Withdrawn),

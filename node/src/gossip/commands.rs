@@ -52,6 +52,7 @@ struct Marks {
     /// data.
     signs: Mutex<Option<(Instant, BTreeMap<u64, Duration>)>>,
     role: Mutex<Option<Role>>,
+    rules: Mutex<Option<Vec<u8>>>,
     seeds: Mutex<Option<Vec<String>>>,
     leaving: AtomicBool,
     handed_on: AtomicBool,
@@ -60,6 +61,7 @@ struct Marks {
 /// Commands since the last call.
 pub(super) struct Asked {
     pub(super) role: Option<Role>,
+    pub(super) rules: Option<Vec<u8>>,
     pub(super) seeds: Option<Vec<String>>,
     pub(super) leaving: bool,
     pub(super) handed_on: bool,
@@ -96,6 +98,12 @@ impl GossipCommands {
     /// Announces whether this node owns partitions.
     pub(crate) fn set_role(&self, role: Role) {
         *lock(&self.marks.role) = Some(role);
+        self.waker.wake();
+    }
+
+    /// Announces rules for the members that no link reaches.
+    pub(crate) fn set_rules(&self, rules: &[u8]) {
+        *lock(&self.marks.rules) = Some(rules.to_vec());
         self.waker.wake();
     }
 
@@ -202,6 +210,7 @@ impl GossipCommands {
         let take = |mark: &AtomicBool| mark.swap(false, Ordering::AcqRel);
         Asked {
             role: lock(&self.marks.role).take(),
+            rules: lock(&self.marks.rules).take(),
             seeds: lock(&self.marks.seeds).take(),
             leaving: take(&self.marks.leaving),
             handed_on: take(&self.marks.handed_on),

@@ -206,6 +206,9 @@ impl Driver {
         if let Some(role) = asked.role {
             self.machine.set_role(role, now);
         }
+        if let Some(rules) = asked.rules {
+            self.machine.set_rules(&rules, now);
+        }
         if asked.handed_on {
             self.machine.set_handed_off(now);
         }

@@ -34,6 +34,7 @@ impl Core {
     pub(super) fn take_topology(&mut self, topology: Topology) {
         let (context, patterns) = (&mut self.context, &mut self.patterns);
         self.rules.handle_record(&topology.record);
+        let gossiped = self.rules.read_gossiped(&topology);
         self.disk
             .handle_topology(&patterns.kept, &topology, context.now);
         let before = context.mesh.live().clone();
@@ -67,6 +68,9 @@ impl Core {
         returned.into_iter().for_each(|it| self.begin_session(it));
         self.check_exposure(!before.is_subset(self.mesh().live()));
         self.announce_changes();
+        for (rules, protected) in gossiped {
+            self.take_member_rules(rules.version.instance, vec![rules], vec![protected]);
+        }
         self.review_rules();
     }
 }

@@ -26,6 +26,10 @@ impl Members {
         self.own_role
     }
 
+    pub(super) fn others(&self) -> impl Iterator<Item = Instance> {
+        self.others.iter().map(|(instance, _)| *instance)
+    }
+
     /// Whether gossip has no doubt about some other member.
     pub(super) fn is_any_alive(&self) -> bool {
         self.others.iter().any(|(_, it)| it.state == State::Alive)

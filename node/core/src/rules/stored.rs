@@ -11,7 +11,7 @@ use crate::wire::rules::{MemberRules, Protected};
 const MAX_BYTES: usize = 64 << 10;
 
 /// The limit counts memory, which exceeds the encoded size.
-fn encoding() -> impl Config {
+pub(super) fn encoding() -> impl Config {
     standard().with_limit::<{ 64 * MAX_BYTES }>()
 }
 

@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use zmesh_core::core::{Core, Input};
+use zmesh_core::core::{Core, Input, Rules};
 use zmesh_core::disk::Rows;
 use zmesh_core::life::{Connections, Event, JOIN_TIMEOUT, Life};
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::output::Output;
+use zmesh_core::settings::TopicRule;
 use zmesh_core::wire::Carried;
 use zmesh_core::wire::pubsub::{DiskNews, DiskStatus, Message};
 use zmesh_gossip::Standby::{self, DiskFailing, Flapping, Unreachable, Weightless};
 use zmesh_gossip::{Member, Role, State};
 
-use crate::support::{member, topology, wide_limits};
+use crate::support::{member, plain_rules, topology, wide_limits};
 
 /// The first of some members. The others are only records and pings.
 struct Node {
@@ -97,10 +98,12 @@ impl Node {
         let unused = |_: &Core| -> Connections { panic!("it does not drain") };
         while let Some(event) = self.life.poll(&mut self.core, unused, now) {
             self.is_ready |= event == Event::Ready;
-            if let Event::Role { new, .. } = event {
-                self.members[0].set_role(new);
-                self.members[0].incarnation += 1;
+            match event {
+                Event::Role { new, .. } => self.members[0].set_role(new),
+                Event::Rules => self.members[0].set_rules(self.life.rules()),
+                _ => continue,
             }
+            self.members[0].incarnation += 1;
         }
     }
 
@@ -169,6 +172,37 @@ fn a_node_does_not_yield_to_a_single_peer_that_may_hang() {
         let mut node = Node::new(count).join();
         (node.hears, node.reaches) = (false, false);
         assert_eq!(node.pass(5), expected);
+    }
+}
+
+#[test]
+fn a_node_gossips_its_rules_until_the_link_is_up() {
+    let mut node = Node::new(2);
+    let rules = Rules {
+        topics: &[TopicRule {
+            keep: 1,
+            ..TopicRule::new("S.")
+        }],
+        ..plain_rules(&wide_limits())
+    };
+    node.core.handle(Input::Rules(rules), node.now);
+    node.reaches = false;
+    node.pass(3);
+    assert!(!node.members[0].rules().is_empty() && !node.is_ready);
+    node.reaches = true;
+    node.pass(1);
+    assert!(node.members[0].rules().is_empty());
+}
+
+#[test]
+fn a_new_role_together_with_new_rules_is_no_refuted_suspicion() {
+    let mut node = Node::new(1).join();
+    node.members[0].set_role(Role::new(true, None, 1));
+    node.members[0].set_rules(b"rules");
+    for (more, is_suspected) in [(2, false), (1, true)] {
+        node.members[0].incarnation += more;
+        node.publish();
+        assert_eq!(node.core.mesh().may_be_replaced(node.now), is_suspected);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Nodes whose rules differ: the strongest rule applies, also while its node restarts.
 
 mod differences;
+mod gossiped;
 mod received;
 mod world;
 

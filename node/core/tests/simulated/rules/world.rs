@@ -7,7 +7,7 @@ use zmesh_core::core::{ClientKind, Core, Input, Rules};
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::settings::{TopicOrder, TopicRule};
 use zmesh_core::wire::PROTOCOL;
-use zmesh_gossip::{Member, NodeId, State};
+use zmesh_gossip::{Member, NodeId, Role, Standby, State};
 
 use crate::mesh::{Mesh, START};
 use crate::support::{plain_rules, topology, wide_limits};
@@ -42,6 +42,10 @@ pub(super) struct World {
     ring: BTreeSet<u64>,
     /// The processes that gossip reports with the protocol of the last release.
     pub(super) older: BTreeSet<u64>,
+    /// The processes that have withdrawn because nobody can link to them.
+    pub(super) unreachable: BTreeSet<u64>,
+    /// The rules in the record of each process.
+    gossiped: BTreeMap<u64, Vec<u8>>,
 }
 
 impl World {
@@ -56,6 +60,8 @@ impl World {
             names: BTreeMap::new(),
             ring: BTreeSet::new(),
             older: BTreeSet::new(),
+            unreachable: BTreeSet::new(),
+            gossiped: BTreeMap::new(),
         };
         for (name, rules) in nodes {
             world.join(name, rules);
@@ -139,6 +145,29 @@ impl World {
         self.mesh.pass(Time::from_secs(4));
     }
 
+    /// Spreads the rules that nodes want in their records. Returns the names of these nodes.
+    pub(super) fn gossip(&mut self) -> Vec<&'static str> {
+        self.settle();
+        self.gossiped.clear();
+        for (node, core) in &self.mesh.nodes {
+            let members = self.mesh.ids().into_iter().map(Instance);
+            let unlinked = members.filter(|it| !core.mesh().is_linked(*it));
+            let rules = core.rules().to_gossiped(unlinked);
+            self.gossiped.insert(*node, rules);
+        }
+        self.gossiped.retain(|_, it| !it.is_empty());
+        self.update_views();
+        self.settle();
+        self.gossiped.keys().map(|it| self.names[it]).collect()
+    }
+
+    /// Cuts the links between a node and all others, until this time.
+    pub(super) fn cut_off(&mut self, name: &str, until: Time) {
+        let node = self.process(name);
+        let others = Vec::from_iter(self.mesh.ids().into_iter().filter(|it| *it != node));
+        self.mesh.cut_off(node, &others, until);
+    }
+
     fn update_views(&mut self) {
         let running = self.mesh.ids();
         for node in &running {
@@ -165,7 +194,7 @@ impl World {
     fn record(&self, node: u64) -> Bytes {
         let name = self.names[&node];
         let address = format!("{name}:5555");
-        let member = Member {
+        let mut member = Member {
             id: NodeId::new("zmesh", name),
             name: name.into(),
             epoch: node,
@@ -184,6 +213,10 @@ impl World {
             versions: (8, self.protocol(node)),
             fields: BTreeMap::new(),
         };
+        member.set_rules(self.gossiped.get(&node).map_or(&[], |it| it));
+        if self.unreachable.contains(&node) {
+            member.set_role(Role::new(false, Some(Standby::Unreachable), 0));
+        }
         member.encode().into()
     }
 

@@ -1,0 +1,51 @@
+//! Only gossip gets through between some nodes, so it carries their rules.
+
+use zmesh_core::mesh::Time;
+use zmesh_core::rules::REMEMBERED;
+
+use super::MINUTE;
+use super::world::{TOPICS, World, keep};
+
+const NOBODY: [&str; 0] = [];
+
+#[test]
+fn a_node_without_the_rule_stores_values_for_as_long_as_only_gossip_gets_through() {
+    let mut world = World::of(&[("b", &[])]);
+    let a = world.start("a", &[keep("S.", 1)]);
+    world.cut_off("a", Time::MAX);
+    world.unreachable.insert(a);
+    assert_eq!(world.gossip(), ["a"]);
+    world.publish("b", "S.", "1");
+    world.mesh.pass(REMEMBERED + MINUTE);
+    world.cut_off("a", Time::ZERO);
+    world.unreachable.clear();
+    world.finish_joining(a);
+    assert_eq!(world.gossip(), NOBODY);
+    assert_eq!(world.values("a", "S."), TOPICS);
+    assert_eq!(world.core("b").rules().differences(world.mesh.now).len(), 1);
+}
+
+#[test]
+fn gossip_carries_only_rules_that_keep_and_that_a_member_may_lack() {
+    let mut world = World::of(&[("a", &[keep("S.", 1)]), ("b", &[])]);
+    world.cut_off("a", Time::MAX);
+    assert_eq!(world.gossip(), NOBODY);
+    world.reload("b", &[keep("O.", 0)]);
+    assert_eq!(world.gossip(), NOBODY);
+    world.reload("a", &[keep("T.", 1)]);
+    assert_eq!(world.keeping("T."), [true, false]);
+    assert_eq!(world.gossip(), ["a"]);
+    assert_eq!(world.keeping("T."), [true; 2]);
+    assert_eq!(world.keeping("S."), [false; 2]);
+}
+
+#[test]
+fn only_three_of_the_members_with_equal_rules_gossip_them() {
+    let rules = &[keep("S.", 1)][..];
+    let mut world = World::of(&["a", "b", "c", "d"].map(|it| (it, rules)));
+    world.join("e", &[keep("T.", 1)]);
+    world.start("new", &[]);
+    world.cut_off("new", Time::MAX);
+    assert_eq!(world.gossip(), ["a", "b", "c", "e"]);
+    assert!(["S.", "T."].iter().all(|it| world.keeping(it) == [true; 6]));
+}
