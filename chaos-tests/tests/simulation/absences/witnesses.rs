@@ -90,6 +90,22 @@ fn a_paused_zone_has_no_replicas() {
     assert_eq!(get(&mut mesh), Err(0));
 }
 
+/// Two owners in one zone, and a node with weight 0 in another, which has owned before them.
+#[test]
+fn a_zone_on_standby_has_no_replicas() {
+    let mut mesh = Mesh::start_with(1, |plan| {
+        (plan.site.zones, plan.disks) = (2, DiskPlan::everywhere(4));
+        plan.site.weightless = [HostId(0)].into();
+    });
+    start(&mut mesh, &[1, 3]);
+    mesh.send_to_all("$zmesh.publish", "value");
+    mesh.kill_all_but_first();
+    mesh.run(15.0);
+    assert_eq!(get(&mut mesh), Err(0));
+    start(&mut mesh, &[1, 3]);
+    assert_eq!(get(&mut mesh), Ok(NAMES));
+}
+
 #[test]
 fn a_node_that_continues_only_for_a_moment_stays_awaited() {
     let mut mesh = with_values(3, 3);

@@ -132,6 +132,8 @@ struct Entry {
     was_outside: bool,
     /// Its record says that it takes no replicas now, not even as a reserve.
     is_aside: bool,
+    /// When its last standby has ended, or the end of time while that lasts.
+    standby_until: Option<Time>,
 }
 
 #[derive(Debug)]
@@ -350,7 +352,7 @@ impl Absences {
             let has_replicas = |peer: Option<Instance>| {
                 let process = peer.and_then(|it| self.processes.get(&it));
                 let entry = process.map_or(&self.own_entry, |it| &it.entry);
-                entry.is_settled(one.presence.last()) && !one.witnesses.is_missed_by(peer)
+                entry.is_settled(one.presence.last()) && one.witnesses.could_be_replica(peer)
             };
             let may_share =
                 |other: &Process| mesh.sites.may_share(&one.site, &other.site, has_replicas);
@@ -439,6 +441,10 @@ impl Entry {
         self.at = self.at.or(member.in_view().then_some(now));
         self.was_outside |= self.at.is_none();
         self.is_aside = member.leaving || !(member.in_view() || is_reserve(member));
+        self.standby_until = match member.standby() {
+            Some(_) => Some(Time::MAX),
+            None => self.standby_until.map(|it| it.min(now)),
+        };
     }
 
     /// Whether it has had the time to exchange copies by then.

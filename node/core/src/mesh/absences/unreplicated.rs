@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Absences, Entry, Process, Stored};
+use super::{Absences, Entry, Process, REPAIR, Stored};
 use crate::mesh::{DOUBT, Instance, Mesh, Time};
 
 /// A node that enters the ring exchanges its first copies within this time.
@@ -16,6 +16,9 @@ pub(super) struct Witnesses {
     /// The peers that seemed able to have them, if this node was not.
     others: Option<BTreeSet<Instance>>,
     missed_by: BTreeSet<Instance>,
+    /// The peers, and this node as `None`, that were on standby then or just before. They had
+    /// replicas only if no other node did.
+    on_standby: BTreeSet<Option<Instance>>,
 }
 
 impl Witnesses {
@@ -36,6 +39,11 @@ impl Witnesses {
         peer.map_or(self.others.is_some(), |it| self.missed_by.contains(&it))
     }
 
+    /// Whether it could have them, and did not rank behind the other nodes.
+    pub(super) fn could_be_replica(&self, peer: Option<Instance>) -> bool {
+        !self.is_missed_by(peer) && !self.on_standby.contains(&peer)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.others
             .as_ref()
@@ -52,6 +60,7 @@ impl Absences {
 
     /// Notes the witnesses of a process that has gone.
     pub(super) fn note_gone(&mut self, mesh: &Mesh, node: Instance) {
+        self.note_standby(node);
         let one = &self.processes[&node];
         // A drain waits for any node that stays, however new it is.
         let has_left = one.has_left(mesh.state_of(node).standing());
@@ -80,6 +89,20 @@ impl Absences {
         let is_missed = has_data && (was_paused || was_skipped || !is_ready);
         let others = is_missed.then(|| others.map(|it| *it.0).collect());
         (self.processes.entry(node)).and_modify(|it| it.witnesses.others = others);
+    }
+
+    /// A standby often ends because the owners have gone, so later views cannot tell.
+    fn note_standby(&mut self, gone: Instance) {
+        let present_at = self.processes[&gone].presence.last();
+        let peers = self
+            .processes
+            .iter()
+            .map(|(node, it)| (Some(*node), &it.entry));
+        let all = peers.chain([(None, &self.own_entry)]);
+        let is_recent = |until: Time| present_at < Some(until.saturating_add(REPAIR));
+        let found = all.filter(|(_, it)| it.standby_until.is_some_and(is_recent));
+        let found = found.map(|(node, _)| node).collect();
+        (self.processes.entry(gone)).and_modify(|it| it.witnesses.on_standby = found);
     }
 
     /// Whether a process that has gone may have had the only copy of something.
