@@ -177,9 +177,8 @@ impl Life {
     }
 
     fn review_rules(&mut self, core: &Core) -> Option<Event> {
-        let others = self.members.as_ref()?.others();
-        let unlinked = others.filter(|it| !core.mesh().is_linked(*it));
-        let old = std::mem::replace(&mut self.rules, core.rules().to_gossiped(unlinked));
+        let rules = core.gossiped_rules(self.members.as_ref()?.others());
+        let old = std::mem::replace(&mut self.rules, rules);
         (old != self.rules).then_some(Event::Rules)
     }
 

@@ -153,7 +153,8 @@ impl MeshRules {
 
     /// Gives this node's rules a new version, which all peers get.
     fn announce(&mut self) {
-        self.own.version.revision += 1;
+        // The odd revisions belong to what others derive from gossip.
+        self.own.version.revision += 2;
         self.changes += 1;
         for peer in self.due.keys().copied().collect::<Vec<_>>() {
             self.handle_session(peer);

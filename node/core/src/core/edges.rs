@@ -150,6 +150,10 @@ impl Core {
         self.edge().is_some_and(|it| it.proxies().works(client))
     }
 
+    pub(super) fn is_edge(&self) -> bool {
+        self.edge().is_some()
+    }
+
     fn edge(&self) -> Option<&Edge> {
         match &self.edges.as_ref()?.role {
             Role::Edge(edge) => Some(edge),

@@ -79,6 +79,25 @@ impl Core {
         Some(Carried::Core(Message::Rules(members, Trailing(protected))))
     }
 
+    /// What this node's gossip record must carry: its rules while one of these members has no link
+    /// and may lack them. At an edge, a rule alone would not bring the values to the hub.
+    pub fn gossiped_rules(&self, members: impl Iterator<Item = Instance>) -> Vec<u8> {
+        let (mesh, router) = (&self.context.mesh, &self.patterns.router);
+        let is_rules = |it: &Carried| matches!(it, Carried::Core(Message::Rules(..)));
+        let may_lack = |peer| {
+            !router.has_member(peer)
+                || self.rules.is_due(peer)
+                || router.unacked_for(peer).any(is_rules)
+        };
+        let mut unlinked = members.filter(|it| !mesh.is_linked(*it));
+        // An unreachable node counts as dead, so its rules would end after an hour.
+        if self.is_edge() || !(mesh.is_unreachable() || unlinked.any(may_lack)) {
+            return Vec::new();
+        }
+        let rules = self.rules.to_gossiped(|it| mesh.speaks_13(it));
+        rules.unwrap_or_default()
+    }
+
     /// Whether a peer understands rules. The mesh only knows the versions of live nodes.
     fn takes_rules(&self, peer: Instance) -> bool {
         self.context.mesh.is_live(peer) && self.context.mesh.speaks_12(peer)

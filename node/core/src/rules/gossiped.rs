@@ -1,55 +1,80 @@
-//! Rules in gossip records, for members that no link reaches. Without them, such a member would
-//! ack values as ordinary messages, and nobody would store them.
+//! Topic rules in gossip records, for members that no link reaches. Without them, such a member
+//! would ack values as ordinary messages, and nobody would store them.
+//!
+//! Gossip only adds to the known rules of a member. Its records arrive in any order, so they cannot
+//! tell that no other member has a rule. The result counts as the revision before the announced
+//! one, and so lasts until a link brings the exact rules.
+
+use std::collections::BTreeSet;
 
 use zmesh_gossip::Member;
 
+use super::merge::merge;
 use super::stored::encoding;
-use super::{MeshRules, RELAYING};
+use super::{Known, MeshRules, RELAYING};
 use crate::mesh::{Instance, Topology};
-use crate::wire::rules::{MemberRules, Protected, Settings, Version};
+use crate::wire::rules::{MemberRules, Protected, Settings, Topic, Version};
 
 /// The revision and the rules. The record says whose they are.
-type Field = (u64, Settings, Protected);
+type Field = (u64, Vec<Topic>, Protected);
 
 impl MeshRules {
-    /// What this node's record must carry: its rules while one of these members may lack them.
-    pub fn to_gossiped(&self, mut unlinked: impl Iterator<Item = Instance>) -> Vec<u8> {
-        let may_lack = |peer| self.due.get(&peer).is_none_or(|it| it.own);
-        let keeps = || self.own.settings.topics.iter().any(|it| it.keep > 0);
-        // Many large records would delay the news of failures.
-        let older_alike = self.others.values().filter(|it| {
-            it.until.is_none() && it.rules.version < self.own.version && !it.differs_from(&self.own)
-        });
-        if !unlinked.any(may_lack) || !keeps() || older_alike.count() >= RELAYING {
-            return Vec::new();
-        }
-        let protected = self.protected_of(std::slice::from_ref(&self.own)).concat();
-        let field = (self.own.version.revision, &self.own.settings, protected);
-        bincode::encode_to_vec(field, encoding()).expect("a vector takes any length")
+    /// Whether a peer has yet to be sent this node's rules.
+    pub(crate) fn is_due(&self, peer: Instance) -> bool {
+        self.due.get(&peer).is_none_or(|it| it.own)
     }
 
-    /// The rules in the records of a view. Their members count as present until the next one.
+    /// This node's rules for its record, unless enough older members announce the same. Many large
+    /// records would delay the news of failures.
+    pub(crate) fn to_gossiped(&self, can_gossip: impl Fn(Instance) -> bool) -> Option<Vec<u8>> {
+        let (version, topics) = (self.own.version, &self.own.settings.topics);
+        let precedes = |it: &&Known| {
+            let is_older = it.until.is_none() && it.rules.version < version;
+            is_older && can_gossip(it.rules.version.instance) && !it.differs_from(&self.own)
+        };
+        let keeps = topics.iter().any(|it| it.keep > 0);
+        (keeps && self.others.values().filter(precedes).count() < RELAYING).then(|| {
+            let protected = self.protected_of(std::slice::from_ref(&self.own)).concat();
+            bincode::encode_to_vec((version.revision, topics, protected), encoding())
+                .expect("a vector takes any length")
+        })
+    }
+
+    /// The rules that follow from a view. Their members count as present until the next one.
     pub(crate) fn read_gossiped(&mut self, topology: &Topology) -> Vec<(MemberRules, Protected)> {
-        let all = Vec::from_iter(topology.peers.iter().filter_map(|it| decode(&it.record)));
+        let all = Vec::from_iter(topology.peers.iter().filter_map(|it| self.read(&it.record)));
         self.gossiping = all.iter().map(|it| it.0.version.instance).collect();
         all
     }
-}
 
-fn decode(record: &[u8]) -> Option<(MemberRules, Protected)> {
-    let member = Member::decode(record).ok()?;
-    let decoded = bincode::decode_from_slice::<Field, _>(member.rules(), encoding());
-    let (revision, settings, protected) = decoded.ok()?.0;
-    let rules = MemberRules {
-        id: member.id.0,
-        name: member.name,
-        version: Version {
-            epoch: member.epoch,
-            instance: Instance(member.nonce),
-            revision,
-        },
-        absent_ms: 0,
-        settings,
-    };
-    Some((rules, protected))
+    fn read(&self, record: &[u8]) -> Option<(MemberRules, Protected)> {
+        let member = Member::decode(record).ok()?;
+        let decoded = bincode::decode_from_slice::<Field, _>(member.rules(), encoding());
+        let (revision, topics, positions) = decoded.ok()?.0;
+        let known = self.others.get(&member.id.0);
+        let protected = positions.iter().filter_map(|at| topics.get(*at as usize));
+        let protected = protected.map(|it| &it.prefix);
+        let protected =
+            BTreeSet::from_iter(protected.chain(known.iter().flat_map(|it| &it.protected)));
+        let before = known.map_or(&[][..], |it| &it.rules.settings.topics);
+        let topics = Vec::from_iter(merge(&[before, &topics]).iter().map(Topic::of));
+        let numbered = (0..).zip(&topics);
+        let positions =
+            numbered.filter_map(|(at, it)| protected.contains(&it.prefix).then_some(at));
+        let positions = positions.collect();
+        // The other settings are only compared, and unknown ones must not show as a difference.
+        let others = known.map_or(&self.own, |it| &it.rules).settings.clone();
+        let rules = MemberRules {
+            id: member.id.0,
+            name: member.name,
+            version: Version {
+                epoch: member.epoch,
+                instance: Instance(member.nonce),
+                revision: revision.saturating_sub(1),
+            },
+            absent_ms: 0,
+            settings: Settings { topics, ..others },
+        };
+        Some((rules, positions))
+    }
 }

@@ -143,7 +143,7 @@ impl Settings {
 }
 
 impl Topic {
-    fn of(rule: &TopicRule) -> Self {
+    pub(crate) fn of(rule: &TopicRule) -> Self {
         Self {
             prefix: rule.prefix.clone(),
             has_one_order: rule.order == TopicOrder::Topic,

@@ -1,10 +1,10 @@
 //! Only gossip gets through between some nodes, so it carries their rules.
 
-use zmesh_core::mesh::Time;
+use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::rules::REMEMBERED;
 
-use super::MINUTE;
 use super::world::{TOPICS, World, keep};
+use super::{MINUTE, sole_rule};
 
 const NOBODY: [&str; 0] = [];
 
@@ -26,17 +26,45 @@ fn a_node_without_the_rule_stores_values_for_as_long_as_only_gossip_gets_through
 }
 
 #[test]
-fn gossip_carries_only_rules_that_keep_and_that_a_member_may_lack() {
+fn the_rule_of_a_member_that_becomes_unreachable_does_not_end() {
+    let mut world = sole_rule();
+    world.cut_off("a", Time::MAX);
+    world.unreachable.insert(world.process("a"));
+    world.gossip();
+    world.publish("b", "S.", "2");
+    assert_eq!(world.gossip(), ["a"]);
+    world.mesh.pass(REMEMBERED + MINUTE);
+    assert_eq!(world.keeping("S."), [true; 3]);
+}
+
+#[test]
+fn gossip_adds_rules_that_keep_and_only_a_link_removes_them() {
     let mut world = World::of(&[("a", &[keep("S.", 1)]), ("b", &[])]);
     world.cut_off("a", Time::MAX);
+    world.set_rules("b", &[keep("O.", 0)]);
     assert_eq!(world.gossip(), NOBODY);
-    world.reload("b", &[keep("O.", 0)]);
-    assert_eq!(world.gossip(), NOBODY);
-    world.reload("a", &[keep("T.", 1)]);
+    world.set_rules("a", &[keep("T.", 1)]);
     assert_eq!(world.keeping("T."), [true, false]);
     assert_eq!(world.gossip(), ["a"]);
     assert_eq!(world.keeping("T."), [true; 2]);
+    assert_eq!(world.keeping("S."), [false, true]);
+    world.cut_off("a", Time::ZERO);
+    world.mesh.move_links();
+    world.settle();
     assert_eq!(world.keeping("S."), [false; 2]);
+    assert_eq!(world.gossip(), NOBODY);
+    assert_eq!(world.keeping("S."), [false; 2]);
+}
+
+#[test]
+fn rules_that_a_link_has_lost_are_gossiped() {
+    let mut world = World::of(&[("a", &[]), ("b", &[])]);
+    world.set_rules("a", &[keep("S.", 1)]);
+    world.mesh.move_links();
+    world.cut_off("a", Time::MAX);
+    assert_eq!(world.keeping("S."), [true, false]);
+    assert!(world.core("a").router().has_member(Instance(2)));
+    assert_eq!(world.gossip(), ["a"]);
 }
 
 #[test]
@@ -48,4 +76,7 @@ fn only_three_of_the_members_with_equal_rules_gossip_them() {
     world.cut_off("new", Time::MAX);
     assert_eq!(world.gossip(), ["a", "b", "c", "e"]);
     assert!(["S.", "T."].iter().all(|it| world.keeping(it) == [true; 6]));
+    world.released.insert(world.process("a"));
+    world.gossip();
+    assert!(world.gossip().contains(&"d"));
 }

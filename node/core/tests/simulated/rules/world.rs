@@ -42,6 +42,8 @@ pub(super) struct World {
     ring: BTreeSet<u64>,
     /// The processes that gossip reports with the protocol of the last release.
     pub(super) older: BTreeSet<u64>,
+    /// The same, for the release that has rules but gossips none.
+    pub(super) released: BTreeSet<u64>,
     /// The processes that have withdrawn because nobody can link to them.
     pub(super) unreachable: BTreeSet<u64>,
     /// The rules in the record of each process.
@@ -60,6 +62,7 @@ impl World {
             names: BTreeMap::new(),
             ring: BTreeSet::new(),
             older: BTreeSet::new(),
+            released: BTreeSet::new(),
             unreachable: BTreeSet::new(),
             gossiped: BTreeMap::new(),
         };
@@ -151,9 +154,7 @@ impl World {
         self.gossiped.clear();
         for (node, core) in &self.mesh.nodes {
             let members = self.mesh.ids().into_iter().map(Instance);
-            let unlinked = members.filter(|it| !core.mesh().is_linked(*it));
-            let rules = core.rules().to_gossiped(unlinked);
-            self.gossiped.insert(*node, rules);
+            self.gossiped.insert(*node, core.gossiped_rules(members));
         }
         self.gossiped.retain(|_, it| !it.is_empty());
         self.update_views();
@@ -186,6 +187,8 @@ impl World {
     fn protocol(&self, node: u64) -> u16 {
         if self.older.contains(&node) {
             9
+        } else if self.released.contains(&node) {
+            12
         } else {
             PROTOCOL
         }
