@@ -1,5 +1,7 @@
 //! Members that return without the data of their disks.
 
+use std::time::Duration;
+
 use chaos_tests::sim::disk::DiskPlan;
 use chaos_tests::sim::network::HostId;
 use chaos_tests::sim::process::ProcessId;
@@ -39,6 +41,19 @@ fn an_empty_folder_does_not_end_the_wait_after_a_restart() {
     start(&mut mesh, &[1, 2]);
     start(&mut mesh, &[0]);
     assert_losses(&mesh, 1);
+}
+
+/// Its folder was new at its start, and the others take their restart for that of the whole mesh.
+#[test]
+fn a_node_that_is_paused_while_all_others_restart_has_lost_nothing() {
+    let mut mesh = with_values(3, 3);
+    mesh.0.stall(FIRST, Duration::from_secs(40));
+    crash(&mut mesh, 1, &[]);
+    start(&mut mesh, &[1]);
+    start(&mut mesh, &[2]);
+    mesh.run(20.0);
+    assert_losses(&mesh, 0);
+    assert_eq!(get(&mut mesh), Ok(NAMES));
 }
 
 #[test]

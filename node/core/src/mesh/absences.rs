@@ -261,7 +261,9 @@ impl Absences {
         (self.processes.entry(from)).and_modify(|it| it.stored = news.stored);
         self.losses.note_peer(from, news.stored);
         for (name, process) in news.roster.iter().take(MAX_REMEMBERED) {
-            self.roster.note(name, *process, Time::ZERO);
+            // A newer peer knows only this process, which must not hide its predecessor.
+            let process = process.filter(|it| *it != mesh.me());
+            self.roster.note(name, process, Time::ZERO);
         }
         if self.knows_predecessor(mesh) {
             self.losses.expect_nobody();
