@@ -91,7 +91,10 @@ impl Core {
         };
         let mut unlinked = members.filter(|it| !mesh.is_linked(*it));
         // An unreachable node counts as dead, so its rules would end after an hour.
-        if self.is_edge() || !(mesh.is_unreachable() || unlinked.any(may_lack)) {
+        if !self.rules.keeps()
+            || self.is_edge()
+            || !(mesh.is_unreachable() || unlinked.any(may_lack))
+        {
             return Vec::new();
         }
         let rules = self.rules.to_gossiped(|it| mesh.speaks_13(it));

@@ -19,6 +19,11 @@ use crate::wire::rules::{MemberRules, Protected, Settings, Topic, Version};
 type Field = (u64, Vec<Topic>, Protected);
 
 impl MeshRules {
+    /// Whether this node has a rule that is worth gossiping.
+    pub(crate) fn keeps(&self) -> bool {
+        self.own.settings.topics.iter().any(|it| it.keep > 0)
+    }
+
     /// Whether a peer has yet to be sent this node's rules.
     pub(crate) fn is_due(&self, peer: Instance) -> bool {
         self.due.get(&peer).is_none_or(|it| it.own)
@@ -30,10 +35,10 @@ impl MeshRules {
         let (version, topics) = (self.own.version, &self.own.settings.topics);
         let precedes = |it: &&Known| {
             let is_older = it.until.is_none() && it.rules.version < version;
-            is_older && can_gossip(it.rules.version.instance) && !it.differs_from(&self.own)
+            let is_alike = !it.differs_from(&self.own) && it.protected == self.own_protected;
+            is_older && is_alike && can_gossip(it.rules.version.instance)
         };
-        let keeps = topics.iter().any(|it| it.keep > 0);
-        (keeps && self.others.values().filter(precedes).count() < RELAYING).then(|| {
+        (self.others.values().filter(precedes).count() < RELAYING).then(|| {
             let protected = self.protected_of(std::slice::from_ref(&self.own)).concat();
             bincode::encode_to_vec((version.revision, topics, protected), encoding())
                 .expect("a vector takes any length")
