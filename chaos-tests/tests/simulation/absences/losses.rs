@@ -47,13 +47,42 @@ fn an_empty_folder_does_not_end_the_wait_after_a_restart() {
 #[test]
 fn a_node_that_is_paused_while_all_others_restart_has_lost_nothing() {
     let mut mesh = with_values(3, 3);
-    mesh.0.stall(FIRST, Duration::from_secs(40));
+    mesh.0.stall(FIRST, Duration::from_secs(45));
+    mesh.run(5.0);
     crash(&mut mesh, 1, &[]);
     start(&mut mesh, &[1]);
     start(&mut mesh, &[2]);
     mesh.run(20.0);
     assert_losses(&mesh, 0);
     assert_eq!(get(&mut mesh), Ok(NAMES));
+}
+
+#[test]
+fn a_node_that_was_paused_does_not_vouch_for_another_that_returns_empty() {
+    let mut mesh = with_values(4, 4);
+    mesh.0.stall(FIRST, Duration::from_secs(45));
+    crash(&mut mesh, 2, &[]);
+    crash(&mut mesh, 1, &[1]);
+    start(&mut mesh, &[2]);
+    start(&mut mesh, &[3]);
+    mesh.run(20.0);
+    start(&mut mesh, &[1]);
+    assert_losses(&mesh, 1);
+}
+
+#[test]
+fn a_zone_that_returns_empty_is_a_loss_if_the_other_was_on_standby() {
+    let mut mesh = Mesh::start_with(1, |plan| {
+        (plan.site.zones, plan.disks) = (2, DiskPlan::everywhere(4));
+        plan.site.weightless = [HostId(0)].into();
+    });
+    start(&mut mesh, &[1, 3]);
+    mesh.send_to_all("$zmesh.publish", "value");
+    crash(&mut mesh, 1, &[1, 3]);
+    // So the first node does not return to its standby.
+    mesh.0.plan.site.weightless = [0, 1, 3].map(HostId).into();
+    start(&mut mesh, &[1, 3]);
+    assert_losses(&mesh, 2);
 }
 
 #[test]

@@ -261,9 +261,10 @@ impl Absences {
         (self.processes.entry(from)).and_modify(|it| it.stored = news.stored);
         self.losses.note_peer(from, news.stored);
         for (name, process) in news.roster.iter().take(MAX_REMEMBERED) {
-            // A newer peer knows only this process, which must not hide its predecessor.
-            let process = process.filter(|it| *it != mesh.me());
-            self.roster.note(name, process, Time::ZERO);
+            self.roster.note(name, *process, Time::ZERO);
+            if *name == self.own_name && process.is_some_and(|it| it != mesh.me()) {
+                self.losses.note_acquainted(from);
+            }
         }
         if self.knows_predecessor(mesh) {
             self.losses.expect_nobody();
@@ -354,7 +355,9 @@ impl Absences {
             let has_replicas = |peer: Option<Instance>| {
                 let process = peer.and_then(|it| self.processes.get(&it));
                 let entry = process.map_or(&self.own_entry, |it| &it.entry);
-                entry.is_settled(one.presence.last()) && one.witnesses.could_be_replica(peer)
+                entry.is_settled(one.presence.last())
+                    && !one.witnesses.is_missed_by(peer)
+                    && !one.witnesses.was_on_standby(peer)
             };
             let may_share =
                 |other: &Process| mesh.sites.may_share(&one.site, &other.site, has_replicas);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::roster::Roster;
 use super::{Absences, LOST_AFTER, MAX_REMEMBERED, Process, Stored};
 use crate::mesh::placement::Site;
 use crate::mesh::{Instance, Mesh, Time};
@@ -13,6 +14,8 @@ use crate::mesh::{Instance, Mesh, Time};
 pub(super) struct Losses {
     own: Stored,
     peers: BTreeMap<Instance, Stored>,
+    /// The peers that know an earlier process of this node.
+    acquainted: BTreeSet<Instance>,
     /// The members from before a restart of the whole mesh that have not said what they have.
     /// Each with whether it had a disk.
     expected: BTreeMap<String, bool>,
@@ -69,6 +72,10 @@ impl Losses {
         self.peers.insert(peer, stored);
     }
 
+    pub(super) fn note_acquainted(&mut self, peer: Instance) {
+        self.acquainted.insert(peer);
+    }
+
     /// Returns whether the loss is new, or has become final.
     pub(super) fn note_lost(&mut self, name: &str, until: Time, is_unmounted: bool) -> bool {
         let is_new = !self.lost.contains_key(name) && self.lost.len() < MAX_REMEMBERED;
@@ -112,7 +119,11 @@ impl Losses {
     }
 
     /// Notes with what the members have returned. Returns the stopped ones that lack their data.
-    fn observe(&mut self, processes: &mut BTreeMap<Instance, Process>) -> Vec<(String, Stored)> {
+    fn observe(
+        &mut self,
+        processes: &mut BTreeMap<Instance, Process>,
+        roster: &Roster,
+    ) -> Vec<(String, Stored)> {
         let (mut live, mut found) = (BTreeMap::new(), Vec::new());
         let (gone, running): (Vec<_>, Vec<_>) =
             processes.iter_mut().partition(|it| it.1.gone_at.is_some());
@@ -121,7 +132,12 @@ impl Losses {
                 continue;
             };
             live.insert(&it.name, stored);
-            if let Some(had_disk) = self.expected.remove(&it.name) {
+            // It was only paused or cut off, so its folder was new long before this restart.
+            let has_kept_running = self.acquainted.contains(node)
+                && roster.first_process(&it.name).is_none_or(|it| it == **node);
+            if let Some(had_disk) = self.expected.remove(&it.name)
+                && !has_kept_running
+            {
                 self.note_return(&it.name, it.site.clone(), had_disk, stored);
             }
             if self.stopped.remove(&it.name) && stored != Stored::Intact {
@@ -170,7 +186,7 @@ impl Losses {
                 known => known == Stored::Lost,
             };
             let mut others = self.emptied.iter().filter(|it| it.name != one.name);
-            was_alone || others.any(|it| may_share(mesh, &one.site, &it.site))
+            was_alone || others.any(|it| may_share(mesh, &one.site, &it.site, |_| true))
         };
         let had_disk = |it: &Emptied| it.stored.is_empty() || it.had_disk;
         let lost = self
@@ -185,8 +201,9 @@ impl Absences {
     pub(super) fn review_losses(&mut self, mesh: &Mesh, now: Time) {
         let losses = &mut self.losses;
         losses.peers.retain(|it, _| mesh.contacts.contains_key(it));
+        losses.acquainted.retain(|it| losses.peers.contains_key(it));
         losses.note_mounted(&self.own_name, losses.own);
-        let mut found = losses.observe(&mut self.processes);
+        let mut found = losses.observe(&mut self.processes, &self.roster);
         found.extend(losses.lost_in_restart(mesh));
         found.extend(self.lost_while_running(mesh));
         let losses = &mut self.losses;
@@ -206,7 +223,8 @@ impl Absences {
             let mut others = emptied
                 .clone()
                 .filter(|it| has_served(it.1) && one.went_with(it.1));
-            has_served(one) && others.any(|(_, it)| may_share(mesh, &one.site, &it.site))
+            let has_replicas = |peer| !one.witnesses.was_on_standby(peer);
+            has_served(one) && others.any(|it| may_share(mesh, &one.site, &it.1.site, has_replicas))
         };
         let disks = emptied
             .clone()
@@ -218,6 +236,11 @@ impl Absences {
     }
 }
 
-fn may_share(mesh: &Mesh, one: &Option<Arc<Site>>, other: &Option<Arc<Site>>) -> bool {
-    mesh.sites.may_share(one, other, |_| true) || mesh.sites.may_share(other, one, |_| true)
+fn may_share(
+    mesh: &Mesh,
+    one: &Option<Arc<Site>>,
+    other: &Option<Arc<Site>>,
+    has_replicas: impl Fn(Option<Instance>) -> bool + Copy,
+) -> bool {
+    mesh.sites.may_share(one, other, has_replicas) || mesh.sites.may_share(other, one, has_replicas)
 }

@@ -39,9 +39,8 @@ impl Witnesses {
         peer.map_or(self.others.is_some(), |it| self.missed_by.contains(&it))
     }
 
-    /// Whether it could have them, and did not rank behind the other nodes.
-    pub(super) fn could_be_replica(&self, peer: Option<Instance>) -> bool {
-        !self.is_missed_by(peer) && !self.on_standby.contains(&peer)
+    pub(super) fn was_on_standby(&self, peer: Option<Instance>) -> bool {
+        self.on_standby.contains(&peer)
     }
 
     pub(super) fn is_empty(&self) -> bool {
