@@ -1,7 +1,11 @@
 //! Only gossip gets through between some nodes, so it carries their rules.
 
+use zmesh_core::core::EdgeSettings;
 use zmesh_core::mesh::{Instance, Time};
+use zmesh_core::names::Prefixes;
 use zmesh_core::rules::REMEMBERED;
+use zmesh_core::settings::TopicRule;
+use zmesh_zmtp::frames::WIDEST;
 
 use super::world::{TOPICS, World, keep};
 use super::{MINUTE, sole_rule};
@@ -79,4 +83,37 @@ fn only_three_of_the_members_with_equal_rules_gossip_them() {
     world.released.insert(world.process("a"));
     world.gossip();
     assert!(world.gossip().contains(&"d"));
+}
+
+#[test]
+fn a_rule_that_differs_only_in_when_full_is_gossiped() {
+    let rules = &[keep("S.", 1)][..];
+    let mut world = World::of(&["a", "b", "c"].map(|it| (it, rules)));
+    let protected = TopicRule {
+        is_protected: true,
+        ..keep("S.", 1)
+    };
+    world.join("d", &[protected]);
+    world.start("new", &[]);
+    world.cut_off("new", Time::MAX);
+    assert_eq!(world.gossip(), ["a", "b", "c", "d"]);
+}
+
+#[test]
+fn an_edge_gossips_no_rules() {
+    let mut world = World::of(&[("b", &[])]);
+    let a = world.start("a", &[keep("S.", 1)]);
+    world.cut_off("a", Time::MAX);
+    assert_eq!(world.gossip(), ["a"]);
+    let settings = EdgeSettings {
+        local: Some(Prefixes::default()),
+        name: "edge".into(),
+        version: "1".into(),
+        limits: WIDEST,
+        budget: 0,
+        compresses: None,
+    };
+    world.mesh.at(a, |it, _| it.configure_edges(settings));
+    world.set_rules("a", &[keep("S.", 1)]);
+    assert_eq!(world.gossip(), NOBODY);
 }
