@@ -2,5 +2,5 @@ apiVersion: v2
 name: zmesh
 description: Message mesh for ZeroMQ programs, without a broker
 type: application
-version: 0.2.0
-appVersion: 0.2.0
+version: 0.2.1
+appVersion: 0.2.1
