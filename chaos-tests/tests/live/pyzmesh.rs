@@ -45,3 +45,8 @@ fn it_has_groups_timeouts_and_a_connection_state() {
 fn its_jobs_ask_for_retries_and_end_at_their_time_limit() {
     passes("tests/test_jobs.py");
 }
+
+#[test]
+fn it_looks_names_up_without_blocking() {
+    passes("tests/test_addresses.py");
+}

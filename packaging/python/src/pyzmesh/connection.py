@@ -11,6 +11,7 @@ import zmq
 from zmq.utils.monitor import parse_monitor_message
 
 from . import sockets
+from .addresses import Endpoint
 from .errors import Error
 from .nodes import Nodes
 from .process import PerProcess, when_dropped
@@ -41,9 +42,9 @@ class State(enum.Enum):
 class Connection:
     """A socket with its monitor. The monitor is closed last, or libzmq would block on it."""
 
-    def __init__(self, nodes: Nodes, address: str, kind: int, options: Options) -> None:
+    def __init__(self, nodes: Nodes, endpoint: Endpoint, kind: int, options: Options) -> None:
         unflushed()
-        self.address = address
+        self.endpoint = endpoint
         self._state, self._deadline = State.DIALING, time.monotonic() + HANDSHAKE_SECONDS
         self._lock = threading.Lock()
         self.socket = socket = nodes.socket(kind)
@@ -57,13 +58,13 @@ class Connection:
             socket.reconnect_ivl, socket.heartbeat_ivl = -1, 2000
             for option, value in options.items():
                 socket.set(option, value)
-            endpoint = f"inproc://{uuid.uuid4().hex}"
-            socket.monitor(endpoint, EVENTS)
-            self.monitor.connect(endpoint)
-            socket.connect(address)
+            events = f"inproc://{uuid.uuid4().hex}"
+            socket.monitor(events, EVENTS)
+            self.monitor.connect(events)
+            endpoint.connect(socket)
         except zmq.ZMQError as error:
             self.close()
-            raise Error(f"cannot connect to {address}: {error}") from error
+            raise Error(f"cannot connect to {endpoint.address}: {error}") from error
 
     def state(self) -> State:
         while event := self._next_event():

@@ -40,6 +40,7 @@ class Inbox:
         socket.tcp_keepalive_intvl, socket.tcp_keepalive_cnt = 1, 3
         self._prepare()
         for address in nodes.addresses:
+            socket.ipv6 = "[" in address
             socket.connect(address)
 
     def read_ahead(self) -> bool:

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextvars
-import itertools
 import logging
 import time
 from collections.abc import Callable
@@ -10,11 +9,11 @@ from collections.abc import Callable
 import zmq
 
 from . import sockets
-from .connection import RETRY_SECONDS, Connection, Options, State
+from .connection import POLL_SECONDS, RETRY_SECONDS, Connection, Options, State
 from .errors import Error, NodeLost
 from .frames import Frames
 from .loops import SLICE_SECONDS
-from .nodes import Nodes
+from .nodes import Nodes, Turns
 from .refusals import Refusals
 
 log = logging.getLogger("pyzmesh")
@@ -45,7 +44,7 @@ class Link:
         self._options: Options = {zmq.SNDHWM: 0, zmq.RCVHWM: 0}
         if name:
             self._options[zmq.ROUTING_ID] = name
-        self._addresses, self._failures = itertools.cycle(nodes.addresses), 0
+        self._turns = Turns(nodes)
         self._warnings: set[str] = set()
         self._connection: Connection | None = None
         self._will_read = False
@@ -92,11 +91,17 @@ class Link:
         return connection
 
     def _dial(self) -> None:
+        if self._turns.must_wait():
+            return self._dial_after(POLL_SECONDS)
+        if not (endpoint := self._turns.next()):
+            self._dial_after(RETRY_SECONDS)
+            self._warn(str(self.refusals.error() or self._nodes.silence()))
+            return self._dialed()
         try:
-            connection = Connection(self._nodes, next(self._addresses), zmq.DEALER, self._options)
+            connection = Connection(self._nodes, endpoint, zmq.DEALER, self._options)
         except Error as error:
             self._warn(str(error))
-            return self._dial_next()
+            return self._dial_after(0)
         self._connection = connection
         self._loop.add_reader(connection.monitor.fileno(), self._check, connection)
         self._check(connection)
@@ -109,8 +114,9 @@ class Link:
         elif state is not State.OPEN:
             self._end(connection, state)
         elif not self.address:
-            self.address, self._failures = connection.address, 0
-            self.refusals.note_success()
+            self.address = connection.endpoint.address
+            self._turns.restart()
+            self.refusals.note_success(connection.endpoint)
             self._warnings.clear()
             self._loop.add_reader(connection.socket.fileno(), self._handle_signal)
             self._read_soon()
@@ -127,17 +133,11 @@ class Link:
             self._timer = self._loop.call_soon(self._dial)
             self._receive(NodeLost(f"lost the connection to {address}"))
         else:
-            self.refusals.note_failure(connection.address, state is State.REFUSED)
-            self._dial_next()
+            self.refusals.note_failure(connection.endpoint, state is State.REFUSED)
+            self._dial_after(0)
 
-    def _dial_next(self) -> None:
-        addresses = self._nodes.addresses
-        self._failures = (self._failures + 1) % len(addresses)
-        self._timer = self._loop.call_later(0 if self._failures else RETRY_SECONDS, self._dial)
-        if not self._failures:
-            silence = f"no node answers at {addresses}: check the addresses and keys"
-            self._warn(str(self.refusals.error() or silence))
-            self._dialed()
+    def _dial_after(self, seconds: float) -> None:
+        self._timer = self._loop.call_later(seconds, self._dial)
 
     def _warn(self, text: str) -> None:
         if text not in self._warnings:

@@ -1,14 +1,23 @@
 """The addresses and keys of a mesh, and the sockets that use them."""
 
+import functools
 import os
+import time
 from collections.abc import Iterable
 
 import zmq
 import zmq.auth
 
 from . import sockets
+from .addresses import Address, Endpoint, Lookup, lookup
+from .process import PerProcess
 
 Path = str | os.PathLike[str]
+
+# A client that looks for a node looks names up again after this time.
+LOOKUP_SECONDS = 1.0
+# So long, a name whose first look-up is running keeps its place before the later addresses.
+HEAD_START_SECONDS = 0.1
 
 
 class Nodes:
@@ -16,14 +25,40 @@ class Nodes:
         self, nodes: str | Iterable[str] | None, key: Path | None, server_key: Path | None
     ) -> None:
         given = nodes or os.environ.get("ZMESH_NODE") or "127.0.0.1:5555"
-        names = [it.strip() for it in (given.split(",") if isinstance(given, str) else given)]
-        self.addresses = list(dict.fromkeys(it if "://" in it else f"tcp://{it}" for it in names))
-        for address in self.addresses:
-            if not address.startswith("ipc://") and not address.rpartition(":")[2].isdigit():
-                raise ValueError(f"{address} is no address of a node: write HOST:PORT")
-        self._curve = _curve_options(
-            key or os.environ.get("ZMESH_KEY"), server_key or os.environ.get("ZMESH_SERVER_KEY")
+        parsed = (
+            Address(it.strip()) for it in (given.split(",") if isinstance(given, str) else given)
         )
+        self._listed = {it.text: it for it in parsed}
+        self.addresses = list(self._listed)
+        self._lookups = PerProcess(functools.partial(_lookups, list(self._listed.values())))
+        # A node reads the same variable, which may list several keys.
+        key = key or os.environ.get("ZMESH_KEY", "").split(",")[0]
+        self._curve = _curve_options(key, server_key or os.environ.get("ZMESH_SERVER_KEY"))
+
+    def endpoints(self, max_age: float = LOOKUP_SECONDS) -> list[Endpoint]:
+        """Those that are known now, in the order of the list. Never waits.
+
+        Names whose last look-up is older than `max_age` seconds are looked up for later calls.
+        """
+        lookups, found = self._lookups.get(), dict[str, Endpoint]()
+        for it in lookups.values():
+            it.refresh(max_age)
+        for text, address in self._listed.items():
+            for endpoint in address.endpoints(lookups.get(text)):
+                found.setdefault(endpoint.target, endpoint)
+        return list(found.values())
+
+    def is_starting(self) -> bool:
+        """Whether first look-ups have just begun, so `endpoints` is about to have more."""
+        since = time.monotonic() - HEAD_START_SECONDS
+        lookups = self._lookups.get().values()
+        return any(it.ended_at < it.created_at and it.created_at > since for it in lookups)
+
+    def silence(self) -> str:
+        """Explains that no node answers."""
+        failed = [it.error for it in self._lookups.get().values() if it.error]
+        text = f"no node answers at {self.addresses}: check the addresses and keys"
+        return "; ".join([text, *failed])
 
     def has_keys(self) -> bool:
         return bool(self._curve)
@@ -31,11 +66,42 @@ class Nodes:
     def socket(self, kind: int) -> sockets.Socket:
         socket = sockets.new(kind)
         socket.connect_timeout = 2000
-        # With this option, `localhost` would resolve to ::1 only.
-        socket.ipv6 = any("[" in it for it in self.addresses)
         for option, value in self._curve.items():
             socket.set(option, value)
         return socket
+
+
+class Turns:
+    """Gives each endpoint one turn in a round, also if names change their addresses meanwhile."""
+
+    def __init__(self, nodes: Nodes) -> None:
+        self._nodes = nodes
+        self._tried: set[Endpoint] = set()
+        self._last: Endpoint | None = None
+
+    def next(self) -> Endpoint | None:
+        """Returns `None` at the end of each round."""
+        endpoints = self._nodes.endpoints()
+        start = endpoints.index(self._last) + 1 if self._last in endpoints else 0
+        for endpoint in endpoints[start:] + endpoints[:start]:
+            if endpoint not in self._tried:
+                self._tried.add(endpoint)
+                self._last = endpoint
+                return endpoint
+        self._tried.clear()
+        return None
+
+    def must_wait(self) -> bool:
+        self._nodes.endpoints()
+        return self._nodes.is_starting()
+
+    def restart(self) -> None:
+        """Begins a round in which the last endpoint comes last."""
+        self._tried.clear()
+
+
+def _lookups(addresses: list[Address]) -> dict[str, Lookup]:
+    return {it.text: lookup(it.name) for it in addresses if it.name}
 
 
 def _curve_options(key: Path | None, server_key: Path | None) -> dict[int, bytes]:

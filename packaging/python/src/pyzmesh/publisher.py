@@ -1,7 +1,6 @@
 """Publishing without an ack, from the caller's thread."""
 
 import atexit
-import itertools
 import threading
 import time
 from collections import deque
@@ -13,7 +12,7 @@ import zmq
 from . import sockets
 from .connection import POLL_SECONDS, RETRY_SECONDS, Connection, Options, State, unflushed
 from .frames import Frames
-from .nodes import Nodes
+from .nodes import Nodes, Turns
 from .process import PerProcess
 from .sockets import Socket
 
@@ -27,7 +26,7 @@ class Publisher:
     """An XPUB socket at one node at a time. It accepts messages only while that node subscribes."""
 
     def __init__(self, nodes: Nodes) -> None:
-        self._nodes, self._turns = nodes, itertools.cycle(nodes.addresses)
+        self._nodes, self._turns = nodes, Turns(nodes)
         self._lock = threading.RLock()
         self._connection: Connection | None = None
         self._subscribed: Socket | None = None
@@ -81,14 +80,18 @@ class Publisher:
         self._check_at = now + CHECK_SECONDS
         if not (connection := self._connection):
             _publishers.get().add(self)
-            self._connection = Connection(self._nodes, next(self._turns), zmq.XPUB, OPTIONS)
+            if self._turns.must_wait():
+                return
+            if endpoint := self._turns.next():
+                self._connection = Connection(self._nodes, endpoint, zmq.XPUB, OPTIONS)
+            else:
+                self._check_at = now + RETRY_SECONDS
         elif connection.state() not in (State.DIALING, State.OPEN):
             self._connection = self._subscribed = None
             connection.close()
-            if connection.address == self._nodes.addresses[-1]:
-                self._check_at = now + RETRY_SECONDS
         elif not self._subscribed and sockets.is_readable(connection.socket):
             self._subscribed = connection.socket
+            self._turns.restart()
 
 
 def _flush() -> None:

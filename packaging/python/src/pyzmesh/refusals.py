@@ -9,6 +9,7 @@ import contextlib
 import zmq
 
 from . import sockets
+from .addresses import Endpoint
 from .errors import Error, WrongKey
 from .nodes import Nodes
 from .process import when_dropped
@@ -19,12 +20,12 @@ CONFIRMATIONS = 3
 
 
 class Probe:
-    def __init__(self, address: str) -> None:
+    def __init__(self, endpoint: Endpoint) -> None:
         self._socket = socket = sockets.new(zmq.STREAM)
         when_dropped(self, socket.close)
-        socket.reconnect_ivl, socket.ipv6 = -1, "[" in address
+        socket.reconnect_ivl = -1
         socket.stream_notify, socket.connect_routing_id = 0, b"node"
-        socket.connect(address)
+        endpoint.connect(socket)
         sockets.send(socket, [b"node", SIGNATURE])
 
     def is_greeted(self) -> bool:
@@ -37,23 +38,23 @@ class Refusals:
 
     def __init__(self, nodes: Nodes) -> None:
         self._nodes = nodes
-        self._probes: dict[str, Probe] = {}
-        self._counts: dict[str, int] = {}
-        self._was_accepted = False
+        self._probes: dict[Endpoint, Probe] = {}
+        self._counts: dict[Endpoint, int] = {}
+        self._accepting: Endpoint | None = None
 
-    def note_success(self) -> None:
-        self._was_accepted = True
+    def note_success(self, endpoint: Endpoint) -> None:
+        self._accepting = endpoint
         self.clear()
 
-    def note_failure(self, address: str, is_refused: bool) -> None:
-        probe, count = self._probes.pop(address, None), self._counts.pop(address, 0)
+    def note_failure(self, endpoint: Endpoint, is_refused: bool) -> None:
+        probe, count = self._probes.pop(endpoint, None), self._counts.pop(endpoint, 0)
         if not is_refused:
             return
         if count == CONFIRMATIONS or (probe and probe.is_greeted()):
-            self._counts[address] = min(count + 1, CONFIRMATIONS)
-        if self._counts.get(address) != CONFIRMATIONS:
+            self._counts[endpoint] = min(count + 1, CONFIRMATIONS)
+        if self._counts.get(endpoint) != CONFIRMATIONS:
             with contextlib.suppress(Error, zmq.ZMQError):
-                self._probes[address] = Probe(address)
+                self._probes[endpoint] = Probe(endpoint)
 
     def clear(self) -> None:
         self._probes.clear()
@@ -61,12 +62,19 @@ class Refusals:
 
     def error(self) -> WrongKey | None:
         refusing = [it for it, count in self._counts.items() if count == CONFIRMATIONS]
-        # The node that has accepted the key before may only be restarting.
-        if len(refusing) < (len(self._nodes.addresses) if self._was_accepted else 1):
+        if not refusing or self._has_hope(refusing):
             return None
+        address = refusing[0].address
         if self._nodes.has_keys():
             return WrongKey(
-                f"{refusing[0]} refuses the keys: server_key is not that of the mesh, key is not "
+                f"{address} refuses the keys: server_key is not that of the mesh, key is not "
                 "in its folder `clients`, or the mesh has no key. `zmesh doctor` tells which"
             )
-        return WrongKey(f"{refusing[0]} refuses clients without keys: set key or server_key")
+        return WrongKey(f"{address} refuses clients without keys: set key or server_key")
+
+    def _has_hope(self, refusing: list[Endpoint]) -> bool:
+        """The node that has accepted the key before may only be restarting."""
+        if not self._accepting:
+            return False
+        is_silent = self._accepting not in refusing and self._accepting in self._nodes.endpoints()
+        return is_silent or len({it.address for it in refusing}) < len(self._nodes.addresses)
