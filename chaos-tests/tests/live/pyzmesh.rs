@@ -50,3 +50,13 @@ fn its_jobs_ask_for_retries_and_end_at_their_time_limit() {
 fn it_looks_names_up_without_blocking() {
     passes("tests/test_addresses.py");
 }
+
+#[test]
+fn it_moves_when_its_node_says_so() {
+    passes("tests/test_moves.py");
+}
+
+#[test]
+fn it_has_values_keys_deadlines_and_flushes() {
+    passes("tests/test_operations.py");
+}

@@ -10,6 +10,12 @@ from conftest import TIMEOUT, Mesh, until
 import pyzmesh
 
 
+@pytest.fixture(autouse=True)
+def impatient_stop(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A fake node answers nothing at the end of a test."""
+    monkeypatch.setattr("pyzmesh.registration.SYNC_SECONDS", 0)
+
+
 def fake_node() -> zmq.Socket[bytes]:
     node = zmq.Context.instance().socket(zmq.ROUTER)
     node.rcvtimeo, node.linger = TIMEOUT * 1000, 0
@@ -18,7 +24,12 @@ def fake_node() -> zmq.Socket[bytes]:
 
 
 def expect(node: zmq.Socket[bytes], verb: bytes) -> list[bytes]:
-    return list(until(lambda: (it := node.recv_multipart())[1] == verb and it))
+    """Plays a node without notices."""
+    while (message := node.recv_multipart())[1] != verb:
+        if message[1] == b"$zmesh.notices":
+            text = b"$zmesh.notices is not a command"
+            node.send_multipart([message[0], b"$zmesh.error", b"bad_request", text, b""])
+    return message
 
 
 def retry(task: pyzmesh.Task) -> None:
@@ -62,7 +73,7 @@ def test_a_rejection_is_repeated_at_the_next_node_unless_its_task_has_run_again(
         if not task.redelivered:
             raise pyzmesh.Reject("no")
 
-    monkeypatch.setattr("pyzmesh.workers.RESEND_SECONDS", TIMEOUT)
+    monkeypatch.setattr("pyzmesh.queue_workers.RESEND_SECONDS", TIMEOUT)
     with fake_node() as first, fake_node() as second:
         nodes = [it.get_string(zmq.LAST_ENDPOINT) for it in (first, second)]
         with pyzmesh.Client(nodes) as client:

@@ -1,6 +1,6 @@
 """The blocking client. It runs an `AsyncClient` in a thread, which keeps its connections alive."""
 
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from .client import AsyncClient
@@ -9,10 +9,11 @@ from .frames import Frame, encode
 from .loops import Runner
 from .nodes import Path
 from .process import PerProcess, when_dropped
+from .queue_workers import ReadyHandler, TaskHandler
 from .session import StateHandler
 from .signals import stop_on_signal
 from .subscription import BlockingSubscription
-from .workers import RequestHandler, TaskHandler
+from .workers import RequestHandler
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -71,6 +72,9 @@ class Client:
 
     connect = _blocking(AsyncClient.connect)
     publish = _blocking(AsyncClient.publish)
+    delete = _blocking(AsyncClient.delete)
+    flush = _blocking(AsyncClient.flush)
+    value = _blocking(AsyncClient.value)
     get = _blocking(AsyncClient.get)
     call = _blocking(AsyncClient.call)
     call_all = _blocking(AsyncClient.call_all)
@@ -94,20 +98,25 @@ class Client:
 
     def work(
         self,
-        queue: Frame,
+        queue: Frame | Sequence[Frame],
         handler: TaskHandler,
         concurrency: int = 1,
         *,
         group: Frame | None = None,
         sticky: bool = False,
+        on_ready: ReadyHandler | None = None,
     ) -> None:
         """Acks each task when the handler returns, until `stop`, SIGINT or SIGTERM."""
         with stop_on_signal(self.stop):
-            self._wait(self._client.work(queue, handler, concurrency, group=group, sticky=sticky))
+            self._wait(
+                self._client.work(
+                    queue, handler, concurrency, group=group, sticky=sticky, on_ready=on_ready
+                )
+            )
 
     def stop(self) -> None:
-        """Lets `serve` and `work` finish what they have begun, and return."""
-        self._leases.get().runner.call(self._client.stop)
+        """Lets `serve` and `work` finish their jobs, and return. Without any, it stops the next."""
+        self._client.stop()
 
     def close(self) -> None:
         """Stops the workers, waits for them, and closes all connections."""

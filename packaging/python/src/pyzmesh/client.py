@@ -3,8 +3,10 @@
 import asyncio
 import functools
 import hashlib
+import math
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
+from typing import cast
 
 from . import errors
 from .errors import BadRequest, Busy, Error, NodeLost, NoWorker, Timeout, WorkerLost
@@ -13,16 +15,20 @@ from .inbox import Member, Subscriber
 from .loops import SLICE_SECONDS
 from .nodes import Nodes, Path
 from .process import PerProcess
-from .requests import Gets
+from .queue_workers import GroupWorker, QueueWorker, ReadyHandler, TaskHandler
+from .requests import Kind
 from .session import Session, StateHandler
 from .subscription import Subscription, Watch
-from .workers import GroupWorker, QueueWorker, RequestHandler, ServiceWorker, TaskHandler
+from .workers import RequestHandler, ServiceWorker
 
 # After these errors, it is safe to resend a message that is deduplicated by its id.
 PASSING = (Busy, Timeout, NodeLost)
 RESERVED = (b"$zmesh.", b"$group.", b"$client.")
 # The pauses while an operation waits for a connection, or for room in it.
 FIRST_PAUSE, MAX_PAUSE = 0.001, 0.05
+# By default, a call waits this much longer than its deadline, for the error of its node.
+DEADLINE_MARGIN_SECONDS = 1.0
+CALLS, ACKED, GETS = Kind
 
 
 class AsyncClient:
@@ -71,15 +77,36 @@ class AsyncClient:
         await self._until(lambda: link.address is not None, timeout, "no answer from")
 
     async def publish(
-        self, topic: Frame, *body: Frame, id: Frame | None = None, timeout: float | None = None
+        self,
+        topic: Frame,
+        *body: Frame,
+        id: Frame | None = None,
+        idempotency_key: Frame | None = None,
+        timeout: float | None = None,
     ) -> int:
-        """Publishes with an ack. Returns the number of nodes and groups that have the message."""
-        session, verb = self._session(), b"$zmesh.publish"
+        """Publishes with an ack. Returns the number of nodes and groups that have the message.
+
+        An `id` deduplicates among clients with one `name`, an `idempotency_key` among all.
+        """
+        session, verb, for_old = self._session(), b"$zmesh.publish", None
         if id and len(*encode(id)) > 255:
             raise BadRequest("an id has at most 255 bytes")
-        # Nodes deduplicate by the id alone, so the same id must differ between topics.
-        message = encode(verb, _digest(verb, topic, id) if id else session.new_id(), topic, *body)
-        return int((await session.requests().ask(message, self._limit(timeout), PASSING))[0][2])
+        if idempotency_key is None:
+            # Nodes deduplicate by the id alone, so the same id must differ between topics.
+            message = encode(
+                verb, _digest(verb, topic, id) if id else session.new_id(), topic, *body
+            )
+        else:
+            key, for_old = _key(idempotency_key, id), _needs_upgrade("idempotency_key")
+            message = encode(b"$zmesh.publish-keyed", session.new_id(), key, topic, *body)
+        requests = session.requests(ACKED)
+        return int(
+            (await requests.ask(message, self._limit(timeout), PASSING, for_old=for_old))[0][2]
+        )
+
+    async def delete(self, topic: Frame, *, timeout: float | None = None) -> None:
+        """Deletes the last value of a topic."""
+        await self.publish(topic, b"", timeout=timeout)
 
     async def publish_unacked(
         self, topic: Frame, *body: Frame, timeout: float | None = None
@@ -92,6 +119,14 @@ class AsyncClient:
         if not self._try_publish(message):
             send = functools.partial(self._try_publish, message)
             await self._until(send, timeout, "the message was not accepted by")
+
+    async def flush(self, *, timeout: float | None = None) -> None:
+        """Waits until a node has read the messages of `publish_unacked`.
+
+        Raises `NodeLost` if some since the last flush may not have arrived.
+        """
+        is_done = self._session().publisher.flush()
+        await self._until(is_done, timeout, "the messages were not read by")
 
     async def subscribe(
         self, prefix: Frame, *, group: Frame | None = None, timeout: float | None = None
@@ -106,26 +141,51 @@ class AsyncClient:
         self, prefix: Frame = b"", *, timeout: float | None = None
     ) -> dict[bytes, Frames]:
         """Returns the last value of each topic with this prefix."""
-        gets, message = self._session().requests(Gets), encode(b"$zmesh.get", prefix)
-        answers = await gets.ask(message, self._limit(timeout), PASSING, b"$zmesh.end")
-        # A message of one frame has its value after the first space.
-        values = (it[1:] if len(it) > 2 else it[1].split(b" ", 1) for it in answers[:-1])
-        return {topic: value for topic, *value in values}
+        gets, message = self._session().requests(GETS), encode(b"$zmesh.get", prefix)
+        return _last_values(await gets.ask(message, self._limit(timeout), PASSING, b"$zmesh.end"))
+
+    async def value(self, topic: Frame, *, timeout: float | None = None) -> Frames | None:
+        """Returns the last value of one topic, or `None` if it has none."""
+        gets, [name] = self._session().requests(GETS), encode(topic)
+        message, for_old = [b"$zmesh.get-topic", name], [b"$zmesh.get", name]
+        answers = await gets.ask(
+            message, self._limit(timeout), PASSING, b"$zmesh.end", for_old=for_old
+        )
+        return _last_values(answers).get(name)
 
     async def call(
-        self, service: Frame, *body: Frame, retry: bool = False, timeout: float | None = None
+        self,
+        service: Frame,
+        *body: Frame,
+        retry: bool = False,
+        deadline: float | None = None,
+        timeout: float | None = None,
     ) -> Frames:
-        """Returns the reply. With `retry`, the request may be executed more than once."""
-        session = self._session()
-        message = [b"$zmesh.request", session.new_id(), *encode(service, *body)]
+        """Returns the reply. With `retry`, the request may be executed more than once.
+
+        `deadline` replaces that of the service, in seconds, up to its `max-deadline`.
+        """
+        session, seconds, for_old = self._session(), self._limit(timeout), None
+        if deadline is None:
+            message = [b"$zmesh.request", session.new_id(), *encode(service, *body)]
+        elif not 0 < deadline < math.inf:
+            raise BadRequest(f"deadline is {deadline}: it must be a positive number of seconds")
+        else:
+            within, for_old = b"%d" % round(deadline * 1000), _needs_upgrade("deadline")
+            message = encode(b"$zmesh.request-within", session.new_id(), service, within, *body)
+            if timeout is None:
+                seconds = max(seconds, deadline + DEADLINE_MARGIN_SECONDS)
         retry_on = (*PASSING, NoWorker, WorkerLost) if retry else ()
-        return (await session.requests().ask(message, self._limit(timeout), retry_on))[0][2:]
+        return (await session.requests(CALLS).ask(message, seconds, retry_on, for_old=for_old))[0][
+            2:
+        ]
 
     async def call_all(self, service: Frame, *body: Frame, timeout: float | None = None) -> Replies:
         """Asks every worker of a service."""
         session = self._session()
         message = encode(b"$zmesh.request-all", session.new_id(), service, *body)
-        answers = await session.requests().ask(message, self._limit(timeout), (), b"$zmesh.replied")
+        calls = session.requests(CALLS)
+        answers = await calls.ask(message, self._limit(timeout), (), b"$zmesh.replied")
         replies = Replies()
         for verb, _, *frames in answers:
             if verb == b"$zmesh.reply":
@@ -139,17 +199,29 @@ class AsyncClient:
         queue: Frame,
         *body: Frame,
         id: Frame | None = None,
+        idempotency_key: Frame | None = None,
         after: float = 0,
         timeout: float | None = None,
     ) -> None:
-        """Returns when the task is committed. No worker gets it for `after` seconds."""
-        session = self._session()
-        verb, delay = b"$zmesh.push", []
-        if after:
-            verb, delay = b"$zmesh.push-later", [str(round(after * 1000))]
+        """Returns when the task is committed. No worker gets it for `after` seconds.
+
+        An `id` deduplicates among clients with one `name`, an `idempotency_key` among all.
+        """
+        session, for_old = self._session(), None
         # An answer names only the id, so the same id must differ between queues.
-        message = encode(verb, _digest(queue, id) if id else session.new_id(), queue, *delay, *body)
-        await session.requests().ask(message, self._limit(timeout), PASSING)
+        message = encode(
+            b"$zmesh.push", _digest(queue, id) if id else session.new_id(), queue, *body
+        )
+        name = message[2]
+        if after or idempotency_key is not None:
+            message[0] = b"$zmesh.push-later"
+            message.insert(3, b"%d" % round(after * 1000))
+        if idempotency_key is not None:
+            message[0], for_old = b"$zmesh.push-keyed", _needs_upgrade("idempotency_key")
+            message.insert(2, _key(idempotency_key, id))
+        await session.requests(ACKED).ask(
+            message, self._limit(timeout), PASSING, None, name, for_old
+        )
 
     async def serve(self, service: Frame, handler: RequestHandler, concurrency: int = 1) -> None:
         """Replies with the handler's result, until `stop`. An exception fails the request."""
@@ -157,26 +229,34 @@ class AsyncClient:
 
     async def work(
         self,
-        queue: Frame,
+        queue: Frame | Sequence[Frame],
         handler: TaskHandler,
         concurrency: int = 1,
         *,
         group: Frame | None = None,
         sticky: bool = False,
+        on_ready: ReadyHandler | None = None,
     ) -> None:
         """Acks each task when the handler returns, until `stop`. An exception fails the task.
 
-        With a `group`, `queue` is a prefix of topics, and each body is `[topic, frames…]`.
+        With a `group`, `queue` is a prefix of topics or a list of them, and each body is
+        `[topic, frames…]`. `on_ready` is called once, when the group gets every later message.
         """
+        names = encode(*queue) if isinstance(queue, list | tuple) else encode(cast(Frame, queue))
         if group is not None:
-            await self._session().run(GroupWorker(queue, handler, concurrency, group, sticky))
+            [name] = encode(group)
+            await self._session().run(
+                GroupWorker(names, name, handler, concurrency, sticky, on_ready)
+            )
         elif sticky:
             raise ValueError("only a group can be sticky: name one with group=")
+        elif on_ready or len(names) != 1:
+            raise ValueError("only a group has on_ready or several prefixes: name one with group=")
         else:
-            await self._session().run(QueueWorker(queue, handler, concurrency))
+            await self._session().run(QueueWorker(names[0], handler, concurrency))
 
     def stop(self) -> None:
-        """Lets `serve` and `work` finish what they have begun, and return."""
+        """Lets `serve` and `work` finish their jobs, and return. Without any, it stops the next."""
         self._sessions.get().stop()
 
     async def close(self) -> None:
@@ -224,7 +304,7 @@ class AsyncClient:
             pause = min(2 * pause, MAX_PAUSE)
 
     def _check_keys(self) -> None:
-        if error := self._session().requests().link.refusals.error():
+        if error := self._session().requests().link.key_error():
             raise error
 
     def _limit(self, timeout: float | None) -> float:
@@ -234,6 +314,25 @@ class AsyncClient:
         if self._is_closed:
             raise Error("the client is closed")
         return self._sessions.get()
+
+
+def _last_values(answers: list[Frames]) -> dict[bytes, Frames]:
+    # A message of one frame has its value after the first space.
+    values = (it[1:] if len(it) > 2 else it[1].split(b" ", 1) for it in answers[:-1])
+    return {topic: value for topic, *value in values}
+
+
+def _key(key: Frame, id: Frame | None) -> bytes:
+    if id:
+        raise ValueError("give either id or idempotency_key, which also holds across processes")
+    [encoded] = encode(key)
+    if not 1 <= len(encoded) <= 255:
+        raise BadRequest(f"an idempotency key has 1 to 255 bytes, not {len(encoded)}")
+    return encoded
+
+
+def _needs_upgrade(option: str) -> Error:
+    return BadRequest(f"this node is too old for {option}: upgrade it to 0.2.1 or later")
 
 
 def _digest(*frames: Frame) -> str:

@@ -3,6 +3,7 @@
 import asyncio
 import enum
 import functools
+import math
 import threading
 import time
 import uuid
@@ -22,7 +23,8 @@ HANDSHAKE_SECONDS = 3.0
 RETRY_SECONDS = 0.25
 POLL_SECONDS = 0.002
 EVENTS = (
-    zmq.EVENT_HANDSHAKE_SUCCEEDED
+    zmq.EVENT_CONNECTED
+    | zmq.EVENT_HANDSHAKE_SUCCEEDED
     | zmq.EVENT_DISCONNECTED
     | zmq.EVENT_CLOSED
     | zmq.EVENT_MONITOR_STOPPED
@@ -45,7 +47,9 @@ class Connection:
     def __init__(self, nodes: Nodes, endpoint: Endpoint, kind: int, options: Options) -> None:
         unflushed()
         self.endpoint = endpoint
-        self._state, self._deadline = State.DIALING, time.monotonic() + HANDSHAKE_SECONDS
+        self.last_state, self._deadline = State.DIALING, time.monotonic() + HANDSHAKE_SECONDS
+        # The descriptor of the TCP connection, and when libzmq was found to have closed it.
+        self.descriptor, self.flushed_at = -1, math.inf
         self._lock = threading.Lock()
         self.socket = socket = nodes.socket(kind)
         try:
@@ -67,16 +71,11 @@ class Connection:
             raise Error(f"cannot connect to {endpoint.address}: {error}") from error
 
     def state(self) -> State:
-        while event := self._next_event():
-            if event == zmq.EVENT_HANDSHAKE_SUCCEEDED:
-                self._state = State.OPEN
-            elif self._state is State.OPEN:
-                self._state = State.LOST
-            elif self._state is State.DIALING:
-                self._state = State.REFUSED if event == zmq.EVENT_DISCONNECTED else State.UNANSWERED
-        if self._state is State.DIALING and time.monotonic() >= self._deadline:
-            self._state = State.UNANSWERED
-        return self._state
+        while self._read_event():
+            pass
+        if self.last_state is State.DIALING and time.monotonic() >= self._deadline:
+            self.last_state = State.UNANSWERED
+        return self.last_state
 
     def linger(self, seconds: float) -> None:
         """Closes the socket. libzmq goes on writing its messages for at most this time."""
@@ -86,9 +85,9 @@ class Connection:
         else:
             self.close()
 
-    async def flushed(self) -> None:
+    async def flushed(self, until: float = math.inf) -> None:
         while True:
-            if self.is_flushed():
+            if self.is_flushed() or time.monotonic() >= until:
                 return
             await asyncio.sleep(POLL_SECONDS)
 
@@ -96,18 +95,29 @@ class Connection:
         """After `linger`, any thread can ask. libzmq stops the monitor when it is finished."""
         if self._lock.acquire(blocking=False):
             try:
-                while not self.monitor.closed and (event := self._next_event()):
+                while not self.monitor.closed and (event := self._read_event()):
                     if event == zmq.EVENT_MONITOR_STOPPED:
+                        self.flushed_at = time.monotonic()
                         self.close()
                         _lingering.get().discard(self)
             finally:
                 self._lock.release()
         return self.monitor.closed
 
-    def _next_event(self) -> int | None:
+    def _read_event(self) -> int | None:
         if not sockets.is_readable(self.monitor):
             return None
-        return parse_monitor_message(sockets.receive(self.monitor))["event"]
+        report = parse_monitor_message(sockets.receive(self.monitor))
+        event = report["event"]
+        if event == zmq.EVENT_CONNECTED:
+            self.descriptor = int(report["value"])
+        elif event == zmq.EVENT_HANDSHAKE_SUCCEEDED:
+            self.last_state = State.OPEN
+        elif self.last_state is State.DIALING:
+            self.last_state = State.REFUSED if event == zmq.EVENT_DISCONNECTED else State.UNANSWERED
+        elif self.last_state is State.OPEN and event != zmq.EVENT_MONITOR_STOPPED:
+            self.last_state = State.LOST
+        return event
 
 
 _lingering = PerProcess(set[Connection])

@@ -1,12 +1,19 @@
 """One exception for each error code of the mesh."""
 
+import re
+
 MAX_DELAY_SECONDS = 366 * 86_400
 
 
 class Error(Exception):
-    """An error of the mesh. `code` is its code in the manual."""
+    """An error of the mesh. `code` is its code in the manual.
+
+    `id` is set if a node has sent the error, but possibly empty. For a call, it is the id that
+    `zmesh trace --request` takes.
+    """
 
     code = "error"
+    id: str | None = None
 
 
 class BadRequest(Error):
@@ -87,5 +94,6 @@ def from_frames(code: bytes, text: bytes) -> Error:
     name = code.decode(errors="replace")
     kind = next((it for it in Error.__subclasses__() if it.code == name), Error)
     error = kind(text.decode(errors="replace"))
-    error.code = name
+    request = re.search(r" \(request (\S+)\)$", str(error))
+    error.code, error.id = name, request[1] if request else ""
     return error

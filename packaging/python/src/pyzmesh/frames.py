@@ -13,11 +13,17 @@ SUBSCRIBED = b"$zmesh.subscribed"
 
 @dataclass(frozen=True)
 class Task:
-    """A task of a work queue. `id` is the same in every delivery."""
+    """A task of a work queue. `id` is the same in every delivery, and `delivery` counts from 1."""
 
     id: str
     body: Frames
     redelivered: bool
+    # Programs build and compare tasks without it.
+    delivery: int = field(default=1, kw_only=True, compare=False)
+
+    def __post_init__(self) -> None:
+        if self.redelivered and self.delivery == 1:
+            object.__setattr__(self, "delivery", 2)
 
 
 @dataclass

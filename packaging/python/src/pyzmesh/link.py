@@ -1,179 +1,178 @@
-"""A DEALER connection to one node at a time. It moves to the next node when that one is lost."""
+"""Chooses the node for new work, and moves on when it leaves, is unreachable or is lost."""
 
 import asyncio
-import contextvars
 import logging
-import time
 from collections.abc import Callable
 
 import zmq
 
-from . import sockets
+from .addresses import Endpoint
+from .channel import Channel, Receiver
 from .connection import POLL_SECONDS, RETRY_SECONDS, Connection, Options, State
-from .errors import Error, NodeLost
-from .frames import Frames
-from .loops import SLICE_SECONDS
+from .errors import Error
+from .loops import BATCH as BATCH
 from .nodes import Nodes, Turns
+from .notices import SEARCH_SECONDS, NodeState
 from .refusals import Refusals
 
 log = logging.getLogger("pyzmesh")
 
 FLUSH_SECONDS = 2.0
-# Other tasks run after this number of messages.
-BATCH = 64
+# A silent node delays the next one only this long. At first, the order of the list counts more.
+FIRST_STAGGER_SECONDS, STAGGER_SECONDS = 1.0, 0.25
 
 
 class Link:
-    """Calls `receive` with each message, and with `NodeLost` when a connection ends.
+    """New work belongs on `current`. Former channels are `retired` until the owner releases them.
 
-    It calls `dialed` when it has connected, or has tried all nodes in vain. Until `close`, its loop
-    holds it by a reader or a timer. It has no task, so it is freed with a loop that is dropped.
+    It calls `changed` when these or their states change, and when it has tried all nodes in vain.
+    It searches exactly while `current` is not ready. Until `close`, its loop holds it by a reader
+    or a timer. It has no task, so it is freed with a loop that is dropped.
     """
 
     def __init__(
         self,
         nodes: Nodes,
-        receive: Callable[[Frames | Error], None],
-        dialed: Callable[[], None],
+        receive: Receiver,
+        changed: Callable[[], None],
         name: bytes | None = None,
     ) -> None:
-        self.address: str | None = None
-        self.refusals = Refusals(nodes)
-        self._nodes, self._receive, self._dialed = nodes, receive, dialed
+        self.current: Channel | None = None
+        self.retired: list[Channel] = []
+        self._refusals = Refusals(nodes)
+        self._nodes, self._receive, self._changed = nodes, receive, changed
         # A socket at its high-water mark cannot answer heartbeats. Credits limit what arrives.
         self._options: Options = {zmq.SNDHWM: 0, zmq.RCVHWM: 0}
         if name:
             self._options[zmq.ROUTING_ID] = name
-        self._turns = Turns(nodes)
+        self._turns, self._stagger = Turns(nodes), FIRST_STAGGER_SECONDS
+        self._dialing: dict[Endpoint, Channel] = {}
+        self._failed: set[Endpoint] = set()
+        # An unreachable node, which is used if this round finds no better one.
+        self._fallback: Channel | None = None
+        self._lingering: list[Connection] = []
         self._warnings: set[str] = set()
-        self._connection: Connection | None = None
-        self._will_read = False
-        # What is sent while a read is due. Each single message would wake the thread of libzmq.
-        self._batch: list[Frames] = []
-        self._write_at = 0.0
-        self._loop, self._context = asyncio.get_running_loop(), contextvars.copy_context()
-        self._timer = self._loop.call_soon(self._dial)
+        self._loop = asyncio.get_running_loop()
+        self._timer: asyncio.Handle | None = self._loop.call_soon(self._dial)
 
-    def send(self, frames: Frames) -> bool:
-        """Returns whether there was a connection."""
-        if not (self.address and self._connection):
-            return False
-        socket = self._connection.socket
-        if self._will_read:
-            self._batch.append(frames)
-            if time.monotonic() >= self._write_at:
-                self._write(socket)
-            return True
-        is_sent = sockets.send(socket, frames)
-        # Sending can consume the signal of an incoming message.
-        if sockets.is_readable(socket):
-            self._read_soon()
-        return is_sent
+    @property
+    def address(self) -> str | None:
+        current = self.current
+        return current.endpoint.address if current else None
 
-    def close(self, flush: bool = False) -> Connection | None:
-        """Returns the connection, which with `flush` may still be writing."""
-        self.refusals.clear()
-        connection = self._detach()
-        if connection and flush:
-            connection.linger(FLUSH_SECONDS)
-        elif connection:
-            connection.close()
-        return connection
+    def key_error(self) -> Error | None:
+        return None if self.current else self._refusals.error()
 
-    def _detach(self) -> Connection | None:
-        self._timer.cancel()
-        connection, self._connection, self.address = self._connection, None, None
-        if connection:
-            self._write(connection.socket)
-        if connection and not self._loop.is_closed():
-            self._loop.remove_reader(connection.monitor.fileno())
-            self._loop.remove_reader(connection.socket.fileno())
-        return connection
+    def abandon(self, channel: Channel) -> None:
+        """The node refuses new work, because it is about to stop."""
+        if channel is self.current:
+            channel.state = NodeState.LEAVING
+            self._use(None)
+            self._changed()
+
+    def release(self, channel: Channel, flush: bool = False) -> None:
+        self.retired.remove(channel)
+        self._lingering = [it for it in self._lingering if not it.is_flushed()]
+        if flush and channel.is_open:
+            self._lingering.append(channel.connection)
+        channel.close(FLUSH_SECONDS if flush else 0)
+
+    def close(self, flush: bool = False) -> list[Connection]:
+        """Returns the connections that may still be writing."""
+        self._stop_search()
+        self.retired += filter(None, [self.current])
+        self.current = None
+        for channel in self.retired.copy():
+            self.release(channel, flush)
+        return self._lingering
+
+    def _handle_state(self, channel: Channel) -> None:
+        if channel is self.current:
+            if channel.state is not NodeState.READY:
+                log.info("the node at %s is %s", self.address, channel.state.name.lower())
+            self._use(None if channel.state in (NodeState.CLOSED, NodeState.GONE) else channel)
+        elif channel is self._fallback:
+            self._fallback = None
+            self._judge(channel)
+        elif self._dialing.get(channel.endpoint) is channel:
+            del self._dialing[channel.endpoint]
+            self._dial_after(0)
+            self._judge(channel)
+        elif channel not in self.retired:
+            return
+        self._changed()
+
+    def _judge(self, channel: Channel) -> None:
+        if channel.state is NodeState.GONE:
+            self._failed.add(channel.endpoint)
+            is_refused = channel.connection.last_state is State.REFUSED
+            self._refusals.note_failure(channel.endpoint, is_refused)
+        else:
+            self._refusals.note_success(channel.endpoint)
+        if channel.state.is_ready:
+            self._use(channel)
+        elif channel.state is NodeState.UNREACHABLE and not self._fallback:
+            self._fallback = channel
+        else:
+            channel.close()
+
+    def _use(self, channel: Channel | None) -> None:
+        if self.current and self.current is not channel:
+            self.retired.append(self.current)
+        self.current = channel
+        if channel:
+            self._stagger = STAGGER_SECONDS
+            self._warnings.clear()
+        if channel and channel.state.is_ready:
+            self._stop_search()
+            self._turns.restart(channel.endpoint)
+        elif not self._timer:
+            self._dial_after(0)
+
+    def _stop_search(self) -> None:
+        if self._timer:
+            self._timer.cancel()
+        for channel in filter(None, [*self._dialing.values(), self._fallback]):
+            channel.close()
+        self._timer = self._fallback = None
+        self._dialing.clear()
+        self._failed.clear()
+        self._refusals.clear()
+
+    def _dial_after(self, seconds: float) -> None:
+        if self._timer:
+            self._timer.cancel()
+        self._timer = self._loop.call_later(seconds, self._dial)
 
     def _dial(self) -> None:
         if self._turns.must_wait():
             return self._dial_after(POLL_SECONDS)
-        if not (endpoint := self._turns.next()):
-            self._dial_after(RETRY_SECONDS)
-            self._warn(str(self.refusals.error() or self._nodes.silence()))
-            return self._dialed()
-        try:
-            connection = Connection(self._nodes, endpoint, zmq.DEALER, self._options)
-        except Error as error:
-            self._warn(str(error))
-            return self._dial_after(0)
-        self._connection = connection
-        self._loop.add_reader(connection.monitor.fileno(), self._check, connection)
-        self._check(connection)
+        # The current address has its turn, too: behind a load balancer, it leads to another node.
+        while endpoint := self._turns.next():
+            if endpoint in self._dialing:
+                continue
+            try:
+                connection = Connection(self._nodes, endpoint, zmq.DEALER, self._options)
+            except Error as error:
+                self._warn(str(error))
+                continue
+            self._dialing[endpoint] = Channel(connection, self._receive, self._handle_state)
+            return self._dial_after(self._stagger)
+        self._end_round()
 
-    def _check(self, connection: Connection) -> None:
-        self._timer.cancel()
-        state = connection.state()
-        if state is State.DIALING:
-            self._timer = self._loop.call_later(RETRY_SECONDS, self._check, connection)
-        elif state is not State.OPEN:
-            self._end(connection, state)
-        elif not self.address:
-            self.address = connection.endpoint.address
-            self._turns.restart()
-            self.refusals.note_success(connection.endpoint)
-            self._warnings.clear()
-            self._loop.add_reader(connection.socket.fileno(), self._handle_signal)
-            self._read_soon()
-            self._dialed()
-
-    def _end(self, connection: Connection, state: State) -> None:
-        address = self.address
-        self._detach()
-        while address and sockets.is_readable(connection.socket):
-            self._receive(sockets.receive(connection.socket))
-        connection.close()
-        if address:
-            log.info("lost the connection to %s", address)
-            self._timer = self._loop.call_soon(self._dial)
-            self._receive(NodeLost(f"lost the connection to {address}"))
-        else:
-            self.refusals.note_failure(connection.endpoint, state is State.REFUSED)
-            self._dial_after(0)
-
-    def _dial_after(self, seconds: float) -> None:
-        self._timer = self._loop.call_later(seconds, self._dial)
+    def _end_round(self) -> None:
+        fallback, self._fallback = self._fallback, None
+        if fallback and self.current:
+            fallback.close()
+        elif fallback:
+            self._use(fallback)
+        elif not self.current and self._failed >= self._dialing.keys():
+            self._warn(str(self._refusals.error() or self._nodes.silence()))
+        is_settled = self.current and self.current.state is NodeState.UNREACHABLE
+        self._dial_after(SEARCH_SECONDS if is_settled else RETRY_SECONDS)
+        self._changed()
 
     def _warn(self, text: str) -> None:
         if text not in self._warnings:
             self._warnings.add(text)
             log.warning("%s", text)
-
-    def _handle_signal(self) -> None:
-        if not self._will_read:
-            self._read()
-
-    def _read_soon(self) -> None:
-        self._will_read = True
-        # A handler must not inherit the context variables of the one that has just replied.
-        self._loop.call_soon(self._read, context=self._context)
-
-    def _read(self) -> None:
-        self._will_read = False
-        if not (self.address and self._connection):
-            return
-        socket = self._connection.socket
-        messages: list[Frames] = []
-        self._write(socket)
-        try:
-            # Asking costs less than one exception, but more than a receive.
-            while len(messages) < BATCH and (len(messages) > 1 or sockets.is_readable(socket)):
-                messages.append(sockets.receive(socket))
-        except zmq.Again:
-            pass
-        for message in messages:
-            self._receive(message)
-        # The tasks that these messages wake run first, so what they send goes out together.
-        if len(messages) > 1 and not self._will_read:
-            self._read_soon()
-
-    def _write(self, socket: sockets.Socket) -> None:
-        batch, self._batch = self._batch, []
-        self._write_at = time.monotonic() + SLICE_SECONDS
-        for frames in batch:
-            sockets.send(socket, frames)

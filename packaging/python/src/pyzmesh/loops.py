@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import inspect
 import threading
 from collections.abc import Callable, Coroutine
 from queue import SimpleQueue
@@ -14,6 +15,18 @@ Loop = asyncio.AbstractEventLoop
 
 # An operation that never has to wait lets other tasks run after this time.
 SLICE_SECONDS = 0.002
+# Other tasks run after this number of messages.
+BATCH = 64
+
+# A loop holds its tasks only weakly.
+_announcing: set[asyncio.Future[object]] = set()
+
+
+def announce(handler: Callable[..., object], *arguments: object) -> None:
+    """Calls a function or coroutine function of the program, without waiting for it."""
+    if inspect.isawaitable(result := handler(*arguments)):
+        _announcing.add(task := asyncio.ensure_future(result))
+        task.add_done_callback(_announcing.discard)
 
 
 def soon(loop: Loop, function: Callable[[], object]) -> None:

@@ -95,8 +95,9 @@ class Turns:
         self._nodes.endpoints()
         return self._nodes.is_starting()
 
-    def restart(self) -> None:
-        """Begins a round in which the last endpoint comes last."""
+    def restart(self, last: Endpoint | None = None) -> None:
+        """Begins a round that ends with `last`, by default the endpoint of the latest turn."""
+        self._last = last or self._last
         self._tried.clear()
 
 

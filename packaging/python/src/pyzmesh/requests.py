@@ -1,62 +1,61 @@
 """Messages that expect an answer: matches the answers by id, and resends."""
 
 import asyncio
-import sys
+import enum
 import time
-from collections import OrderedDict
 from collections.abc import Callable
 
 from . import errors
+from .channel import Channel
 from .connection import Connection
-from .errors import Error, Timeout
+from .errors import Error, NodeLost, Timeout
 from .frames import ERROR, Frames
-from .link import BATCH, Link
-from .loops import Loop
+from .lanes import FIRST_PAUSE, MAX_PAUSE, Attempt, Lane
+from .link import Link
+from .loops import BATCH
 from .nodes import Nodes
+from .notices import NodeState, is_about_stop
 
-FIRST_PAUSE = 0.05
-MAX_PAUSE = 1.0
 # Most answers arrive within this time, so only older attempts get a timer.
 UNTIMED_SECONDS = 0.1
+# A node accepts 100 gets of a client, and 1000 in all.
+MAX_GETS = 32
+# The unanswered pushes to one queue. A node refuses only more than these.
+MAX_PUSHES, MAX_PUSH_BYTES = 4000, 2 << 20
+RESUME = b"$zmesh.resume"
 
 
-class Attempt:
-    """Collects the answers to one message, up to the verb `last`. Without it, there is only one."""
+class Kind(enum.IntEnum):
+    """Each kind has its own connection, since a node stops reading one that it throttles."""
 
-    def __init__(self, loop: Loop, id: bytes, message: Frames, last: bytes | None) -> None:
-        self.id, self.message = id, message
-        self.ended: asyncio.Future[list[Frames] | Error] = loop.create_future()
-        self.is_sent = False
-        self.timer: asyncio.TimerHandle | None = None
-        self._last = last
-        self._answers: list[Frames] = []
-
-    def receive(self, answer: Frames | Error) -> None:
-        if self.ended.done():
-            return
-        if isinstance(answer, Error):
-            return self.ended.set_result(answer)
-        self._answers.append(answer)
-        if self._last in (None, answer[0]):
-            self.ended.set_result(self._answers)
+    CALLS = enum.auto()
+    ACKED = enum.auto()
+    GETS = enum.auto()
 
 
 class Requests:
-    """The requests of one event loop. Each attempt is unsent or open, and they go out in order."""
-
-    max_open = sys.maxsize
+    """The messages of one kind in one event loop. Its first use determines the kind."""
 
     def __init__(
-        self, nodes: Nodes, name: bytes | None, on_state: Callable[[str | None], None] | None
+        self, nodes: Nodes, name: bytes, on_state: Callable[[str | None], None] | None
     ) -> None:
         self.loop = asyncio.get_running_loop()
-        self.link = Link(nodes, self._receive, self._dialed, name)
+        self.link = Link(nodes, self._receive, self._handle_change, name)
+        self.kind: Kind | None = None
         self._nodes, self._on_state = nodes, on_state
-        self._unsent: OrderedDict[Attempt, None] = OrderedDict()
+        self._announced: str | None = None
+        self._number = 0
+        # The lane of each queue with attempts, and under `None` that of all other messages.
+        self._lanes: dict[bytes | None, Lane] = {}
+        self._waiting: dict[Lane, None] = {}
         self._open: dict[bytes, list[Attempt]] = {}
         # The deadline and the timeout of each attempt without a timer.
         self._untimed: dict[Attempt, tuple[float, float]] = {}
-        self._will_set_timers = self._is_closed = False
+        self._will_set_timers = self._will_flush = self._is_closed = self._has_gets = False
+
+    def assign(self, kind: Kind) -> None:
+        self.kind, self._has_gets = kind, kind is Kind.GETS
+        self._lanes[None] = Lane(False, MAX_GETS) if self._has_gets else Lane(kind is Kind.ACKED)
 
     async def ask(
         self,
@@ -64,15 +63,25 @@ class Requests:
         seconds: float,
         retry_on: tuple[type[Error], ...],
         last: bytes | None = None,
+        queue: bytes | None = None,
+        for_old: Frames | Error | None = None,
     ) -> list[Frames]:
-        """Sends a message whose second frame is its id, and returns the answers."""
+        """Sends a message whose second frame is its id, and returns the answers.
+
+        `queue` is that of a push. `for_old` replaces a message that an old node does not know.
+        """
         until, pause = time.monotonic() + seconds, FIRST_PAUSE
         while not self._is_closed:
-            attempt = self._attempt(message, last)
+            if not (lane := self._lanes.get(queue)):
+                lane = self._lanes[queue] = Lane(True, MAX_PUSHES, MAX_PUSH_BYTES, queue)
+            self._number += 1
+            attempt = Attempt(self.loop.create_future(), self._number, lane, message, last, for_old)
             self._limit(attempt, until, seconds)
             try:
-                if self._unsent or not self._send(attempt):
-                    self._unsent[attempt] = None
+                channel = self.link.current
+                has_room = channel and not lane.waiting and lane.has_room(channel)
+                if not (has_room and channel and self._send(attempt, channel)):
+                    lane.waiting[attempt] = self._waiting[lane] = None
                 outcome = await attempt.ended
             finally:
                 self._forget(attempt)
@@ -84,40 +93,70 @@ class Requests:
             pause = min(2 * pause, MAX_PAUSE)
         raise Error("the client is closed")
 
-    def close(self, flush: bool = False) -> Connection | None:
+    def close(self, flush: bool = False) -> list[Connection]:
         self._is_closed = True
         if not self.loop.is_closed():
-            for attempt in [*self._unsent, *self._sent()]:
-                attempt.receive(Error("the client is closed"))
+            for lane in self._lanes.values():
+                for attempt in [*lane.waiting, *lane.open]:
+                    attempt.fail(Error("the client is closed"))
         return self.link.close(flush)
 
-    def _attempt(self, message: Frames, last: bytes | None) -> Attempt:
-        return Attempt(self.loop, message[1], message, last)
-
-    def _take_id(self, answer: Frames) -> bytes:
-        return answer[3 if answer[0] == ERROR else 1]
-
-    def _sent(self) -> list[Attempt]:
-        return [attempt for same in self._open.values() for attempt in same]
-
-    def _send(self, attempt: Attempt) -> bool:
-        if len(self._open) < self.max_open and self.link.send(attempt.message):
-            attempt.is_sent = True
-            self._open.setdefault(attempt.id, []).append(attempt)
-        return attempt.is_sent
-
-    def _send_unsent(self, count: int) -> bool:
-        """Returns whether more could be sent."""
-        for _ in range(count):
-            attempt = next(iter(self._unsent), None)
-            if not attempt or not (attempt.ended.done() or self._send(attempt)):
-                return False
-            del self._unsent[attempt]
+    def _send(self, attempt: Attempt, channel: Channel) -> bool:
+        """Returns whether the attempt need not wait any longer."""
+        message, lane, limits = attempt.message, attempt.lane, channel.limits
+        if channel.is_old and attempt.for_old:
+            if isinstance(attempt.for_old, Error):
+                attempt.fail(attempt.for_old)
+                return True
+            message = attempt.for_old
+        if self._has_gets:
+            # A value does not name its get. So a get has a proxy address, which answers repeat.
+            attempt.id = (attempt.number % 2**32).to_bytes(5, "big")
+            message = [attempt.id, *message]
+        is_large = attempt.size > limits.safe_size or len(message) > limits.frames
+        if is_large and (error := limits.excess(message)):
+            attempt.fail(error)
+            return True
+        if lane.refused_at:
+            self._resume(lane)
+        if not channel.send(message):
+            return False
+        lane.note_sent(attempt, channel)
+        self._open.setdefault(attempt.id, []).append(attempt)
         return True
 
-    def _flush(self) -> None:
-        if self._send_unsent(BATCH):
+    def _resume(self, lane: Lane) -> None:
+        if lane.refused_at and lane.queue:
+            lane.refused_at.send([RESUME, lane.queue])
+        lane.refused_at = None
+
+    def _flush_soon(self) -> None:
+        if not (self._will_flush or self._is_closed or self.loop.is_closed()):
+            self._will_flush = True
             self.loop.call_soon(self._flush)
+
+    def _flush(self) -> None:
+        self._will_flush = False
+        if channel := self.link.current:
+            for lane in list(self._waiting):
+                self._flush_lane(lane, channel)
+        if self.link.retired:
+            used = {it.channel for same in self._open.values() for it in same}
+            for channel in [it for it in self.link.retired if it not in used]:
+                self.link.release(channel)
+
+    def _flush_lane(self, lane: Lane, channel: Channel) -> None:
+        for _ in range(BATCH):
+            if not lane.waiting:
+                del self._waiting[lane]
+                return
+            if not lane.has_room(channel):
+                return
+            attempt = next(iter(lane.waiting))
+            if not (attempt.ended.done() or self._send(attempt, channel)):
+                return
+            del lane.waiting[attempt]
+        self._flush_soon()
 
     def _limit(self, attempt: Attempt, until: float, seconds: float) -> None:
         self._untimed[attempt] = until, seconds
@@ -133,62 +172,109 @@ class Requests:
             attempt.timer = self.loop.call_later(until - now, self._expire, attempt, seconds)
         self._untimed.clear()
 
+    def _expire(self, attempt: Attempt, seconds: float) -> None:
+        text = f"no answer from {', '.join(self._nodes.addresses)} within {seconds} s"
+        if not self.link.current:
+            attempt.fail(self.link.key_error() or Timeout(f"{text}: check the addresses and keys"))
+        elif attempt.lane.queue:
+            attempt.fail(Timeout(f"{text}: see `zmesh queues` whether the queue is full"))
+        else:
+            attempt.fail(Timeout(text))
+
     def _forget(self, attempt: Attempt) -> None:
         if attempt.timer:
             attempt.timer.cancel()
         else:
             del self._untimed[attempt]
-        if attempt.is_sent:
-            self._open[attempt.id].remove(attempt)
-            if not self._open[attempt.id]:
-                del self._open[attempt.id]
-        else:
-            self._unsent.pop(attempt, None)
-        if self._unsent:
-            self._send_unsent(1)
+        if attempt.channel:
+            self._unlist(attempt)
+        lane = attempt.lane
+        lane.remove(attempt)
+        if lane.queue is not None and not (lane.open or lane.waiting):
+            self._drop(lane)
+        if self._waiting or self.link.retired:
+            self._flush_soon()
 
-    def _expire(self, attempt: Attempt, seconds: float) -> None:
-        nodes = ", ".join(self._nodes.addresses)
-        remedy = "" if self.link.address else ": check the addresses and keys"
-        timeout = Timeout(f"no answer from {nodes} within {seconds} s{remedy}")
-        attempt.receive(self.link.refusals.error() or timeout)
+    def _drop(self, lane: Lane) -> None:
+        if self._lanes.get(lane.queue) is lane:
+            del self._lanes[lane.queue]
+        self._waiting.pop(lane, None)
+        if lane.refused_at:
+            lane.end_pause()
+            self._resume(lane)
 
-    def _dialed(self) -> None:
-        if self.link.address:
-            self._announce()
-            return self._flush()
-        for attempt in self._unsent:
-            if not (error := self.link.refusals.error()):
-                break
-            attempt.receive(error)
+    def _unlist(self, attempt: Attempt) -> None:
+        same = self._open[attempt.id]
+        same.remove(attempt)
+        if not same:
+            del self._open[attempt.id]
 
-    def _announce(self) -> None:
-        if self._on_state:
-            self.loop.call_soon(self._on_state, self.link.address)
+    def _take_back(self, attempt: Attempt) -> None:
+        """The attempt was not executed, or is safe to repeat. It waits again in its place."""
+        if not attempt.ended.done():
+            self._unlist(attempt)
+            attempt.lane.take_back(attempt)
+            self._waiting[attempt.lane] = None
+            self._flush_soon()
 
-    def _receive(self, message: Frames | Error) -> None:
-        if isinstance(message, Error):
-            self._announce()
-            attempts = self._sent()
-        else:
-            attempts = self._open.get(self._take_id(message), [])
-            if message[0] == ERROR:
-                message = errors.from_frames(message[1], message[2])
+    def _handle_change(self) -> None:
+        for channel in self.link.retired:
+            if channel.state in (NodeState.CLOSED, NodeState.GONE, NodeState.UNREACHABLE):
+                self._vacate(channel)
+        if self.link.key_error():
+            for attempt in [it for lane in self._waiting for it in lane.waiting]:
+                self._expire(attempt, 0)
+        if self._on_state and (address := self.link.address) != self._announced:
+            self._announced = address
+            self.loop.call_soon(self._on_state, address)
+        self._flush_soon()
+
+    def _vacate(self, channel: Channel) -> None:
+        for attempt in [it for same in self._open.values() for it in same if it.channel is channel]:
+            if self.kind is not Kind.CALLS or channel.state is NodeState.CLOSED:
+                self._take_back(attempt)
+            elif channel.state is NodeState.GONE:
+                attempt.fail(NodeLost(f"lost the connection to {channel.endpoint.address}"))
+
+    def _receive(self, channel: Channel, message: Frames) -> None:
+        id = message.pop(0) if self._has_gets else message[3 if message[0] == ERROR else 1]
+        if not (attempts := self._open.get(id)):
+            return
+        if message[0] == ERROR:
+            return self._refuse(channel, [it for it in attempts if it.channel is channel], message)
         for attempt in attempts:
-            attempt.receive(message)
+            if attempt.channel is channel:
+                attempt.receive(message)
 
+    def _refuse(self, channel: Channel, attempts: list[Attempt], error: Frames) -> None:
+        if is_about_stop(error):
+            self.link.abandon(channel)
+        is_busy = error[1] == b"busy"
+        if is_busy and error[4:5] == [b"full"]:
+            # Of several pushes with one id, the node has taken the earlier ones.
+            for attempt in attempts[-1:]:
+                self._take_back(attempt)
+                self._hold(attempt.lane, channel)
+            return
+        for attempt in attempts:
+            if is_busy and channel is not self.link.current:
+                self._take_back(attempt)
+            elif error[1] == b"timeout" and attempt.lane.queue:
+                self.loop.call_later(FIRST_PAUSE, self._repeat, attempt, channel)
+            else:
+                attempt.fail(errors.from_frames(error[1], error[2]))
 
-class Gets(Requests):
-    """A value does not name its get. So each get has a proxy address, which its answers repeat."""
+    def _hold(self, lane: Lane, channel: Channel) -> None:
+        if seconds := lane.note_full(channel):
+            lane.pause = self.loop.call_later(seconds, self._end_pause, lane)
 
-    # A node accepts 100 gets of a client, and 1000 in all.
-    max_open = 32
-    _number = 0
+    def _end_pause(self, lane: Lane) -> None:
+        lane.end_pause()
+        self._flush_soon()
 
-    def _attempt(self, message: Frames, last: bytes | None) -> Attempt:
-        self._number = (self._number + 1) % 2**32
-        address = self._number.to_bytes(5, "big")
-        return Attempt(self.loop, address, [address, *message], last)
-
-    def _take_id(self, answer: Frames) -> bytes:
-        return answer.pop(0)
+    def _repeat(self, attempt: Attempt, channel: Channel) -> None:
+        """The node still has this push, so it keeps its place, and asks for the ack again."""
+        if attempt.channel is channel and not (
+            channel is self.link.current and channel.send(attempt.message)
+        ):
+            self._take_back(attempt)

@@ -2,29 +2,26 @@
 
 import asyncio
 import functools
-import inspect
 import itertools
+import time
 import uuid
 import weakref
 from collections.abc import Callable
 
 from .errors import Error
-from .loops import Loop, soon
+from .loops import Loop, announce, soon
 from .nodes import Nodes
 from .process import when_dropped
-from .publisher import Publisher
-from .requests import Requests
+from .publisher import FLUSH_SECONDS, Publisher
+from .requests import Kind, Requests
 from .subscription import Watch
 from .workers import Worker, in_handler
 
 StateHandler = Callable[[str | None], object]
-ByLoop = dict[tuple[int, type[Requests]], weakref.ref[Requests]]
+ByLoop = dict[tuple[int, Kind | None], weakref.ref[Requests]]
 
 # How often `close` looks at the workers, which can be in other threads.
 POLL_SECONDS = 0.01
-
-# A loop holds its tasks only weakly.
-_announcing: set[asyncio.Future[object]] = set()
 
 
 class Session:
@@ -35,26 +32,28 @@ class Session:
         self.name = name or self._random
         self.publisher = Publisher(nodes)
         self._nodes = nodes
-        self._on_state = functools.partial(_announce, on_state) if on_state else None
+        self._on_state = functools.partial(announce, on_state) if on_state else None
         self._by_loop: ByLoop = {}
         self._watches: set[weakref.ref[Watch]] = set()
         self._workers: set[Worker] = set()
+        self._is_stop_due = False
         when_dropped(self, functools.partial(_release, self._by_loop, self.publisher))
 
     def new_id(self) -> bytes:
         return b"%.20s%x" % (self._random, next(self._numbers))
 
-    def requests(self, kind: type[Requests] = Requests) -> Requests:
-        """Gets have their own connection, since a node stops reading from a throttled pusher."""
+    def requests(self, kind: Kind | None = None) -> Requests:
+        """Without a kind, it is the first of this loop, which also serves the first kind in use."""
         key = id(asyncio.get_running_loop()), kind
         if (known := self._by_loop.get(key)) and (requests := known()):
             return requests
         self._forget_closed_loops()
-        if kind is Requests:
-            requests = kind(self._nodes, self.name, self._on_state)
+        if kind is None:
+            requests = Requests(self._nodes, self.name, self._on_state)
         else:
-            self._track_state()
-            requests = kind(self._nodes, None, None)
+            if (requests := self.requests()).kind:
+                requests = Requests(self._nodes, self.name, None)
+            requests.assign(kind)
         self._by_loop[key] = weakref.ref(requests)
         return requests
 
@@ -70,16 +69,22 @@ class Session:
         self._track_state()
         self._workers.add(worker)
         try:
-            await worker.run(self._nodes)
+            if self._is_stop_due:
+                # Workers that start together all return.
+                await asyncio.sleep(0)
+                self._is_stop_due = False
+            else:
+                await worker.run(self._nodes)
         finally:
             self._workers.remove(worker)
 
     def stop(self) -> None:
+        """If it finds no worker, it applies to the next one."""
+        # Another thread may be starting a worker, which must see this or be seen.
+        self._is_stop_due = True
         for worker in self._workers.copy():
-            if _is_current(worker.loop):
-                worker.stop()
-            else:
-                soon(worker.loop, worker.stop)
+            self._is_stop_due = False
+            worker.stop()
 
     async def finish_workers(self) -> None:
         if in_handler.get() in self._workers:
@@ -93,14 +98,16 @@ class Session:
         for known in self._watches.copy():
             if watch := known():
                 watch.close()
-        closing = [it.close(flush=True) for it in _alive(self._by_loop) if _is_current(it.loop)]
-        closing.append(self.publisher.disconnect())
+        own = [it for it in _alive(self._by_loop) if _is_current(it.loop)]
+        closing = [it for requests in own for it in requests.close(flush=True)]
+        closing += self.publisher.disconnect()
         _release(self._by_loop, self.publisher)
-        for connection in filter(None, closing):
-            await connection.flushed()
+        until = time.monotonic() + FLUSH_SECONDS
+        for connection in closing:
+            await connection.flushed(until)
 
     def _track_state(self) -> None:
-        """The connection for requests shows the state, whatever else the program uses."""
+        """The first connection for requests shows the state, whatever else the program uses."""
         self.requests()
 
     def _forget_closed_loops(self) -> None:
@@ -116,7 +123,7 @@ class Session:
 
 
 def _alive(by_loop: ByLoop) -> list[Requests]:
-    return [requests for known in by_loop.copy().values() if (requests := known())]
+    return list(dict.fromkeys(it for known in by_loop.copy().values() if (it := known())))
 
 
 def _release(by_loop: ByLoop, publisher: Publisher) -> None:
@@ -130,9 +137,3 @@ def _is_current(loop: Loop) -> bool:
         return asyncio.get_running_loop() is loop
     except RuntimeError:
         return False
-
-
-def _announce(handler: StateHandler, node: str | None) -> None:
-    if inspect.isawaitable(result := handler(node)):
-        _announcing.add(task := asyncio.ensure_future(result))
-        task.add_done_callback(_announcing.discard)

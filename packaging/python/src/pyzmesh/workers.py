@@ -1,36 +1,33 @@
-"""Workers of queues and services."""
+"""What all workers share, and the workers of services."""
 
 import asyncio
 import contextvars
 import inspect
 import threading
 import time
-from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from typing import Any, cast
 
 from . import errors
+from .channel import Channel
 from .errors import BadRequest, Error, Failed, Reject, Retry, TimeLimit
-from .frames import ERROR, SUBSCRIBED, Frame, Frames, Task, encode
+from .frames import ERROR, SUBSCRIBED, Frame, Frames, encode
 from .link import Link, log
-from .loops import wake
+from .loops import soon, wake
 from .nodes import Nodes
+from .notices import NodeState, is_about_stop
+from .registration import SYNC, SYNCED, Registration
 from .threads import Call, Threads
 
 Reply = Frame | Sequence[Frame] | None
-TaskHandler = Callable[[Task], object]
 RequestHandler = Callable[[Frames], Reply | Awaitable[Reply]]
 
 TICK_SECONDS = 0.25
-# A node that dies takes its last acks with it. They are sent again to the next one.
-RESEND_SECONDS = 10.0
-EXTRA_RESENDS = 100
 # How long a stopping worker looks for a node that takes its acks.
 FLUSH_SECONDS = 10.0
 MAX_REASON_BYTES = 1024
-RETRY = b"$zmesh.retry"
-REJECT = b"$zmesh.reject"
+NO_JOBS = frozenset([ERROR, SUBSCRIBED, SYNCED])
 
 # The worker whose handler is running.
 in_handler: contextvars.ContextVar[object] = contextvars.ContextVar("in_handler", default=None)
@@ -41,6 +38,8 @@ class Job:
     """One run of the handler. `id` has the latest redelivery mark."""
 
     id: bytes
+    # Where its reports and its outcome belong.
+    channel: Channel
     # Set when the handler begins.
     task: asyncio.Task[None] | None = None
     # Set while a thread runs the handler.
@@ -49,25 +48,32 @@ class Job:
 
 
 class Worker:
-    """Runs a handler for each message, `concurrency` at a time."""
+    """Runs a handler for each message, `concurrency` at a time.
 
-    join: bytes
-    leave: bytes
+    It is registered at the current node of its link. It keeps the channel to a former node while
+    jobs from there run, or may still arrive.
+    """
 
-    def __init__(self, name: Frame, handler: Callable[[Any], object], concurrency: int) -> None:
+    def __init__(
+        self,
+        name: bytes,
+        registration: Registration,
+        handler: Callable[[Any], object],
+        concurrency: int,
+    ) -> None:
         if not 1 <= concurrency <= 10_000:
             raise ValueError(f"concurrency is {concurrency}: it must be from 1 to 10000")
         self.loop = asyncio.get_running_loop()
-        [self._name], self._handler, self._concurrency = encode(name), handler, concurrency
-        self._joining = [self.join, self._name, b"%d" % concurrency]
-        self._leaving = [self.leave, self._name]
+        self._name, self._registration = name, registration
+        self._handler, self._concurrency = handler, concurrency
         self._is_async = inspect.iscoroutinefunction(handler)
         self._slots = asyncio.Semaphore(concurrency)
         self._threads = Threads(concurrency)
-        self._running: set[asyncio.Task[None]] = set()
-        # Running jobs beyond their time limit. A stop does not wait long for them.
-        self._expired: set[asyncio.Task[None]] = set()
+        self._running: dict[asyncio.Task[None], Job] = {}
         self._has_worked = self._is_stopping = self._is_aborted = False
+        # Whether the end of a job changes neither the credit nor the channels.
+        self._is_steady = False
+        self._report_at = 0.0
         self._woken: asyncio.Future[None] = self.loop.create_future()
         self._warnings: set[str] = set()
         self._error: BaseException | None = None
@@ -76,14 +82,10 @@ class Worker:
         """After a stop or a first cancellation, finishes what it has begun."""
         if not self._is_async:
             self._threads.add()
-        self._link = Link(nodes, self._receive, lambda: wake(self._woken))
+        self._link = Link(nodes, self._receive, self._handle_change)
         try:
             try:
                 while not self._is_stopping:
-                    self._report()
-                    self._forget_ended()
-                    if len(self._running) < self._concurrency:
-                        self._link.send(self._joining)
                     await self._tick()
             finally:
                 await self._finish()
@@ -92,45 +94,105 @@ class Worker:
             for running in self._running:
                 running.cancel()
             self._threads.close()
-            if connection := self._link.close(flush=True):
+            for connection in self._link.close(flush=True):
                 await connection.flushed()
         if self._error:
             raise self._error
 
     def stop(self) -> None:
-        if not self._is_stopping and not self.loop.is_closed():
-            self._is_stopping = True
-            self._link.send(self._leaving)
-            wake(self._woken)
+        """Any thread can call it, and so can a signal handler that has interrupted the loop."""
+        self._is_stopping = True
+        soon(self.loop, lambda: wake(self._woken))
 
     async def _tick(self) -> None:
         self._woken = self.loop.create_future()
-        await asyncio.wait([self._woken], timeout=TICK_SECONDS)
+        await asyncio.wait([self._woken], timeout=self._report_at - time.monotonic())
+        self._maintain()
 
     async def _finish(self) -> None:
-        self.stop()
-        while self._running:
-            self._report()
+        self._is_stopping = True
+        self._maintain()
+        while self._expects_jobs() or not all(it.is_expired for it in self._running.values()):
+            await self._tick()
+        if self._running:
+            # A stop does not wait long for jobs beyond their time limit.
             await asyncio.wait(self._running, timeout=TICK_SECONDS)
-            self._forget_ended()
-            if self._running <= self._expired:
-                break
         until = time.monotonic() + FLUSH_SECONDS
-        while not self._report() and time.monotonic() < until:
+        while self._has_unsent() and time.monotonic() < until:
             await self._tick()
 
-    def _receive(self, message: Frames | Error) -> None:
-        if isinstance(message, Error):
-            self._handle_loss()
+    def _expects_jobs(self) -> bool:
+        channels = filter(None, [self._link.current, *self._link.retired])
+        return any(map(self._registration.is_ending, channels))
+
+    def _handle_change(self) -> None:
+        self._report_at = 0.0
+        self._maintain()
+        wake(self._woken)
+
+    def _maintain(self) -> None:
+        link = self._link
+        for channel in link.retired.copy():
+            if self._can_release(channel):
+                self._registration.forget(channel)
+                link.release(channel, flush=True)
+                self._handle_release(channel)
+                self._report_at = 0.0
+        if is_due := time.monotonic() >= self._report_at:
+            self._report_at = time.monotonic() + TICK_SECONDS
+            # A job removes itself, which saves a callback, unless it is cancelled before it begins.
+            self._running = {it: job for it, job in self._running.items() if not it.done()}
+            self._report()
+        if link.current:
+            self._register(link.current, is_due)
+        # Only now, so that the worker is registered somewhere at all times.
+        for channel in link.retired:
+            self._registration.end(channel, channel.state is NodeState.LEAVING)
+        has_full_credit = self._registration.credit(link.current) == self._concurrency
+        self._is_steady = has_full_credit and not link.retired
+
+    def _register(self, channel: Channel, is_due: bool) -> None:
+        if self._is_stopping or channel.state is NodeState.LEAVING:
+            return self._registration.end(channel, channel.state is NodeState.LEAVING)
+        credit = self._credit(channel)
+        is_waiting = is_due and len(self._running) < self._concurrency
+        if credit and (is_waiting or credit != self._registration.credit(channel)):
+            self._registration.renew(channel, credit)
+
+    def _can_release(self, channel: Channel) -> bool:
+        if channel.state in (NodeState.CLOSED, NodeState.GONE):
+            return True
+        if self._registration.credit(channel) or self._registration.is_ending(channel):
+            return False
+        return not self._needs(channel)
+
+    def _needs(self, channel: Channel) -> bool:
+        return any(it.channel is channel for it in self._running.values())
+
+    def _channel_of(self, job: Job) -> Channel:
+        if not job.channel.is_open and self._link.current:
+            job.channel = self._link.current
+        return job.channel
+
+    def _receive(self, channel: Channel, message: Frames) -> None:
+        if message[0] in NO_JOBS:
+            self._handle_answer(channel, message)
+        elif self._is_aborted:
+            return
+        elif run := self._begin(job := Job(message[0], channel), message[1:]):
+            self._has_worked = True
+            self._running[self.loop.create_task(run)] = job
+        if not self._is_steady:
+            wake(self._woken)
+
+    def _handle_answer(self, channel: Channel, message: Frames) -> None:
+        # An old node refuses a sync, but that also follows the jobs that it has sent.
+        if message[0] == SYNCED or (message[0] == ERROR and message[2].startswith(SYNC + b" ")):
+            self._registration.note_synced(channel)
+        elif message[0] == ERROR and is_about_stop(message):
+            self._link.abandon(channel)
         elif message[0] == ERROR:
             self._fail(errors.from_frames(message[1], message[2]), message[3])
-        elif message[0] != SUBSCRIBED and (job := self._begin(message[0], message[1:])):
-            self._has_worked = True
-            self._running.add(self.loop.create_task(job))
-
-    def _forget_ended(self) -> None:
-        """A job removes itself, which saves a callback, unless it is cancelled before it begins."""
-        self._running = {it for it in self._running if not it.done()}
 
     def _stop_with(self, error: BaseException) -> None:
         self._error = self._error or error
@@ -171,7 +233,12 @@ class Worker:
             raise RuntimeError(f"the handler has raised {_text_of(error, repr)}") from error
         finally:
             self._slots.release()
-            self._running.discard(task)
+            self._running.pop(task, None)
+            if self._is_stopping and self._link.current:
+                # Otherwise, the outcome of this job would bring another one.
+                self._register(self._link.current, False)
+            if not self._is_steady:
+                wake(self._woken)
 
     def _invoke(self, argument: object) -> object:
         try:
@@ -182,139 +249,56 @@ class Worker:
 
     def _reason(self, error: Exception) -> bytes:
         text = _text_of(error)
-        if not isinstance(error, Failed | Reject | Retry):
+        is_reason = isinstance(error, Failed | Reject | Retry)
+        # A `Failed` with an id is no decision of the handler, but the error of its own call.
+        if not is_reason or (isinstance(error, Failed) and error.id is not None):
             log.error("the handler of %r has failed", self._name, exc_info=error)
+        if not is_reason:
             text = f"{type(error).__name__}: {text}"
         return text.encode(errors="replace")[:MAX_REASON_BYTES]
 
-    def _begin(self, id: bytes, body: Frames) -> Coroutine[Any, Any, None] | None:
+    def _begin(self, job: Job, body: Frames) -> Coroutine[Any, Any, None] | None:
         raise NotImplementedError
 
-    def _report(self) -> bool:
-        """Sends the reports that are due. Returns whether none is left."""
-        return True
+    def _credit(self, channel: Channel) -> int:
+        """The credit for the current node. With 0, the registration stays as it is."""
+        raise NotImplementedError
 
-    def _handle_loss(self) -> None:
+    def _report(self) -> None:
+        """Sends the reports that are due."""
+
+    def _has_unsent(self) -> bool:
+        return False
+
+    def _handle_release(self, channel: Channel) -> None:
         """The connection has ended."""
 
 
 class ServiceWorker(Worker):
-    join, leave = b"$zmesh.serve", b"$zmesh.unserve"
+    def __init__(self, service: Frame, handler: RequestHandler, concurrency: int) -> None:
+        [name] = encode(service)
+        registration = Registration(b"$zmesh.serve", b"$zmesh.unserve", [[name]])
+        super().__init__(name, registration, handler, concurrency)
 
-    async def _begin(self, id: bytes, body: Frames) -> None:
+    def _credit(self, channel: Channel) -> int:
+        """Without a registration, the service would answer `no_worker`."""
+        others = sum(it.channel is not channel for it in self._running.values())
+        return max(1, self._concurrency - others)
+
+    async def _begin(self, job: Job, body: Frames) -> None:
         try:
-            reply = await self._call(Job(id), body)
+            reply = await self._call(job, body)
             frames = (
                 reply if isinstance(reply, (list, tuple)) else [b"" if reply is None else reply]
             )
-            self._link.send([id, *encode(*frames)])
+            message, channel = [job.id, *encode(*frames)], self._channel_of(job)
+            limits = channel.limits
+            is_large = sum(map(len, message)) > limits.safe_size or len(message) > limits.frames
+            if is_large and (excess := limits.excess(message)):
+                raise excess
+            channel.send(message)
         except Exception as error:
-            self._link.send([b"$zmesh.fail-request", id, self._reason(error)])
-
-
-class QueueWorker(Worker):
-    join, leave = b"$zmesh.work", b"$zmesh.unwork"
-
-    def __init__(self, name: Frame, handler: TaskHandler, concurrency: int) -> None:
-        super().__init__(name, handler, concurrency)
-        # The jobs within their time limit, by their ids without a mark.
-        self._held: dict[bytes, Job] = {}
-        self._unsent: deque[Frames] = deque()
-        self._acked: deque[tuple[float, Frames]] = deque(maxlen=concurrency + EXTRA_RESENDS)
-        # The last rejections, by their ids without a mark.
-        self._rejected: dict[bytes, tuple[float, Frames]] = {}
-        self._retries: deque[Frames] = deque(maxlen=concurrency + EXTRA_RESENDS)
-
-    def _begin(self, id: bytes, body: Frames) -> Coroutine[Any, Any, None] | None:
-        plain, mark, _ = id.partition(b".")
-        if job := self._held.get(plain):
-            job.id = id
-            return None
-        # A repeated rejection would override the outcome of this run.
-        self._rejected.pop(plain, None)
-        self._held[plain] = job = Job(id)
-        return self._do(plain, job, Task(plain.decode(), body, bool(mark)))
-
-    async def _do(self, id: bytes, job: Job, task: Task) -> None:
-        try:
-            await self._call(job, task)
-            outcome = [b"$zmesh.done", job.id]
-        except Retry as retry:
-            outcome = [RETRY, job.id, b"%d" % round(retry.after * 1000), self._reason(retry)]
-        except Exception as error:
-            verb = REJECT if isinstance(error, Reject) else b"$zmesh.failed"
-            outcome = [verb, job.id, self._reason(error)]
-        finally:
-            if not job.is_expired:
-                del self._held[id]
-        self._unsent.append(outcome)
-        self._send_outcomes()
-
-    def _fail(self, error: Error, id: bytes) -> None:
-        if error.code == "time_limit":
-            return self._expire(id)
-        if self._retries and str(error).startswith("$zmesh.retry is not a command"):
-            # An older node refuses each retry, in order.
-            _, task, _, reason = self._retries.popleft()
-            self._unsent.append([b"$zmesh.failed", task, reason])
-            self._send_outcomes()
-        super()._fail(error, id)
-
-    def _expire(self, id: bytes) -> None:
-        plain = id.partition(b".")[0]
-        job = self._held.get(plain)
-        if not (job and job.task and job.id == id):
-            return
-        log.warning("task %s of %r has exceeded its time limit", plain.decode(), self._name)
-        del self._held[plain]
-        job.is_expired = True
-        self._expired.add(job.task)
-        job.task.add_done_callback(self._expired.discard)
-        if job.call:
-            job.call.interrupt()
-        else:
-            job.task.cancel()
-
-    def _send_outcomes(self) -> bool:
-        while self._unsent and self._link.send(self._unsent[0]):
-            outcome = self._unsent.popleft()
-            if outcome[0] == RETRY:
-                self._retries.append(outcome)
-            elif outcome[0] == REJECT:
-                self._rejected[outcome[1].partition(b".")[0]] = (time.monotonic(), outcome)
-                if len(self._rejected) > self._concurrency + EXTRA_RESENDS:
-                    del self._rejected[next(iter(self._rejected))]
-            # A repeated `failed` would count twice.
-            elif outcome[0] != b"$zmesh.failed":
-                self._acked.append((time.monotonic(), outcome))
-        return not self._unsent
-
-    def _report(self) -> bool:
-        for job in self._held.values():
-            # The time limit runs from the first report.
-            if job.task:
-                self._link.send([b"$zmesh.working", job.id])
-        return self._send_outcomes()
-
-    def _handle_loss(self) -> None:
-        since = time.monotonic() - RESEND_SECONDS
-        sent = [*self._acked, *self._rejected.values()]
-        self._unsent.extend(outcome for at, outcome in sent if at >= since)
-        self._acked.clear()
-        self._rejected.clear()
-        self._retries.clear()
-
-
-class GroupWorker(QueueWorker):
-    join, leave = b"$zmesh.subscribe", b"$zmesh.unsubscribe"
-
-    def __init__(
-        self, prefix: Frame, handler: TaskHandler, concurrency: int, group: Frame, sticky: bool
-    ) -> None:
-        super().__init__(prefix, handler, concurrency)
-        self._joining = encode(self.join, prefix, group, str(concurrency))
-        self._joining += [b"sticky"] if sticky else []
-        self._leaving = encode(self.leave, prefix, group)
+            self._channel_of(job).send([b"$zmesh.fail-request", job.id, self._reason(error)])
 
 
 def _text_of(error: BaseException, show: Callable[[object], str] = str) -> str:

@@ -1,0 +1,168 @@
+"""The workers of queues and groups."""
+
+import time
+from collections import deque
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from .channel import Channel
+from .errors import Error, Reject, Retry
+from .frames import SUBSCRIBED, Frames, Task
+from .link import log
+from .loops import announce
+from .notices import NodeState
+from .registration import Registration
+from .workers import Job, Worker
+
+TaskHandler = Callable[[Task], object]
+ReadyHandler = Callable[[], object]
+# An outcome, with when and where it was sent.
+Sent = tuple[float, Channel, Frames]
+
+# A node that dies takes its last acks with it. They are sent again to the next one.
+RESEND_SECONDS = 10.0
+EXTRA_RESENDS = 100
+DONE, FAILED, REJECT, RETRY = b"$zmesh.done", b"$zmesh.failed", b"$zmesh.reject", b"$zmesh.retry"
+
+
+class QueueWorker(Worker):
+    def __init__(
+        self,
+        queue: bytes,
+        handler: TaskHandler,
+        concurrency: int,
+        registration: Registration | None = None,
+    ) -> None:
+        registration = registration or Registration(b"$zmesh.work", b"$zmesh.unwork", [[queue]])
+        super().__init__(queue, registration, handler, concurrency)
+        # The jobs within their time limit, by their ids without a mark.
+        self._held: dict[bytes, Job] = {}
+        # Outcomes for the next node.
+        self._unsent: deque[Frames] = deque()
+        self._acked: deque[Sent] = deque(maxlen=concurrency + EXTRA_RESENDS)
+        # The last rejections, by their ids without a mark.
+        self._rejected: dict[bytes, Sent] = {}
+        self._retries: deque[Sent] = deque(maxlen=concurrency + EXTRA_RESENDS)
+
+    def _credit(self, channel: Channel) -> int:
+        """The jobs of a lost node use the credit of the current one, where they are claimed."""
+        if len(self._running) >= self._concurrency:
+            return 0
+        retired = self._link.retired
+        return self._concurrency - sum(it.channel in retired for it in self._running.values())
+
+    def _needs(self, channel: Channel) -> bool:
+        """An unreachable node cannot pass reports on, so its jobs are claimed at the next one."""
+        return channel.state is not NodeState.UNREACHABLE and super()._needs(channel)
+
+    def _begin(self, job: Job, body: Frames) -> Coroutine[Any, Any, None] | None:
+        plain, _, mark = job.id.partition(b".")
+        if held := self._held.get(plain):
+            held.id, held.channel = job.id, job.channel
+            return None
+        # A repeated rejection would override the outcome of this run.
+        self._rejected.pop(plain, None)
+        self._held[plain] = job
+        delivery = int(mark) + 1 if mark else 1
+        return self._do(plain, job, Task(plain.decode(), body, bool(mark), delivery=delivery))
+
+    async def _do(self, id: bytes, job: Job, task: Task) -> None:
+        try:
+            await self._call(job, task)
+            outcome = [DONE, job.id]
+        except Retry as retry:
+            outcome = [RETRY, job.id, b"%d" % round(retry.after * 1000), self._reason(retry)]
+        except Exception as error:
+            outcome = [REJECT if isinstance(error, Reject) else FAILED, job.id, self._reason(error)]
+        finally:
+            if not job.is_expired:
+                del self._held[id]
+        if not self._send(self._channel_of(job), outcome):
+            self._unsent.append(outcome)
+
+    def _fail(self, error: Error, id: bytes) -> None:
+        if error.code == "time_limit":
+            return self._expire(id)
+        if self._retries and str(error).startswith("$zmesh.retry is not a command"):
+            # An older node refuses each retry, in order.
+            _, channel, (_, task, _, reason) = self._retries.popleft()
+            channel.send([FAILED, task, reason])
+        super()._fail(error, id)
+
+    def _expire(self, id: bytes) -> None:
+        plain = id.partition(b".")[0]
+        job = self._held.get(plain)
+        if not (job and job.task and job.id == id):
+            return
+        log.warning("task %s of %r has exceeded its time limit", plain.decode(), self._name)
+        del self._held[plain]
+        job.is_expired = True
+        if job.call:
+            job.call.interrupt()
+        else:
+            job.task.cancel()
+
+    def _send(self, channel: Channel, outcome: Frames) -> bool:
+        if not channel.send(outcome):
+            return False
+        sent = time.monotonic(), channel, outcome
+        # A repeated `failed` or `retry` would count twice.
+        if outcome[0] == DONE:
+            self._acked.append(sent)
+        elif outcome[0] == RETRY and channel.is_old:
+            self._retries.append(sent)
+        elif outcome[0] == REJECT:
+            self._rejected[outcome[1].partition(b".")[0]] = sent
+            if len(self._rejected) > self._concurrency + EXTRA_RESENDS:
+                del self._rejected[next(iter(self._rejected))]
+        return True
+
+    def _report(self) -> None:
+        for job in self._held.values():
+            # The time limit runs from the first report.
+            if job.task:
+                self._channel_of(job).send([b"$zmesh.working", job.id])
+        while self._unsent and self._link.current:
+            if not self._send(self._link.current, self._unsent[0]):
+                break
+            self._unsent.popleft()
+
+    def _has_unsent(self) -> bool:
+        return bool(self._unsent)
+
+    def _handle_release(self, channel: Channel) -> None:
+        if channel.state not in (NodeState.LEAVING, NodeState.CLOSED):
+            since = time.monotonic() - RESEND_SECONDS
+            sent = [*self._acked, *self._rejected.values()]
+            self._unsent.extend(
+                outcome for at, to, outcome in sent if to is channel and at >= since
+            )
+        retries = [it for it in self._retries if it[1] is not channel]
+        self._retries = deque(retries, self._retries.maxlen)
+
+
+class GroupWorker(QueueWorker):
+    def __init__(
+        self,
+        prefixes: list[bytes],
+        group: bytes,
+        handler: TaskHandler,
+        concurrency: int,
+        sticky: bool,
+        on_ready: ReadyHandler | None,
+    ) -> None:
+        if not prefixes:
+            raise ValueError('a group needs a prefix: "" matches all topics')
+        subjects = [[it, group] for it in dict.fromkeys(prefixes)]
+        terms = [b"sticky"] if sticky else []
+        registration = Registration(b"$zmesh.subscribe", b"$zmesh.unsubscribe", subjects, terms)
+        super().__init__(b", ".join(prefixes), handler, concurrency, registration)
+        self._unconfirmed, self._on_ready = set(prefixes), on_ready
+
+    def _handle_answer(self, channel: Channel, message: Frames) -> None:
+        if message[0] != SUBSCRIBED:
+            return super()._handle_answer(channel, message)
+        self._unconfirmed.discard(message[1])
+        if self._on_ready and not self._unconfirmed:
+            self.loop.call_soon(announce, self._on_ready)
+            self._on_ready = None

@@ -1,0 +1,275 @@
+"""What clients do at each notice and refusal, in orders of events that real nodes rarely show."""
+
+import asyncio
+import queue
+import threading
+from collections.abc import Coroutine, Iterator
+from concurrent.futures import Future
+from typing import Any
+
+import pytest
+from conftest import TIMEOUT, until
+from fakes import STOPS, FakeNode
+
+import pyzmesh
+
+
+class Scene:
+    """A client of the nodes `a` and `b`. Its operations begin in the order of `start`."""
+
+    def __init__(self) -> None:
+        self.a, self.b = FakeNode(), FakeNode()
+        self.states: queue.Queue[str | None] = queue.Queue()
+        addresses = [self.a.address, self.b.address]
+        self.client = pyzmesh.AsyncClient(addresses, on_state=self.states.put)
+        self.loop = asyncio.new_event_loop()
+        self.thread = threading.Thread(target=self.loop.run_forever, daemon=True)
+        self.thread.start()
+
+    def start(self, operation: Coroutine[Any, Any, Any]) -> Future[Any]:
+        return asyncio.run_coroutine_threadsafe(operation, self.loop)
+
+    def move(self, state: str) -> None:
+        self.a.notify(state)
+        self.b.greet()
+        until(lambda: self.client.node == self.b.address)
+
+
+class Jobs:
+    """A handler whose jobs end when the test says so."""
+
+    def __init__(self, scene: Scene) -> None:
+        self.begun: queue.Queue[None] = queue.Queue()
+        self._loop, self._ends = scene.loop, asyncio.Semaphore(0)
+
+    async def run(self, _: object) -> str:
+        self.begun.put(None)
+        await self._ends.acquire()
+        return "ok"
+
+    def end_one(self) -> None:
+        self._loop.call_soon_threadsafe(self._ends.release)
+
+
+@pytest.fixture
+def scene(monkeypatch: pytest.MonkeyPatch) -> Iterator[Scene]:
+    # Only messages may decide, however slow the test is.
+    for name in [
+        "link.FIRST_STAGGER_SECONDS",
+        "channel.ANSWER_SECONDS",
+        "registration.SYNC_SECONDS",
+    ]:
+        monkeypatch.setattr(f"pyzmesh.{name}", 2 * TIMEOUT)
+    monkeypatch.setattr("pyzmesh.workers.FLUSH_SECONDS", 0)
+    yield (scene := Scene())
+    scene.a.close()
+    scene.b.close()
+    scene.start(scene.client.close()).result(TIMEOUT)
+    scene.loop.call_soon_threadsafe(scene.loop.stop)
+    scene.thread.join()
+    scene.loop.close()
+
+
+def answer_call(node: FakeNode, service: str) -> None:
+    id, name = node.expect("request")[:2]
+    assert name == service.encode()
+    node.send("$zmesh.reply", id, service)
+
+
+def expect_pushes(node: FakeNode, *bodies: str) -> list[bytes]:
+    pushes = [node.expect("push") for _ in bodies]
+    assert [it[2].decode() for it in pushes] == list(bodies)
+    return [it[0] for it in pushes]
+
+
+def ack(node: FakeNode, *ids: bytes) -> None:
+    for id in ids:
+        node.send("$zmesh.pushed", id)
+
+
+def test_an_open_call_ends_at_the_leaving_node_and_refused_ones_move(scene: Scene) -> None:
+    calls = [scene.start(scene.client.call(it)) for it in ("slow", "refused", "unread")]
+    slow, refused, _ = (scene.a.expect("request")[0] for _ in calls)
+    scene.move("leaving")
+    scene.a.refuse(refused, STOPS)
+    answer_call(scene.b, "refused")
+    scene.a.send("$zmesh.reply", slow, "slow")
+    scene.a.notify("closed")
+    answer_call(scene.b, "unread")
+    assert [it.result(TIMEOUT) for it in calls] == [[b"slow"], [b"refused"], [b"unread"]]
+    assert list(scene.states.queue) == [scene.a.address, scene.b.address]
+
+
+def test_a_leaving_node_is_used_until_another_answers(scene: Scene) -> None:
+    first = scene.start(scene.client.call("first"))
+    id = scene.a.expect("request")[0]
+    scene.a.notify("leaving")
+    scene.a.refuse(id, "too many requests")
+    assert isinstance(first.exception(TIMEOUT), pyzmesh.Busy)
+    second = scene.start(scene.client.call("second"))
+    answer_call(scene.a, "second")
+    assert second.result(TIMEOUT) == [b"second"]
+
+
+def test_a_call_is_lost_with_a_leaving_node_that_has_not_closed(scene: Scene) -> None:
+    call = scene.start(scene.client.call("slow"))
+    scene.a.expect("request")
+    scene.move("leaving")
+    scene.a.close()
+    assert isinstance(call.exception(TIMEOUT), pyzmesh.NodeLost)
+
+
+def test_a_call_moves_when_an_old_node_stops(scene: Scene) -> None:
+    scene.a.state = "old"
+    call = scene.start(scene.client.call("price"))
+    scene.a.refuse(scene.a.expect("request")[0], STOPS)
+    answer_call(scene.b, "price")
+    assert call.result(TIMEOUT) == [b"price"]
+
+
+def test_a_move_keeps_the_order_of_a_queue_and_delays_no_other(scene: Scene) -> None:
+    pushes = [scene.start(scene.client.push("jobs", it)) for it in "123"]
+    first, second, _ = expect_pushes(scene.a, *"123")
+    scene.move("leaving")
+    scene.a.refuse(second, STOPS)
+    pushes += [scene.start(scene.client.push(*it)) for it in [("jobs", "4"), ("mails", "other")]]
+    ack(scene.b, *expect_pushes(scene.b, "other"))
+    ack(scene.a, first)
+    scene.a.notify("closed")
+    ack(scene.b, *expect_pushes(scene.b, *"234"))
+    assert [it.result(TIMEOUT) for it in pushes] == [None] * 5
+
+
+def test_the_pushes_at_an_unreachable_node_are_sent_again_at_once(scene: Scene) -> None:
+    pushes = [scene.start(scene.client.push("jobs", it)) for it in "12"]
+    ids = expect_pushes(scene.a, *"12")
+    scene.move("unreachable")
+    assert expect_pushes(scene.b, *"12") == ids
+    ack(scene.b, *ids)
+    assert [it.result(TIMEOUT) for it in pushes] == [None] * 2
+
+
+def test_an_unreachable_node_is_used_only_while_none_is_ready(scene: Scene) -> None:
+    scene.a.state = scene.b.state = "unreachable"
+    call = scene.start(scene.client.call("local"))
+    scene.a.greet()
+    scene.b.greet()
+    answer_call(scene.a, "local")
+    assert call.result(TIMEOUT) == [b"local"]
+    scene.b.state = "ready"
+    scene.b.greet()
+    until(lambda: scene.client.node == scene.b.address)
+
+
+def test_refused_pushes_are_sent_again_in_order_and_delay_no_other_queue(scene: Scene) -> None:
+    pushes = [scene.start(scene.client.push("jobs", it)) for it in "123"]
+    first, second, third = expect_pushes(scene.a, *"123")
+    scene.a.refuse(second, "no room", "full")
+    ack(scene.a, first)
+    pushes[0].result(TIMEOUT)
+    pushes += [scene.start(scene.client.push(*it)) for it in [("jobs", "4"), ("mails", "other")]]
+    ack(scene.a, *expect_pushes(scene.a, "other"))
+    scene.a.refuse(third, "no room", "full")
+    scene.a.expect("resume", "jobs")
+    for body in "234":
+        ack(scene.a, *expect_pushes(scene.a, body))
+    assert [it.result(TIMEOUT) for it in pushes] == [None] * 5
+
+
+def test_a_refused_push_is_repeated_until_it_is_given_up(scene: Scene) -> None:
+    push = scene.start(scene.client.push("jobs", "1"))
+    for _ in range(2):
+        scene.a.refuse(*expect_pushes(scene.a, "1"), "no room", "full")
+        scene.a.expect("resume", "jobs")
+    [id] = expect_pushes(scene.a, "1")
+    scene.a.send("$zmesh.error", "timeout", "not committed yet", id)
+    assert expect_pushes(scene.a, "1") == [id]
+    assert push.cancel()
+
+
+def test_a_burst_to_one_queue_stays_within_its_window(scene: Scene) -> None:
+    pushes = [scene.start(scene.client.push("jobs", it, bytes(1 << 20))) for it in "123"]
+    pushes.append(scene.start(scene.client.push("mails", "other")))
+    ack(scene.a, *expect_pushes(scene.a, "1", "2", "other"))
+    ack(scene.a, *expect_pushes(scene.a, "3"))
+    assert [it.result(TIMEOUT) for it in pushes] == [None] * 4
+
+
+def test_an_old_node_gets_no_new_command(scene: Scene, caplog: pytest.LogCaptureFixture) -> None:
+    scene.a.state, client = "old", scene.client
+    push = scene.start(client.push("jobs", idempotency_key="17"))
+    scene.a.greet()
+    publish = scene.start(client.publish("news", idempotency_key="17"))
+    call = scene.start(client.call("price", deadline=1))
+    scene.a.greet()
+    for operation in push, publish, call:
+        with pytest.raises(pyzmesh.BadRequest, match="upgrade"):
+            operation.result(TIMEOUT)
+    assert not caplog.records
+
+
+@pytest.fixture
+def jobs(scene: Scene, monkeypatch: pytest.MonkeyPatch) -> Jobs:
+    """A fake node talks to one connection, so the client opens none for its state."""
+    monkeypatch.setattr("pyzmesh.session.Session._track_state", lambda _: None)
+    return Jobs(scene)
+
+
+def test_a_moving_worker_registers_with_its_free_credit(scene: Scene, jobs: Jobs) -> None:
+    scene.start(scene.client.work("jobs", jobs.run, 3))
+    scene.a.expect("work", "jobs", "3")
+    scene.a.send("17", "")
+    scene.a.send("18", "")
+    scene.a.notify("leaving")
+    scene.a.sync()
+    assert scene.b.expect("work") == [b"jobs", b"1"]
+    for id, credit in [("17", "2"), ("18", "3")]:
+        scene.a.expect("working", id)
+        jobs.end_one()
+        scene.a.expect("done", id)
+        scene.b.expect("work", "jobs", credit)
+
+
+def test_a_busy_service_registers_at_the_next_node(scene: Scene, jobs: Jobs) -> None:
+    scene.start(scene.client.serve("price", jobs.run))
+    scene.a.expect("serve", "price", "1")
+    scene.a.send("17", "")
+    scene.a.notify("unreachable")
+    scene.b.expect("serve", "price", "1")
+    scene.a.expect("unserve", "price")
+    scene.a.sync()
+    scene.b.send("18", "")
+    jobs.begun.get(timeout=TIMEOUT)
+    jobs.end_one()
+    scene.a.expect("17", "ok")
+    jobs.end_one()
+    scene.b.expect("18", "ok")
+
+
+def test_the_job_of_an_unreachable_node_is_claimed_at_the_next(scene: Scene, jobs: Jobs) -> None:
+    scene.start(scene.client.work("jobs", jobs.run))
+    scene.a.expect("work")
+    scene.a.send("17", "")
+    scene.a.notify("unreachable")
+    scene.b.greet()
+    scene.a.expect("unwork", "jobs")
+    scene.a.sync()
+    scene.b.expect("working", "17")
+    jobs.end_one()
+    scene.b.expect("done", "17")
+
+
+@pytest.mark.parametrize(("method", "outcome"), [("serve", ["17", "ok"]), ("work", ["done", "17"])])
+def test_a_stopping_worker_finishes_what_is_on_its_way(
+    scene: Scene, jobs: Jobs, method: str, outcome: list[str]
+) -> None:
+    worker = scene.start(getattr(scene.client, method)("name", jobs.run))
+    scene.a.expect(method)
+    scene.client.stop()
+    scene.a.expect(f"un{method}", "name")
+    [id] = scene.a.expect("sync")
+    scene.a.send("17", "")
+    scene.a.send("$zmesh.synced", id)
+    jobs.end_one()
+    scene.a.expect(*outcome)
+    worker.result(TIMEOUT)
