@@ -60,3 +60,12 @@ class FakeNode:
             self.send("$zmesh.error", "bad_request", "$zmesh.notices is not a command", "")
         else:
             self.notify(self.state)
+
+
+def subscriber() -> zmq.Socket[bytes]:
+    """It takes every message at once, like a node."""
+    socket = zmq.Context.instance().socket(zmq.SUB)
+    socket.rcvtimeo, socket.rcvhwm, socket.linger = TIMEOUT * 1000, 0, 0
+    socket.subscribe(b"")
+    socket.bind("tcp://127.0.0.1:0")
+    return socket

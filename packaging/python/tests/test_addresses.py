@@ -81,6 +81,14 @@ def test_each_address_of_a_name_has_its_turn_while_another_name_hangs(
         assert client.node == address
 
 
+def test_a_slow_look_up_is_not_taken_for_silent_nodes(
+    names: Names, caplog: pytest.LogCaptureFixture
+) -> None:
+    with pyzmesh.Client("slow.test") as client, pytest.raises(pyzmesh.Timeout):
+        client.connect(timeout=0.3)
+    assert not caplog.records
+
+
 def test_a_name_is_looked_up_again(mesh: Mesh, names: Names) -> None:
     names[b"moved.test"] = ["127.0.0.2"]
     with pyzmesh.Client(f"moved.test:{port(mesh.start(1, '--bind', '127.0.0.1')[0])}") as client:

@@ -1,17 +1,20 @@
 """What clients do at each notice and refusal, in orders of events that real nodes rarely show."""
 
 import asyncio
+import itertools
 import queue
 import threading
 from collections.abc import Coroutine, Iterator
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
 import pytest
+import zmq
 from conftest import TIMEOUT, until
-from fakes import STOPS, FakeNode
+from fakes import STOPS, FakeNode, subscriber
 
 import pyzmesh
+from pyzmesh.addresses import Endpoint
 
 
 class Scene:
@@ -273,3 +276,46 @@ def test_a_stopping_worker_finishes_what_is_on_its_way(
     jobs.end_one()
     scene.a.expect(*outcome)
     worker.result(TIMEOUT)
+
+
+def test_unacked_messages_leave_an_unreachable_node_in_order(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("pyzmesh.notices.ANSWER_SECONDS", 2 * TIMEOUT)
+    monkeypatch.setattr("pyzmesh.publisher.ORDER_SECONDS", 2 * TIMEOUT)
+    a, b, has_moved = FakeNode(), FakeNode(), threading.Event()
+    readers = {it.address: subscriber() for it in (a, b)}
+    connect = Endpoint.connect
+
+    def connect_by_type(endpoint: Endpoint, socket: zmq.Socket[bytes]) -> None:
+        """A node has one port for all types of sockets, and libzmq cannot play that."""
+        target = readers[endpoint.target].get_string(zmq.LAST_ENDPOINT)
+        connect(Endpoint(endpoint.address, target) if socket.type == zmq.XPUB else endpoint, socket)
+
+    def publish() -> int:
+        with pyzmesh.Client(list(readers)) as client:
+            for count in itertools.count(1):
+                client.publish_unacked(str(count))
+                if has_moved.is_set():
+                    break
+            client.flush()
+        return count
+
+    monkeypatch.setattr(Endpoint, "connect", connect_by_type)
+    with ThreadPoolExecutor() as pool, readers[a.address] as first, readers[b.address] as second:
+        sent = pool.submit(publish)
+        try:
+            a.greet()
+            received = [first.recv()]
+            a.notify("unreachable")
+            b.greet()
+            later = [second.recv()]
+        finally:
+            has_moved.set()
+        count = sent.result(TIMEOUT)
+        while first.poll(0):
+            received.append(first.recv())
+        received += later + [second.recv() for _ in range(count - len(received) - 1)]
+    assert received == [b"%d" % it for it in range(1, count + 1)]
+    a.close()
+    b.close()

@@ -1,6 +1,7 @@
 """The addresses and keys of a mesh, and the sockets that use them."""
 
 import functools
+import math
 import os
 import time
 from collections.abc import Iterable
@@ -48,9 +49,9 @@ class Nodes:
                 found.setdefault(endpoint.target, endpoint)
         return list(found.values())
 
-    def is_starting(self) -> bool:
+    def is_starting(self, seconds: float = HEAD_START_SECONDS) -> bool:
         """Whether first look-ups have just begun, so `endpoints` is about to have more."""
-        since = time.monotonic() - HEAD_START_SECONDS
+        since = time.monotonic() - seconds
         lookups = self._lookups.get().values()
         return any(it.ended_at < it.created_at and it.created_at > since for it in lookups)
 
@@ -92,8 +93,8 @@ class Turns:
         return None
 
     def must_wait(self) -> bool:
-        self._nodes.endpoints()
-        return self._nodes.is_starting()
+        """Without any endpoint, first look-ups delay nothing, however long they take."""
+        return self._nodes.is_starting(HEAD_START_SECONDS if self._nodes.endpoints() else math.inf)
 
     def restart(self, last: Endpoint | None = None) -> None:
         """Begins a round that ends with `last`, by default the endpoint of the latest turn."""

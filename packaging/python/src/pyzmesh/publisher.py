@@ -117,7 +117,8 @@ class Publisher:
         self._choose(None)
         if connection:
             connection.linger(FLUSH_SECONDS)
-        return [*filter(None, [connection]), *(it.connection for it in self._closing)]
+        closing, self._closing = self._closing, []
+        return [*filter(None, [connection]), *(it.connection for it in closing)]
 
     def _check(self, now: float) -> None:
         self._check_at = now + CHECK_SECONDS
