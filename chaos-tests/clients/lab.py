@@ -1,0 +1,233 @@
+"""Real nodes and programs in a private network, for the scenarios and the test of operations."""
+
+import argparse
+import itertools
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import urllib.request
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, TypeVar
+
+ROOT = Path(__file__).resolve().parents[2]
+# The longest wait for anything. It is above the default of `drain-timeout`.
+TIMEOUT = 45
+PORT = 5555
+
+T = TypeVar("T")
+
+
+def until(what: str, condition: Callable[[], T | None], pause: float = 0.05) -> T:
+    deadline = time.monotonic() + TIMEOUT
+    while not (result := condition()):
+        assert time.monotonic() < deadline, f"waited in vain for {what}"
+        time.sleep(pause)
+    return result
+
+
+def parser(description: str | None) -> argparse.ArgumentParser:
+    """The options that name what is tested."""
+    parser = argparse.ArgumentParser(description=description)
+    for name, default, text in [
+        ("zmesh", ROOT / "target/debug/zmesh", "the program of the commands"),
+        ("node", None, "the program of the nodes, if it is another one"),
+        ("pyzmesh", ROOT / "packaging/python/src", "the folder that contains the module pyzmesh"),
+        ("rust", ROOT / "target/debug/examples", "the folder with the examples of zmesh-client"),
+    ]:
+        parser.add_argument(f"--{name}", type=os.path.abspath, default=default, help=text)
+    return parser
+
+
+def isolate() -> None:
+    """Restarts this program in namespaces, which end with it, together with all its children.
+
+    Each node can then have an address of its own with the default ports, as on a real host.
+    """
+    if "LAB_ISOLATED" not in os.environ:
+        user = ["--map-root-user"] if os.getuid() else []
+        spaces = ["--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
+        command = ["unshare", *user, *spaces, sys.executable, *sys.orig_argv[1:]]
+        path = os.environ["PATH"] + ":/usr/sbin:/sbin"
+        os.execvpe("unshare", command, {**os.environ, "LAB_ISOLATED": "1", "PATH": path})
+    # The first process of a namespace ignores signals without a handler.
+    signal.signal(signal.SIGTERM, lambda *_: os._exit(1))
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+
+
+class Process:
+    """A program that reports by lines. Its stderr goes to a log."""
+
+    def __init__(
+        self, popen: subprocess.Popen[str], log: Path, on_line: Callable[[str], None] | None
+    ) -> None:
+        self.popen, self.log = popen, log
+        self.lines: list[str] = []
+        self._on_line = on_line or self.lines.append
+        self._reader = threading.Thread(target=self._read, daemon=True)
+        self._reader.start()
+
+    def _read(self) -> None:
+        for line in self.popen.stdout or ():
+            self._on_line(line.rstrip("\n"))
+
+    def tell(self, line: str) -> None:
+        assert self.popen.stdin
+        self.popen.stdin.write(line + "\n")
+        self.popen.stdin.flush()
+
+    def end_input(self) -> None:
+        assert self.popen.stdin
+        self.popen.stdin.close()
+
+    def runs(self) -> bool:
+        return self.popen.poll() is None
+
+    def wait(self) -> int:
+        """Returns the exit code, when all lines are read."""
+        until(f"the end of {self.log.stem}", lambda: not self.runs(), 0.02)
+        self._reader.join(TIMEOUT)
+        return self.popen.returncode
+
+    def succeed(self) -> None:
+        code = self.wait()
+        assert code == 0, f"{self.log.stem} has ended with {code}: {self.errors()[-400:]}"
+
+    def errors(self) -> str:
+        return self.log.read_text(errors="replace").strip()
+
+
+class Lab:
+    """A folder, and the processes that run in it."""
+
+    def __init__(self, options: argparse.Namespace) -> None:
+        self.zmesh, self.node = str(options.zmesh), str(options.node or options.zmesh)
+        self.rust = Path(options.rust)
+        self.folder = Path(tempfile.mkdtemp(prefix="zmesh-lab-"))
+        (self.folder / "logs").mkdir()
+        self._environment = {
+            "PATH": os.environ["PATH"],
+            "PYTHONPATH": str(options.pyzmesh),
+            "PYTHONDONTWRITEBYTECODE": "1",
+            "PYTHONUNBUFFERED": "1",
+            "XDG_RUNTIME_DIR": str(self.folder),
+        }
+        self._processes: list[Process] = []
+        self._numbers, self._hosts = itertools.count(1), itertools.count(2)
+
+    def new_host(self) -> str:
+        high, low = divmod(next(self._hosts), 250)
+        return f"127.0.{high}.{low + 1}"
+
+    def start(
+        self,
+        name: str,
+        command: Sequence[str | Path],
+        variables: Mapping[str, str] | None = None,
+        on_line: Callable[[str], None] | None = None,
+    ) -> Process:
+        log = self.folder / f"logs/{next(self._numbers):04}-{name}.log"
+        with log.open("w") as stderr:
+            popen = subprocess.Popen(
+                command,
+                cwd=self.folder,
+                env={**self._environment, **(variables or {})},
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=stderr,
+                text=True,
+            )
+        self._processes.append(process := Process(popen, log, on_line))
+        return process
+
+    def run(self, *arguments: str) -> str:
+        """Runs a command of zmesh that must succeed, and returns its output."""
+        process = self.start(arguments[0], [self.zmesh, *arguments])
+        process.succeed()
+        return "\n".join(process.lines)
+
+    def rust_program(self, name: str) -> Path:
+        program = self.rust / name
+        assert program.exists(), f"no {program}: run `cargo build -p zmesh-client --examples`"
+        return program
+
+    def close(self, keeps_logs: bool) -> None:
+        for process in self._processes:
+            process.popen.kill()
+            process.popen.wait()
+        if keeps_logs:
+            print(f"The logs are in {self.folder / 'logs'}")
+        else:
+            shutil.rmtree(self.folder)
+
+
+class Node:
+    """A node on a host of its own. `settings` is the content of its configuration file."""
+
+    def __init__(self, lab: Lab, name: str, settings: Mapping[str, Any]) -> None:
+        self.lab, self.name, self.host = lab, name, lab.new_host()
+        self.address, self.gossip = f"{self.host}:{PORT}", f"{self.host}:{PORT + 1}"
+        self.settings = {"name": name, "bind": self.host, **settings}
+        self.file = lab.folder / f"{name}.toml"
+        self.password = ""
+
+    def write_settings(self) -> None:
+        self.file.write_text("".join(f"{k} = {_toml(v)}\n" for k, v in self.settings.items()))
+
+    def start(self) -> None:
+        self.write_settings()
+        self.process = self.lab.start(self.name, [self.lab.node, "node", f"--config={self.file}"])
+
+    def is_ready(self) -> bool:
+        assert self.process.runs(), f"{self.name} has ended: {self.process.errors()[-400:]}"
+        try:
+            return bool(self.process.lines and self.http("/readyz"))
+        except OSError:
+            return False
+
+    def http(self, path: str, body: str | None = None, **headers: str) -> str:
+        headers = {name.replace("_", "-"): value for name, value in headers.items()}
+        if self.password:
+            headers["Authorization"] = f"Bearer {self.password}"
+        data = None if body is None else body.encode()
+        request = urllib.request.Request(f"http://{self.address}{path}", data, headers)
+        with _HTTP.open(request, timeout=TIMEOUT) as response:
+            return str(response.read().decode())
+
+    def list(self, what: str) -> list[dict[str, Any]]:
+        """The members, connections, queues or services."""
+        return list(json.loads(self.http(f"/api/v1/{what}"))[what])
+
+    def find(self, what: str, name: str) -> dict[str, Any]:
+        return next((it for it in self.list(what) if it["name"] == name), {})
+
+    def metric(self, name: str, label: str) -> float:
+        lines = self.http("/metrics").splitlines()
+        return sum(float(it.split()[-1]) for it in lines if it.startswith(name) and label in it)
+
+
+def wait_for_mesh(nodes: Sequence[Node]) -> None:
+    """Waits until the nodes are ready, and each sees exactly these members as alive."""
+    names = {it.name for it in nodes}
+
+    def agrees(node: Node) -> bool:
+        return names == {it["name"] for it in node.list("members") if it["state"] == "alive"}
+
+    until(f"a mesh of {sorted(names)}", lambda: all(it.is_ready() and agrees(it) for it in nodes))
+
+
+def _toml(value: object) -> str:
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{k} = {_toml(v)}" for k, v in value.items()) + "}"
+    if isinstance(value, list):
+        return "[" + ", ".join(map(_toml, value)) + "]"
+    return json.dumps(value)
+
+
+_HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
