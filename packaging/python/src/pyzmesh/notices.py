@@ -52,7 +52,7 @@ STATES = {
 
 def is_about_stop(error: Frames) -> bool:
     """A leaving node can also be busy for other reasons. An old one gives no other sign."""
-    return error[1] == b"busy" and b"about to stop" in error[2]
+    return error[1] == b"busy" and error[2].startswith(b"this node is about to")
 
 
 class Observer:
