@@ -25,8 +25,7 @@ pub struct Client {
     pub(crate) has_plain_ids: bool,
 }
 
-/// Each kind of operation has its own connection, because a node stops reading from a client that
-/// it throttles.
+/// Each kind of operation has its own connection, so that a large or throttled one delays no other.
 #[derive(Clone, Copy)]
 pub(crate) enum Lane {
     Calls,
@@ -96,7 +95,7 @@ impl Client {
     }
 
     /// A clone that returns errors such as `busy` at once. Acked messages are still resent after a
-    /// lost connection.
+    /// lost connection, and a push still waits for room in its queue.
     #[must_use]
     pub fn without_retries(&self) -> Self {
         Self {

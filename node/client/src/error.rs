@@ -106,6 +106,15 @@ impl Error {
         }
     }
 
+    /// The error of a named request has the id of the mesh at the end of its text.
+    pub(crate) fn with_request_id(mut self) -> Self {
+        let parts = (self.text.strip_suffix(')')).and_then(|it| it.rsplit_once(" (request "));
+        if let Some((text, id)) = parts {
+            (self.text, self.id) = (text.into(), Some(id.into()));
+        }
+        self
+    }
+
     pub(crate) fn closed() -> Self {
         ErrorKind::Closed.because("the client is closed, or its runtime has ended")
     }

@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::fmt;
 use std::ops::Index;
+use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use zmesh_zmtp::frames::{MORE, frame_at, frames, put_header};
@@ -122,6 +124,29 @@ impl Frames {
     }
 }
 
+impl<'a> IntoIterator for &'a Frames {
+    type Item = &'a [u8];
+    type IntoIter = FrameIter<'a>;
+
+    fn into_iter(self) -> FrameIter<'a> {
+        FrameIter(&self.0)
+    }
+}
+
+/// The iterator of `for frame in &frames`.
+#[derive(Clone, Debug)]
+pub struct FrameIter<'a>(&'a [u8]);
+
+impl<'a> Iterator for FrameIter<'a> {
+    type Item = &'a [u8];
+
+    fn next(&mut self) -> Option<&'a [u8]> {
+        let (bytes, (_, body)) = (self.0, frames(self.0, 0..self.0.len()).next()?);
+        self.0 = &bytes[body.end..];
+        Some(&bytes[body])
+    }
+}
+
 impl Index<usize> for Frames {
     type Output = [u8];
 
@@ -152,6 +177,11 @@ impl fmt::Debug for Frames {
 pub struct Message(pub(crate) Frames);
 
 impl Message {
+    /// Copies a topic and a body, for the test of a subscriber.
+    pub fn new(topic: impl AsRef<[u8]>, body: impl Body) -> Self {
+        Self(Frames::new((topic.as_ref(), body)))
+    }
+
     /// The first frame.
     #[inline]
     pub fn topic(&self) -> &[u8] {
@@ -167,6 +197,13 @@ impl Message {
     /// All frames, including the topic.
     pub fn frames(&self) -> &Frames {
         &self.0
+    }
+}
+
+/// The first frame is the topic.
+impl From<Frames> for Message {
+    fn from(frames: Frames) -> Self {
+        Self(frames)
     }
 }
 
@@ -200,6 +237,12 @@ impl Body for Vec<u8> {
 
 impl Body for Bytes {
     #[inline]
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        encoder.frame(self.as_ref());
+    }
+}
+
+impl Body for BytesMut {
     fn put(&self, encoder: &mut Encoder<'_>) {
         encoder.frame(self.as_ref());
     }
@@ -243,6 +286,24 @@ impl<T: Body, const N: usize> Body for [T; N] {
 }
 
 impl<T: Body + ?Sized> Body for &T {
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        (**self).put(encoder);
+    }
+}
+
+impl<T: Body + ?Sized> Body for Box<T> {
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        (**self).put(encoder);
+    }
+}
+
+impl<T: Body + ?Sized> Body for Rc<T> {
+    fn put(&self, encoder: &mut Encoder<'_>) {
+        (**self).put(encoder);
+    }
+}
+
+impl<T: Body + ?Sized> Body for Arc<T> {
     fn put(&self, encoder: &mut Encoder<'_>) {
         (**self).put(encoder);
     }

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll};
 
 use tokio::task::JoinSet;
 
@@ -24,10 +24,23 @@ impl Client {
         &self,
         source: impl Into<Source>,
         concurrency: usize,
-        mut handler: impl FnMut(Task) -> F,
+        handler: impl FnMut(Task) -> F,
     ) -> Result<()>
     where
         F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        self.try_work(source, concurrency, handler).await
+    }
+
+    /// Like [`Self::work`], for a handler with an error type of its own.
+    pub async fn try_work<F, E: Into<Failure> + 'static>(
+        &self,
+        source: impl Into<Source>,
+        concurrency: usize,
+        mut handler: impl FnMut(Task) -> F,
+    ) -> Result<()>
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
     {
         let running = self.session.workers.subscribe();
         let worker = Worker::open(self, &source.into(), concurrency)?;
@@ -57,10 +70,23 @@ impl Client {
         &self,
         service: impl AsRef<[u8]>,
         concurrency: usize,
-        mut handler: impl FnMut(Frames) -> F,
+        handler: impl FnMut(Frames) -> F,
     ) -> Result<()>
     where
         F: Future<Output = Result<B, Failure>> + Send + 'static,
+    {
+        self.try_serve(service, concurrency, handler).await
+    }
+
+    /// Like [`Self::serve`], for a handler with an error type of its own.
+    pub async fn try_serve<F, B: Body + 'static, E: Into<Failure> + 'static>(
+        &self,
+        service: impl AsRef<[u8]>,
+        concurrency: usize,
+        mut handler: impl FnMut(Frames) -> F,
+    ) -> Result<()>
+    where
+        F: Future<Output = Result<B, E>> + Send + 'static,
     {
         let running = self.session.workers.subscribe();
         let server = Server::open(self, service.as_ref(), concurrency)?;
@@ -108,11 +134,14 @@ impl Client {
 }
 
 /// Turns a panic into a failure, and logs failures.
-async fn guarded<T>(
-    job: Result<impl Future<Output = Result<T, Failure>>, Failure>,
+async fn guarded<T, E: Into<Failure>>(
+    job: Result<impl Future<Output = Result<T, E>>, Failure>,
 ) -> Result<T, Failure> {
     let mut job = pin!(job?);
-    let outcome = poll_fn(|context| -> Poll<_> { catch(|| job.as_mut().poll(context))? }).await;
+    let step = |context: &mut Context<'_>| -> Poll<Result<T, Failure>> {
+        catch(|| job.as_mut().poll(context).map_err(Into::into))?
+    };
+    let outcome = poll_fn(step).await;
     outcome.inspect_err(|it| tracing::warn!(reason = it.reason(), "a handler has failed"))
 }
 

@@ -1,33 +1,38 @@
-//! The connection of a worker: its registration, its tasks or requests, and their outcomes.
+//! The connections of a worker: its registration, its tasks or requests, and their outcomes.
 
+mod channel;
+mod handle;
 mod outcomes;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use self::outcomes::Outcomes;
+use self::channel::{Channel, Standing};
+use self::outcomes::is_repeatable;
 pub(crate) use self::outcomes::{DONE, FAIL_REQUEST, FAILED, REJECT, RETRY};
 use crate::error::ERROR;
-use crate::link::{Batch, Link, Nodes, Outbox, Phase, Protocol, State, TICKS_PER_SECOND};
+use crate::link::{Batch, Link, Loss, Nodes, Notice, Outbox, Phase, Protocol, TICKS_PER_SECOND};
 use crate::subscription::SUBSCRIBED;
 use crate::{Client, Error, ErrorKind, Event, Frames, Result};
 
+const SYNC: &[u8] = b"$zmesh.sync";
+const SYNCED: &[u8] = b"$zmesh.synced";
+
 /// The highest credit that a node accepts.
 const MAX_CREDIT: usize = 10_000;
-
-/// How long a worker that ends looks for a node that takes its outcomes.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The waiting jobs at which a worker that has more than its credit stops reading.
 const WAITING_BYTES: usize = 16 << 20;
 
 /// What a worker tells its node.
 pub(crate) struct Registration {
+    /// The frames before the credit, for each message.
     pub(crate) joining: Vec<Frames>,
+    pub(crate) is_sticky: bool,
+    pub(crate) is_service: bool,
     pub(crate) leaving: Vec<Frames>,
     pub(crate) credit: usize,
     pub(crate) reports_progress: bool,
@@ -40,30 +45,25 @@ pub(crate) struct Job {
     pub(crate) id: Bytes,
     /// Tells it from a later run of the same task.
     number: u64,
+    connection: u64,
 }
 
 /// A job within its time limit.
 struct Held {
     /// With the latest redelivery mark.
     id: Bytes,
+    /// The connection that has brought this id.
+    connection: u64,
     number: u64,
     has_begun: bool,
-}
-
-/// What the current node knows of the worker.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Standing {
-    Unknown,
-    Joined,
-    /// It has left with the message of this number.
-    Left(u64),
 }
 
 /// Invariant: each waiting job is held, and `running` counts the [`Job`]s of the program.
 pub(crate) struct Jobs {
     registration: Registration,
     nodes: Arc<Nodes>,
-    standing: Standing,
+    current: Channel,
+    retired: Vec<Channel>,
     is_stopped: bool,
     waiting: VecDeque<(Job, Frames)>,
     /// By the ids without a mark.
@@ -76,9 +76,9 @@ pub(crate) struct Jobs {
     ticks: u32,
     /// The prefixes of a group that this node has confirmed.
     subscribed: usize,
-    outcomes: Outcomes,
     /// Why the worker cannot go on.
     error: Option<Error>,
+    is_error_streamed: bool,
     /// The last refusal, which is not reported again.
     refusal: Option<Error>,
     events: VecDeque<Event>,
@@ -94,7 +94,8 @@ impl Jobs {
         let jobs = Self {
             registration,
             nodes: Arc::clone(&client.session.nodes),
-            standing: Standing::Unknown,
+            current: Channel::new(credit),
+            retired: Vec::new(),
             is_stopped: false,
             waiting: VecDeque::new(),
             held: HashMap::new(),
@@ -104,8 +105,8 @@ impl Jobs {
             received: 0,
             ticks: 0,
             subscribed: 0,
-            outcomes: Outcomes::new(credit),
             error: None,
+            is_error_streamed: false,
             refusal: None,
             events: VecDeque::new(),
         };
@@ -125,45 +126,84 @@ impl Jobs {
         self.is_stopped || self.nodes.phase() != Phase::Running
     }
 
-    fn receive(&mut self, mut message: Frames) {
+    fn channels(&self) -> impl Iterator<Item = &Channel> {
+        std::iter::once(&self.current).chain(&self.retired)
+    }
+
+    /// The current channel stands in for those that have ended.
+    fn channel(&mut self, connection: u64) -> &mut Channel {
+        let mut retired = self.retired.iter_mut();
+        (retired.find(|it| it.connection == connection)).unwrap_or(&mut self.current)
+    }
+
+    fn uncount(&mut self, job: &Job) {
+        let channel = self.channel(job.connection);
+        channel.open -= usize::from(channel.connection == job.connection);
+    }
+
+    /// How many jobs use up credit that the current node does not know of. It does learn of the
+    /// tasks of a lost connection, through their claims.
+    fn foreign(&self) -> usize {
+        match self.registration.is_service {
+            true => self.waiting.len() + self.running - self.current.open,
+            false => self.retired.iter().map(|it| it.open).sum(),
+        }
+    }
+
+    /// Whether a move has brought the worker more jobs than it may run.
+    fn is_overbooked(&self) -> bool {
+        self.running >= self.registration.credit && self.foreign() > 0
+    }
+
+    fn report(&mut self, connection: u64, outcome: Frames) {
+        if self.channel(connection).is_cut_off && is_repeatable(&outcome) {
+            self.current.outcomes.push(outcome.clone());
+        }
+        self.channel(connection).outcomes.push(outcome);
+    }
+
+    fn receive(&mut self, mut message: Frames, connection: u64) {
         match message.at(0) {
             ERROR if message.at(1) == b"time_limit" => self.expire(message.at(3)),
-            ERROR => self.handle_error(Error::of(&message)),
+            ERROR => self.handle_error(Error::of(&message), connection),
+            SYNCED => self.channel(connection).note_synced(),
+            SUBSCRIBED if connection != self.current.connection => {}
             SUBSCRIBED => {
                 self.subscribed += 1;
                 if self.subscribed == self.registration.joining.len() {
                     self.events.push_back(Event::Joined);
                 }
             }
-            _ => self.accept(message.take_first(), message),
+            _ => self.accept(message.take_first(), message, connection),
         }
     }
 
-    fn accept(&mut self, id: Bytes, body: Frames) {
+    fn accept(&mut self, id: Bytes, body: Frames, connection: u64) {
         let key = id.slice_ref(unmarked(&id));
         if let Some(held) = self.held.get_mut(&key) {
-            held.id = id;
+            (held.id, held.connection) = (id, connection);
             return;
         }
-        self.outcomes.forget_rejection(&key);
+        for channel in self.retired.iter_mut().chain([&mut self.current]) {
+            channel.outcomes.forget_rejection(&key);
+        }
+        self.channel(connection).open += 1;
         self.received += 1;
         self.waiting_bytes += id.len() + body.bytes();
-        let (number, has_begun) = (self.received, false);
-        self.waiting.push_back((
-            Job {
-                id: id.clone(),
-                number,
-            },
-            body,
-        ));
-        self.held.insert(
-            key,
-            Held {
-                id,
-                number,
-                has_begun,
-            },
-        );
+        let number = self.received;
+        let held = Held {
+            id: id.clone(),
+            connection,
+            number,
+            has_begun: false,
+        };
+        let job = Job {
+            id,
+            number,
+            connection,
+        };
+        self.held.insert(key, held);
+        self.waiting.push_back((job, body));
     }
 
     fn expire(&mut self, id: &[u8]) {
@@ -174,8 +214,11 @@ impl Jobs {
         }
     }
 
-    fn handle_error(&mut self, error: Error) {
-        if self.outcomes.fall_back(&error) {
+    fn handle_error(&mut self, error: Error, connection: u64) {
+        // The hub of an edge can be older than the edge.
+        if error.unknown_command() == Some(SYNC) {
+            return self.channel(connection).note_synced();
+        } else if self.channel(connection).outcomes.fall_back(&error) {
             return;
         }
         // A job shows that the registration is valid, so the error is about another message.
@@ -188,24 +231,54 @@ impl Jobs {
         }
     }
 
-    /// A registration also says that the worker has room, so a full worker sends none.
+    /// A service without a worker would fail its requests, so it keeps one.
+    fn free_credit(&self) -> usize {
+        let free = self.registration.credit.saturating_sub(self.foreign());
+        free.max(self.registration.is_service.into())
+    }
+
+    /// A registration for tasks also says that the worker has room, so a full worker sends none.
     fn join(&mut self, outbox: &mut Outbox) {
-        if self.waiting.len() + self.running < self.registration.credit && !self.is_stopping() {
-            self.standing = Standing::Joined;
-            let mut joining = self.registration.joining.iter();
-            if let Some(error) = joining.find_map(|it| outbox.send(it).err()) {
-                self.handle_error(error);
+        let (registration, credit) = (&self.registration, self.free_credit());
+        let has_room = self.waiting.len() + self.running < registration.credit;
+        if (has_room || registration.is_service) && !self.is_stopping() {
+            self.current.standing = Standing::Joined(credit);
+            let terms = (
+                credit.to_string(),
+                registration.is_sticky.then_some("sticky"),
+            );
+            let mut joining = registration.joining.iter();
+            if let Some(error) = joining.find_map(|it| outbox.send(&(it, &terms)).err()) {
+                self.handle_error(error, outbox.number());
             }
         }
     }
 
     /// At a new node, a report claims the task. The time limit runs from the first one.
     fn report_progress(&self, outbox: &mut Outbox) {
-        let is_on = self.registration.reports_progress;
+        let (is_on, own) = (self.registration.reports_progress, outbox.number());
+        let is_cared_for = |connection| {
+            let mut retired = self.retired.iter();
+            retired.any(|it| it.connection == connection && !it.is_cut_off)
+        };
         for held in self.held.values().filter(|it| is_on && it.has_begun) {
-            // No limit of a node is so low.
-            let _ = outbox.send(&("$zmesh.working", &held.id));
+            let is_claim = own == self.current.connection && !is_cared_for(held.connection);
+            if held.connection == own || is_claim {
+                // No limit of a node is so low.
+                let _ = outbox.send(&("$zmesh.working", &held.id));
+            }
         }
+    }
+
+    fn send_outcomes(&mut self, outbox: &mut Outbox) {
+        while let Err(error) = self.channel(outbox.number()).outcomes.send(outbox) {
+            self.handle_error(error, outbox.number());
+        }
+    }
+
+    fn take_current(&mut self) -> Channel {
+        self.subscribed = 0;
+        std::mem::replace(&mut self.current, Channel::new(self.registration.credit))
     }
 }
 
@@ -213,15 +286,18 @@ impl Protocol for Jobs {
     const LINGERS: bool = true;
 
     fn handle_connect(&mut self, outbox: &mut Outbox) {
+        self.current.connection = outbox.number();
         self.report_progress(outbox);
     }
 
     fn handle_batch(&mut self, batch: Batch) {
-        batch.detached().for_each(|it| self.receive(it));
+        let connection = batch.connection();
+        (batch.detached()).for_each(|it| self.receive(it, connection));
     }
 
     fn handle_tick(&mut self, outbox: &mut Outbox) {
         self.ticks = (self.ticks + 1) % TICKS_PER_SECOND;
+        self.current.tick(outbox);
         if outbox.has_room() {
             self.report_progress(outbox);
             // A node forgets a worker that was paused.
@@ -231,38 +307,70 @@ impl Protocol for Jobs {
         }
     }
 
-    fn handle_loss(&mut self, _: &Error) {
-        (self.standing, self.subscribed) = (Standing::Unknown, 0);
+    fn handle_retire(&mut self, outbox: &mut Outbox) {
+        let mut channel = self.take_current();
+        channel.is_cut_off = outbox.notice() == Notice::Unreachable;
+        if channel.is_cut_off {
+            self.current.outcomes.repeat(&mut channel.outcomes);
+        }
+        self.retired.push(channel);
+    }
+
+    fn fill_retired(&mut self, outbox: &mut Outbox) {
+        let mut retired = self.retired.iter_mut();
+        if let Some(channel) = retired.find(|it| it.connection == outbox.number()) {
+            channel.leave(&self.registration, outbox);
+        }
+        self.send_outcomes(outbox);
+    }
+
+    fn tick_retired(&mut self, outbox: &mut Outbox) -> bool {
+        if outbox.has_room() {
+            self.report_progress(outbox);
+        }
+        let channel = self.channel(outbox.number());
+        channel.tick(outbox);
+        channel.open == 0 && !channel.outcomes.has_unsent() && channel.has_left(outbox)
+    }
+
+    fn handle_loss(&mut self, loss: &Loss) {
+        let mut retired = self.retired.iter();
+        let channel = match retired.position(|it| it.connection == loss.connection) {
+            Some(index) => self.retired.remove(index),
+            None => self.take_current(),
+        };
+        self.current.outcomes.inherit(channel.outcomes);
         // The mesh gives these to other workers.
-        self.waiting.clear();
-        self.waiting_bytes = 0;
-        self.held.retain(|_, it| it.has_begun);
-        self.outcomes.handle_loss();
+        (self.held).retain(|_, it| it.has_begun || it.connection != loss.connection);
+        for (job, body) in std::mem::take(&mut self.waiting) {
+            if self.is_expired(&job) {
+                self.waiting_bytes -= job.id.len() + body.bytes();
+                self.uncount(&job);
+            } else {
+                self.waiting.push_back((job, body));
+            }
+        }
     }
 
     fn fill(&mut self, outbox: &mut Outbox) {
         // It leaves first, because an outcome would bring the next job.
-        if self.standing == Standing::Joined && self.is_stopping() {
-            for message in &self.registration.leaving {
-                // It is shorter than the registration.
-                let _ = outbox.send(message);
-            }
-            self.standing = Standing::Left(outbox.sent());
+        if self.is_stopping() {
+            self.current.leave(&self.registration, outbox);
         }
-        while let Err(error) = self.outcomes.send(outbox) {
-            self.handle_error(error);
-        }
-        if self.standing == Standing::Unknown && !self.has_unsent() {
-            self.join(outbox);
+        self.send_outcomes(outbox);
+        match self.current.standing {
+            Standing::Unknown if !self.current.outcomes.has_unsent() => self.join(outbox),
+            Standing::Joined(credit) if credit < self.free_credit() => self.join(outbox),
+            _ => {}
         }
     }
 
     fn has_unsent(&self) -> bool {
-        self.outcomes.has_unsent()
+        self.channels().any(|it| it.outcomes.has_unsent())
     }
 
     fn has_repeats(&self) -> bool {
-        self.outcomes.has_repeats()
+        self.current.outcomes.has_repeats()
     }
 
     /// Credits limit what arrives, except for requests to all workers.
@@ -274,79 +382,6 @@ impl Protocol for Jobs {
     fn poll_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }
-}
-
-impl Link<Jobs> {
-    /// The next job. After a stop, `None` follows the last one that the node has sent.
-    pub(crate) async fn next_job(&self) -> Result<Option<(Job, Frames)>> {
-        self.until(take_job).await
-    }
-
-    /// Waits until a job has exceeded its time limit.
-    pub(crate) async fn expiry(&self, job: &Job) {
-        let expiries = Arc::clone(&self.lock().protocol.expiries);
-        loop {
-            let expired = expiries.notified();
-            if self.lock().protocol.is_expired(job) {
-                return;
-            }
-            expired.await;
-        }
-    }
-
-    pub(crate) fn stop(&self) {
-        let mut state = self.lock();
-        state.protocol.is_stopped = true;
-        state.fill();
-        state.wake();
-    }
-
-    /// Stops, and waits until a node has read the outcomes. Fails if one is lost meanwhile.
-    pub(crate) async fn close(&self) -> Result<()> {
-        let earlier_losses = {
-            let state = self.lock();
-            let confirmed = state.outbox.as_ref().map_or(0, Outbox::confirmed);
-            (state.protocol.outcomes.are_at_risk(confirmed)).then(|| state.losses.count())
-        };
-        self.stop();
-        self.flush(FLUSH_TIMEOUT).await?;
-        earlier_losses.map_or(Ok(()), |it| self.lock().losses.report(it))
-    }
-
-    /// Ends a job. `outcome` gets its latest id.
-    pub(crate) fn finish(&self, job: Job, outcome: impl FnOnce(&[u8]) -> Frames) {
-        let mut state = self.lock();
-        let jobs = &mut state.protocol;
-        let held = (!jobs.is_expired(&job)).then(|| jobs.held.remove(unmarked(&job.id)));
-        jobs.running -= 1;
-        jobs.outcomes
-            .push(outcome(&held.flatten().map_or(job.id, |it| it.id)));
-        state.fill();
-    }
-}
-
-fn take_job(state: &mut State<Jobs>) -> Option<Result<Option<(Job, Frames)>>> {
-    if state.has_ended() {
-        return Some(Ok(None));
-    }
-    if !state.protocol.has_room() {
-        state.wake();
-    }
-    let (is_connected, jobs) = (state.node().is_some(), &mut state.protocol);
-    if let Some((job, body)) = jobs.waiting.pop_front() {
-        jobs.running += 1;
-        jobs.waiting_bytes -= job.id.len() + body.bytes();
-        if let Some(held) = jobs.held.get_mut(unmarked(&job.id)) {
-            held.has_begun = true;
-        }
-        return Some(Ok(Some((job, body))));
-    }
-    let has_left = match (jobs.standing, &mut state.outbox) {
-        (Standing::Joined, _) => false,
-        (Standing::Left(count), Some(outbox)) if is_connected => outbox.confirm(count),
-        _ => jobs.is_stopping(),
-    };
-    has_left.then(|| jobs.error.clone().map_or(Ok(None), Err))
 }
 
 /// An id without its redelivery mark.

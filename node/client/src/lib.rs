@@ -8,29 +8,34 @@
 //! Begin at [`Options`] and [`Client`]. The connections are tasks of the runtime, so do not block
 //! it: use `spawn_blocking` for long computations.
 
+mod acked;
+mod calls;
 mod client;
 mod error;
 mod frames;
 mod handlers;
 mod jobs;
 mod link;
-mod operations;
 mod options;
+mod repeat;
 mod requests;
 mod sender;
 mod server;
 mod subscription;
+mod values;
 mod worker;
 
 #[doc(inline)]
 pub use zmesh_handshake::keys::{KeyError, KeyPair, PublicKey};
 
+pub use self::acked::{PublishOptions, PushOptions};
+pub use self::calls::{CallOptions, Replies};
 pub use self::client::Client;
 pub use self::error::{Error, ErrorKind, Result};
-pub use self::frames::{Body, Frames, Message};
-pub use self::operations::{Kept, PushOptions, Replies};
+pub use self::frames::{Body, FrameIter, Frames, Message};
 pub use self::options::{Event, Options};
 pub use self::sender::Sender;
 pub use self::server::{Reply, Server};
 pub use self::subscription::Subscription;
+pub use self::values::{Kept, Values};
 pub use self::worker::{Ack, Failure, Source, Task, Worker};

@@ -1,22 +1,31 @@
-//! A connection to one node at a time, which a task moves to the next node when that one is lost.
+//! A connection to one node at a time, which a task moves to the next node when that one is lost,
+//! leaves or is unreachable. In the last two cases, the old connection is *retired*: it gets no new
+//! work, but stays for the open work.
 //!
 //! Callers and the task share a [`State`]. A caller writes to the socket itself, so an idle
 //! connection wakes no other thread. What the messages mean is up to a [`Protocol`].
 
+mod address;
 mod dial;
 mod driver;
 mod inbox;
+mod nodes;
+mod notice;
+mod open;
 mod outbox;
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::Waker;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use tokio::sync::Notify;
 
-pub(crate) use self::dial::{Dialer, Nodes, Phase};
+pub(crate) use self::dial::Dialer;
 pub(crate) use self::inbox::Batch;
+pub(crate) use self::nodes::{Nodes, Phase};
+pub(crate) use self::notice::Notice;
 pub(crate) use self::outbox::Outbox;
 use crate::{Error, ErrorKind, Event, Result};
 
@@ -38,8 +47,19 @@ pub(crate) trait Protocol: Send + 'static {
 
     fn handle_tick(&mut self, _outbox: &mut Outbox) {}
 
-    /// The connection has ended.
-    fn handle_loss(&mut self, _error: &Error) {}
+    /// The connection gets no new work. If another one is open, `handle_connect` follows.
+    fn handle_retire(&mut self, _outbox: &mut Outbox) {}
+
+    /// Sends what belongs to the open work of a retired connection.
+    fn fill_retired(&mut self, _outbox: &mut Outbox) {}
+
+    /// Returns whether a retired connection has no open work.
+    fn tick_retired(&mut self, _outbox: &mut Outbox) -> bool {
+        true
+    }
+
+    /// A connection has ended, also a retired one.
+    fn handle_loss(&mut self, _loss: &Loss) {}
 
     /// The link has ended, or the nodes refuse it.
     fn handle_failure(&mut self, _error: &Error) {}
@@ -66,10 +86,20 @@ pub(crate) trait Protocol: Send + 'static {
     }
 }
 
-/// Invariant: while there is a connection, `outbox` is set.
+/// The end of a connection.
+pub(crate) struct Loss {
+    pub(crate) connection: u64,
+    pub(crate) error: Error,
+    /// Whether the node has answered all that it has executed.
+    pub(crate) is_closed: bool,
+}
+
+/// Invariant: each open connection has its outbox here.
 pub(crate) struct State<P> {
     pub(crate) protocol: P,
+    /// The connection for new work.
     pub(crate) outbox: Option<Outbox>,
+    pub(crate) retired: Vec<Outbox>,
     /// Why no node was reached, or why the link has ended.
     failure: Option<Error>,
     /// Whether it is still unknown if the last connection has lost messages.
@@ -77,6 +107,8 @@ pub(crate) struct State<P> {
     pub(crate) losses: Losses,
     is_dropped: bool,
     driver: Waker,
+    /// The caller of [`Link::poll_until`].
+    poller: Option<Waker>,
 }
 
 impl<P: Protocol> State<P> {
@@ -89,6 +121,13 @@ impl<P: Protocol> State<P> {
         if let Some(outbox) = &mut self.outbox {
             self.protocol.fill(outbox);
         }
+        for outbox in &mut self.retired {
+            self.protocol.fill_retired(outbox);
+        }
+    }
+
+    pub(crate) fn outboxes(&mut self) -> impl Iterator<Item = &mut Outbox> {
+        self.outbox.iter_mut().chain(&mut self.retired)
     }
 
     /// The address of the node, while it answers.
@@ -118,8 +157,7 @@ impl<P: Protocol> State<P> {
 
     /// Whether no message is on its way to a node. If one is, asks for a receipt.
     pub(crate) fn settle(&mut self) -> bool {
-        let outbox = self.outbox.as_mut();
-        let is_read = outbox.is_none_or(|it| it.confirm(it.sent()));
+        let is_read = (self.outboxes()).fold(true, |all, it| it.confirm(it.sent()) & all);
         is_read && !self.is_in_doubt && !self.has_unsent()
     }
 
@@ -179,6 +217,12 @@ impl<P> Shared<P> {
     fn lock(&self) -> MutexGuard<'_, State<P>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    fn notify(&self) {
+        let poller = self.lock().poller.take();
+        poller.into_iter().for_each(Waker::wake);
+        self.changed.notify_waiters();
+    }
 }
 
 /// The handle of a link. When it is dropped, the task writes what is left, and ends.
@@ -189,11 +233,13 @@ impl<P: Protocol> Link<P> {
         let state = Mutex::new(State {
             protocol,
             outbox: None,
+            retired: Vec::new(),
             failure: None,
             is_in_doubt: false,
             losses: Losses::default(),
             is_dropped: false,
             driver: Waker::noop().clone(),
+            poller: None,
         });
         let changed = Notify::new();
         let shared = Arc::new(Shared { state, changed });
@@ -216,6 +262,18 @@ impl<P: Protocol> Link<P> {
         }
     }
 
+    /// Like [`Self::until`], for one caller at a time.
+    pub(crate) fn poll_until<T>(
+        &self,
+        context: &Context<'_>,
+        attempt: impl FnOnce(&mut State<P>) -> Option<T>,
+    ) -> Poll<T> {
+        let mut state = self.lock();
+        let result = attempt(&mut state);
+        state.poller = result.is_none().then(|| context.waker().clone());
+        result.map_or(Poll::Pending, Poll::Ready)
+    }
+
     /// Like [`Self::until`], but fails after this time, or if there is no hope.
     pub(crate) async fn within<T>(
         &self,
@@ -233,17 +291,15 @@ impl<P: Protocol> Link<P> {
 
     /// Waits until the messages so far are read by a node, or lost. Later ones do not delay it.
     pub(crate) async fn flush(&self, time: Duration) -> Result<()> {
-        let mut goal = None;
+        let mut goals = BTreeMap::new();
         self.within(time, |state| {
             if state.is_in_doubt || state.has_unsent() {
                 return None;
             }
-            let Some(outbox) = &mut state.outbox else {
-                return Some(Ok(()));
-            };
-            goal.take_if(|(connection, _)| *connection != outbox.number());
-            let (_, count) = *goal.get_or_insert((outbox.number(), outbox.sent()));
-            outbox.confirm(count).then_some(Ok(()))
+            let is_read = state.outboxes().fold(true, |all, it| {
+                it.confirm(*goals.entry(it.number()).or_insert(it.sent())) & all
+            });
+            is_read.then_some(Ok(()))
         })
         .await
     }

@@ -1,65 +1,41 @@
-//! Messages that expect answers: matches the answers, and resends after a lost connection.
+//! Messages that expect answers: matches the answers, and resends what a node has not executed.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::future::poll_fn;
-use std::sync::Arc;
-use std::task::{Poll, Waker};
-use std::time::Duration;
+mod answers;
+mod question;
+mod window;
 
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::task::{Context, Poll, Waker};
+
+pub(crate) use self::answers::{Answers, Series};
+use self::question::{Kind, number_of};
+pub(crate) use self::question::{Question, digest};
+use self::window::Window;
 use crate::error::ERROR;
-use crate::link::{Batch, Link, Outbox, Protocol};
-use crate::{Error, Frames, Result};
+use crate::link::{Batch, Loss, Notice, Outbox, Protocol};
+use crate::{Error, ErrorKind, Frames, Result};
 
 /// The unread answers at which a connection with a single reader is no longer read.
 const STREAM_BYTES: usize = 1 << 20;
 
-/// A message, and how its answers are recognized.
-#[derive(Clone, Debug)]
-pub(crate) struct Question {
-    message: Frames,
-    /// The id in the message. Without one, it gets a proxy address, which its answers repeat.
-    id: Option<u128>,
-}
-
-impl Question {
-    /// A message that is deduplicated by the id after its command.
-    pub(crate) fn with_id(command: &str, id: u128, rest: impl crate::Body) -> Self {
-        let digit = |at| b"0123456789abcdef"[(id >> (124 - 4 * at)) as usize & 15];
-        let text: [u8; 32] = std::array::from_fn(digit);
-        Self {
-            message: Frames::new((command, text, rest)),
-            id: Some(id),
-        }
-    }
-
-    /// The same with an id as the program has given it.
-    pub(crate) fn with_plain_id(command: &str, id: &[u8], rest: impl crate::Body) -> Self {
-        Self {
-            message: Frames::new((command, id, rest)),
-            id: Some(number_of(id)),
-        }
-    }
-
-    /// A message that is sent at most once.
-    pub(crate) fn once(message: impl crate::Body) -> Self {
-        Self {
-            message: Frames::new(message),
-            id: None,
-        }
-    }
-}
+/// How long acked messages wait behind those at a leaving node. Then these are resent before them.
+const HANDOVER_TICKS: u32 = 3;
 
 /// The id or address of an attempt, and its number. Callers can use one id at the same time.
 type Key = (u128, u64);
 
 struct Attempt {
     question: Question,
+    /// The connection that has got it.
+    connection: Option<u64>,
+    is_answered: bool,
     answers: VecDeque<Result<Frames>>,
     waker: Waker,
 }
 
 impl Attempt {
     fn answer(&mut self, answer: Result<Frames>) {
+        self.is_answered = true;
         // Nothing is read after an error.
         if !matches!(self.answers.back(), Some(Err(_))) {
             self.answers.push_back(answer);
@@ -68,11 +44,57 @@ impl Attempt {
     }
 }
 
-/// Invariant: each attempt has an [`Answers`], and attempts are sent in the order of their numbers.
+/// What decides when an attempt is sent.
+#[derive(Default)]
+struct Schedule {
+    unsent: BTreeMap<u64, Key>,
+    /// By queue, for the current connection.
+    windows: BTreeMap<Vec<u8>, Window>,
+    /// The unanswered acked messages of retired connections. Later ones must not overtake them.
+    handover: BTreeSet<u64>,
+    handover_ticks: u32,
+}
+
+impl Schedule {
+    fn resend(&mut self, key: Key, attempt: &mut Attempt) {
+        attempt.connection = None;
+        self.handover.remove(&key.1);
+        self.unsent.insert(key.1, key);
+    }
+
+    /// An attempt waits for nothing more.
+    fn end(&mut self, key: Key, question: &Question, is_acked: bool) {
+        self.handover.remove(&key.1);
+        if let Some(window) = question.queue().and_then(|it| self.windows.get_mut(it)) {
+            window.remove(key.1);
+            if is_acked {
+                window.note_ack();
+            }
+            self.unsent.extend(window.release());
+        }
+    }
+
+    fn window(&mut self, queue: &[u8]) -> &mut Window {
+        if !self.windows.contains_key(queue) {
+            self.windows.insert(queue.to_vec(), Window::default());
+        }
+        self.windows.get_mut(queue).expect("it was inserted")
+    }
+
+    fn close_windows(&mut self) {
+        let windows = std::mem::take(&mut self.windows).into_values();
+        self.unsent.extend(windows.flat_map(Window::into_held));
+    }
+}
+
+/// Invariant: each attempt has an [`Answers`]. Attempts are sent in the order of their numbers,
+/// except that a push can wait for its queue.
 #[derive(Default)]
 pub(crate) struct Requests {
     attempts: BTreeMap<Key, Attempt>,
-    unsent: BTreeMap<u64, Key>,
+    schedule: Schedule,
+    /// The connection for new messages.
+    current: Option<u64>,
     count: u64,
     /// The bytes of unread answers, if they are limited.
     unread: Option<usize>,
@@ -87,157 +109,218 @@ impl Requests {
         }
     }
 
-    fn receive(&mut self, message: Frames) {
+    fn add(&mut self, question: Question) -> Key {
+        self.count += 1;
+        let address = u128::from(self.count as u32);
+        let key = (question.id().unwrap_or(address), self.count);
+        let attempt = Attempt {
+            question,
+            connection: None,
+            is_answered: false,
+            answers: VecDeque::new(),
+            waker: Waker::noop().clone(),
+        };
+        self.attempts.insert(key, attempt);
+        self.schedule.unsent.insert(key.1, key);
+        key
+    }
+
+    fn poll_answer(&mut self, key: Key, context: &Context<'_>) -> Poll<Result<Frames>> {
+        let attempt = self.attempts.get_mut(&key);
+        let attempt = attempt.expect("only the end of its `Answers` removes it");
+        let Some(answer) = attempt.answers.pop_front() else {
+            attempt.waker.clone_from(context.waker());
+            return Poll::Pending;
+        };
+        self.unread = self.unread.map(|it| it - size(&answer));
+        Poll::Ready(answer)
+    }
+
+    /// Returns whether it was given up, while others are unsent.
+    fn remove(&mut self, key: Key) -> bool {
+        let Some(attempt) = self.attempts.remove(&key).filter(|it| !it.is_answered) else {
+            return false;
+        };
+        self.schedule.unsent.remove(&key.1);
+        self.schedule.end(key, &attempt.question, false);
+        !self.schedule.unsent.is_empty()
+    }
+
+    fn receive(&mut self, message: Frames, connection: u64) {
         if let &[0, a, b, c, d] = message.at(0) {
-            return self.answer(u32::from_be_bytes([a, b, c, d]).into(), message.skip(1));
+            let address = u32::from_be_bytes([a, b, c, d]);
+            return self.answer(address.into(), message.skip(1), connection);
         }
         let id = message.at(if message.at(0) == ERROR { 3 } else { 1 });
         if !id.is_empty() {
-            return self.answer(number_of(id), message);
+            return self.answer(number_of(id), message, connection);
         }
         // A node that does not know a command cannot know its id either.
         let error = Error::of(&message);
-        for attempt in self.attempts.values_mut() {
-            if error.unknown_command() == Some(attempt.question.message.at(0)) {
+        for (key, attempt) in &mut self.attempts {
+            let is_unknown = error.unknown_command() == Some(attempt.question.message.at(0));
+            if is_unknown && attempt.connection == Some(connection) {
                 attempt.answer(Err(error.clone()));
+                self.schedule.end(*key, &attempt.question, false);
             }
         }
     }
 
-    fn answer(&mut self, id: u128, message: Frames) {
+    fn answer(&mut self, id: u128, message: Frames, connection: u64) {
         let message = match message.at(0) {
             b"" => message.skip(1),
             _ => message,
         };
-        let answer = match message.at(0) == ERROR && message.len() == 4 {
-            true => Err(Error::of(&message)),
-            false => Ok(message),
-        };
-        for (_, attempt) in self.attempts.range_mut((id, 0)..=(id, u64::MAX)) {
+        let is_error = message.at(0) == ERROR;
+        let is_busy = is_error && message.at(1) == b"busy";
+        let attempts = self.attempts.range_mut((id, 0)..=(id, u64::MAX));
+        for (key, attempt) in attempts.filter(|it| it.1.connection == Some(connection)) {
+            // A reply can have any frames, but an ack cannot.
+            let is_error = is_error && (message.len() == 4 || attempt.question.id().is_some());
+            if is_error && is_busy && !attempt.is_answered {
+                if self.current != Some(connection) {
+                    self.schedule.resend(*key, attempt);
+                    continue;
+                } else if let (Some(queue), b"full") = (attempt.question.queue(), message.at(4)) {
+                    let window = self.schedule.window(queue);
+                    window.note_refusal(*key);
+                    let next = window.release();
+                    self.schedule.unsent.extend(next);
+                    attempt.connection = None;
+                    continue;
+                }
+            }
+            let answer = match is_error {
+                true => Err(Error::of(&message)),
+                false => Ok(message.clone()),
+            };
             self.unread = self.unread.map(|it| it + size(&answer));
-            attempt.answer(answer.clone());
+            attempt.answer(answer);
+            self.schedule.end(*key, &attempt.question, !is_error);
         }
     }
-}
 
-/// The number by which the answers to an id are found.
-fn number_of(id: &[u8]) -> u128 {
-    let text = str::from_utf8(id).ok().filter(|it| it.len() == 32);
-    let number = text.and_then(|it| u128::from_str_radix(it, 16).ok());
-    number.unwrap_or_else(|| digest(&[id]))
-}
-
-pub(crate) fn digest(parts: &[&[u8]]) -> u128 {
-    let (mut hasher, mut bytes) = (blake3::Hasher::new(), [0; 16]);
-    for part in parts {
-        hasher
-            .update(&(part.len() as u64).to_le_bytes())
-            .update(part);
+    /// Resends the unanswered messages of retired connections, except requests.
+    fn recall(&mut self) {
+        for (key, attempt) in &mut self.attempts {
+            let is_retired = attempt.connection.is_some() && attempt.connection != self.current;
+            if is_retired && !attempt.is_answered && attempt.question.kind != Kind::Request {
+                self.schedule.resend(*key, attempt);
+            }
+        }
     }
-    hasher.finalize_xof().fill(&mut bytes);
-    u128::from_le_bytes(bytes)
 }
 
 fn size(answer: &Result<Frames>) -> usize {
     answer.as_ref().map_or(0, Frames::bytes)
 }
 
+fn send(question: &Question, number: u64, outbox: &mut Outbox) -> Result<()> {
+    if let Some(feature) = question.feature.filter(|_| !outbox.has_notices()) {
+        let node = outbox.node();
+        let text = format!("{feature} needs a newer zmesh than {node} has: upgrade the node");
+        return Err(ErrorKind::BadRequest.because(text));
+    }
+    let [.., a, b, c, d] = number.to_be_bytes();
+    let address = question.id().is_none().then_some([0, a, b, c, d]);
+    outbox.send(&(address, &question.message))
+}
+
 impl Protocol for Requests {
-    fn handle_batch(&mut self, batch: Batch) {
-        batch.detached().for_each(|it| self.receive(it));
+    fn handle_connect(&mut self, outbox: &mut Outbox) {
+        self.current = Some(outbox.number());
+        self.schedule.handover_ticks = 0;
     }
 
-    fn handle_loss(&mut self, error: &Error) {
-        for (key, attempt) in &mut self.attempts {
-            if attempt.question.id.is_some() && attempt.answers.is_empty() {
-                self.unsent.insert(key.1, *key);
-            } else if !self.unsent.contains_key(&key.1) {
-                attempt.answer(Err(error.clone()));
+    fn handle_batch(&mut self, batch: Batch) {
+        let connection = batch.connection();
+        (batch.detached()).for_each(|it| self.receive(it, connection));
+    }
+
+    fn handle_tick(&mut self, outbox: &mut Outbox) {
+        let schedule = &mut self.schedule;
+        schedule.windows.retain(|queue, window| {
+            if window.is_idle() {
+                window.resume(queue, outbox);
+                return false;
+            }
+            window.tick();
+            schedule.unsent.extend(window.release());
+            true
+        });
+        schedule.handover_ticks = schedule.handover_ticks.saturating_add(1);
+        if !schedule.handover.is_empty() && schedule.handover_ticks >= HANDOVER_TICKS {
+            self.recall();
+        }
+    }
+
+    fn handle_retire(&mut self, outbox: &mut Outbox) {
+        self.current = None;
+        self.schedule.close_windows();
+        if outbox.notice() == Notice::Unreachable {
+            return self.recall();
+        }
+        let is_open = |it: &Attempt| it.connection == Some(outbox.number()) && !it.is_answered;
+        let open = self.attempts.iter().filter(|it| is_open(it.1));
+        let acked = open.filter(|it| it.1.question.id().is_some());
+        self.schedule.handover.extend(acked.map(|(key, _)| key.1));
+    }
+
+    fn tick_retired(&mut self, outbox: &mut Outbox) -> bool {
+        (self.attempts.values()).all(|it| it.connection != Some(outbox.number()))
+    }
+
+    fn handle_loss(&mut self, loss: &Loss) {
+        if self.current.take_if(|it| *it == loss.connection).is_some() {
+            self.schedule.close_windows();
+        }
+        let attempts = self.attempts.iter_mut();
+        for (key, attempt) in attempts.filter(|it| it.1.connection == Some(loss.connection)) {
+            match !attempt.is_answered && (loss.is_closed || attempt.question.id().is_some()) {
+                true => self.schedule.resend(*key, attempt),
+                false => attempt.answer(Err(loss.error.clone())),
             }
         }
     }
 
     fn handle_failure(&mut self, error: &Error) {
-        self.unsent.clear();
+        self.schedule = Schedule::default();
         for attempt in self.attempts.values_mut() {
             attempt.answer(Err(error.clone()));
         }
     }
 
     fn fill(&mut self, outbox: &mut Outbox) {
+        let schedule = &mut self.schedule;
         while outbox.has_room()
-            && let Some((number, key)) = self.unsent.pop_first()
+            && schedule.handover.is_empty()
+            && let Some((number, key)) = schedule.unsent.pop_first()
             && let Some(attempt) = self.attempts.get_mut(&key)
         {
-            let [.., a, b, c, d] = number.to_be_bytes();
-            let address = attempt.question.id.is_none().then_some([0, a, b, c, d]);
-            if let Err(error) = outbox.send(&(address, &attempt.question.message)) {
-                attempt.answer(Err(error));
+            let mut window = None;
+            if let Some(queue) = attempt.question.queue() {
+                let window = window.insert(schedule.window(queue));
+                if !window.admit(key) {
+                    continue;
+                }
+                window.resume(queue, outbox);
+            }
+            let sent = send(&attempt.question, number, outbox);
+            if let Some(window) = window {
+                if sent.is_ok() {
+                    window.note_sent(number, attempt.question.message.bytes());
+                }
+                let next = window.release();
+                schedule.unsent.extend(next);
+            }
+            match sent {
+                Ok(()) => attempt.connection = Some(outbox.number()),
+                Err(error) => attempt.answer(Err(error)),
             }
         }
     }
 
     fn has_room(&self) -> bool {
         self.unread.is_none_or(|it| it < STREAM_BYTES)
-    }
-}
-
-/// The answers to one attempt. Dropping it withdraws a message that is not sent yet.
-#[derive(Debug)]
-pub(crate) struct Answers {
-    link: Arc<Link<Requests>>,
-    key: Key,
-}
-
-impl Answers {
-    pub(crate) fn to(question: Question, link: &Arc<Link<Requests>>) -> Result<Self> {
-        let mut state = link.lock();
-        state.check()?;
-        let requests = &mut state.protocol;
-        requests.count += 1;
-        let address = u128::from(requests.count as u32);
-        let key = (question.id.unwrap_or(address), requests.count);
-        let attempt = Attempt {
-            question,
-            answers: VecDeque::new(),
-            waker: Waker::noop().clone(),
-        };
-        requests.attempts.insert(key, attempt);
-        requests.unsent.insert(key.1, key);
-        state.fill();
-        let link = Arc::clone(link);
-        Ok(Self { link, key })
-    }
-
-    pub(crate) async fn next(&mut self) -> Result<Frames> {
-        poll_fn(|context| {
-            let mut state = self.link.lock();
-            let had_room = state.protocol.has_room();
-            let attempt = state.protocol.attempts.get_mut(&self.key);
-            let attempt = attempt.expect("only `drop` removes it");
-            let Some(answer) = attempt.answers.pop_front() else {
-                attempt.waker.clone_from(context.waker());
-                return Poll::Pending;
-            };
-            state.protocol.unread = state.protocol.unread.map(|it| it - size(&answer));
-            if !had_room && state.protocol.has_room() {
-                state.wake();
-            }
-            Poll::Ready(answer)
-        })
-        .await
-    }
-
-    pub(crate) async fn next_within(&mut self, time: Duration) -> Result<Frames> {
-        let answer = tokio::time::timeout(time, self.next()).await;
-        answer.unwrap_or_else(|_| Err(self.link.lock().timeout(time)))
-    }
-}
-
-impl Drop for Answers {
-    fn drop(&mut self) {
-        let requests = &mut self.link.lock().protocol;
-        requests.attempts.remove(&self.key);
-        requests.unsent.remove(&self.key.1);
     }
 }

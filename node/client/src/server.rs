@@ -1,6 +1,8 @@
 //! Workers of services.
 
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use crate::jobs::{FAIL_REQUEST, Job, Jobs, Registration};
 use crate::link::Link;
@@ -15,14 +17,17 @@ impl Client {
     }
 }
 
-/// Receives the requests of a service. Dropping it is like [`Self::close`], without waiting.
+/// Receives the requests of a service, also as a `Stream`. Dropping it is like [`Self::close`],
+/// without waiting.
 #[derive(Debug)]
 pub struct Server(Arc<Link<Jobs>>);
 
 impl Server {
     pub(crate) fn open(client: &Client, service: &[u8], credit: usize) -> Result<Self> {
         let registration = Registration {
-            joining: vec![Frames::new(("$zmesh.serve", service, credit.to_string()))],
+            joining: vec![Frames::new(("$zmesh.serve", service))],
+            is_sticky: false,
+            is_service: true,
             leaving: vec![Frames::new(("$zmesh.unserve", service))],
             credit,
             reports_progress: false,
@@ -33,10 +38,12 @@ impl Server {
     /// The body of the next request, or `None` after a stop. Cancelling it loses no request. It
     /// fails if the node refuses the worker.
     pub async fn receive(&self) -> Result<Option<(Frames, Reply)>> {
-        Ok(self.0.next_job().await?.map(|(job, body)| {
-            let (link, job) = (Arc::clone(&self.0), Some(job));
-            (body, Reply { link, job })
-        }))
+        Ok(self.0.next_job().await?.map(|it| self.hand_out(it)))
+    }
+
+    fn hand_out(&self, (job, body): (Job, Frames)) -> (Frames, Reply) {
+        let (link, job) = (Arc::clone(&self.0), Some(job));
+        (body, Reply { link, job })
     }
 
     /// Asks for no more requests. [`Self::receive`] still returns those that are on their way.
@@ -48,6 +55,14 @@ impl Server {
     /// connection breaks first.
     pub async fn close(self) -> Result<()> {
         self.0.close().await
+    }
+}
+
+impl futures_core::Stream for Server {
+    type Item = Result<(Frames, Reply)>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.poll_job(context).map_ok(|it| self.hand_out(it))
     }
 }
 

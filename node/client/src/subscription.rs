@@ -35,10 +35,11 @@ impl Client {
     pub async fn subscribe(&self, prefix: impl AsRef<[u8]>) -> Result<Subscription> {
         let (session, prefix) = (&self.session, prefix.as_ref());
         let name = format!("$zmesh.client.{}.{:032x}", session.name, session.new_id());
-        let name = (session.nodes.count() > 1).then_some(name.as_bytes());
+        let dialers = self.dialer("SUB").each().await;
+        let name = (dialers.len() > 1).then_some(name.as_bytes());
         let greeting = subscriptions(name.into_iter().chain([DENIED, READY, DROPPED, prefix]))?;
         let open = |dialer| Link::open(dialer, Feed::new(&greeting, None));
-        let links = self.dialer("SUB").each().map(open).collect();
+        let links = dialers.into_iter().map(open).collect();
         Subscription::new(links, Some(prefix))
             .ready(self.timeout)
             .await

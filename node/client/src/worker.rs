@@ -1,12 +1,14 @@
 //! Workers of queues and groups.
 
 use std::fmt::Display;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use crate::jobs::{DONE, FAILED, Job, Jobs, REJECT, RETRY, Registration, unmarked};
 use crate::link::{Link, Protocol};
-use crate::{Client, Frames, Result};
+use crate::{Body, Client, Frames, Result};
 
 /// Nodes keep no more of a reason.
 const MAX_REASON_BYTES: usize = 1024;
@@ -61,12 +63,11 @@ impl Source {
             Some(_) => ("$zmesh.subscribe", "$zmesh.unsubscribe"),
             None => ("$zmesh.work", "$zmesh.unwork"),
         };
-        let terms = (credit.to_string(), self.is_sticky.then_some("sticky"));
         let subjects = || self.names.iter().map(|name| (name, &self.group));
         Registration {
-            joining: subjects()
-                .map(|it| Frames::new((join, it, &terms)))
-                .collect(),
+            joining: subjects().map(|it| Frames::new((join, it))).collect(),
+            is_sticky: self.is_sticky,
+            is_service: false,
             leaving: subjects().map(|it| Frames::new((leave, it))).collect(),
             credit,
             reports_progress: true,
@@ -84,10 +85,51 @@ pub struct Task {
     pub body: Frames,
     /// Whether a worker may have had it before.
     pub redelivered: bool,
+    delivery: u32,
+}
+
+impl Task {
+    /// A first delivery, for the test of a handler.
+    pub fn new(id: impl Into<String>, body: impl Body) -> Self {
+        Self {
+            id: id.into(),
+            body: Frames::new(body),
+            redelivered: false,
+            delivery: 1,
+        }
+    }
+
+    /// The same task in a later delivery, for the test of a handler.
+    #[must_use]
+    pub fn with_delivery(self, delivery: u32) -> Self {
+        Self {
+            redelivered: delivery > 1,
+            delivery: delivery.max(1),
+            ..self
+        }
+    }
+
+    /// The number of this delivery, from 1. It also counts deliveries that a fault has only made
+    /// possible, so it can skip numbers.
+    pub fn delivery(&self) -> u32 {
+        self.delivery
+    }
+
+    fn of(marked: &[u8], body: Frames) -> Self {
+        let (id, mark) = marked.split_at(unmarked(marked).len());
+        let number = |mark| str::from_utf8(mark).ok()?.parse::<u32>().ok();
+        let earlier = mark.get(1..).map_or(0, |it| number(it).unwrap_or(1));
+        Self {
+            id: String::from_utf8_lossy(id).into(),
+            body,
+            redelivered: !mark.is_empty(),
+            delivery: earlier.saturating_add(1),
+        }
+    }
 }
 
 /// Why a task or request has failed. Any error or text converts to it, so `?` works in handlers.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     command: &'static [u8],
     delay: Option<Duration>,
@@ -129,6 +171,25 @@ impl Failure {
     pub fn reason(&self) -> &str {
         &self.reason
     }
+
+    /// A copy of the reason.
+    #[allow(
+        clippy::inherent_to_string,
+        reason = "`Display` would conflict with the conversion from any error"
+    )]
+    pub fn to_string(&self) -> String {
+        self.reason.clone()
+    }
+
+    /// Whether it comes from [`Self::reject`].
+    pub fn is_rejection(&self) -> bool {
+        self.command == REJECT
+    }
+
+    /// The time given to [`Self::retry`].
+    pub fn delay(&self) -> Option<Duration> {
+        self.delay
+    }
 }
 
 impl Client {
@@ -140,7 +201,7 @@ impl Client {
     }
 }
 
-/// Receives tasks. Dropping it is like [`Self::close`], without waiting.
+/// Receives tasks, also as a `Stream`. Dropping it is like [`Self::close`], without waiting.
 #[derive(Debug)]
 pub struct Worker(Arc<Link<Jobs>>);
 
@@ -163,15 +224,13 @@ impl Worker {
     /// The next task, or `None` after a stop. Cancelling it loses no task. It fails if the node
     /// refuses the worker.
     pub async fn receive(&self) -> Result<Option<(Task, Ack)>> {
-        Ok(self.0.next_job().await?.map(|(job, body)| {
-            let task = Task {
-                id: String::from_utf8_lossy(unmarked(&job.id)).into(),
-                redelivered: job.id.contains(&b'.'),
-                body,
-            };
-            let (link, job) = (Arc::clone(&self.0), Some(job));
-            (task, Ack { link, job })
-        }))
+        Ok(self.0.next_job().await?.map(|it| self.hand_out(it)))
+    }
+
+    fn hand_out(&self, (job, body): (Job, Frames)) -> (Task, Ack) {
+        let task = Task::of(&job.id, body);
+        let (link, job) = (Arc::clone(&self.0), Some(job));
+        (task, Ack { link, job })
     }
 
     /// Asks for no more tasks. [`Self::receive`] still returns those that are on their way.
@@ -191,6 +250,14 @@ impl Worker {
     /// first, acks go to the next node, but an unread failure report is an error.
     pub async fn close(self) -> Result<()> {
         self.0.close().await
+    }
+}
+
+impl futures_core::Stream for Worker {
+    type Item = Result<(Task, Ack)>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.poll_job(context).map_ok(|it| self.hand_out(it))
     }
 }
 

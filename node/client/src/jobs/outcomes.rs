@@ -87,12 +87,18 @@ impl Outcomes {
         Ok(())
     }
 
-    pub(super) fn handle_loss(&mut self) {
-        let sent = self.done.drain(..).chain(self.rejected.drain(..));
+    /// Sends the recent acks of another connection again, because they may not have had an effect.
+    pub(super) fn repeat(&mut self, other: &mut Self) {
+        let sent = other.done.drain(..).chain(other.rejected.drain(..));
         let recent = sent.filter(|it| it.0.elapsed() < RESEND_TIME);
         self.repeats.extend(recent.map(|it| it.1));
-        self.newer.clear();
-        self.last_unique = 0;
+    }
+
+    /// Takes over from a connection that has ended.
+    pub(super) fn inherit(&mut self, mut other: Self) {
+        self.repeats.append(&mut other.repeats);
+        self.repeat(&mut other);
+        self.unsent.append(&mut other.unsent);
     }
 
     /// A task runs again. Repeating its rejection would override the new outcome.
@@ -116,7 +122,7 @@ impl Outcomes {
 }
 
 /// A repeated failure would count twice, and a request ends with the connection of its worker.
-fn is_repeatable(outcome: &Frames) -> bool {
+pub(super) fn is_repeatable(outcome: &Frames) -> bool {
     matches!(outcome.at(0), DONE | REJECT)
 }
 

@@ -1,120 +1,50 @@
-//! The nodes of a client, and the search for one that accepts a connection.
+//! The search for a node that accepts a connection, and is ready.
 
-use std::io;
+use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
 use std::ops::Range;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
-use tokio::net::{TcpStream, lookup_host};
-use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use zmesh_handshake::curve::cipher::Cipher;
 use zmesh_handshake::greeting::{self, ENDPOINT, INSTANCE, MAX_NAME_BYTES};
-use zmesh_handshake::handshake::{HandshakeError, Keys, connect_with};
-use zmesh_zmtp::frames::{FrameLimits, WIDEST};
 
-use crate::ErrorKind::{BadOption, Denied, Timeout, WrongKey};
-use crate::options::Observer;
+use super::Notice;
+use super::nodes::{Nodes, Target};
+use super::open::{Attempt, Connection, DEALER};
+use crate::ErrorKind::{Denied, Timeout};
 use crate::{Error, Result};
 
-/// Allows for one lost SYN.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A node that hangs or joins accepts connections, but does not greet.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+/// After this time, the next address is tried beside one that has not answered (RFC 8305).
+const HEAD_START: Duration = Duration::from_millis(500);
+/// The pause between the rounds of a link that has a connection, and looks for a better one.
+const IDLE_PAUSE: Duration = Duration::from_millis(500);
 /// A node that dies in a handshake looks like one that refuses the key, but only once.
 const REFUSALS: u32 = 2;
+/// One node that delivers, and two that stand by.
+const MAX_HOSTS: usize = 3;
 
-pub(super) type Reader = Box<dyn AsyncRead + Send + Unpin>;
-pub(super) type Writer = Box<dyn AsyncWrite + Send + Unpin>;
-
-/// How far a client has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Phase {
-    Running,
-    /// Workers accept nothing new.
-    Stopped,
-    Closed,
-}
-
-/// What the links of a client share. Invariant: there is an address, and the phase only advances.
-#[derive(Debug)]
-pub(crate) struct Nodes {
-    addresses: Vec<String>,
-    keys: Option<Keys>,
-    /// The node that was found last. New links begin there.
-    preferred: AtomicUsize,
-    /// Each link has a receiver until it has ended.
-    pub(super) phase: watch::Sender<Phase>,
-    /// The first loss that an ended link has not reported.
-    pub(super) loss: OnceLock<Error>,
-    pub(super) observer: Observer,
-    pub(super) runtime: Handle,
-}
-
-impl Nodes {
-    pub(crate) fn new(list: &str, keys: Option<Keys>, observer: Observer) -> Result<Self> {
-        let mut addresses = Vec::new();
-        for given in list.split(',').map(str::trim) {
-            let address = given.strip_prefix("tcp://").unwrap_or(given).to_string();
-            let is_tcp = address.rsplit_once(':').is_some_and(|(host, port)| {
-                !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok()
-            });
-            if !(is_tcp || cfg!(unix) && address.starts_with("ipc://")) {
-                let text = format!("{given:?} is no address of a node: write HOST:PORT");
-                return Err(BadOption.because(text));
-            }
-            if !addresses.contains(&address) {
-                addresses.push(address);
-            }
-        }
-        let outside = |_| BadOption.because("build the client within a tokio runtime");
-        Ok(Self {
-            addresses,
-            keys,
-            preferred: AtomicUsize::new(0),
-            phase: watch::Sender::new(Phase::Running),
-            loss: OnceLock::new(),
-            observer,
-            runtime: Handle::try_current().map_err(outside)?,
-        })
-    }
-
-    pub(crate) fn count(&self) -> usize {
-        self.addresses.len()
-    }
-
-    pub(crate) fn phase(&self) -> Phase {
-        *self.phase.borrow()
-    }
-
-    pub(crate) fn advance(&self, phase: Phase) {
-        self.phase.send_modify(|it| *it = phase.max(*it));
-    }
-
-    /// Waits until all links have ended.
-    pub(crate) async fn ended(&self) -> Result<()> {
-        self.phase.closed().await;
-        self.loss.get().cloned().map_or(Ok(()), Err)
-    }
-}
-
-/// A connection after its handshake.
+/// The result of a search.
 pub(super) struct Opened {
-    pub(super) reader: Reader,
-    pub(super) writer: Writer,
-    pub(super) cipher: Option<Cipher>,
-    pub(super) peer: Peer,
+    pub(super) connection: Connection,
+    /// A DEALER connection to the same node, for the notices that other socket types lack.
+    pub(super) monitor: Option<Connection>,
 }
 
-/// The other side of a connection.
-pub(super) struct Peer {
-    pub(super) index: usize,
-    pub(super) address: String,
-    pub(super) limits: FrameLimits,
-    pub(super) answers_pings: bool,
+/// A step of a search.
+enum Step {
+    LookUp(usize),
+    /// The flag says whether the link knows another node.
+    Open(Target, bool),
+}
+
+enum Progress {
+    Found(Vec<SocketAddr>),
+    Opened(Box<Opened>),
 }
 
 /// How a link connects.
@@ -124,8 +54,10 @@ pub(crate) struct Dialer {
     choice: Range<usize>,
     socket_type: &'static str,
     property: Option<(&'static str, Vec<u8>)>,
-    /// The process behind each address, or 0, if links must not share one.
+    /// The process of each link, or 0, if links must not share one.
     instances: Arc<[AtomicU64]>,
+    /// The position of this link among them.
+    slot: usize,
 }
 
 impl Dialer {
@@ -136,6 +68,7 @@ impl Dialer {
             socket_type,
             property: None,
             instances: Arc::default(),
+            slot: 0,
         }
     }
 
@@ -145,21 +78,27 @@ impl Dialer {
         self
     }
 
-    /// One dialer for each address. Two of them never connect to the same node, where subscribers
-    /// with one name would replace each other.
-    pub(crate) fn each(mut self) -> impl Iterator<Item = Self> {
-        self.instances = self.choice.clone().map(|_| AtomicU64::new(0)).collect();
+    /// One dialer for each address, or several for a single name with several nodes. Two of them
+    /// never connect to the same node, where subscribers with one name would replace each other.
+    pub(crate) async fn each(mut self) -> Vec<Self> {
+        let listed = self.nodes.count();
+        let count = match &self.nodes.addresses[..] {
+            [name] if name.ipc_path().is_none() => hosts(&name.sockets().await.unwrap_or_default()),
+            _ => listed,
+        };
+        self.instances = (0..count).map(|_| AtomicU64::new(0)).collect();
         // A node answers this property with its instance.
         let all = self.with(ENDPOINT, b"");
-        all.choice.clone().map(move |index| Self {
-            choice: index..index + 1,
+        Vec::from_iter((0..count).map(|slot| Self {
+            choice: slot % listed..slot % listed + 1,
+            slot,
             ..all.clone()
-        })
+        }))
     }
 
-    /// Notes the node behind an address. Returns false if another link has it.
-    fn claim(&self, index: usize, metadata: &[u8]) -> bool {
-        let Some(own) = self.instances.get(index) else {
+    /// Notes the node of this link. Returns false if another link has it.
+    fn claim(&self, metadata: &[u8]) -> bool {
+        let Some(own) = self.instances.get(self.slot) else {
             return true;
         };
         let text = greeting::property_of(metadata, INSTANCE).unwrap_or_default();
@@ -176,112 +115,157 @@ impl Dialer {
         is_free
     }
 
-    /// Tries the nodes in turn, beginning after the one that was `lost`. After each round, it
-    /// reports why none has accepted.
-    pub(super) async fn search(self, lost: Option<usize>, report: impl Fn(Error)) -> Opened {
-        let (count, preferred) = (self.choice.len(), &self.nodes.preferred);
-        let first = lost.map_or(preferred.load(Ordering::Relaxed), |it| it + 1);
-        self.claim(self.choice.start, &[]);
+    /// Tries the nodes in turn, beginning after the `last` one of the link. Only while the link
+    /// has no connection does it settle for an unreachable node, and report why none has accepted.
+    pub(super) async fn search(
+        self,
+        last: Option<Target>,
+        is_connected: impl Fn() -> bool,
+        report: impl Fn(Error),
+    ) -> Opened {
+        self.claim(&[]);
         let (mut refusals, mut patience) = (0, HANDSHAKE_TIMEOUT);
         loop {
-            let mut errors = Vec::new();
-            for index in (first..first + count).map(|it| self.choice.start + it % count) {
-                match self.open(index, patience).await {
-                    Ok(opened) if count == 1 => return opened,
-                    Ok(opened) => {
-                        preferred.store(index, Ordering::Relaxed);
-                        return opened;
-                    }
-                    Err(error) => errors.push(error),
+            let errors = match self.round(last, patience).await {
+                Ok(it) if it.connection.outbox.notice() != Notice::Ready && is_connected() => {
+                    Vec::new()
                 }
-            }
+                Ok(opened) if !self.instances.is_empty() => return opened,
+                Ok(opened) => {
+                    *self.nodes.preferred() = opened.connection.outbox.peer.target;
+                    return opened;
+                }
+                Err(errors) => errors,
+            };
             let is_refusal = |it: &&Error| it.kind() != Timeout;
             // The node that has accepted the client before may only be restarting.
-            let is_final = lost.is_none() || errors.iter().all(|it| is_refusal(&it));
+            let is_final = last.is_none() || errors.iter().all(|it| is_refusal(&it));
             let refusal = errors.iter().find(is_refusal).filter(|_| is_final);
             refusals = refusal.map_or(0, |_| REFUSALS.min(refusals + 1));
-            report(match refusal {
-                Some(error) if refusals == REFUSALS || error.kind() == Denied => error.clone(),
+            match refusal {
+                _ if is_connected() => sleep(IDLE_PAUSE).await,
+                Some(it) if refusals == REFUSALS || it.kind() == Denied => report(it.clone()),
                 _ => {
                     let reasons = Vec::from_iter(errors.iter().map(Error::text)).join("; ");
-                    Timeout.because(format!("no node answers ({reasons}): check the addresses"))
+                    let text = format!("no node answers ({reasons}): check the addresses");
+                    report(Timeout.because(text));
                 }
-            });
+            }
             // The line may be slow.
             patience = (2 * patience).min(4 * HANDSHAKE_TIMEOUT);
             pause().await;
         }
     }
 
-    async fn open(&self, index: usize, patience: Duration) -> Result<Opened> {
-        let address = self.nodes.addresses[index].clone();
-        let failed = |why: &dyn std::fmt::Display| Timeout.because(format!("{address}: {why}"));
-        let (mut reader, mut writer) = connect(&address).await.map_err(|it| failed(&it))?;
-        let properties = Vec::from_iter(self.property.iter().map(|it| (it.0, &it.1[..])));
-        let mut stream = tokio::io::join((&mut reader).take(u64::MAX), &mut writer);
-        let keys = self.nodes.keys.clone();
-        let shaken = connect_with(&mut stream, self.socket_type, &properties, keys);
-        let shaken = timeout(patience, shaken).await;
-        // A node closes without a reason, but greets first unless it is full or leaving.
-        let has_greeted = stream.reader().limit() < u64::MAX;
-        let shaken = shaken.map_err(|_| failed(&"it hangs, or is joining the mesh"))?;
-        let (remote, cipher, metadata) = shaken.map_err(|error| match error {
-            HandshakeError::Refused(reason) => Denied.because(reason),
-            HandshakeError::Closed(_) if !has_greeted => {
-                failed(&"it is stopping, has reached max-connections, or is down behind a proxy")
+    /// Tries each socket address of each node once. Prefers a ready node. If none has accepted,
+    /// it returns one error for each.
+    async fn round(&self, last: Option<Target>, patience: Duration) -> Result<Opened, Vec<Error>> {
+        let (count, skip) = (self.choice.len(), usize::from(last.is_some()));
+        let start = last.unwrap_or_else(|| *self.nodes.preferred());
+        let indices = (0..count).map(|it| self.choice.start + (start.index + skip + it) % count);
+        let mut steps =
+            VecDeque::from_iter(indices.map(
+                |index| match self.nodes.addresses[index].ipc_path() {
+                    Some(_) => Step::Open(
+                        Target {
+                            index,
+                            socket: None,
+                        },
+                        count > 1,
+                    ),
+                    None => Step::LookUp(index),
+                },
+            ));
+        let (mut running, mut errors) = (JoinSet::new(), BTreeMap::<_, Error>::new());
+        let (mut unreachable, mut is_taken) = (None, false);
+        while !steps.is_empty() || !running.is_empty() {
+            if let Some(step) = steps.pop_front() {
+                running.spawn(self.clone().take(step, patience));
             }
-            HandshakeError::Closed(_) | HandshakeError::Encryption => WrongKey.because(format!(
-                "{address}: {error}. Check the key and the server key with `zmesh doctor`"
-            )),
-            _ => failed(&error),
-        })?;
-        if !self.claim(index, &metadata) {
-            drop((reader, writer));
-            sleep(HANDSHAKE_TIMEOUT).await;
-            return Err(failed(&"another address leads to the same node"));
+            let Ok(Some(Ok((index, progress)))) = timeout(HEAD_START, running.join_next()).await
+            else {
+                continue;
+            };
+            match progress {
+                Ok(Progress::Found(mut sockets)) => {
+                    let known = sockets.iter().position(|it| Some(*it) == start.socket);
+                    let first = (known.map_or(0, |it| it + skip) + self.slot) % sockets.len();
+                    sockets.rotate_left(first);
+                    let has_choice = count > 1 || sockets.len() > 1;
+                    for socket in sockets.into_iter().rev().map(Some) {
+                        steps.push_front(Step::Open(Target { index, socket }, has_choice));
+                    }
+                }
+                Ok(Progress::Opened(it)) if it.connection.outbox.notice() == Notice::Ready => {
+                    let peer = &it.connection.outbox.peer;
+                    if self.claim(&peer.metadata) {
+                        return Ok(*it);
+                    }
+                    let text = format!("{}: another address leads to the same node", peer.address);
+                    errors.insert(index, Timeout.because(text));
+                    is_taken = true;
+                }
+                Ok(Progress::Opened(it)) => unreachable = unreachable.or(Some(*it)),
+                // A refusal says more than an address of the same name where nothing listens.
+                Err(_) if errors.get(&index).is_some_and(|it| it.kind() != Timeout) => {}
+                Err(error) => drop(errors.insert(index, error)),
+            }
         }
-        let peer = Peer {
-            index,
-            address,
-            limits: greeting::limits(&[b"\x05READY", &metadata[..]].concat()).unwrap_or(WIDEST),
-            answers_pings: remote.answers_pings,
+        if is_taken {
+            sleep(HANDSHAKE_TIMEOUT).await;
+        }
+        unreachable.ok_or_else(|| errors.into_values().collect())
+    }
+
+    /// Returns the index of the address, too.
+    async fn take(self, step: Step, patience: Duration) -> (usize, Result<Progress>) {
+        match step {
+            Step::LookUp(index) => {
+                let address = &self.nodes.addresses[index];
+                let failed = |why| Timeout.because(format!("{}: {why}", address.text));
+                let sockets = address.sockets().await.map_err(failed);
+                (index, sockets.map(Progress::Found))
+            }
+            Step::Open(target, has_choice) => {
+                let opened = self.open(target, has_choice, patience).await;
+                (target.index, opened.map(Box::new).map(Progress::Opened))
+            }
+        }
+    }
+
+    async fn open(&self, target: Target, has_choice: bool, patience: Duration) -> Result<Opened> {
+        let attempt = Attempt {
+            nodes: &self.nodes,
+            target,
+            patience,
         };
+        // Among the links of `each`, the nodes choose the one that delivers.
+        let monitor = match has_choice && self.socket_type != DEALER && self.instances.is_empty() {
+            true => Some(attempt.open(DEALER, &[]).await?),
+            false => None,
+        };
+        let monitor = monitor.filter(|it| it.outbox.has_notices());
+        let properties = Vec::from_iter(self.property.iter().map(|it| (it.0, &it.1[..])));
+        let mut connection = attempt.open(self.socket_type, &properties).await?;
+        if let Some(monitor) = &monitor {
+            connection.outbox.note(monitor.outbox.notice());
+        }
         Ok(Opened {
-            reader,
-            writer,
-            cipher,
-            peer,
+            connection,
+            monitor,
         })
+    }
+}
+
+/// To how many hosts of a name a subscriber connects. A host can have an address of each family.
+fn hosts(sockets: &[SocketAddr]) -> usize {
+    match sockets.iter().filter(|it| it.is_ipv4()).count() {
+        0 => sockets.len().clamp(1, MAX_HOSTS),
+        count => count.min(MAX_HOSTS),
     }
 }
 
 /// Waits before another attempt. The time varies, so that clients do not return all at once.
 pub(super) async fn pause() {
     sleep(Duration::from_millis(rand::random_range(100..250))).await;
-}
-
-/// Looks the name up each time, because a node can return with another address.
-async fn connect(address: &str) -> io::Result<(Reader, Writer)> {
-    #[cfg(unix)]
-    if let Some(path) = address.strip_prefix("ipc://") {
-        let (reader, writer) = tokio::net::UnixStream::connect(path).await?.into_split();
-        return Ok((Box::new(reader), Box::new(writer)));
-    }
-    let mut last = io::Error::other("the name has no address");
-    for address in lookup_host(address).await? {
-        match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
-            // TCP can connect a socket to itself while nothing listens on a local port.
-            Ok(Ok(stream)) if stream.local_addr()? == address => {
-                last = io::ErrorKind::ConnectionRefused.into();
-            }
-            Ok(Ok(stream)) => {
-                stream.set_nodelay(true)?;
-                let (reader, writer) = stream.into_split();
-                return Ok((Box::new(reader), Box::new(writer)));
-            }
-            Ok(Err(error)) => last = error,
-            Err(_) => last = io::ErrorKind::TimedOut.into(),
-        }
-    }
-    Err(last)
 }

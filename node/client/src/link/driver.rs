@@ -6,6 +6,7 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -14,8 +15,10 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::dial::{Opened, pause};
 use super::inbox::Inbox;
+use super::nodes::Target;
+use super::open::Connection;
 use super::outbox::SILENT_TICKS;
-use super::{Dialer, Outbox, Phase, Protocol, Shared, TICKS_PER_SECOND};
+use super::{Dialer, Loss, Notice, Outbox, Phase, Protocol, Shared, State, TICKS_PER_SECOND};
 use crate::{Error, ErrorKind, Event};
 
 /// How long the last messages of a connection or a link may take.
@@ -29,8 +32,10 @@ pub(super) fn spawn<P: Protocol>(dialer: Dialer, shared: Arc<Shared<P>>) {
     let driver = Driver {
         dialer,
         shared,
-        inbox: None,
+        inboxes: Vec::new(),
+        monitor: None,
         search: None,
+        is_connected: Arc::default(),
         former: None,
         node: None,
         connections: 0,
@@ -41,17 +46,31 @@ pub(super) fn spawn<P: Protocol>(dialer: Dialer, shared: Arc<Shared<P>>) {
     runtime.spawn(driver.run(phase));
 }
 
-/// Invariant: there is an inbox exactly while the state has an outbox.
+/// How a connection ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    /// It has no open work, by the word of the node or of the protocol.
+    Closed,
+    /// The node has ended its stream.
+    Orderly,
+    Broken,
+}
+
+/// Invariant: there is an inbox for each outbox of the state, the oldest first.
 struct Driver<P: Protocol> {
     dialer: Dialer,
     shared: Arc<Shared<P>>,
-    inbox: Option<Inbox>,
+    inboxes: Vec<Inbox>,
+    /// Brings the notices for the current connection, if that gets none.
+    monitor: Option<Connection>,
     search: Option<Pin<Box<dyn Future<Output = Opened> + Send>>>,
+    /// Tells the search whether the current connection works.
+    is_connected: Arc<AtomicBool>,
     /// A connection that its node has closed, with the ticks since then. A leaving node still
     /// reads it, and the host of a dead one resets it.
     former: Option<(Outbox, u32)>,
-    /// The index of the last node.
-    node: Option<usize>,
+    /// The node of the last connection.
+    node: Option<Target>,
     connections: u64,
     /// The ticks since the last connect.
     ticks: u32,
@@ -86,10 +105,9 @@ impl<P: Protocol> Driver<P> {
     /// Is ready when the link has ended.
     fn turn(&mut self, context: &mut Context<'_>, is_closed: bool) -> Poll<()> {
         self.read(context);
+        self.read_monitor(context);
         let mut state = self.shared.lock();
-        if let Some(outbox) = &mut state.outbox {
-            outbox.write();
-        }
+        state.outboxes().for_each(Outbox::write);
         state.fill();
         if is_closed || state.is_dropped {
             let lingered = *self.lingered.get_or_insert(0);
@@ -97,19 +115,21 @@ impl<P: Protocol> Driver<P> {
                 return Poll::Ready(());
             }
         }
-        let is_alive = (state.outbox.as_ref()).is_some_and(|it| it.quiet_ticks() < self.patience);
-        if is_alive {
+        let alive = (state.outbox.as_ref()).filter(|it| it.quiet_ticks() < self.patience);
+        let notice = alive.map(Outbox::notice);
+        if notice.is_some() {
             state.failure = None;
         }
         let events = Vec::from_iter(std::iter::from_fn(|| state.protocol.poll_event()));
         drop(state);
         events.into_iter().for_each(|it| self.tell(it));
-        if is_alive {
-            self.search = None;
-        } else if self.finish_former() {
-            self.dial(context);
+        match notice {
+            Some(Notice::Ready) => self.search = None,
+            Some(_) => self.dial(true, context),
+            None if self.finish_former() => self.dial(false, context),
+            None => {}
         }
-        self.shared.changed.notify_waiters();
+        self.shared.notify();
         Poll::Pending
     }
 
@@ -119,58 +139,110 @@ impl<P: Protocol> Driver<P> {
         for ticks in self.lingered.iter_mut().chain(former) {
             *ticks = ticks.saturating_add(1);
         }
-        let state = &mut *self.shared.lock();
-        if let Some(outbox) = state.outbox.as_mut().filter(|_| state.protocol.has_room()) {
-            state.protocol.handle_tick(outbox);
-            outbox.tick(self.ticks.is_multiple_of(TICKS_PER_SECOND));
+        let is_ping_due = self.ticks.is_multiple_of(TICKS_PER_SECOND);
+        if let Some(monitor) = &mut self.monitor {
+            monitor.outbox.tick(is_ping_due);
+        }
+        let ended = tick(&mut self.shared.lock(), is_ping_due);
+        for (connection, end) in ended {
+            self.lose(connection, end);
         }
     }
 
     /// The budget of tokio ends the loop if the node sends without a pause.
     fn read(&mut self, context: &mut Context<'_>) {
-        let mut has_room = self.shared.lock().protocol.has_room();
-        while has_room
-            && let Some(inbox) = &mut self.inbox
-            && let Poll::Ready(read) = inbox.poll_read(context)
-        {
-            let Ok(Some(arrived)) = read else {
-                return self.lose(read.is_ok());
+        let (mut has_room, mut index) = (self.shared.lock().protocol.has_room(), 0);
+        while has_room && let Some(inbox) = self.inboxes.get_mut(index) {
+            let connection = inbox.number();
+            let arrived = match inbox.poll_read(context) {
+                Poll::Ready(Ok(Some(arrived))) => arrived,
+                Poll::Ready(end) => {
+                    self.lose(connection, end.map_or(End::Broken, |_| End::Orderly));
+                    continue;
+                }
+                Poll::Pending => {
+                    index += 1;
+                    continue;
+                }
             };
             let mut state = self.shared.lock();
-            if let Some(outbox) = &mut state.outbox {
-                outbox.heard();
-                arrived
-                    .commands
-                    .iter()
-                    .for_each(|it| outbox.handle_command(it));
+            if let Some(outbox) = state.outboxes().find(|it| it.number() == connection) {
+                outbox.handle_arrival(&arrived);
             }
             if !arrived.batch.is_empty() {
                 state.protocol.handle_batch(arrived.batch);
             }
             has_room = state.protocol.has_room();
+            drop(state);
+            match arrived.notice {
+                Some(Notice::Closed) => self.lose(connection, End::Closed),
+                Some(Notice::Refusing) if connection == self.connections => self.retire(),
+                _ => {}
+            }
         }
     }
 
-    fn lose(&mut self, is_orderly: bool) {
-        self.inbox = None;
+    /// A leaving node ends the connections of other socket types itself, and loses nothing.
+    fn read_monitor(&mut self, context: &mut Context<'_>) {
+        while let Some(monitor) = &mut self.monitor
+            && let Poll::Ready(notice) = monitor.poll_notice(context)
+        {
+            match (notice, &mut self.shared.lock().outbox) {
+                (Some(it @ (Notice::Ready | Notice::Unreachable)), Some(outbox)) => outbox.note(it),
+                _ => self.monitor = None,
+            }
+        }
+    }
+
+    fn retire(&mut self) {
         let mut state = self.shared.lock();
-        let Some(outbox) = state.outbox.take() else {
+        let Some(mut outbox) = state.outbox.take() else {
             return;
         };
-        let (event, error) = (Event::Lost(outbox.node().into()), lost(&outbox));
+        let event = Event::Lost(outbox.node().into());
+        state.protocol.handle_retire(&mut outbox);
+        if !P::LINGERS {
+            outbox.mark();
+        }
+        state.retired.push(outbox);
+        drop(state);
+        self.tell(event);
+    }
+
+    fn lose(&mut self, connection: u64, end: End) {
+        self.inboxes.retain(|it| it.number() != connection);
+        let mut state = self.shared.lock();
+        let current = state.outbox.take_if(|it| it.number() == connection);
+        let is_current = current.is_some();
+        let position = state
+            .retired
+            .iter()
+            .position(|it| it.number() == connection);
+        let Some(outbox) = current.or_else(|| position.map(|it| state.retired.remove(it))) else {
+            return;
+        };
+        let loss = Loss {
+            connection,
+            error: lost(&outbox),
+            is_closed: end == End::Closed,
+        };
+        state.protocol.handle_loss(&loss);
+        let is_unread = P::LINGERS && !loss.is_closed && outbox.confirmed() < outbox.sent();
+        let is_in_doubt = is_unread && is_current && end == End::Orderly;
+        if is_unread && !is_in_doubt {
+            state.losses.add(loss.error);
+        }
+        if !is_current {
+            return;
+        }
+        let event = Event::Lost(outbox.node().into());
         // A message may need longer on a slow line, and must not be cut off for ever.
         self.patience = match outbox.is_silent() && outbox.sent() > 0 && outbox.confirmed() == 0 {
             true => MAX_PATIENCE.min(2 * self.patience),
             false => SILENT_TICKS,
         };
-        state.protocol.handle_loss(&error);
-        if P::LINGERS && outbox.confirmed() < outbox.sent() {
-            state.is_in_doubt = is_orderly;
-            match is_orderly {
-                true => self.former = Some((outbox, 0)),
-                false => state.losses.add(error),
-            }
-        }
+        state.is_in_doubt = is_in_doubt;
+        (self.former, self.monitor) = (is_in_doubt.then_some((outbox, 0)), None);
         drop(state);
         self.tell(event);
     }
@@ -198,9 +270,11 @@ impl<P: Protocol> Driver<P> {
         }
     }
 
-    fn dial(&mut self, context: &mut Context<'_>) {
+    fn dial(&mut self, is_connected: bool, context: &mut Context<'_>) {
+        self.is_connected.store(is_connected, Ordering::Relaxed);
         let search = self.search.get_or_insert_with(|| {
-            let (dialer, shared, lost) = (self.dialer.clone(), Arc::clone(&self.shared), self.node);
+            let flag = Arc::clone(&self.is_connected);
+            let (dialer, shared, last) = (self.dialer.clone(), Arc::clone(&self.shared), self.node);
             // A node can accept a client and close at once, again and again.
             let was_brief = self.connections > 1 && self.ticks < TICKS_PER_SECOND;
             Box::pin(async move {
@@ -213,26 +287,34 @@ impl<P: Protocol> Driver<P> {
                         observer.tell(Event::Unreachable(error));
                     }
                 };
-                dialer.search(lost, report).await
+                (dialer.search(last, || flag.load(Ordering::Relaxed), report)).await
             })
         });
         if let Poll::Ready(opened) = search.as_mut().poll(context) {
             self.search = None;
             self.judge_former();
-            self.lose(false);
+            if is_connected {
+                self.retire();
+            } else if self.shared.lock().outbox.is_some() {
+                self.lose(self.connections, End::Broken);
+            }
             self.begin(opened);
         }
     }
 
     fn begin(&mut self, opened: Opened) {
-        let (sealing, opening) = opened.cipher.map(|it| it.split()).unzip();
-        self.tell(Event::Connected(opened.peer.address.clone()));
-        self.inbox = Some(Inbox::new(opened.reader, opening));
-        (self.node, self.ticks) = (Some(opened.peer.index), 0);
+        let (mut inbox, mut outbox) = (opened.connection.inbox, opened.connection.outbox);
+        self.tell(Event::Connected(outbox.node().into()));
+        (self.node, self.ticks) = (Some(outbox.peer.target), 0);
         self.connections += 1;
+        inbox.set_number(self.connections);
+        self.inboxes.push(inbox);
+        self.monitor = opened.monitor;
         let mut state = self.shared.lock();
-        let (number, waker) = (self.connections, state.driver.clone());
-        let mut outbox = Outbox::new(opened.writer, sealing, opened.peer, number, waker);
+        if let Some(monitor) = &mut self.monitor {
+            monitor.outbox.attach(0, state.driver.clone());
+        }
+        outbox.attach(self.connections, state.driver.clone());
         // A node that has seen a PING sends PONGs while it throttles the client.
         outbox.ping();
         state.protocol.handle_connect(&mut outbox);
@@ -252,8 +334,9 @@ impl<P: Protocol> Drop for Driver<P> {
     fn drop(&mut self) {
         self.judge_former();
         let mut state = self.shared.lock();
-        let outbox = state.outbox.take();
-        state.is_in_doubt |= outbox.is_some_and(|it| it.confirmed() < it.sent());
+        let is_unread = state.outboxes().any(|it| it.confirmed() < it.sent());
+        state.is_in_doubt |= is_unread;
+        (state.outbox, state.retired) = (None, Vec::new());
         let is_cut_off = P::LINGERS && (state.is_in_doubt || state.protocol.has_unsent());
         if is_cut_off {
             let text = "no node has confirmed the last messages or acks: they may be lost";
@@ -267,8 +350,29 @@ impl<P: Protocol> Drop for Driver<P> {
         }
         drop(state);
         fail(&self.shared, &Error::closed());
-        self.shared.changed.notify_waiters();
+        self.shared.notify();
     }
+}
+
+/// Returns the retired connections that should end.
+fn tick<P: Protocol>(state: &mut State<P>, is_ping_due: bool) -> Vec<(u64, End)> {
+    let (mut ended, has_node) = (Vec::new(), state.node().is_some());
+    if !state.protocol.has_room() {
+        return ended;
+    }
+    if let Some(outbox) = &mut state.outbox {
+        state.protocol.handle_tick(outbox);
+        outbox.tick(is_ping_due);
+    }
+    for outbox in &mut state.retired {
+        if state.protocol.tick_retired(outbox) && outbox.confirm(outbox.sent()) {
+            ended.push((outbox.number(), End::Closed));
+        } else if outbox.is_silent() && has_node {
+            ended.push((outbox.number(), End::Broken));
+        }
+        outbox.tick(is_ping_due);
+    }
+    ended
 }
 
 /// Notes why there is no connection. Returns whether this kind of failure is news.

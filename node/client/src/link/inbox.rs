@@ -12,7 +12,8 @@ use zmesh_handshake::curve::opener::Opener;
 use zmesh_zmtp::frames::{FrameError, Span, WIDEST};
 use zmesh_zmtp::intake::{ARENA_BYTES, Arena, Intake, Read, Scanned};
 
-use super::dial::Reader;
+use super::notice::{Listener, Notice};
+use super::open::Reader;
 use crate::Frames;
 
 /// The free space for a read of encrypted bytes.
@@ -23,9 +24,15 @@ const READ_BYTES: usize = 64 << 10;
 pub(crate) struct Batch {
     chunk: Bytes,
     spans: std::vec::IntoIter<Span>,
+    connection: u64,
 }
 
 impl Batch {
+    /// The number of the connection that has brought it.
+    pub(crate) fn connection(&self) -> u64 {
+        self.connection
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.spans.len() == 0
     }
@@ -60,6 +67,8 @@ impl Iterator for Batch {
 pub(super) struct Arrived {
     pub(super) batch: Batch,
     pub(super) commands: Vec<Vec<u8>>,
+    /// It has followed the batch.
+    pub(super) notice: Option<Notice>,
 }
 
 pub(super) struct Inbox {
@@ -67,6 +76,11 @@ pub(super) struct Inbox {
     opener: Option<Opener>,
     intake: Intake,
     arena: Arena,
+    listener: Listener,
+    /// The messages that have followed a notice.
+    rest: Batch,
+    /// How many of them the listener has seen.
+    seen: usize,
 }
 
 impl Inbox {
@@ -76,7 +90,26 @@ impl Inbox {
             opener: cipher.map(Opener::new),
             intake: Intake::default(),
             arena: Arena::default(),
+            listener: Listener::Deaf,
+            rest: Batch::default(),
+            seen: 0,
         }
+    }
+
+    pub(super) fn number(&self) -> u64 {
+        self.rest.connection
+    }
+
+    pub(super) fn set_number(&mut self, number: u64) {
+        self.rest.connection = number;
+    }
+
+    pub(super) fn expect_notices(&mut self) {
+        self.listener = Listener::Asking;
+    }
+
+    pub(super) fn has_notices(&self) -> bool {
+        self.listener == Listener::Notices
     }
 
     /// Reads once. Returns `None` at the end of the stream.
@@ -84,7 +117,10 @@ impl Inbox {
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<Option<Arrived>>> {
-        let (mut arrived, mut has_read) = (Arrived::default(), false);
+        if !self.rest.is_empty() {
+            return Poll::Ready(Ok(Some(self.until_notice(Vec::new()))));
+        }
+        let (mut commands, mut has_read) = (Vec::new(), false);
         let mut receive = |buffer: &mut BytesMut| {
             let Poll::Ready(count) = pin!(self.reader.read_buf(buffer)).poll(context) else {
                 return Err(io::ErrorKind::WouldBlock.into());
@@ -107,17 +143,46 @@ impl Inbox {
                 let scan = self
                     .intake
                     .scan::<FrameError>(data, WIDEST, &mut scanned, |body| {
-                        arrived.commands.push(body.to_vec());
+                        commands.push(body.to_vec());
                         ControlFlow::Continue(())
                     });
                 scan.map_err(io::Error::other)?;
-                arrived.batch = Batch {
-                    chunk: scanned.chunk,
-                    spans: scanned.spans.into_iter(),
-                };
+                self.rest.chunk = scanned.chunk;
+                self.rest.spans = scanned.spans.into_iter();
             }
         }
-        Poll::Ready(Ok(Some(arrived)))
+        Poll::Ready(Ok(Some(self.until_notice(commands))))
+    }
+
+    /// Takes the messages up to the next notice, which changes the meaning of later ones.
+    fn until_notice(&mut self, commands: Vec<Vec<u8>>) -> Arrived {
+        let (rest, seen) = (&mut self.rest, std::mem::take(&mut self.seen));
+        let mut spans = rest.spans.as_slice().iter().enumerate().skip(seen);
+        let found = match self.listener {
+            Listener::Deaf => None,
+            _ => {
+                spans.find_map(|(at, it)| Some((at, self.listener.read(&rest.chunk[it.range()])?)))
+            }
+        };
+        let (mut batch, mut notice) = (Batch::default(), None);
+        batch.connection = rest.connection;
+        match found {
+            None => std::mem::swap(&mut batch, rest),
+            Some((at, news)) => {
+                batch.chunk = rest.chunk.clone();
+                batch.spans = Vec::from_iter(rest.spans.by_ref().take(at)).into_iter();
+                notice = news.notice;
+                match news.is_answer {
+                    true => self.seen = 1,
+                    false => drop(rest.spans.next()),
+                }
+            }
+        }
+        Arrived {
+            batch,
+            commands,
+            notice,
+        }
     }
 }
 

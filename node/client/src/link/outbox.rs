@@ -11,7 +11,9 @@ use zmesh_zmtp::frames::{command_parts, frames};
 use zmesh_zmtp::heartbeat::{numbered_ping, pong, pong_number};
 
 use super::TICKS_PER_SECOND;
-use super::dial::{Peer, Writer};
+use super::inbox::Arrived;
+use super::notice::{NOTICES, Notice};
+use super::open::{Peer, Writer};
 use crate::frames::encode;
 use crate::{Body, Error, ErrorKind, Result};
 
@@ -30,7 +32,9 @@ pub(super) const SILENT_TICKS: u32 = 4 * TICKS_PER_SECOND;
 pub(crate) struct Outbox {
     writer: Writer,
     cipher: Option<Cipher>,
-    peer: Peer,
+    pub(super) peer: Peer,
+    pub(super) has_notices: bool,
+    notice: Notice,
     number: u64,
     driver: Waker,
     /// Whole messages and commands.
@@ -50,18 +54,14 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    pub(super) fn new(
-        writer: Writer,
-        cipher: Option<Cipher>,
-        peer: Peer,
-        number: u64,
-        driver: Waker,
-    ) -> Self {
+    pub(super) fn new(writer: Writer, cipher: Option<Cipher>, peer: Peer, driver: Waker) -> Self {
         Self {
             writer,
             cipher,
             peer,
-            number,
+            has_notices: false,
+            notice: Notice::Ready,
+            number: 0,
             driver,
             queued: BytesMut::new(),
             writing: BytesMut::new(),
@@ -76,12 +76,36 @@ impl Outbox {
         }
     }
 
+    /// Passes it to the task of a link.
+    pub(super) fn attach(&mut self, number: u64, driver: Waker) {
+        (self.number, self.driver) = (number, driver);
+    }
+
+    /// The question does not count as a message, because its loss costs nothing.
+    pub(super) fn ask_for_notices(&mut self) {
+        encode(&NOTICES, &mut self.queued);
+    }
+
+    /// Whether the node sends notices, and so knows the other commands of that release.
+    pub(crate) fn has_notices(&self) -> bool {
+        self.has_notices
+    }
+
+    /// The last known state of the node.
+    pub(crate) fn notice(&self) -> Notice {
+        self.notice
+    }
+
+    pub(super) fn note(&mut self, notice: Notice) {
+        self.notice = notice;
+    }
+
     pub(crate) fn node(&self) -> &str {
         &self.peer.address
     }
 
-    /// Differs between the connections of a link.
-    pub(super) fn number(&self) -> u64 {
+    /// Counts the connections of a link, from 1.
+    pub(crate) fn number(&self) -> u64 {
         self.number
     }
 
@@ -98,7 +122,7 @@ impl Outbox {
     }
 
     #[inline]
-    pub(super) fn is_silent(&self) -> bool {
+    pub(crate) fn is_silent(&self) -> bool {
         self.quiet_ticks >= SILENT_TICKS
     }
 
@@ -152,6 +176,11 @@ impl Outbox {
         self.confirmed >= count
     }
 
+    /// Makes the next confirmation wait for a new PONG, which follows all that the node has written.
+    pub(super) fn mark(&mut self) {
+        self.sent += 1;
+    }
+
     /// Queues a PING, for the next write.
     pub(super) fn ping(&mut self) {
         self.asked = self.sent;
@@ -160,7 +189,13 @@ impl Outbox {
         }
     }
 
-    pub(super) fn handle_command(&mut self, body: &[u8]) {
+    pub(super) fn handle_arrival(&mut self, arrived: &Arrived) {
+        self.heard();
+        (arrived.commands.iter()).for_each(|it| self.handle_command(it));
+        self.notice = arrived.notice.unwrap_or(self.notice);
+    }
+
+    fn handle_command(&mut self, body: &[u8]) {
         if let Some(count) = pong_number(body) {
             self.confirmed = count.clamp(self.confirmed, self.asked);
             self.is_throttled = false;
@@ -174,7 +209,7 @@ impl Outbox {
     }
 
     /// The node has shown that it runs.
-    pub(super) fn heard(&mut self) {
+    fn heard(&mut self) {
         self.quiet_ticks = 0;
     }
 

@@ -1,87 +1,16 @@
 //! The client against a node that each test plays itself.
 
-use std::future::poll_fn;
-use std::pin::pin;
-use std::task::Poll;
+mod api;
+mod full_queues;
+mod moves;
+mod node;
+mod worker_moves;
+
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpStream};
-use zmesh_client::{Client, ErrorKind, Failure, Options};
-use zmesh_handshake::handshake::{Policy, accept};
-use zmesh_zmtp::frames::{COMMAND, FrameLimits, LONG, MORE, command_parts, message};
-use zmesh_zmtp::heartbeat::pong;
+use zmesh_client::{ErrorKind, Failure, Options};
 
-const LIMITS: FrameLimits = FrameLimits {
-    message_bytes: 100_000,
-    frames: 10,
-};
-const TIMEOUT: Duration = Duration::from_secs(40);
-
-async fn start() -> (TcpListener, Client) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let options = Options::new(listener.local_addr().unwrap().to_string());
-    (listener, options.build().unwrap())
-}
-
-struct Node(BufReader<TcpStream>);
-
-impl Node {
-    async fn accept(listener: &TcpListener) -> Self {
-        let (mut stream, _) = listener.accept().await.unwrap();
-        accept(&mut stream, Policy::OPEN, Some(LIMITS), |_, _| Ok("ROUTER"))
-            .await
-            .unwrap();
-        Self(BufReader::new(stream))
-    }
-
-    async fn send(&mut self, frames: &[&str]) {
-        self.0.write_all(&message(frames)).await.unwrap();
-    }
-
-    async fn receive(&mut self) -> Vec<String> {
-        let mut frames = Vec::new();
-        loop {
-            let flags = self.0.read_u8().await.unwrap();
-            let length = match flags & LONG {
-                0 => self.0.read_u8().await.unwrap().into(),
-                _ => self.0.read_u64().await.unwrap(),
-            };
-            let mut body = vec![0; length as usize];
-            self.0.read_exact(&mut body).await.unwrap();
-            if flags & COMMAND != 0 {
-                self.0
-                    .write_all(&pong(command_parts(&body).unwrap().1))
-                    .await
-                    .unwrap();
-                continue;
-            }
-            frames.push(String::from_utf8(body).unwrap());
-            if flags & MORE == 0 {
-                return frames;
-            }
-        }
-    }
-
-    /// Skips other messages. Returns the frames after the first.
-    async fn expect(&mut self, first: &str) -> Vec<String> {
-        let found = async {
-            loop {
-                let mut frames = self.receive().await;
-                if frames.remove(0) == first {
-                    return frames;
-                }
-            }
-        };
-        tokio::time::timeout(TIMEOUT, found).await.expect(first)
-    }
-}
-
-/// Polls a future once, and drops it.
-async fn cancel<T>(future: impl Future<Output = T>) -> Poll<T> {
-    let mut future = pin!(tokio::task::unconstrained(future));
-    poll_fn(|it| Poll::Ready(future.as_mut().poll(it))).await
-}
+use self::node::{Node, cancel, start};
 
 #[tokio::test]
 async fn pushes_are_resent_in_order_with_their_ids_unless_they_are_cancelled() {
@@ -205,7 +134,7 @@ async fn a_worker_claims_its_task_and_repeats_its_acks_at_the_next_node() {
     let (_, long) = next().await;
     assert_eq!(node.expect("$zmesh.working").await, ["b"]);
     drop(node);
-    let mut node = Node::accept(&listener).await;
+    let mut node = Node::accept_as_old(&listener).await;
     assert_eq!(node.receive().await, ["$zmesh.working", "b"]);
     assert_eq!(node.receive().await, ["$zmesh.done", "a"]);
     assert_eq!(node.receive().await, ["$zmesh.work", "q", "2"]);
@@ -288,7 +217,7 @@ async fn each_end_of_a_handler_has_its_outcome() {
 
 #[tokio::test]
 async fn invalid_options_are_refused() {
-    let addresses = ["", "host", ":1", "a:1,", "http://a:1", "a:65536"].map(Options::new);
+    let addresses = ["", "5555", ":1", "a:1,", "ws://a:1", "a:65536"].map(Options::new);
     let valid = || Options::new("127.0.0.1:1");
     for options in addresses
         .into_iter()

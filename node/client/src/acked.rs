@@ -1,0 +1,147 @@
+//! Messages and tasks with an ack.
+
+use std::time::Duration;
+
+use crate::client::Lane;
+use crate::repeat::PASSING;
+use crate::requests::{Question, digest};
+use crate::{Body, Client, ErrorKind, Result};
+
+const MAX_KEY_BYTES: usize = 255;
+
+/// Options of [`Client::publish_with`].
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct PublishOptions(Identity);
+
+impl PublishOptions {
+    /// Within 120 s, a client of the same name publishes each id on this topic only once.
+    pub fn id(self, id: impl AsRef<[u8]>) -> Self {
+        Self(Identity::Id(id.as_ref().to_vec()))
+    }
+
+    /// Like [`Self::id`], but for all programs, and for HTTP's `Idempotency-Key`. It has 1 to 255
+    /// bytes, and replaces an id.
+    pub fn idempotency_key(self, key: impl AsRef<[u8]>) -> Self {
+        Self(Identity::Key(key.as_ref().to_vec()))
+    }
+}
+
+/// Options of [`Client::push_with`].
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct PushOptions {
+    identity: Identity,
+    after: Option<Duration>,
+}
+
+impl PushOptions {
+    /// Within 120 s, a client of the same name adds no second task with this id to the queue.
+    pub fn id(mut self, id: impl AsRef<[u8]>) -> Self {
+        self.identity = Identity::Id(id.as_ref().to_vec());
+        self
+    }
+
+    /// Like [`Self::id`], but for all programs, and for HTTP's `Idempotency-Key`. It has 1 to 255
+    /// bytes, and replaces an id.
+    pub fn idempotency_key(mut self, key: impl AsRef<[u8]>) -> Self {
+        self.identity = Identity::Key(key.as_ref().to_vec());
+        self
+    }
+
+    /// No worker gets the task for this time, at most 366 days.
+    pub fn after(mut self, delay: Duration) -> Self {
+        self.after = Some(delay);
+        self
+    }
+}
+
+/// What nodes recognize a message by.
+#[derive(Clone, Debug, Default)]
+enum Identity {
+    #[default]
+    Random,
+    Id(Vec<u8>),
+    Key(Vec<u8>),
+}
+
+impl Client {
+    /// Publishes with an ack. Returns the number of nodes and groups that have the message.
+    pub async fn publish(&self, topic: impl AsRef<[u8]>, body: impl Body) -> Result<u64> {
+        (self.publish_with(topic, body, &PublishOptions::default())).await
+    }
+
+    /// Like [`Self::publish`], with [an id](PublishOptions::id).
+    pub async fn publish_with_id(
+        &self,
+        topic: impl AsRef<[u8]>,
+        body: impl Body,
+        id: impl AsRef<[u8]>,
+    ) -> Result<u64> {
+        let options = PublishOptions::default().id(id);
+        self.publish_with(topic, body, &options).await
+    }
+
+    /// Like [`Self::publish`], with an id or an idempotency key.
+    pub async fn publish_with(
+        &self,
+        topic: impl AsRef<[u8]>,
+        body: impl Body,
+        options: &PublishOptions,
+    ) -> Result<u64> {
+        let question = match &options.0 {
+            Identity::Key(key) => {
+                self.keyed("$zmesh.publish-keyed", key, (topic.as_ref(), body))?
+            }
+            identity => self.question("$zmesh.publish", identity, topic.as_ref(), body),
+        };
+        Ok(self.ask(Lane::Acks, question, PASSING).await?.number(2))
+    }
+
+    /// Adds a task to a queue, and returns when it is committed.
+    pub async fn push(&self, queue: impl AsRef<[u8]>, body: impl Body) -> Result<()> {
+        self.push_with(queue, body, &PushOptions::default()).await
+    }
+
+    /// Like [`Self::push`], with an id, an idempotency key or a delay.
+    pub async fn push_with(
+        &self,
+        queue: impl AsRef<[u8]>,
+        body: impl Body,
+        options: &PushOptions,
+    ) -> Result<()> {
+        let delay = options.after.map(|it| it.as_millis().to_string());
+        let question = match &options.identity {
+            Identity::Key(key) => {
+                let rest = (queue.as_ref(), delay.as_deref().unwrap_or("0"), body);
+                self.keyed("$zmesh.push-keyed", key, rest)?.for_queue_at(3)
+            }
+            identity => {
+                let command = options.after.map_or("$zmesh.push", |_| "$zmesh.push-later");
+                (self.question(command, identity, queue.as_ref(), (delay, body))).for_queue_at(2)
+            }
+        };
+        self.ask(Lane::Acks, question, PASSING).await.map(drop)
+    }
+
+    fn question(&self, command: &str, of: &Identity, name: &[u8], rest: impl Body) -> Question {
+        let id = match of {
+            Identity::Id(id) if self.has_plain_ids => {
+                return Question::with_plain_id(command, id, (name, rest));
+            }
+            // An answer names only the id, so the same id must differ between topics and queues.
+            Identity::Id(id) => digest(&[command.trim_end_matches("-later").as_bytes(), name, id]),
+            _ => self.session.new_id(),
+        };
+        Question::with_id(command, id, (name, rest))
+    }
+
+    fn keyed(&self, command: &str, key: &[u8], rest: impl Body) -> Result<Question> {
+        if !(1..=MAX_KEY_BYTES).contains(&key.len()) {
+            let text = format!("an idempotency key has 1 to 255 bytes, not {}", key.len());
+            return Err(ErrorKind::BadRequest.because(text));
+        }
+        let question = Question::with_id(command, self.session.new_id(), (key, rest));
+        Ok(question.needing("an idempotency key"))
+    }
+}

@@ -1,0 +1,138 @@
+//! Requests to services.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use crate::ErrorKind::{self, Busy, NoWorker, NodeLost, Timeout, WorkerLost};
+use crate::client::{Lane, check_name};
+use crate::requests::{Answers, Question, Series};
+use crate::{Body, Client, Error, Frames, Result};
+
+/// The errors after which an idempotent request is repeated.
+const RETRIED: &[ErrorKind] = &[Busy, Timeout, NodeLost, NoWorker, WorkerLost];
+
+/// The time for the node's own `timeout` to arrive after a deadline.
+const MARGIN: Duration = Duration::from_secs(2);
+
+/// Options of [`Client::call_with`].
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct CallOptions {
+    deadline: Option<Duration>,
+    retries: bool,
+}
+
+impl CallOptions {
+    /// Replaces the deadline of the service, from 10 ms up to the `max-deadline` of its rule. If
+    /// the timeout of the client is shorter, the call still waits this long.
+    pub fn deadline(mut self, deadline: Duration) -> Self {
+        self.deadline = Some(deadline);
+        self
+    }
+
+    /// Repeats the request like [`Client::call_with_retry`]. Each attempt has the whole deadline.
+    pub fn retry(mut self) -> Self {
+        self.retries = true;
+        self
+    }
+}
+
+impl Client {
+    /// Sends a request, which is executed at most once, and returns the reply.
+    pub async fn call(&self, service: impl AsRef<[u8]>, body: impl Body) -> Result<Frames> {
+        (self.ask(Lane::Calls, request(service.as_ref(), body)?, &[])).await
+    }
+
+    /// Like [`Self::call`], but repeats the request after a lost node or worker, `no_worker`,
+    /// `busy` and `timeout`. So it must be idempotent.
+    pub async fn call_with_retry(
+        &self,
+        service: impl AsRef<[u8]>,
+        body: impl Body,
+    ) -> Result<Frames> {
+        (self.ask(Lane::Calls, request(service.as_ref(), body)?, RETRIED)).await
+    }
+
+    /// Like [`Self::call`], with a deadline or retries.
+    pub async fn call_with(
+        &self,
+        service: impl AsRef<[u8]>,
+        body: impl Body,
+        options: &CallOptions,
+    ) -> Result<Frames> {
+        let (service, passing) = (
+            service.as_ref(),
+            if options.retries { RETRIED } else { &[] },
+        );
+        let Some(deadline) = options.deadline else {
+            let question = request(service, body)?;
+            return self.ask(Lane::Calls, question, passing).await;
+        };
+        check_name(service)?;
+        let terms = (service, deadline.as_millis().to_string());
+        let question = Question::request(("$zmesh.request-within", "", terms, body));
+        let patient = self.with_timeout(self.timeout.max(deadline.saturating_add(MARGIN)));
+        let asking = patient.ask(Lane::Calls, question.needing("a deadline"), passing);
+        Ok(asking.await.map_err(Error::with_request_id)?.skip(2))
+    }
+
+    /// Asks every worker of a service.
+    pub fn call_all(&self, service: impl AsRef<[u8]>, body: impl Body) -> Result<Replies> {
+        let question = Question::request(("$zmesh.request-all", "", service.as_ref(), body));
+        let answers = Answers::to(question, self.session.lane(Lane::Calls))?;
+        Ok(Replies {
+            series: Series::new(answers, self.timeout),
+            asked: None,
+        })
+    }
+}
+
+/// In this form, an error has the id that the mesh has given the request.
+fn request(service: &[u8], body: impl Body) -> Result<Question> {
+    check_name(service).map(|()| Question::request(("", service, body)))
+}
+
+/// The replies to [`Client::call_all`], also as a `Stream`.
+#[derive(Debug)]
+#[must_use = "dropping it withdraws a request that is not sent yet"]
+pub struct Replies {
+    series: Series,
+    asked: Option<u64>,
+}
+
+impl Replies {
+    /// The reply or the error of the next worker. If the call fails as a whole, that error is the
+    /// last item.
+    pub async fn next(&mut self) -> Option<Result<Frames>> {
+        self.series.restart_timer();
+        poll_fn(|context| self.poll_reply(context)).await
+    }
+
+    /// After the last item: how many workers were asked, unless the call has failed as a whole.
+    pub fn asked(&self) -> Option<u64> {
+        self.asked
+    }
+
+    fn poll_reply(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Frames>>> {
+        Poll::Ready(match ready!(self.series.poll_next(context)) {
+            Some(Ok(it)) if it.at(0) == b"$zmesh.reply" => Some(Ok(it.skip(2))),
+            Some(Ok(it)) if it.at(0) == b"$zmesh.no-reply" => Some(Err(Error::of(&it.skip(1)))),
+            Some(Ok(end)) => {
+                self.series.end();
+                self.asked = Some(end.number(3));
+                None
+            }
+            end => end,
+        })
+    }
+}
+
+impl futures_core::Stream for Replies {
+    type Item = Result<Frames>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.get_mut().poll_reply(context)
+    }
+}

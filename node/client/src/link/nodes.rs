@@ -1,0 +1,89 @@
+//! The nodes of a client, and what else its links share.
+
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use zmesh_handshake::handshake::Keys;
+
+use super::address::Address;
+use crate::options::Observer;
+use crate::{Error, ErrorKind, Result};
+
+/// How far a client has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    Running,
+    /// Workers accept nothing new.
+    Stopped,
+    Closed,
+}
+
+/// Where a node listens.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Target {
+    /// The position in the list of addresses.
+    pub(super) index: usize,
+    /// One result of its look-up. IPC has none.
+    pub(super) socket: Option<SocketAddr>,
+}
+
+/// What the links of a client share. Invariant: there is an address, and the phase only advances.
+#[derive(Debug)]
+pub(crate) struct Nodes {
+    pub(super) addresses: Vec<Address>,
+    pub(super) keys: Option<Keys>,
+    preferred: Mutex<Target>,
+    /// Each link has a receiver until it has ended.
+    pub(super) phase: watch::Sender<Phase>,
+    /// The first loss that an ended link has not reported.
+    pub(super) loss: OnceLock<Error>,
+    pub(super) observer: Observer,
+    pub(super) runtime: Handle,
+}
+
+impl Nodes {
+    pub(crate) fn new(list: &str, keys: Option<Keys>, observer: Observer) -> Result<Self> {
+        let mut addresses: Vec<Address> = Vec::new();
+        for given in list.split(',').map(str::trim) {
+            let address = Address::parse(given)?;
+            if addresses.iter().all(|it| it.text != address.text) {
+                addresses.push(address);
+            }
+        }
+        let outside = |_| ErrorKind::BadOption.because("build the client within a tokio runtime");
+        Ok(Self {
+            addresses,
+            keys,
+            preferred: Mutex::default(),
+            phase: watch::Sender::new(Phase::Running),
+            loss: OnceLock::new(),
+            observer,
+            runtime: Handle::try_current().map_err(outside)?,
+        })
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.addresses.len()
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        *self.phase.borrow()
+    }
+
+    pub(crate) fn advance(&self, phase: Phase) {
+        self.phase.send_modify(|it| *it = phase.max(*it));
+    }
+
+    /// Waits until all links have ended.
+    pub(crate) async fn ended(&self) -> Result<()> {
+        self.phase.closed().await;
+        self.loss.get().cloned().map_or(Ok(()), Err)
+    }
+
+    /// The node that was found last. New links begin there.
+    pub(super) fn preferred(&self) -> MutexGuard<'_, Target> {
+        (self.preferred.lock()).unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,161 @@
+//! One attempt to connect: TCP, the handshake, and the first notice of the node.
+
+use std::fmt::Display;
+use std::future::poll_fn;
+use std::io;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use zmesh_handshake::greeting;
+use zmesh_handshake::handshake::{HandshakeError, connect_with};
+use zmesh_zmtp::frames::{FrameLimits, WIDEST};
+
+use super::address::Address;
+use super::inbox::Inbox;
+use super::nodes::{Nodes, Target};
+use super::{Notice, Outbox};
+use crate::ErrorKind::{Denied, Timeout, WrongKey};
+use crate::{Error, Result};
+
+/// Allows for one lost SYN.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+const HANGS: &str = "it hangs, or is joining the mesh";
+const STOPS: &str = "it is stopping, has reached max-connections, or is down behind a proxy";
+
+/// The only socket type that gets notices.
+pub(super) const DEALER: &str = "DEALER";
+
+pub(super) type Reader = Box<dyn AsyncRead + Send + Unpin>;
+pub(super) type Writer = Box<dyn AsyncWrite + Send + Unpin>;
+
+/// The other side of a connection.
+pub(super) struct Peer {
+    pub(super) target: Target,
+    pub(super) address: String,
+    pub(super) limits: FrameLimits,
+    pub(super) answers_pings: bool,
+    /// The properties of its handshake.
+    pub(super) metadata: Vec<u8>,
+}
+
+/// A connection after its handshake.
+pub(super) struct Connection {
+    pub(super) inbox: Inbox,
+    pub(super) outbox: Outbox,
+}
+
+impl Connection {
+    /// The next notice, of a connection that gets nothing else. `None` at its end.
+    pub(super) fn poll_notice(&mut self, context: &mut Context<'_>) -> Poll<Option<Notice>> {
+        loop {
+            self.outbox.write();
+            let Ok(Some(arrived)) = ready!(self.inbox.poll_read(context)) else {
+                return Poll::Ready(None);
+            };
+            self.outbox.handle_arrival(&arrived);
+            if arrived.notice.is_some() {
+                return Poll::Ready(arrived.notice);
+            }
+        }
+    }
+}
+
+/// An attempt to connect to one node.
+pub(super) struct Attempt<'a> {
+    pub(super) nodes: &'a Nodes,
+    pub(super) target: Target,
+    /// The time for the handshake, and again for the first notice.
+    pub(super) patience: Duration,
+}
+
+impl Attempt<'_> {
+    /// Fails if the node is leaving.
+    pub(super) async fn open(
+        &self,
+        socket_type: &'static str,
+        properties: &[(&'static str, &[u8])],
+    ) -> Result<Connection> {
+        let mut connection = self.shake_hands(socket_type, properties).await?;
+        if socket_type != DEALER {
+            return Ok(connection);
+        }
+        connection.inbox.expect_notices();
+        connection.outbox.ask_for_notices();
+        let notice = timeout(self.patience, poll_fn(|it| connection.poll_notice(it))).await;
+        match notice.map_err(|_| self.failed(HANGS))? {
+            Some(Notice::Ready | Notice::Unreachable) => {
+                connection.outbox.has_notices = connection.inbox.has_notices();
+                Ok(connection)
+            }
+            _ => Err(self.failed(STOPS)),
+        }
+    }
+
+    async fn shake_hands(
+        &self,
+        socket_type: &'static str,
+        properties: &[(&'static str, &[u8])],
+    ) -> Result<Connection> {
+        let (mut reader, mut writer) = self.connect().await.map_err(|it| self.failed(it))?;
+        let mut stream = tokio::io::join((&mut reader).take(u64::MAX), &mut writer);
+        let keys = self.nodes.keys.clone();
+        let shaken = connect_with(&mut stream, socket_type, properties, keys);
+        let shaken = timeout(self.patience, shaken).await;
+        // A node closes without a reason, but greets first unless it is full or leaving.
+        let has_greeted = stream.reader().limit() < u64::MAX;
+        let (shaken, address) = (
+            shaken.map_err(|_| self.failed(HANGS))?,
+            &self.address().text,
+        );
+        let (remote, cipher, metadata) = shaken.map_err(|error| match error {
+            HandshakeError::Refused(reason) => Denied.because(reason),
+            HandshakeError::Closed(_) if !has_greeted => self.failed(STOPS),
+            HandshakeError::Closed(_) | HandshakeError::Encryption => WrongKey.because(format!(
+                "{address}: {error}. Check the key and the server key with `zmesh doctor`"
+            )),
+            _ => self.failed(error),
+        })?;
+        let peer = Peer {
+            target: self.target,
+            address: address.clone(),
+            limits: greeting::limits(&[b"\x05READY", &metadata[..]].concat()).unwrap_or(WIDEST),
+            answers_pings: remote.answers_pings,
+            metadata: metadata.to_vec(),
+        };
+        let (sealing, opening) = cipher.map(|it| it.split()).unzip();
+        let waker = poll_fn(|it| Poll::Ready(it.waker().clone())).await;
+        Ok(Connection {
+            inbox: Inbox::new(reader, opening),
+            outbox: Outbox::new(writer, sealing, peer, waker),
+        })
+    }
+
+    async fn connect(&self) -> io::Result<(Reader, Writer)> {
+        #[cfg(unix)]
+        if let Some(path) = self.address().ipc_path() {
+            let (reader, writer) = tokio::net::UnixStream::connect(path).await?.into_split();
+            return Ok((Box::new(reader), Box::new(writer)));
+        }
+        let socket = self.target.socket.ok_or(io::ErrorKind::Unsupported)?;
+        let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(socket)).await??;
+        // TCP can connect a socket to itself while nothing listens on a local port.
+        if stream.local_addr()? == socket {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
+        stream.set_nodelay(true)?;
+        let (reader, writer) = stream.into_split();
+        Ok((Box::new(reader), Box::new(writer)))
+    }
+
+    fn address(&self) -> &Address {
+        &self.nodes.addresses[self.target.index]
+    }
+
+    fn failed(&self, why: impl Display) -> Error {
+        Timeout.because(format!("{}: {why}", self.address().text))
+    }
+}

@@ -1,0 +1,70 @@
+//! Repeats an operation after errors that may pass.
+
+use std::time::Duration;
+
+use crate::ErrorKind::{self, Busy, NodeLost, Timeout};
+use crate::client::Lane;
+use crate::link::Link;
+use crate::requests::{Answers, Question, Requests};
+use crate::{Client, Frames, Result};
+
+/// After these errors, it is safe to repeat what is deduplicated or changes nothing.
+pub(crate) const PASSING: &[ErrorKind] = &[Busy, Timeout, NodeLost];
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+
+impl Client {
+    pub(crate) async fn ask(
+        &self,
+        lane: Lane,
+        question: Question,
+        passing: &[ErrorKind],
+    ) -> Result<Frames> {
+        let link = self.session.lane(lane);
+        let attempt = || async { Answers::to(question.clone(), link)?.next().await };
+        self.repeat(link, &question, passing, attempt).await
+    }
+
+    /// Repeats an attempt after these errors, until the timeout.
+    pub(crate) async fn repeat<T, F: Future<Output = Result<T>>>(
+        &self,
+        link: &Link<Requests>,
+        question: &Question,
+        passing: &[ErrorKind],
+        attempt: impl Fn() -> F,
+    ) -> Result<T> {
+        let (mut pause, mut last) = (FIRST_PAUSE, None);
+        let attempts = async {
+            loop {
+                match attempt().await {
+                    Err(error) if self.retries && passing.contains(&error.kind()) => {
+                        last = Some(error)
+                    }
+                    result => return result,
+                }
+                tokio::time::sleep(pause).await;
+                // An open attempt may take effect, which the earlier error would deny.
+                last = last
+                    .take()
+                    .map(|it| Timeout.because(format!("no answer in time after {it}")));
+                pause = MAX_PAUSE.min(2 * pause);
+            }
+        };
+        let (time, result) = (
+            self.timeout,
+            tokio::time::timeout(self.timeout, attempts).await,
+        );
+        result.unwrap_or_else(|_| {
+            let state = link.lock();
+            Err(
+                last.unwrap_or_else(|| match (question.queue(), state.node()) {
+                    (Some(_), Some(node)) => Timeout.because(format!(
+                        "{node} has not acked the task within {time:?}: is the queue full? \
+                     `zmesh queues` shows it"
+                    )),
+                    _ => state.timeout(time),
+                }),
+            )
+        })
+    }
+}

@@ -1,0 +1,97 @@
+//! A message that expects answers, and how these are recognized.
+
+use crate::{Body, Frames};
+
+/// Whether a message may be sent again while its outcome is unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Request,
+    /// It changes nothing.
+    Get,
+    /// Nodes deduplicate it, and its answer has this id.
+    Acked(u128),
+}
+
+/// A message. Without an id, it gets a proxy address, which its answers repeat.
+#[derive(Clone, Debug)]
+pub(crate) struct Question {
+    pub(super) message: Frames,
+    pub(super) kind: Kind,
+    /// Which frame names the queue of a push.
+    queue_at: Option<u8>,
+    /// The feature that it uses, if nodes without notices lack it.
+    pub(super) feature: Option<&'static str>,
+}
+
+impl Question {
+    fn new(kind: Kind, message: impl Body) -> Self {
+        Self {
+            message: Frames::new(message),
+            kind,
+            queue_at: None,
+            feature: None,
+        }
+    }
+
+    /// A message that is deduplicated, with an id after its command.
+    pub(crate) fn with_id(command: &str, id: u128, rest: impl Body) -> Self {
+        let digit = |at| b"0123456789abcdef"[(id >> (124 - 4 * at)) as usize & 15];
+        let text: [u8; 32] = std::array::from_fn(digit);
+        Self::new(Kind::Acked(id), (command, text, rest))
+    }
+
+    /// The same with an id as the program has given it.
+    pub(crate) fn with_plain_id(command: &str, id: &[u8], rest: impl Body) -> Self {
+        Self::new(Kind::Acked(number_of(id)), (command, id, rest))
+    }
+
+    /// A message that is executed at most once.
+    pub(crate) fn request(message: impl Body) -> Self {
+        Self::new(Kind::Request, message)
+    }
+
+    pub(crate) fn get(message: impl Body) -> Self {
+        Self::new(Kind::Get, message)
+    }
+
+    /// Makes it a push to the queue in this frame.
+    pub(crate) fn for_queue_at(mut self, frame: u8) -> Self {
+        self.queue_at = Some(frame);
+        self
+    }
+
+    /// Makes it fail at nodes of 0.2.0 and earlier.
+    pub(crate) fn needing(mut self, feature: &'static str) -> Self {
+        self.feature = Some(feature);
+        self
+    }
+
+    pub(super) fn id(&self) -> Option<u128> {
+        match self.kind {
+            Kind::Acked(id) => Some(id),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn queue(&self) -> Option<&[u8]> {
+        self.queue_at.map(|it| self.message.at(it.into()))
+    }
+}
+
+/// The number by which the answers to an id are found.
+pub(super) fn number_of(id: &[u8]) -> u128 {
+    let text = str::from_utf8(id).ok().filter(|it| it.len() == 32);
+    let number = text.and_then(|it| u128::from_str_radix(it, 16).ok());
+    number.unwrap_or_else(|| digest(&[id]))
+}
+
+pub(crate) fn digest(parts: &[&[u8]]) -> u128 {
+    let (mut hasher, mut bytes) = (blake3::Hasher::new(), [0; 16]);
+    for part in parts {
+        hasher
+            .update(&(part.len() as u64).to_le_bytes())
+            .update(part);
+    }
+    hasher.finalize_xof().fill(&mut bytes);
+    u128::from_le_bytes(bytes)
+}

@@ -1,0 +1,102 @@
+//! The pushes of one connection to one queue: how many may be unanswered, and which must wait.
+//!
+//! A node refuses a push to a full queue, and all later ones until `$zmesh.resume`. They are held
+//! back here, and sent again in order.
+
+use std::collections::BTreeMap;
+
+use super::Key;
+use crate::link::{Outbox, TICKS_PER_SECOND};
+
+/// Below the 20 000 tasks and 4 MiB at which a node refuses, so that a burst is sent only once.
+const MAX_PUSHES: usize = 4000;
+const MAX_BYTES: usize = 3 << 20;
+
+const MAX_PAUSE_TICKS: u32 = TICKS_PER_SECOND;
+
+/// Pushes have the numbers of their attempts. Invariant: a push is sent only if no earlier one is
+/// held, and no later one is unanswered.
+#[derive(Default)]
+pub(super) struct Window {
+    held: BTreeMap<u64, Key>,
+    /// With their sizes, whose sum is `bytes`.
+    unanswered: BTreeMap<u64, usize>,
+    bytes: usize,
+    /// Whether the node refuses this queue.
+    is_refused: bool,
+    /// The length of the last pause. It is 0 after an ack.
+    pause_ticks: u32,
+    ticks_left: u32,
+}
+
+impl Window {
+    /// Holds a push back, unless it may be sent now.
+    pub(super) fn admit(&mut self, key: Key) -> bool {
+        let is_next = self.held.first_key_value().is_none_or(|it| *it.0 > key.1);
+        let is_admitted = is_next && self.has_room_for(key.1);
+        if !is_admitted {
+            self.held.insert(key.1, key);
+        }
+        is_admitted
+    }
+
+    fn has_room_for(&self, number: u64) -> bool {
+        // After a refusal, one push at a time finds out whether the queue has room.
+        let is_probing = self.pause_ticks > 0 && !self.is_refused && !self.unanswered.is_empty();
+        let is_last = (self.unanswered.last_key_value()).is_none_or(|it| *it.0 < number);
+        let is_full = self.unanswered.len() >= MAX_PUSHES || self.bytes >= MAX_BYTES;
+        is_last && !is_full && !is_probing && self.ticks_left == 0
+    }
+
+    /// Takes the first held push, if it may be sent.
+    pub(super) fn release(&mut self) -> Option<(u64, Key)> {
+        let (number, _) = self.held.first_key_value()?;
+        self.has_room_for(*number).then(|| self.held.pop_first())?
+    }
+
+    /// Lets the node accept pushes again.
+    pub(super) fn resume(&mut self, queue: &[u8], outbox: &mut Outbox) {
+        if std::mem::take(&mut self.is_refused) {
+            // It is shorter than the refused push.
+            let _ = outbox.send(&("$zmesh.resume", queue));
+        }
+    }
+
+    pub(super) fn note_sent(&mut self, number: u64, bytes: usize) {
+        self.unanswered.insert(number, bytes);
+        self.bytes += bytes;
+    }
+
+    pub(super) fn note_ack(&mut self) {
+        (self.pause_ticks, self.ticks_left) = (0, 0);
+    }
+
+    pub(super) fn note_refusal(&mut self, key: Key) {
+        self.remove(key.1);
+        self.held.insert(key.1, key);
+        if !std::mem::replace(&mut self.is_refused, true) {
+            self.pause_ticks = (2 * self.pause_ticks).clamp(1, MAX_PAUSE_TICKS);
+            self.ticks_left = self.pause_ticks;
+        }
+    }
+
+    /// A push has its answer, or was given up.
+    pub(super) fn remove(&mut self, number: u64) {
+        match self.unanswered.remove(&number) {
+            Some(bytes) => self.bytes -= bytes,
+            None => drop(self.held.remove(&number)),
+        }
+    }
+
+    pub(super) fn tick(&mut self) {
+        self.ticks_left = self.ticks_left.saturating_sub(1);
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.held.is_empty() && self.unanswered.is_empty()
+    }
+
+    pub(super) fn into_held(self) -> BTreeMap<u64, Key> {
+        self.held
+    }
+}
