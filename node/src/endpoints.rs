@@ -3,6 +3,7 @@
 
 mod bind;
 mod connect;
+mod dial;
 mod loops;
 mod tunnel;
 mod uplink;

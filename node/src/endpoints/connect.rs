@@ -1,12 +1,9 @@
 //! An endpoint that connects to a program, and keeps trying.
 
 use std::io;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use socket2::{SockRef, TcpKeepalive};
-use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{sleep, timeout};
@@ -14,25 +11,15 @@ use zmesh_core::core::ClientKind;
 use zmesh_core::mesh::ClientId;
 use zmesh_core::text;
 
+use super::dial::{Hosts, dial};
 use super::{FIRST_PAUSE, LAST_PAUSE, loops, report_error};
 use crate::clients::{self, Shaken};
 use crate::driver::{Crossing, EndpointState, Hub, Phase, State};
 use crate::keys::KeyPair;
-use crate::settings::{EndpointAddress, SocketType};
+use crate::settings::SocketType;
 use crate::zmtp::CloseReason;
 use crate::zmtp::greeting::ENDPOINT;
 use crate::zmtp::handshake::{self, HandshakeError, Keys, Security};
-use crate::zmtp::stream::{Peer, Stream};
-
-/// The maximum time for a look-up, and for one address to accept a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A host that is gone is noticed after ten seconds without data. A program's library may not
-/// answer PINGs, but its host answers these probes.
-const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
-    .with_time(Duration::from_secs(5))
-    .with_interval(Duration::from_secs(1))
-    .with_retries(5);
 
 /// How often an endpoint with `failover` asks whether it is this node's turn.
 const ELECTION_EVERY: Duration = Duration::from_millis(50);
@@ -70,8 +57,7 @@ struct Dialer {
     hub: Rc<Hub>,
     endpoint: Rc<EndpointState>,
     keys: Option<Keys>,
-    /// The result of the last look-up that worked.
-    addresses: Vec<SocketAddr>,
+    hosts: Hosts,
     /// The id of the program as a worker, if it has a ROUTER socket.
     worker: ClientId,
     /// Earlier connections, which may still be open.
@@ -95,7 +81,7 @@ pub(super) async fn run(
             hub: Rc::clone(&hub),
             endpoint: Rc::clone(&endpoint),
             keys: keys.clone(),
-            addresses: Vec::new(),
+            hosts: Hosts::default(),
             worker,
             sessions: Vec::new(),
         };
@@ -178,7 +164,10 @@ impl Dialer {
             };
             let failure = match opened {
                 Ok((shaken, _crossing)) => self.serve(shaken).await,
-                Err(failure) => Some(failure),
+                Err(failure) => {
+                    self.hosts.skip_last();
+                    Some(failure)
+                }
             };
             match failure.filter(|_| *duty.borrow() == Duty::Connect) {
                 Some(Failure::Absent(error)) => {
@@ -239,7 +228,7 @@ impl Dialer {
 
     /// Connects, and checks that the program is the expected one.
     async fn open<'a>(&mut self, hub: &'a Hub) -> Result<(Shaken, Option<Crossing<'a>>), Failure> {
-        let connected = dial(&self.endpoint.config.address, &mut self.addresses).await;
+        let connected = dial(&self.endpoint.config.address, &mut self.hosts).await;
         let (mut stream, peer) = connected.map_err(|error| {
             let text = format!("{error}: {}", remedy(&error));
             match error.kind() {
@@ -321,46 +310,6 @@ impl Dialer {
             _ => Failure::Lasting(remedy.into()),
         }
     }
-}
-
-/// Connects to an address. `known` is the result of the last look-up that worked.
-pub(super) async fn dial(
-    address: &EndpointAddress,
-    known: &mut Vec<SocketAddr>,
-) -> io::Result<(Stream, Peer)> {
-    let (host, port) = match address {
-        EndpointAddress::Tcp { host, port } => (host.as_str(), *port),
-        #[cfg(unix)]
-        EndpointAddress::Ipc(path) => {
-            let stream = tokio::net::UnixStream::connect(crate::listen::system_path(path));
-            return stream.await.map(Stream::of_ipc);
-        }
-        #[cfg(not(unix))]
-        EndpointAddress::Ipc(_) => return Err(io::ErrorKind::Unsupported.into()),
-    };
-    // The program may have moved. While the name service is down, it probably has not.
-    match within(lookup_host((host, port))).await {
-        Ok(found) => *known = found.collect(),
-        Err(error) if known.is_empty() => return Err(error),
-        Err(_) => {}
-    }
-    let mut last = io::ErrorKind::AddrNotAvailable.into();
-    for address in &*known {
-        match within(TcpStream::connect(address)).await {
-            Ok(stream) => {
-                stream.set_nodelay(true)?;
-                SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)?;
-                return Ok((stream.into(), Peer::Tcp(*address)));
-            }
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
-}
-
-async fn within<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let late = |_| Err(io::ErrorKind::TimedOut.into());
-    timeout(CONNECT_TIMEOUT, step).await.unwrap_or_else(late)
 }
 
 pub(super) fn remedy(error: &io::Error) -> &'static str {

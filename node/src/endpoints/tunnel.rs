@@ -93,7 +93,7 @@ async fn dial(hub: &Hub, id: TunnelId, name: &str, client: &str) -> Result<(), S
         return Err(LOOP.into());
     }
     let _permit = permit(hub).inspect_err(|error| report(hub, &tunnel, error))?;
-    let connected = connect::dial(&tunnel.config.address, &mut Vec::new()).await;
+    let connected = super::dial::dial(&tunnel.config.address, &mut Default::default()).await;
     let connected = connected.map_err(|it| format!("{it}: {}", connect::remedy(&it)));
     hub.tunnel(|it| it.handle_dialed(id, connected.is_ok()));
     let (stream, peer) = connected.inspect_err(|error| {

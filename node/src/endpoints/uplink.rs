@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::io::InspectReader;
 use zmesh_core::core::{ClientKind, UPLINK_ELECTION as CONTESTED, UPLINK_RESUMABLE};
 
-use super::connect::dial;
+use super::dial::{Hosts, dial};
 use crate::clients::{self, Shaken, UPLINK};
 use crate::driver::{DrainPhase, Hub, Phase};
 use crate::keys::KeyPair;
@@ -75,6 +74,9 @@ pub(crate) async fn keep_uplink(hub: Rc<Hub>) {
             Ok(shaken) => serve(&hub, shaken, address).await,
             Err(error) => (false, error),
         };
+        if !was_online {
+            known.entry(turn).or_default().skip_last();
+        }
         let is_news = was_online || failures < addresses.len();
         if is_news && hub.drain_phase.get() == DrainPhase::Running {
             tracing::warn!(hub = address, error, "the uplink is down");
@@ -130,7 +132,7 @@ async fn serve(hub: &Hub, shaken: Shaken, address: &str) -> (bool, String) {
     (was_online, error)
 }
 
-async fn open(hub: &Hub, address: &str, known: &mut Vec<SocketAddr>) -> Result<Shaken, String> {
+async fn open(hub: &Hub, address: &str, known: &mut Hosts) -> Result<Shaken, String> {
     let (host, port) = address.rsplit_once(':').unwrap_or_default();
     let (host, port) = (
         host.trim_matches(['[', ']']).into(),
