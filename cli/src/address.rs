@@ -124,6 +124,13 @@ impl Address {
         http::page(self, "/livez").map(drop)
     }
 
+    /// Whether the name has several addresses of one family.
+    pub(crate) fn has_several_hosts(&self) -> bool {
+        let sockets = (self.host.as_str(), self.port).to_socket_addrs();
+        let (v4, v6): (Vec<_>, Vec<_>) = sockets.into_iter().flatten().partition(|it| it.is_ipv4());
+        v4.len() > 1 || v6.len() > 1
+    }
+
     /// Whether a program listens on the address.
     pub(crate) fn is_there(&self) -> bool {
         self.try_connect().is_ok()

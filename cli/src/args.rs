@@ -51,12 +51,15 @@ pub(crate) enum Verb {
     /// Print messages as they arrive
     Sub(subscribe::SubArgs),
     /// Send a request to a service
+    #[command(visible_alias = "call")]
     Request(request::RequestArgs),
     /// Reply to the requests of a service
+    #[command(visible_alias = "serve")]
     Reply(reply::ReplyArgs),
     /// Send tasks to a work queue
     Push(push::PushArgs),
     /// Receive tasks from a work queue
+    #[command(visible_alias = "work")]
     Pull(pull::PullArgs),
     /// List the members of the mesh, as one node sees them
     Members(ask::AskArgs),
@@ -114,6 +117,18 @@ pub(crate) enum Verb {
 /// Parses a flag that is a duration.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     units::parse_duration(text)
+}
+
+/// Parses how many commands a worker runs at a time. Each takes two processes and three threads.
+pub(crate) fn concurrency(text: &str) -> Result<usize, String> {
+    let count = text.parse().ok().filter(|it| (1..=1000).contains(it));
+    count.ok_or_else(|| "must be a number from 1 to 1000".into())
+}
+
+/// Parses an idempotency key.
+pub(crate) fn idempotency_key(text: &str) -> Result<String, String> {
+    let key = (1..=255).contains(&text.len()).then(|| text.into());
+    key.ok_or_else(|| "must have 1 to 255 bytes".into())
 }
 
 /// Parses a flag that is a size in bytes.

@@ -12,6 +12,7 @@ use tokio::runtime::{Builder, Handle};
 use zmesh_client::{Client, Error, ErrorKind, Event, Message, Options, Subscription};
 
 use crate::access;
+use crate::address::Address;
 use crate::output::printable;
 use crate::target::Target;
 
@@ -31,6 +32,25 @@ pub(crate) fn node(target: &Target) -> String {
 /// The options for the nodes of a command, beginning with the one in use.
 pub(crate) fn options(target: &Target) -> Options {
     access::options(target.list()).on_event(reporter(target))
+}
+
+/// Waits until a node accepts the command, or explains why none does.
+pub(crate) fn reach(target: &Target, timeout: Duration) -> Result<()> {
+    reach_or(target, timeout, Address::reach_node)
+}
+
+/// Like [`reach`], with this check of one node. Among several, that one may stop or hang, so the
+/// client looks for any.
+pub(crate) fn reach_or(
+    target: &Target,
+    timeout: Duration,
+    check: impl FnOnce(&Address, Duration) -> Result<()>,
+) -> Result<()> {
+    if !target.has_several() && !target.node().has_several_hosts() {
+        return check(target.node(), timeout);
+    }
+    let client = build(access::options(target.list()).timeout(timeout))?;
+    wait(client.connected()).or_else(|_| check(target.node(), Duration::ZERO))
 }
 
 /// Reports events on stderr.

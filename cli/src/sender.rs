@@ -40,7 +40,7 @@ impl Sender {
         timeout: Option<Duration>,
     ) -> Result<Self> {
         let (node, patience) = (target.node(), timeout.unwrap_or(NODE_TIMEOUT));
-        node.find(patience)?;
+        client::reach_or(target, patience, |it, time| it.find(time).map(drop))?;
         let client = client::build(client::options(target).timeout(patience))?;
         let (verb, opened) = match to {
             Destination::Topic(topic) => ("publish", client::wait(client.publisher(topic))),

@@ -1,6 +1,6 @@
 //! The nodes that a command may use, and the one that it does use.
 
-use std::cell::OnceCell;
+use std::sync::OnceLock;
 
 use crate::access::AccessArgs;
 use crate::address::Address;
@@ -21,7 +21,7 @@ pub(crate) struct Target {
     )]
     nodes: Vec<Address>,
     #[arg(skip)]
-    current: OnceCell<usize>,
+    current: OnceLock<usize>,
     /// Read before the command runs: see [`crate::access::set`].
     #[command(flatten)]
     _access: AccessArgs,

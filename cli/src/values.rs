@@ -17,7 +17,7 @@ pub(crate) struct ValueReader<'a> {
 impl<'a> ValueReader<'a> {
     /// Connects to a node. Fails if it is silent for this long, now or later.
     pub(crate) fn connect(target: &'a Target, patience: Duration) -> Result<Self> {
-        target.node().reach_node(patience)?;
+        client::reach(target, patience)?;
         let client = client::build(client::options(target).timeout(patience))?;
         Ok(Self { client, target })
     }

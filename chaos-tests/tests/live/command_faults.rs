@@ -58,6 +58,36 @@ fn the_children_of_a_command_end_with_its_worker() {
 }
 
 #[test]
+fn workers_run_several_commands_and_finish_them_after_a_signal() {
+    let mesh = Mesh::start_with(1, &["--service", "serve:deadline=60s"]);
+    let node = &mesh.nodes[0];
+    let script = "touch $(cat); until test -e go; do sleep 0.05; done; echo done $TASK_DELIVERY";
+    for (verb, send) in [("serve", "call"), ("work", "push")] {
+        let folder = tempfile::tempdir().unwrap();
+        let mut command = zmesh(&node.client, &[verb, verb, "--command", script]);
+        command.arg("--concurrency=2").current_dir(folder.path());
+        let mut worker = Program::start(command);
+        if verb == "serve" {
+            node.wait_workers(verb, 1);
+        }
+        let senders = ["a", "b"].map(|body| {
+            let sender = Program::start(zmesh(&node.client, &[send, verb, body, "--timeout=60s"]));
+            wait::until_true("the command", || folder.path().join(body).exists());
+            sender
+        });
+        worker.signal("TERM");
+        std::fs::write(folder.path().join("go"), "").unwrap();
+        for sender in &senders {
+            match verb {
+                "serve" => assert_eq!(sender.read_line(), "done"),
+                _ => assert_eq!(worker.read_line(), "done 1"),
+            }
+        }
+        assert_eq!(worker.wait_end(), Some(0));
+    }
+}
+
+#[test]
 fn a_hung_command_is_ended_at_the_time_limit_and_its_worker_continues() {
     let mesh = Mesh::start_with(1, &["--work-queue", "jobs:time-limit=1s:attempts=1"]);
     let script = format!("grep next && exit; {HANGS}");

@@ -9,7 +9,7 @@ use anyhow::{Result, bail, ensure};
 use zmesh_core::names::{RESERVED_RULE, is_reserved};
 
 use self::acked::Acked;
-use crate::args::{Target, duration};
+use crate::args::{Target, duration, idempotency_key};
 use crate::exit::Outcome;
 use crate::lines::Lines;
 use crate::output::counted;
@@ -34,6 +34,7 @@ exit code is 1.";
 /// `zmesh pub`
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
+#[command(group = clap::ArgGroup::new("acked").multiple(true).args(["ack", "idempotency_key"]))]
 pub(crate) struct PubArgs {
     #[command(flatten)]
     target: Target,
@@ -51,8 +52,11 @@ pub(crate) struct PubArgs {
     /// Id of the message. If it is sent again with this id, it is not delivered twice
     #[arg(long, value_name = "ID", requires = "ack")]
     id: Option<String>,
+    /// Like --id, but shared with other programs and with HTTP's Idempotency-Key. Implies --ack
+    #[arg(long, value_name = "KEY", value_parser = idempotency_key, conflicts_with = "id")]
+    idempotency_key: Option<String>,
     /// With --ack: print one JSON object per message
-    #[arg(long, requires = "ack")]
+    #[arg(long, requires = "acked")]
     json: bool,
     /// Maximum time to wait for the node (default: 10s, or 60s if it restarts), and with --ack for
     /// each ack (default: until the node reports an error, after 30s)
@@ -65,7 +69,7 @@ pub(crate) fn run(args: &PubArgs) -> Result<Outcome> {
         bail!("{RESERVED_RULE}: choose another topic");
     }
     let payloads = payload::frames(&args.payload, args.file.as_deref())?;
-    if args.ack {
+    if args.ack || args.idempotency_key.is_some() {
         return publish_acked(args, &payloads);
     }
     let mut sender = Sender::open(&args.target, Destination::Topic(&args.topic), args.timeout)?;
@@ -93,6 +97,10 @@ fn publish_acked(args: &PubArgs, payloads: &[Vec<u8>]) -> Result<Outcome> {
             "an --id is the name of one message: give one payload"
         );
     }
+    ensure!(
+        args.idempotency_key.is_none() || payloads.len() == 1,
+        "an --idempotency-key is the name of one message: give one payload"
+    );
     let mut acked = Acked::open(args)?;
     if payloads.is_empty() {
         let mut lines = Lines::stdin();

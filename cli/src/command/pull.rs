@@ -8,11 +8,11 @@ use anyhow::Result;
 use serde::Serialize;
 use zmesh_client::Worker;
 
-use crate::args::{Target, duration};
+use crate::args::{Target, concurrency, duration};
 use crate::exit::Outcome;
 use crate::frames::{Frame, as_text};
 use crate::output::{Output, printable, printable_bytes};
-use crate::worker;
+use crate::worker::{self, Jobs};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -24,10 +24,11 @@ Examples:
 Each line contains the frames of a task, separated by tabs, or {\"id\": …, \"frames\": […]}. If
 a task may have been delivered before, its id ends with .1, .2 and so on.
 
-With --command, the shell runs the command for each task, one at a time. It reads the frames from
-stdin, one per line, and the id from TASK_ID. Exit code 0 acks the task, 65 makes it a dead letter,
-and any other fails it. After SIGTERM or Ctrl-C, the current task is finished. A second signal ends
-the command and its children, and so does the time limit of the queue.";
+With --command, the shell runs the command for each task. It reads the frames from stdin, one per
+line, the id from TASK_ID, and the number of the delivery from TASK_DELIVERY. Exit code 0 acks the
+task, 65 makes it a dead letter, and any other fails it. After SIGTERM or Ctrl-C, the worker
+finishes the tasks that it has. A second signal ends the commands and their children, and so does
+the time limit of the queue.";
 
 /// `zmesh pull`
 #[derive(Debug, clap::Args)]
@@ -55,6 +56,16 @@ pub(crate) struct PullArgs {
     /// Write the bytes of the frames unchanged, with nothing between or after them
     #[arg(long, conflicts_with = "json")]
     raw: bool,
+    /// Run up to this number of commands at a time [default: 1]
+    #[arg(long, value_name = "N", value_parser = concurrency, requires = "command")]
+    concurrency: Option<usize>,
+}
+
+impl PullArgs {
+    fn concurrency(&self) -> usize {
+        let count = self.count.and_then(|it| it.try_into().ok());
+        (self.concurrency.unwrap_or(1)).min(count.unwrap_or(usize::MAX))
+    }
 }
 
 #[derive(Serialize)]
@@ -64,8 +75,9 @@ struct Task<'a> {
 }
 
 pub(crate) fn run(args: &PullArgs) -> Result<Outcome> {
-    let worker = worker::connect(&args.target, args.timeout, async |it| {
-        it.worker(&args.queue, 1).await
+    let jobs = (args.command.as_ref()).map_or(Jobs::Printed, |_| Jobs::Commands);
+    let worker = worker::connect(&args.target, jobs, args.timeout, async |it| {
+        it.worker(&args.queue, args.concurrency()).await
     })?;
     eprintln!("waiting for tasks of {}", printable(&args.queue));
     match &args.command {
@@ -81,7 +93,7 @@ fn print_tasks(args: &PullArgs, worker: &Worker) -> Result<Outcome> {
     let mut output = Output::stdout();
     for left in (0..args.count.unwrap_or(u64::MAX)).rev() {
         let Some((task, ack)) = worker::next(worker, args.timeout)? else {
-            return Ok(Outcome::Negative);
+            return Ok(worker::outcome_without_task(args.count));
         };
         if left == 0 {
             // Without this, the ack would bring the next task.

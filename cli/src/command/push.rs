@@ -10,7 +10,7 @@ use zmesh_core::command::MAX_DELAY;
 use zmesh_core::names::{RESERVED_RULE, is_reserved};
 
 use self::acked::Pusher;
-use crate::args::{Target, duration};
+use crate::args::{Target, duration, idempotency_key};
 use crate::exit::Outcome;
 use crate::sender::{Destination, Sender};
 use crate::{output, payload};
@@ -51,6 +51,9 @@ pub(crate) struct PushArgs {
     /// task. Implies --ack
     #[arg(long, value_name = "ID")]
     id: Option<String>,
+    /// Like --id, but shared with other programs and with HTTP's Idempotency-Key. Implies --ack
+    #[arg(long, value_name = "KEY", value_parser = idempotency_key, conflicts_with = "id")]
+    idempotency_key: Option<String>,
     /// Print the number of sent tasks as JSON
     #[arg(long)]
     json: bool,
@@ -68,7 +71,8 @@ pub(crate) fn run(args: &PushArgs) -> Result<Outcome> {
         bail!("{RESERVED_RULE}: choose another queue");
     }
     let body = payload::frames(&args.body, args.file.as_deref())?;
-    let (sent, refused) = match args.ack || args.after.is_some() || args.id.is_some() {
+    let is_named = args.id.is_some() || args.idempotency_key.is_some();
+    let (sent, refused) = match args.ack || args.after.is_some() || is_named {
         true => push_acked(args, body)?,
         false => push(args, &body)?,
     };
@@ -90,6 +94,10 @@ fn push_acked(args: &PushArgs, body: Vec<Vec<u8>>) -> Result<(u64, u64)> {
             "an --id is the name of one task: give its frames or --file"
         );
     }
+    ensure!(
+        args.idempotency_key.is_none() || !body.is_empty(),
+        "an --idempotency-key is the name of one task: give its frames or --file"
+    );
     let is_in_range = args.after.is_none_or(|it| it <= MAX_DELAY);
     ensure!(is_in_range, "--after is at most 366 days");
     let mut pusher = Pusher::open(args)?;

@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use serde::Serialize;
+use zmesh_client::{Frames, Reply, Server};
 
-use crate::args::Target;
+use crate::args::{Target, concurrency};
 use crate::exit::Outcome;
 use crate::frames::Frame;
-use crate::output::{Output, printable, printable_bytes};
+use crate::output::{self, printable, printable_bytes};
 use crate::shell::Running;
+use crate::worker::Jobs;
 use crate::{client, worker};
 
 /// Credit of a worker that only echoes.
@@ -21,10 +23,10 @@ Examples:
   zmesh reply echo --echo                         replies with the body of the request
   zmesh reply upper --command 'tr a-z A-Z'        replies with the output of a command
 
-The shell runs the command for each request, one at a time. To run several at a time, start several
-`zmesh reply`. The command reads the frames of the body from stdin, one per line, and each line of
-its output is a frame of the reply. If its exit code is not 0, the requester gets the error `failed`
-instead. A running command ends with the worker.";
+The shell runs the command for each request. It reads the frames of the body from stdin, one per
+line, and each line of its output is a frame of the reply. If its exit code is not 0, the requester
+gets the error `failed` instead. After SIGTERM or Ctrl-C, the worker finishes the requests that it
+has. A second signal ends the commands and their children.";
 
 /// `zmesh reply`
 #[derive(Debug, clap::Args)]
@@ -41,6 +43,9 @@ pub(crate) struct ReplyArgs {
     /// Reply with the output of this shell command
     #[arg(long, value_name = "COMMAND")]
     command: Option<String>,
+    /// Run up to this number of commands at a time [default: 1]
+    #[arg(long, value_name = "N", value_parser = concurrency, conflicts_with = "echo")]
+    concurrency: Option<usize>,
     /// Print one JSON object per request
     #[arg(long)]
     json: bool,
@@ -57,42 +62,55 @@ struct Answered<'a> {
 }
 
 pub(crate) fn run(args: &ReplyArgs) -> Result<Outcome> {
-    let credit = if args.echo { ECHO_CREDIT } else { 1 };
-    let server = worker::connect(&args.target, None, async |it| {
+    let (jobs, credit) = match args.echo {
+        true => (Jobs::Printed, ECHO_CREDIT),
+        false => (Jobs::Commands, args.concurrency.unwrap_or(1)),
+    };
+    let server = worker::connect(&args.target, jobs, None, async |it| {
         it.server(&args.service, credit).await
     })?;
     eprintln!("serving {}", printable(&args.service));
-    let outcome = serve(args, &server);
-    drop(client::within(Some(worker::LINGER), server.close()));
-    outcome
-}
-
-fn serve(args: &ReplyArgs, server: &zmesh_client::Server) -> Result<Outcome> {
-    let mut output = Output::stdout();
-    while let Some((request, reply)) = client::wait(server.receive()).map_err(client::refusal)? {
-        let (id, request) = (printable_bytes(reply.id()), request.to_vec());
-        let (answer, status) = match &args.command {
-            Some(command) => output_of(command, &request)?,
-            None => (request.clone(), ExitStatus::default()),
-        };
-        let error = (!status.success()).then(|| format!("the command has ended with {status}"));
-        if let Some(reason) = &error {
-            eprintln!("request {id}: {reason}");
-            reply.fail(reason);
-        } else {
-            reply.send(&answer);
-        }
-        if args.json {
-            output.line(&serde_json::to_string(&Answered {
-                id,
-                request: request.iter().map(|frame| Frame::of(frame)).collect(),
-                answer: answer.iter().map(|frame| Frame::of(frame)).collect(),
-                error,
-            })?)?;
-            output.flush()?;
-        }
+    if let Err(error) = serve(args, &server, credit) {
+        drop(client::within(Some(worker::LINGER), server.close()));
+        return Err(error);
+    }
+    if let Err(error) = client::wait(server.close()) {
+        eprintln!("warning: the last reply may be lost: {error}");
     }
     Ok(Outcome::Done)
+}
+
+fn serve(args: &ReplyArgs, server: &Server, credit: usize) -> Result<()> {
+    let next = || client::wait(server.receive()).map_err(client::refusal);
+    let work = |(request, reply)| answer(args, &request, reply).inspect_err(|_| server.stop());
+    match args.echo {
+        true => std::iter::from_fn(|| next().transpose()).try_for_each(|it| work(it?)),
+        false => worker::run_each(credit, next, work),
+    }
+}
+
+fn answer(args: &ReplyArgs, request: &Frames, reply: Reply) -> Result<()> {
+    let (id, request) = (printable_bytes(reply.id()), request.to_vec());
+    let (answer, status) = match &args.command {
+        Some(command) => output_of(command, &request)?,
+        None => (request.clone(), ExitStatus::default()),
+    };
+    let error = (!status.success()).then(|| format!("the command has ended with {status}"));
+    if let Some(reason) = &error {
+        eprintln!("request {id}: {reason}");
+        reply.fail(reason);
+    } else {
+        reply.send(&answer);
+    }
+    if !args.json {
+        return Ok(());
+    }
+    output::print(&serde_json::to_string(&Answered {
+        id,
+        request: request.iter().map(|frame| Frame::of(frame)).collect(),
+        answer: answer.iter().map(|frame| Frame::of(frame)).collect(),
+        error,
+    })?)
 }
 
 /// Runs a command with these lines as its stdin, and returns the lines that it prints.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use serde::Serialize;
 use serde_json::json;
-use zmesh_client::{Client, ErrorKind, Frames};
+use zmesh_client::{CallOptions, Client, ErrorKind, Frames};
 
 use crate::args::{Target, duration};
 use crate::exit::Outcome;
@@ -52,6 +52,13 @@ pub(crate) struct RequestArgs {
     /// of its service, 5 s by default
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     timeout: Duration,
+    /// Deadline of each request, up to the max-deadline of the service. It extends --timeout
+    #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "all")]
+    deadline: Option<Duration>,
+    /// Repeat a request until --timeout after a lost node or worker, no_worker, busy and timeout.
+    /// It must be idempotent
+    #[arg(long, conflicts_with = "all")]
+    retry: bool,
 }
 
 /// A reply or an error, as JSON.
@@ -70,7 +77,7 @@ enum Answer<'a> {
 
 pub(crate) fn run(args: &RequestArgs) -> Result<Outcome> {
     let body = payload::frames(&args.body, args.file.as_deref())?;
-    args.target.node().reach_node(args.timeout)?;
+    client::reach(&args.target, args.timeout)?;
     let mut asking = Asking {
         args,
         client: client::build(client::options(&args.target).timeout(args.timeout))?,
@@ -105,7 +112,15 @@ impl Asking<'_> {
         if self.args.all {
             return self.ask_all(body);
         }
-        self.print(client::wait(self.client.call(&self.args.service, body)))
+        let mut options = CallOptions::default();
+        if let Some(deadline) = self.args.deadline {
+            options = options.deadline(deadline);
+        }
+        if self.args.retry {
+            options = options.retry();
+        }
+        let call = self.client.call_with(&self.args.service, body, &options);
+        self.print(client::wait(call))
     }
 
     /// Prints each reply, and then how many workers have replied.
@@ -150,8 +165,10 @@ impl Asking<'_> {
             Err(error) if error.kind() == ErrorKind::Timeout => bail!(
                 "{} has not answered within {:?}: it may still be done, and asking again may do it \
                  twice; --timeout waits longer",
-                self.args.target.node(),
-                self.args.timeout
+                client::node(&self.args.target),
+                self.args
+                    .timeout
+                    .max(self.args.deadline.unwrap_or_default())
             ),
             Err(error) => return Err(client::reason(error)),
         };

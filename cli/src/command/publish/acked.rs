@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use zmesh_client::Client;
+use zmesh_client::{Client, PublishOptions};
 
 use super::PubArgs;
 use crate::client;
@@ -25,9 +25,7 @@ pub(super) struct Acked<'a> {
 
 impl<'a> Acked<'a> {
     pub(super) fn open(args: &'a PubArgs) -> Result<Self> {
-        args.target
-            .node()
-            .reach_node(args.timeout.unwrap_or(NODE_TIMEOUT))?;
+        client::reach(&args.target, args.timeout.unwrap_or(NODE_TIMEOUT))?;
         let mut options = client::options(&args.target).timeout(args.timeout.unwrap_or(TIMEOUT));
         // With the user's id, the mesh must recognize the message from any process.
         if args.id.is_some() {
@@ -46,8 +44,14 @@ impl<'a> Acked<'a> {
     /// Sends one message, and waits for the answer.
     pub(super) fn send(&mut self, payload: &[u8]) -> Result<()> {
         self.sent += 1;
-        let id = self.args.id.clone().unwrap_or(self.sent.to_string());
-        let publishing = self.client.publish_with_id(&self.args.topic, payload, &id);
+        let (id, options) = match &self.args.idempotency_key {
+            Some(key) => (key.clone(), PublishOptions::default().idempotency_key(key)),
+            None => {
+                let id = self.args.id.clone().unwrap_or(self.sent.to_string());
+                (id.clone(), PublishOptions::default().id(id))
+            }
+        };
+        let publishing = (self.client).publish_with(&self.args.topic, payload, &options);
         let line = match client::wait(publishing) {
             Ok(receivers) => match self.args.json {
                 true => serde_json::json!({ "id": id, "receivers": receivers }).to_string(),
@@ -65,7 +69,7 @@ impl<'a> Acked<'a> {
             }
             Err(_) => bail!(
                 "{} has not answered message {id}: is it still running? It may have been published",
-                self.args.target.node()
+                client::node(&self.args.target)
             ),
         };
         self.output.line(&line)?;

@@ -40,9 +40,7 @@ pub(super) struct Pusher<'a> {
 
 impl<'a> Pusher<'a> {
     pub(super) fn open(args: &'a PushArgs) -> Result<Self> {
-        args.target
-            .node()
-            .reach_node(args.timeout.unwrap_or(NODE_TIMEOUT))?;
+        client::reach(&args.target, args.timeout.unwrap_or(NODE_TIMEOUT))?;
         let mut options = client::options(&args.target);
         // With the user's id, the mesh must recognize the task from any process.
         if args.id.is_some() {
@@ -130,11 +128,15 @@ impl<'a> Pusher<'a> {
 }
 
 fn id(args: &PushArgs, task: &Task) -> String {
-    args.id.clone().unwrap_or(task.0.to_string())
+    let given = args.id.as_ref().or(args.idempotency_key.as_ref());
+    given.cloned().unwrap_or(task.0.to_string())
 }
 
 async fn push(client: Client, args: &PushArgs, task: Task) -> (Task, zmesh_client::Result<()>) {
-    let mut options = PushOptions::default().id(id(args, &task));
+    let mut options = match &args.idempotency_key {
+        Some(key) => PushOptions::default().idempotency_key(key),
+        None => PushOptions::default().id(id(args, &task)),
+    };
     if let Some(delay) = args.after {
         options = options.after(delay);
     }

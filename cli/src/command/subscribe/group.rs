@@ -18,14 +18,17 @@ pub(super) fn run(args: &SubArgs, group: &str) -> Result<Outcome> {
         true => Source::sticky_group(prefixes(args), group),
         false => Source::group(prefixes(args), group),
     };
-    let worker = worker::connect(&args.target, args.timeout, async |it| {
-        it.worker(source, CREDIT.min(count) as usize).await
-    })?;
+    let worker = worker::connect(
+        &args.target,
+        worker::Jobs::Printed,
+        args.timeout,
+        async |it| it.worker(source, CREDIT.min(count) as usize).await,
+    )?;
     let mut output = Output::stdout();
     worker::run(worker.without_progress_reports(), |worker| {
         for left in (0..count).rev() {
             let Some((task, ack)) = worker::next(worker, args.timeout)? else {
-                return Ok(Outcome::Negative);
+                return Ok(worker::outcome_without_task(args.count));
             };
             let printed =
                 print(args, &mut output, &task.body.to_vec()).and_then(|()| output.flush());
