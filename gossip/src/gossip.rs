@@ -22,6 +22,7 @@ pub(crate) mod suspicion;
 mod sync;
 mod targets;
 mod unconfirmed;
+mod versions;
 mod view;
 
 use alloc::collections::BTreeMap;
@@ -45,6 +46,7 @@ use self::reconnect::Reconnects;
 use self::strangers::Strangers;
 use self::sync::AntiEntropy;
 use self::unconfirmed::UnconfirmedDeaths;
+use self::versions::Incompatible;
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::id::NodeId;
@@ -131,6 +133,7 @@ pub struct Gossip {
     trials: AddressTrials,
     admission: Admission,
     strangers: Strangers,
+    incompatible: Incompatible,
     conflict: NameConflict,
     probes: Probes,
     indirect: IndirectProbes,
@@ -164,6 +167,7 @@ impl Gossip {
             trials: AddressTrials::default(),
             admission: Admission::default(),
             strangers: Strangers::default(),
+            incompatible: Incompatible::default(),
             conflict: NameConflict::default(),
             probes: Probes::new(&mut context),
             indirect: IndirectProbes::default(),

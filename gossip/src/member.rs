@@ -104,6 +104,11 @@ impl Member {
         self.state <= State::Suspect
     }
 
+    /// Whether it supports a version of the link protocol from the oldest to the newest of these.
+    pub fn supports_any(&self, (oldest, newest): (u16, u16)) -> bool {
+        self.versions.0 <= newest && oldest <= self.versions.1
+    }
+
     /// Merges another record with the same id. Returns whether anything except the age has changed.
     ///
     /// The record with the higher (epoch, nonce, incarnation, state) replaces the other. If they

@@ -169,7 +169,8 @@ pub enum Refusal {
         /// Cluster of the seed.
         seed: String,
     },
-    /// The protocol versions differ.
+    /// The versions of the packets differ. Or the nodes have no common version of the link
+    /// protocol, and these are their newest ones.
     Version {
         /// Version of the joining node.
         joiner: u8,

@@ -39,7 +39,7 @@ pub struct Stats {
     pub received_bytes: u64,
     /// Packets that could not be read.
     pub malformed: u64,
-    /// Packets of other clusters, and of other protocol versions.
+    /// Packets of other clusters, and of nodes without a common protocol version.
     pub foreign: u64,
     /// Records whose id does not match the name, that found the table full, or that make damaged
     /// claims about this node.

@@ -24,10 +24,19 @@ impl Admission {
         (via, name): (String, String),
         reason: Refusal,
     ) {
-        context.stats.refusals += 1;
         let verdict = Verdict::Refuse(reason.clone());
-        let address = header.address.clone();
-        context.emit(&address, Body::JoinAck { via, verdict }, Vec::new());
+        context.emit(&header.address, Body::JoinAck { via, verdict }, Vec::new());
+        self.report(context, name, header.address.clone(), reason);
+    }
+
+    pub(super) fn report(
+        &mut self,
+        context: &mut Context,
+        name: String,
+        address: String,
+        reason: Refusal,
+    ) {
+        context.stats.refusals += 1;
         if context.now >= self.next_report {
             self.next_report = context.now + REPORT_INTERVAL;
             context.output(Output::RefusedOther {

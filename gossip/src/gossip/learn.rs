@@ -17,6 +17,10 @@ impl Gossip {
             self.learn_of_myself(record);
             return;
         }
+        if record.is_live() && !context.me().supports_any(record.versions) {
+            context.stats.records_rejected += 1;
+            return;
+        }
         let Some(change) = context.merge(&record) else {
             return;
         };

@@ -28,7 +28,7 @@ impl Gossip {
                 let kind = packet.body.kind() as usize;
                 stats.received[kind] += 1;
                 stats.received_bytes_by[kind] += bytes.len() as u64;
-                if !self.conflict.lost {
+                if !self.conflict.lost && !self.refuse_version(&packet) {
                     self.receive(packet);
                 }
             }
@@ -118,7 +118,7 @@ impl Gossip {
         }
     }
 
-    fn wrong_target(&mut self, from: Option<NodeId>, seq: u32) {
+    pub(super) fn wrong_target(&mut self, from: Option<NodeId>, seq: u32) {
         let context = &mut self.context;
         context.stats.wrong_targets += 1;
         if !self.probes.wrong_target(context, from, seq) {

@@ -11,3 +11,4 @@ mod network;
 mod reconnects;
 mod records;
 mod replays;
+mod versions;

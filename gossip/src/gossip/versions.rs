@@ -1,0 +1,85 @@
+//! Keeps out processes that share no version of the link protocol with this node. As members, they
+//! would own partitions that nobody can reach.
+//!
+//! Only records show these versions. A join has none, so such a process is refused as soon as it
+//! announces itself. Its records as dead or left are harmless, and are stored like others: members
+//! of the previous release have them, and tables must become equal.
+
+use alloc::collections::BTreeMap;
+
+use super::Gossip;
+use super::context::Context;
+use crate::member::Member;
+use crate::packet::{Body, Packet, Refusal, Verdict};
+
+/// The processes whose packets are ignored, with their newest versions.
+#[derive(Debug, Default)]
+pub(super) struct Incompatible(BTreeMap<u64, u16>);
+
+impl Incompatible {
+    /// Returns whether the process is new.
+    fn note(&mut self, context: &Context, record: &Member) -> bool {
+        // A process that still runs shows its record again.
+        if self.0.len() >= context.config.max_members && !self.0.contains_key(&record.nonce) {
+            self.0.clear();
+        }
+        self.0.insert(record.nonce, record.versions.1).is_none()
+    }
+}
+
+impl Gossip {
+    /// Handles a packet if it comes from such a process, or lists one as a member of a seed's mesh.
+    /// Returns whether it has done so.
+    pub(super) fn refuse_version(&mut self, packet: &Packet) -> bool {
+        let (context, header) = (&mut self.context, &packet.header);
+        // Two processes with one name settle that first.
+        if header.cluster != context.cluster_hash || header.from == context.id {
+            return false;
+        }
+        let (own, mut listed) = (context.me().versions.1, None);
+        for record in &packet.records {
+            if context.me().supports_any(record.versions) {
+                continue;
+            }
+            let is_new = self.incompatible.note(context, record);
+            // This process replaces the one with its name.
+            if record.is_live() && record.id != context.id {
+                listed = Some(record.versions.1);
+                if is_new && !matches!(packet.body, Body::JoinAck { .. }) {
+                    let (name, address) = (record.name.clone(), record.gossip.clone());
+                    let reason = refusal(record.versions.1, own);
+                    self.admission.report(context, name, address, reason);
+                }
+            }
+        }
+        let sender = self.incompatible.0.get(&header.nonce).copied();
+        match (&packet.body, sender, listed) {
+            (Body::Join { via, name, .. }, Some(theirs), _) => {
+                let (names, reason) = ((via.clone(), name.clone()), refusal(theirs, own));
+                self.admission.refuse(context, header, names, reason);
+            }
+            (Body::JoinAck { via, .. }, Some(theirs), _)
+            | (
+                Body::JoinAck {
+                    via,
+                    verdict: Verdict::Accept { .. },
+                },
+                _,
+                Some(theirs),
+            ) => {
+                self.join
+                    .refused(context, header, via, refusal(own, theirs));
+            }
+            // It still shows that a member is no longer at this address.
+            (Body::WrongTarget { seq }, Some(_), _) => self.wrong_target(None, *seq),
+            (_, Some(_), _) => context.stats.foreign += 1,
+            _ => return false,
+        }
+        true
+    }
+}
+
+fn refusal(joiner: u16, seed: u16) -> Refusal {
+    let [joiner, seed] = [joiner, seed].map(|it| u8::try_from(it).unwrap_or(u8::MAX));
+    Refusal::Version { joiner, seed }
+}
