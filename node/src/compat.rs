@@ -63,8 +63,9 @@ pub mod kept {
 
     pub mod message {
         pub use zmesh_core::wire::values::{
-            Contents, End, Fetch, FinishedIds, Key, LastRecord, Logged, Message, Part, Receipt,
-            Record, Stamped, State, StoredEntry, TopicEntries, Values,
+            Contents, End, Fetch, FinishedIds, Key, LastRecord, Logged, Message, Part,
+            Part as State, Receipt, Record, Stamped, StoredEntry, TopicEntries,
+            TopicEntries as Values,
         };
     }
 }
@@ -84,10 +85,11 @@ pub mod queues {
 
     pub mod message {
         pub use zmesh_core::wire::queues::{
-            Carried, Change, Entry, FailureKind, FinishedIds, FirstTask, Message, MessageId,
-            NewEntry, Outcome, Piece, Pushed, Registration, Relayed, ReportedTask as Named,
-            Standing, TaskId,
+            Carried, Change, Entry, FailureKind, FinishedIds, Message, MessageId, NewEntry,
+            Outcome, Piece, Pushed, Registration, Relayed, ReportedTask as Named, Standing, TaskId,
         };
+
+        pub type FirstTask = (u128, TaskId);
     }
 }
 

@@ -131,7 +131,7 @@ pub(crate) fn start(settings: Settings) -> Result<Gossip, StartError> {
         gossip: address.clone(),
         link: settings.link,
         zone: settings.zone,
-        // Older nodes reject 0. Such a node stays off the ring through its role.
+        // Records cannot have 0. Such a node stays off the ring through its role.
         weight: settings.weight.max(1),
         versions: settings.versions,
     };

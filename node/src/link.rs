@@ -16,6 +16,3 @@ pub use zmesh_core::wire;
 
 pub(crate) use self::accept::listen;
 pub(crate) use self::dial::dial;
-
-/// The first version of the link protocol with TLS and compression.
-const WITH_TLS: u16 = 12;

@@ -390,7 +390,6 @@ impl Run {
         let peers = among(here).map(|instance| Peer {
             instance,
             record: Bytes::from_static(b"card"),
-            protocol: wire::PROTOCOL,
         });
         let topology = Topology {
             peers: peers.collect(),

@@ -12,7 +12,7 @@ use zmesh_core::services::{Limits, Services};
 use zmesh_core::settings::{ServiceRule, TopicRule};
 use zmesh_core::wire::services::{Message, Registration};
 use zmesh_core::wire::values::{Fetch, Page};
-use zmesh_core::wire::{Batch, Carried, Head, PROTOCOL, PartitionSet, decode, encode_head};
+use zmesh_core::wire::{Batch, Carried, Head, PartitionSet, decode, encode_head};
 use zmesh_node::zmtp::frames::{FrameLimits, Item, item_at, put_header};
 use zmesh_partition::{Member, Table};
 
@@ -84,7 +84,6 @@ pub fn run(bytes: &[u8]) {
         ..TopicRule::new("")
     };
     trial.services.handle_topic_rules(&[kept]);
-    trial.services.handle_keeping(true);
     trial.send_topology();
     for _ in 0..STEPS {
         if trial.script.is_over() {
@@ -153,7 +152,6 @@ impl Trial<'_> {
         let peers = others.map(|instance| Peer {
             instance,
             record: Bytes::new(),
-            protocol: PROTOCOL,
         });
         let topology = Topology {
             record: Bytes::new(),

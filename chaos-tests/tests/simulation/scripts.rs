@@ -259,16 +259,6 @@ fn a_node_passes_on_no_task_that_was_finished_during_its_pause() {
 }
 
 #[test]
-fn a_link_shows_the_version_of_a_node_before_gossip_does() {
-    let mut mesh = Mesh::start(2, 0);
-    (mesh.0).with_data(FIRST, |data, _, _| data.view_lag = Duration::from_secs(5));
-    let new = mesh.0.start(mesh.0.free_hosts()[0], false);
-    mesh.run(3.0);
-    let [known, own] = [FIRST, new].map(|it| mesh.node(it).core.mesh());
-    assert!(!known.is_live(own.me()) && known.speaks_13(own.me()));
-}
-
-#[test]
 fn a_later_drain_does_not_prolong_an_earlier_one() {
     let mut mesh = Mesh::start_with(4, |plan| plan.tasks.is_small = true);
     let [early, middle, late] = [2, 3, 4].map(ProcessId);

@@ -62,7 +62,6 @@ fn topology(node: usize) -> Topology {
         peers: vec![Peer {
             instance: instance(1 - node),
             record: Bytes::new(),
-            protocol: zmesh_core::wire::PROTOCOL,
         }],
         dead: HashSet::new(),
         left: HashSet::new(),

@@ -34,10 +34,6 @@ pub const MAX_CREDIT: u32 = 10_000;
 /// The first frame of an acked message.
 pub(crate) const PUBLISH: &[u8] = b"$zmesh.publish";
 
-/// The error for a command that older nodes do not support.
-pub const NEEDS_UPGRADE: &str = "this needs a newer version of zmesh at all nodes: finish the \
-     upgrade (zmesh_build_info and `zmesh doctor` show the versions)";
-
 /// Longer reasons of failed tasks and requests are cut to this length.
 const MAX_REASON_BYTES: usize = 1024;
 const GROUPS: &str = "a member of a group sends [$zmesh.subscribe, prefix, group, credit, \

@@ -21,7 +21,7 @@ pub use self::attempts::{Attempt, Failure, Output, Route};
 use self::dial::Dial;
 pub use self::dial::{FIRST_PAUSE, LAST_PAUSE};
 use self::search::Relays;
-use crate::mesh::{Instance, Mesh, Time, WITH_RELAYS};
+use crate::mesh::{Instance, Mesh, Time};
 use crate::wire::Hello;
 
 /// The optional field of a dialer's hello that makes it larger than an Ethernet packet.
@@ -38,8 +38,6 @@ pub struct Target {
     pub address: String,
     /// `host:port` for clients and HTTP.
     pub client: String,
-    /// The newest version of the link protocol that it supports.
-    pub protocol: u16,
 }
 
 /// Keeps a link to every live member, and to every process whose session has not ended, because a
@@ -222,7 +220,7 @@ impl Dialing {
         };
         change(&mut dial, &mut self.outputs);
         let usable = || {
-            let usable = self.dials.iter().filter(|(_, it)| it.can_relay(now));
+            let usable = self.dials.iter().filter(|(_, it)| it.works_directly(now));
             usable.map(|(relay, _)| *relay).collect()
         };
         let relays = Relays {
@@ -236,23 +234,19 @@ impl Dialing {
     }
 }
 
-impl Target {
-    /// Pads the hello for this peer, so that no link opens on a path that drops full packets.
-    /// Earlier versions could neither take a relay nor withdraw, so they keep such a link.
-    pub fn pad(&self, mut hello: Hello) -> Hello {
-        if self.protocol >= WITH_RELAYS {
-            let padding = vec![0; PADDING_BYTES];
-            hello.more.fields.insert(PADDING_FIELD, padding);
-        }
-        hello
-    }
+/// Pads a dialer's hello, so that no link opens on a path that drops full packets.
+pub fn pad(mut hello: Hello) -> Hello {
+    let padding = vec![0; PADDING_BYTES];
+    hello.more.fields.insert(PADDING_FIELD, padding);
+    hello
+}
 
+impl Target {
     fn of(member: &Member) -> Self {
         Self {
             name: member.name.clone(),
             address: member.link.clone(),
             client: member.client.clone(),
-            protocol: member.versions.1,
         }
     }
 }

@@ -161,6 +161,7 @@ pub(crate) struct PartitionRows {
 pub(crate) struct SeenRow {
     pub(crate) ids: Vec<FinishedRow>,
     pub(crate) forgotten: u64,
+    /// Counts as `forgotten`. This release writes 0.
     pub(crate) converted: u64,
 }
 
@@ -196,6 +197,7 @@ pub(crate) struct RecentIds {
 pub(crate) struct MessageIdRow {
     pub(crate) key: u128,
     pub(crate) at: u64,
+    /// Ignored. This release writes `false`.
     pub(crate) is_closed: bool,
     pub(crate) tasks: Vec<(u64, u64)>,
 }

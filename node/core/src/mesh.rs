@@ -30,16 +30,6 @@ use self::placement::Sites;
 pub(crate) use self::state::{PeerState, Standing};
 pub use self::topology::{Peer, Ring, Topology};
 
-/// The first version of the link protocol with last values.
-const WITH_KEPT: u16 = 9;
-
-/// The next released version. It adds merged copies, shared rules, slow links, acked pushes,
-/// reports of progress, requests to all workers, and disks.
-const WITH_MERGE: u16 = 12;
-
-/// The version with relays, barriers and local requests.
-pub(crate) const WITH_RELAYS: u16 = 13;
-
 /// If an input comes this long after its deadline, this node was paused. Other nodes declare it
 /// dead only after a longer time.
 pub(crate) const PAUSE: Time = Time::from_secs(1);
@@ -82,8 +72,6 @@ pub struct Mesh {
     me: Instance,
     ring: Arc<Ring>,
     live: HashSet<Instance>,
-    /// The oldest link protocol among the live nodes.
-    oldest: u16,
     sites: Arc<Sites>,
     /// Includes dead processes that this node has never met.
     standings: Arc<BTreeMap<Instance, Standing>>,
@@ -114,7 +102,6 @@ impl Mesh {
             me,
             ring: Arc::new(Ring::new(Table::empty(), HashMap::new())),
             live: HashSet::default(),
-            oldest: u16::MAX,
             sites: Arc::default(),
             standings: Arc::default(),
             contacts: BTreeMap::new(),
@@ -138,15 +125,14 @@ impl Mesh {
     /// Gossip has a new view.
     pub fn handle_topology(&mut self, topology: &Topology, now: Time) {
         self.note_record(&topology.record, now);
-        let peers = topology.peers.iter();
-        let oldest = peers.clone().map(|it| it.protocol).min();
-        let (oldest, sites) = (oldest.unwrap_or(u16::MAX), Sites::of(topology));
-        if oldest != self.oldest || sites != *self.sites {
-            (self.oldest, self.sites, self.is_changed) = (oldest, Arc::new(sites), true);
+        let sites = Sites::of(topology);
+        if sites != *self.sites {
+            (self.sites, self.is_changed) = (Arc::new(sites), true);
         }
-        for peer in peers {
-            let contact = self.contacts.entry(peer.instance);
-            contact.or_insert(Contact::new(now)).protocol = peer.protocol;
+        for peer in &topology.peers {
+            self.contacts
+                .entry(peer.instance)
+                .or_insert(Contact::new(now));
         }
         self.set_members(topology, now);
         for (peer, contact) in &mut self.contacts {
@@ -184,15 +170,6 @@ impl Mesh {
         }
         self.contacts.retain(|_, it| it.is_needed());
         (self.live, self.ring, self.standings) = (live, Arc::clone(ring), Arc::new(standings));
-    }
-
-    /// A peer has sent its record. Gossip may list it as alive only later.
-    pub(crate) fn note_greeting(&mut self, peer: Instance, record: &[u8]) {
-        if let Some(contact) = self.contacts.get_mut(&peer).filter(|it| it.protocol == 0)
-            && let Ok(member) = Member::decode(record)
-        {
-            (contact.protocol, self.is_changed) = (member.versions.1, true);
-        }
     }
 
     /// Something has happened on a link.
@@ -310,39 +287,6 @@ impl Mesh {
     pub fn live_owner_of(&self, partition: Partition) -> Instance {
         let mut owners = self.ring.owners(partition);
         owners.find(|it| self.is_live(*it)).unwrap_or(self.me)
-    }
-
-    /// Whether a node is known to speak version 12 of the link protocol, or a later one.
-    pub fn speaks_12(&self, node: Instance) -> bool {
-        let contact = self.contacts.get(&node);
-        node == self.me || contact.is_some_and(|it| it.protocol >= WITH_MERGE)
-    }
-
-    /// Whether all live nodes do.
-    pub fn all_speak_12(&self) -> bool {
-        self.oldest >= WITH_MERGE
-    }
-
-    /// Whether a node is known to speak version 13 of the link protocol, or a later one.
-    pub fn speaks_13(&self, node: Instance) -> bool {
-        let contact = self.contacts.get(&node);
-        node == self.me || contact.is_some_and(|it| it.protocol >= WITH_RELAYS)
-    }
-
-    /// Whether all live nodes do.
-    pub fn all_speak_13(&self) -> bool {
-        self.oldest >= WITH_RELAYS
-    }
-
-    /// Whether a node is known to speak only earlier versions than 13.
-    pub(crate) fn is_before_13(&self, node: Instance) -> bool {
-        let contact = self.contacts.get(&node);
-        contact.is_some_and(|it| (1..WITH_RELAYS).contains(&it.protocol))
-    }
-
-    /// Whether all live nodes support last values.
-    pub fn all_keep(&self) -> bool {
-        self.oldest >= WITH_KEPT
     }
 
     /// The node to which the ring assigns a partition.

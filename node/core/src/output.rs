@@ -140,8 +140,8 @@ pub enum Inner {
         header: Header,
         /// The messages.
         body: Bytes,
-        /// The stamp of the first one. There is none in a mesh with older nodes.
-        stamp: Option<u64>,
+        /// The stamp of the first one.
+        stamp: u64,
     },
     /// All interested nodes have messages of this origin that this node published as their owner:
     /// the partition, the last number, and the number of nodes.
@@ -189,8 +189,6 @@ pub enum PushError {
     Leaving,
     /// Refused: too many tasks are not committed.
     Full,
-    /// Refused: a member does not support acked pushes.
-    OlderNode,
 }
 
 /// Identifies an acked message: its partition, and its sequence number there.

@@ -27,7 +27,6 @@ mod disk;
 mod dispatch;
 mod failure;
 mod limits;
-mod older;
 mod operations;
 mod outboxes;
 mod owner;
@@ -224,9 +223,8 @@ impl Queues {
     }
 
     /// A message has arrived over the link from a node.
-    pub fn handle_message(&mut self, from: Instance, message: Message, now: Time) {
+    pub fn handle_message(&mut self, from: Instance, mut message: Message, now: Time) {
         self.enter(now);
-        let mut message = older::upgrade(message);
         message.compact();
         self.dispatch(from, message);
         self.dispatch_local();
@@ -259,7 +257,7 @@ impl Queues {
         }
         let is_idle = self.pushes.is_idle() && self.owner.is_drained(context);
         let is_idle = is_idle && !context.outbox.has_messages();
-        is_idle && self.replicas.are_released(context) || context.mesh.live().is_empty()
+        is_idle && self.replicas.are_released() || context.mesh.live().is_empty()
     }
 
     /// How many tasks of this node's pushers are committed.

@@ -204,11 +204,7 @@ impl MeshRules {
         let (mut news, mut needs_merge) = (Vec::new(), false);
         for (at, rules) in members.into_iter().enumerate() {
             let protected = protected.get(at).map_or(&[][..], Vec::as_slice);
-            // An older node relays rules without their protection.
-            let is_bare = |it: &Known| it.rules.version == rules.version && it.protected.is_empty();
-            let completes =
-                !protected.is_empty() && self.others.get(&rules.id).is_some_and(is_bare);
-            if !self.is_new(&rules, from, &is_present) && !completes {
+            if !self.is_new(&rules, from, &is_present) {
                 continue;
             }
             let (id, instance) = (rules.id, rules.version.instance);

@@ -93,11 +93,6 @@ impl Services {
         self.gets.orders.set_rules(rules);
     }
 
-    /// Whether all other nodes support kept messages. Otherwise, no messages are kept.
-    pub fn handle_keeping(&mut self, is_supported: bool) {
-        self.gets.orders.keeps = is_supported;
-    }
-
     /// A node has sent kept messages for a client. If another node is the owner of the `stale`
     /// partitions, this one is not.
     pub fn handle_page(&mut self, from: Instance, page: &Page, stale: &PartitionSet, now: Time) {
@@ -137,9 +132,6 @@ impl Services {
     /// The knowledge of the other nodes has changed.
     pub fn handle_mesh(&mut self, mesh: &Mesh, now: Time) {
         self.context.now = now;
-        if self.context.mesh.all_speak_13() && !mesh.all_speak_13() {
-            self.asks.handle_older_node();
-        }
         let gone = self.context.set_mesh(mesh);
         self.asks.reroute(&mut self.context, &self.workers);
         let Some(gone) = gone else {

@@ -21,7 +21,6 @@ mod copies;
 mod dispatch;
 mod log;
 mod offers;
-mod older;
 mod owner;
 mod ownership;
 mod pages;
@@ -222,7 +221,7 @@ impl Kept {
         if !self.is_active() {
             self.next_tick = Some(self.context.now + TICK);
             // Their sessions began when nothing was kept yet.
-            for peer in BTreeSet::from_iter(self.context.live.clone()) {
+            for peer in BTreeSet::from_iter(self.context.mesh.live().clone()) {
                 self.replicate_all(peer);
             }
             self.review();
@@ -244,7 +243,7 @@ impl Kept {
     /// The mesh has changed.
     pub fn handle_mesh(&mut self, mesh: &Mesh, now: Time) {
         self.context.now = now;
-        let before = self.context.live.clone();
+        let before = self.context.mesh.live().clone();
         let has_failed = |it: &Mesh| it.own_standby().is_some_and(Standby::is_failure);
         if has_failed(&self.context.mesh) && !has_failed(mesh) {
             self.offers.handle_recovery(&self.copies, now);
@@ -265,7 +264,10 @@ impl Kept {
 
     /// The ring or the live nodes have changed. These were alive before.
     fn handle_members(&mut self, before: &HashSet<Instance>) {
-        let (is_new, was_alone) = (!self.context.live.is_subset(before), before.is_empty());
+        let (is_new, was_alone) = (
+            !self.context.mesh.live().is_subset(before),
+            before.is_empty(),
+        );
         self.owner.retain_live(&self.context);
         self.replicas.retain_live(&mut self.context);
         self.offers.retain_live(&self.context);
@@ -452,7 +454,7 @@ impl Kept {
         let mut left = self.offers.to_hand_off(&self.context, &self.copies);
         let is_handed_off = left.next().is_none();
         let must_wait = self.context.mesh.awaits_successor() && self.stats().topics > 0;
-        is_replicated && is_handed_off && !must_wait || self.context.live.is_empty()
+        is_replicated && is_handed_off && !must_wait || self.context.mesh.live().is_empty()
     }
 
     /// Topics whose last values are not yet at two nodes that stay.
@@ -463,7 +465,7 @@ impl Kept {
         if self.context.mesh.awaits_successor() {
             return self.stats().topics;
         }
-        if self.context.live.is_empty() || !self.context.mesh.has_successor() {
+        if self.context.mesh.live().is_empty() || !self.context.mesh.has_successor() {
             // Only a node that is apart from its mesh could still have handed them off.
             let is_partial = self.context.mesh.coverage() == Coverage::Partial;
             return usize::from(is_partial || self.context.may_be_split()) * self.stats().topics;

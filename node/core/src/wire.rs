@@ -16,9 +16,7 @@ pub mod values;
 use std::collections::BTreeMap;
 
 use bincode::config::{Configuration, Fixint, Limit, LittleEndian};
-use bincode::de::Decoder;
 use bincode::enc::write::SizeWriter;
-use bincode::error::DecodeError;
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 use zmesh_zmtp::frames::{Span, header_bytes, put_header};
@@ -34,9 +32,12 @@ use crate::mesh::Instance;
 /// The newest version of the link protocol. Two nodes use the newest that both support.
 pub const PROTOCOL: u16 = 13;
 
-/// The oldest version that this node supports. Versions 10 and 11 were never released, and count
-/// as 9.
-pub const OLDEST: u16 = 8;
+/// The oldest version that this node supports: that of the previous release.
+pub const OLDEST: u16 = 13;
+
+/// What to do about two nodes without a common version.
+pub const UPGRADE_REMEDY: &str = "these releases cannot share a mesh. Upgrade all nodes through 0.2.0, one \
+                                  release at a time";
 
 /// The maximum size of a first frame. Only clients' messages can be larger.
 const MAX_HEAD_BYTES: usize = 128 << 20;
@@ -72,31 +73,18 @@ pub struct Hello {
     pub id: [u8; 16],
     /// The process.
     pub instance: u64,
-    /// Fields that versions before 8 do not send.
+    /// Its oldest version, and optional fields.
     pub more: More,
 }
 
-/// Fields of a [`Hello`] that were added in version 8 and later.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode)]
+/// The end of a [`Hello`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct More {
-    /// The oldest version of the link protocol that the node supports; 0 if it supports only one.
+    /// The oldest version of the link protocol that the node supports.
     pub oldest: u16,
     /// Fields of later versions, by number. Nodes ignore those that they do not know.
     pub fields: BTreeMap<u16, Vec<u8>>,
 }
-
-impl<Context> Decode<Context> for More {
-    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
-        let oldest = match u16::decode(decoder) {
-            Err(DecodeError::UnexpectedEnd { .. }) => return Ok(Self::default()),
-            oldest => oldest?,
-        };
-        let fields = BTreeMap::decode(decoder)?;
-        Ok(Self { oldest, fields })
-    }
-}
-
-bincode::impl_borrow_decode!(More);
 
 impl Hello {
     /// The hello of this process.
@@ -117,13 +105,14 @@ impl Hello {
 
     /// Whether both nodes support a common version of the link protocol.
     pub fn is_understood(&self) -> bool {
-        let oldest = match self.more.oldest {
-            0 => self.protocol,
-            oldest => oldest,
-        };
-        self.protocol >= OLDEST && oldest <= PROTOCOL
+        self.protocol >= OLDEST && self.more.oldest <= PROTOCOL
     }
 }
+
+/// The content of a variant that no supported version sends. It cannot be decoded, and only keeps
+/// the numbers of the next variants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Retired {}
 
 /// The first frame of a link message.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -422,22 +411,13 @@ mod tests {
     #[test]
     fn nodes_detect_that_they_have_no_common_version() {
         let hello = Hello::new("c".into(), "n".into(), [1; 16], Instance(7));
-        let body = bincode::encode_to_vec(Head::Hello(hello.clone()), config::<1000>()).unwrap();
-        // Before version 8 a hello ended with the instance, and had one version.
-        let fields = size_of::<u16>() + size_of::<u64>();
-        let old = read(&body[..body.len() - fields]).unwrap();
-        let Head::Hello(mut old) = old else {
-            panic!("{old:?}")
-        };
-        assert_eq!((old.instance, old.more.clone()), (7, More::default()));
-        old.protocol = 7;
         let spoken = |protocol, oldest| {
             let mut later = hello.clone();
             (later.protocol, later.more.oldest) = (protocol, oldest);
             later.more.fields.insert(1, vec![1]);
             later.is_understood()
         };
-        assert!(!old.is_understood() && hello.is_understood());
+        assert!(hello.is_understood() && spoken(13, 8) && !spoken(12, 8) && !spoken(9, 8));
         assert!(spoken(PROTOCOL + 1, PROTOCOL) && !spoken(PROTOCOL + 2, PROTOCOL + 1));
     }
 

@@ -22,7 +22,6 @@ use super::Shared;
 use super::api::{Answer, Asked, Stopping, hash_text};
 use super::elsewhere::{ask_all, with_query};
 use super::missing::awaited;
-use super::operations::refuse_with_older_nodes;
 use crate::driver::Hub;
 use crate::report::current as report;
 
@@ -74,9 +73,6 @@ fn malformed(text: impl std::fmt::Display) -> Response {
 
 /// Lists the nodes of a backup, if no tasks or values are moving between them.
 pub(super) async fn plan(State(shared): Asked, Query(query): Query<PlanQuery>) -> Answer {
-    if let Some(refusal) = refuse_with_older_nodes(&shared).await? {
-        return Ok(refusal);
-    }
     let path = format!("/api/v1/backup-here?partial={}", query.partial);
     let others = ask_all(shared.others(), Method::GET, path);
     let (own, mut all) = tokio::join!(own_plan(&shared, query.partial), others);
@@ -169,9 +165,6 @@ pub(super) async fn restore(
     Query(query): Query<PartQuery>,
     body: Bytes,
 ) -> Answer {
-    if let Some(refusal) = refuse_with_older_nodes(&shared).await? {
-        return Ok(refusal);
-    }
     let mut part = match Rows::from_bytes(&body) {
         Ok(part) => part,
         Err(error) => return Ok(malformed(format!("this is no part of a backup: {error}"))),

@@ -9,8 +9,6 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use zmesh_core::command::NEEDS_UPGRADE;
-use zmesh_core::mesh::Mesh;
 use zmesh_core::queues::Operation;
 use zmesh_core::text;
 use zmesh_core::wire::queues::TaskId;
@@ -99,13 +97,6 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
         Ok(operation) => operation,
         Err(text) => return Ok((StatusCode::BAD_REQUEST, text).into_response()),
     };
-    let is_supported = match operation {
-        Operation::Pause(_) | Operation::Resume(_) => Mesh::all_speak_13,
-        _ => Mesh::all_speak_12,
-    };
-    if let Some(refusal) = refuse_unless(shared, is_supported).await? {
-        return Ok(refusal);
-    }
     let mut parts = vec![("queue", &query.queue[..]), ("action", action)];
     parts.extend(query.id.as_deref().map(|id| ("id", id)));
     let path = with_query("/api/v1/tasks-here", &parts);
@@ -187,22 +178,6 @@ async fn operate_at(shared: &Shared, queue: &str, operation: Operation) -> Optio
         );
     }
     Some(result)
-}
-
-/// Older nodes lack these routes, and would bring removed tasks back.
-pub(super) async fn refuse_with_older_nodes(shared: &Shared) -> Result<Option<Response>, Stopping> {
-    refuse_unless(shared, Mesh::all_speak_12).await
-}
-
-/// The refusal of a route that some nodes are too old for.
-pub(super) async fn refuse_unless(
-    shared: &Shared,
-    is_supported: fn(&Mesh) -> bool,
-) -> Result<Option<Response>, Stopping> {
-    let ask = move |hub: &Hub| hub.read(|core| is_supported(core.mesh()));
-    let is_supported = shared.data.ask(ask).await.ok_or(Stopping)?;
-    let refusal = || (StatusCode::BAD_REQUEST, format!("{NEEDS_UPGRADE}\n")).into_response();
-    Ok((!is_supported).then(refusal))
 }
 
 impl TaskQuery {

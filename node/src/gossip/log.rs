@@ -1,5 +1,6 @@
 //! Logs the refusals and events that the membership protocol reports.
 
+use zmesh_core::wire::UPGRADE_REMEDY;
 use zmesh_gossip::{Event, Refusal};
 
 use crate::events::Events;
@@ -35,10 +36,7 @@ fn difference(reason: &Refusal) -> (String, String, &'static str) {
             let remedy = "all nodes of a mesh need the same `cluster`";
             (joiner.clone(), seed.clone(), remedy)
         }
-        Refusal::Version { joiner, seed } => {
-            let remedy = "their releases cannot work together; upgrade all nodes of the mesh";
-            (joiner.to_string(), seed.to_string(), remedy)
-        }
+        Refusal::Version { joiner, seed } => (joiner.to_string(), seed.to_string(), UPGRADE_REMEDY),
         Refusal::Partitions { joiner, seed } => {
             let remedy = "all nodes of a mesh need the same number of partitions";
             (joiner.to_string(), seed.to_string(), remedy)

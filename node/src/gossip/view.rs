@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use zmesh_core::mesh::{Instance, Peer, Ring, Topology};
+use zmesh_core::wire::{OLDEST, PROTOCOL};
 use zmesh_gossip::{Member, NodeId, State, Stats};
 use zmesh_partition::Table;
 
@@ -103,11 +104,11 @@ impl View {
         let peer = |member: &&Member| Peer {
             instance: Instance(member.nonce),
             record: Bytes::from(member.encode()),
-            protocol: member.versions.1,
         };
-        let (dead, left): (Vec<&Member>, Vec<&Member>) = gone
-            .into_iter()
-            .partition(|member| member.state == State::Dead);
+        // A process of a refused release cannot return, so nothing may wait for it.
+        let may_return =
+            |it: &&Member| it.state == State::Dead && it.supports_any((OLDEST, PROTOCOL));
+        let (dead, left): (Vec<&Member>, Vec<&Member>) = gone.into_iter().partition(may_return);
         let instances = |members: Vec<&Member>| {
             let nonces = members.into_iter().map(|member| Instance(member.nonce));
             nonces.collect()

@@ -10,11 +10,10 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use zmesh_core::core::Input;
-use zmesh_core::dialing::{Attempt, Route, Target};
+use zmesh_core::dialing::{Attempt, Route, Target, pad};
 use zmesh_core::mesh::Instance;
 use zmesh_core::wire::Head;
 
-use super::WITH_TLS;
 use super::error::LinkError;
 use super::relay::{self, Port};
 use super::session::Link;
@@ -154,8 +153,7 @@ async fn shake_hands<'a>(
 ) -> Result<(Link<'a>, Option<PublicKey>), LinkError> {
     let guard = Arc::clone(&hub.guards.borrow());
     let keys = guard.next_keys(&mut (tries_plain && guard.takes_plain_nodes()));
-    let is_new = target.protocol >= WITH_TLS;
-    let (mut link, key) = match guard.link_tls().filter(|_| is_new && keys.is_some()) {
+    let (mut link, key) = match guard.link_tls().filter(|_| keys.is_some()) {
         Some(tls) => {
             handshake::read_signature(&mut stream, &mut [0; SIGNATURE_BYTES]).await?;
             let secured = tls.connect(stream).await.map_err(explain_tls)?;
@@ -163,14 +161,13 @@ async fn shake_hands<'a>(
             (Link::over_tls(hub, secured), key)
         }
         None => {
-            let key = keys.as_ref().map(|keys| keys.own.public);
             let (_, cipher) = handshake::connect(&mut stream, "DEALER", keys).await?;
-            (Link::new(hub, stream, cipher), key)
+            (Link::new(hub, stream, cipher), None)
         }
     };
     // The peer's hello may arrive together with further messages.
     link.trust();
-    let own = Head::Hello(attempt.route().announce(target.pad(link.hello())));
+    let own = Head::Hello(attempt.route().announce(pad(link.hello())));
     link.send_head(&own).await?;
     let hello = match link.read_head().await? {
         Head::Hello(hello) => hello,
@@ -181,9 +178,7 @@ async fn shake_hands<'a>(
     if instance != attempt.peer() {
         return Err(LinkError::OtherProcess(target.name.clone()));
     }
-    if is_new {
-        link.allow_compression(instance);
-    }
+    link.allow_compression(instance);
     Ok((link, key))
 }
 

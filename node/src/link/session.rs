@@ -52,7 +52,7 @@ pub(super) struct Link<'a> {
     pinged: Option<Instant>,
     /// How long the last ping took to be answered.
     ponged: Option<Duration>,
-    /// Set if this node has dialed, and the peer can decompress.
+    /// Set if this node has dialed.
     compressor: Option<Compressor>,
     unpacker: Unpacker,
 }
@@ -135,12 +135,12 @@ impl<'a> Link<'a> {
         }
         if !hello.is_understood() {
             return Err(format!(
-                "node {} speaks link protocol {}, node {} speaks {}: upgrade all nodes of the mesh \
-                 together, or one release at a time",
+                "node {} speaks link protocol {}, node {} speaks {}: {}",
                 hello.name,
                 hello.protocol,
                 me.name,
-                wire::PROTOCOL
+                wire::PROTOCOL,
+                wire::UPGRADE_REMEDY
             ));
         }
         if hello.partitions != zmesh_partition::PARTITIONS {

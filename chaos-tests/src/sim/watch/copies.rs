@@ -63,7 +63,7 @@ impl Watch {
             Carried::Kept(_) if has_writes => self.writes.note_copies([from, at], bytes, self.now),
             Carried::Queue(Message::Give { .. }) => {}
             Carried::Kept(_) | Carried::Request(_) | Carried::Tunnel(_) | Carried::Edge(_) => {}
-            Carried::Queue(Message::Push { .. } | Message::Tasks { .. }) => {
+            Carried::Queue(Message::Tasks { .. }) => {
                 self.note_tasks(bytes, |it| &mut it.owners, &[at])
             }
             Carried::Queue(_) => self.note_tasks(bytes, |it| &mut it.holders, &[from, at]),

@@ -60,10 +60,9 @@ impl Core {
     }
 
     pub(super) fn next_absent(&mut self, peer: Instance) -> Option<Carried> {
-        if !self.uninformed.contains(&peer) || !self.mesh().speaks_13(peer) {
+        if !self.uninformed.remove(&peer) {
             return None;
         }
-        self.uninformed.remove(&peer);
         let doubts = self.absences.doubts(self.context.now)?;
         Some(Carried::Core(Message::Absent(doubts)))
     }

@@ -251,11 +251,11 @@ impl Disk {
         peer: Instance,
     ) -> Option<Carried> {
         let told = self.peers.get_mut(&peer)?;
-        if told.due == Due::Nothing || !context.mesh.speaks_12(peer) {
+        if told.due == Due::Nothing {
             return None;
         }
         let Patterns { queues, kept, .. } = patterns;
-        if told.due == Due::News && context.mesh.speaks_13(peer) {
+        if told.due == Due::News {
             told.due = Due::Status;
             let (storage, wall) = (self.storage.as_ref(), kept.wall(context.now));
             let is_behind = storage.is_some_and(|it| it.is_clock_behind(wall, context.now));
@@ -278,12 +278,10 @@ impl Disk {
             keeps_groups_ms: millis(queues.keeps_groups(context.now)),
         };
         let paused_ms = self.horizon.clock(context.now).paused_ms;
-        Some(Carried::Core(
-            match paused_ms > 0 && context.mesh.speaks_13(peer) {
-                true => Message::DiskWithPauses { status, paused_ms },
-                false => Message::Disk(status),
-            },
-        ))
+        Some(Carried::Core(match paused_ms > 0 {
+            true => Message::DiskWithPauses { status, paused_ms },
+            false => Message::Disk(status),
+        }))
     }
 
     pub(super) fn handle_news(
@@ -314,9 +312,6 @@ impl Disk {
         let (is_first, now) = (!context.mesh.knows_disks(), context.now);
         let ms = status.mesh_ms;
         self.horizon.adopt_clock(MeshTime { ms, paused_ms }, now);
-        if !context.mesh.speaks_13(from) {
-            self.horizon.adopt(status.forgotten_ms, []);
-        }
         let time = Time::from_millis(status.keeps_groups_ms);
         patterns.queues.keep_groups(time, now);
         context.mesh.handle_disk(from, status.has_disk, now);

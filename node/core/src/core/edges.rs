@@ -296,10 +296,7 @@ impl Core {
     }
 
     pub(super) fn next_notice(&mut self, peer: Instance) -> Option<Carried> {
-        let (edges, mesh) = (self.edges.as_mut()?, &self.context.mesh);
-        let mut notice = mesh
-            .speaks_13(peer)
-            .then(|| edges.common.members.take(peer))??;
+        let mut notice = self.edges.as_mut()?.common.members.take(peer)?;
         if let Notice::Clock(readings) = &mut notice {
             readings.uptime = nanos(self.context.now);
         }

@@ -61,10 +61,6 @@ impl Core {
         self.enter(now);
         self.take_link_event(peer, LinkEvent::Accepted);
         let (context, patterns) = (&mut self.context, &mut self.patterns);
-        if let Carried::Core(Message::Greeting { record, .. }) = &message {
-            context.mesh.note_greeting(peer, record);
-            patterns.share_mesh(context);
-        }
         match patterns.router.handle_message(peer, message, now)? {
             Some(Carried::Request(message)) => patterns.services.handle_message(peer, message, now),
             Some(Carried::Queue(message)) => patterns.queues.handle_message(peer, message, now),

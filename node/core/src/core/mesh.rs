@@ -44,9 +44,6 @@ impl Core {
         self.absences
             .handle_topology(&mut context.mesh, &topology, context.now);
         let live = context.mesh.live();
-        // With a node of an earlier version, new messages are not kept.
-        patterns.router.handle_keeping(context.mesh.all_keep());
-        patterns.services.handle_keeping(context.mesh.all_keep());
         let returned = live.difference(&before).copied();
         let returned = returned.filter(|it| patterns.router.has_member(*it));
         let mut returned: Vec<Instance> = returned.collect();

@@ -7,7 +7,7 @@ use zmesh_zmtp::parts::Parts;
 
 use super::context::Context;
 use super::rights::Rights;
-use crate::command::{self, MAX_NAME_BYTES, NEEDS_UPGRADE, Push, Wrong};
+use crate::command::{self, MAX_NAME_BYTES, Push, Wrong};
 use crate::mesh::ClientId;
 use crate::output::{PushError, PushId};
 use crate::queues::AckedPush;
@@ -130,7 +130,6 @@ pub(super) fn notify_pushed(
             "too many tasks are not committed yet, probably because a queue is full: push it \
              again later",
         ),
-        Some(PushError::OlderNode) => ("bad_request", NEEDS_UPGRADE),
     };
     refuse_push(services, client, id, code, text);
 }

@@ -68,14 +68,11 @@ impl Core {
 
     /// The next message with rules for a peer.
     pub(super) fn next_rules(&mut self, peer: Instance) -> Option<Carried> {
-        if !self.takes_rules(peer) {
+        if !self.context.mesh.is_live(peer) {
             return None;
         }
         let members = self.rules.take_message(peer, self.context.now)?;
-        let protected = match self.context.mesh.speaks_13(peer) {
-            true => self.rules.protected_of(&members),
-            false => Vec::new(),
-        };
+        let protected = self.rules.protected_of(&members);
         Some(Carried::Core(Message::Rules(members, Trailing(protected))))
     }
 
@@ -97,19 +94,13 @@ impl Core {
         {
             return Vec::new();
         }
-        let rules = self.rules.to_gossiped(|it| mesh.speaks_13(it));
-        rules.unwrap_or_default()
-    }
-
-    /// Whether a peer understands rules. The mesh only knows the versions of live nodes.
-    fn takes_rules(&self, peer: Instance) -> bool {
-        self.context.mesh.is_live(peer) && self.context.mesh.speaks_12(peer)
+        self.rules.to_gossiped().unwrap_or_default()
     }
 
     /// Wakes the links that have rules to send, and applies the merged rules if they have changed.
     fn finish_rules(&mut self, has_changed: bool) {
         for peer in self.rules.waiting_peers() {
-            if self.takes_rules(peer) {
+            if self.context.mesh.is_live(peer) {
                 self.context.outputs.push_back(Output::Link(peer));
             }
         }

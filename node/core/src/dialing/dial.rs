@@ -7,7 +7,7 @@ use super::attempts::{Attempt, Failure, Output, Outputs, Route};
 use super::probation::Probation;
 use super::refusal::Refusal;
 use super::search::{Relays, Search};
-use crate::mesh::{Instance, Time, WITH_RELAYS};
+use crate::mesh::{Instance, Time};
 
 /// The pause before the second attempt. It is short, because most failures end at once.
 pub const FIRST_PAUSE: Time = Time::from_millis(50);
@@ -93,10 +93,6 @@ impl Dial {
 
     pub(super) fn works_directly(&self, now: Time) -> bool {
         self.route() == Some(Route::Direct) && now < self.search_at()
-    }
-
-    pub(super) fn can_relay(&self, now: Time) -> bool {
-        self.target.protocol >= WITH_RELAYS && self.works_directly(now)
     }
 
     pub(super) fn set_state(&mut self, state: State, now: Time) {

@@ -51,7 +51,7 @@ impl Drain {
             has_publishers: connections.has_publishers,
             is_drained: core.is_drained(),
             others_have_handed_on: !others().any(|it| self.awaits(it) && mesh.is_awaited(it)),
-            is_interest_known: core.router().is_withdrawn(now),
+            is_interest_known: core.router().is_withdrawn(),
             sent_away: connections.are_flushed,
         };
         let Some(act) = self.steps.advance(&facts, now) else {

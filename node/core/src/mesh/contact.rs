@@ -25,8 +25,6 @@ const MAX_CATCH_UP: Time = Time::from_secs(15);
 
 #[derive(Clone, Debug)]
 pub(super) struct Contact {
-    /// Its version of the link protocol, or 0 if that is not known.
-    pub(super) protocol: u16,
     /// Where it runs, if it has said so.
     pub(super) site: Option<Arc<Site>>,
     pub(super) has_disk: bool,
@@ -50,7 +48,6 @@ pub(super) struct Contact {
 impl Contact {
     pub(super) fn new(now: Time) -> Self {
         Self {
-            protocol: 0,
             site: None,
             has_disk: false,
             state: PeerState::default(),

@@ -46,8 +46,7 @@ impl Mesh {
     }
 
     /// Whether this node must park what it hands off, instead of erasing it from its disk, because
-    /// the receivers may not be two nodes with disks. Older nodes never tell what is finished, so
-    /// nothing is parked beside them.
+    /// the receivers may not be two nodes with disks.
     pub(crate) fn parks(&self) -> bool {
         let lacks_disks = || {
             let staying = self.ring.members().filter(|it| self.stays(*it));
@@ -57,7 +56,7 @@ impl Mesh {
             let storing = live.filter(|it| self.sites.standby(*it).is_none());
             staying.count() < 2 || !storing.chain(owners).all(|it| self.has_disk(it))
         };
-        self.has_own_disk && self.all_speak_12() && lacks_disks()
+        self.has_own_disk && lacks_disks()
     }
 
     /// Whether this node drains, or has withdrawn because of a failure.

@@ -19,15 +19,12 @@ impl Mesh {
     pub fn replica_of(&self, partition: Partition) -> Option<Instance> {
         let is_other = |node: Instance| self.live.contains(&node) && !self.sites.has_failed(node);
         let is_reachable = |node: Instance| is_other(node) && self.is_reachable(node);
-        let best = |is_usable: &dyn Fn(Instance) -> bool| match self.all_speak_12() {
-            true => self.sites.farthest(&self.ring, partition, is_usable),
-            // Older nodes expect the replica at the next node in the partition's row.
-            false => self.ring.owners(partition).find(|it| is_usable(*it)),
+        let best = |is_usable: &dyn Fn(Instance) -> bool| {
+            self.sites.farthest(&self.ring, partition, is_usable)
         };
-        // The ring follows the members with a delay. A node that was alone must not ack alone then.
-        let arriving = || self.sites.staying.filter(|_| self.all_speak_12());
         let in_ring = best(&is_reachable).or_else(|| best(&is_other));
-        in_ring.or_else(arriving)
+        // The ring follows the members with a delay. A node that was alone must not ack alone then.
+        in_ring.or(self.sites.staying)
     }
 
     /// Whether another live node stays, so that it can take over from this one.

@@ -17,8 +17,6 @@ pub struct Peer {
     /// Its membership record. The core does not read it, but sends it to nodes that do not know
     /// this node.
     pub record: Bytes,
-    /// The newest version of the link protocol that it supports.
-    pub protocol: u16,
 }
 
 /// The owners of all partitions, in one view.

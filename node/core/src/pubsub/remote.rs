@@ -19,7 +19,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use self::barrier::{Barrier, LINGER};
+use self::barrier::Barrier;
 use self::batches::Addition;
 use self::due::Due;
 use self::interest::{PeerInterest, Prefixes};
@@ -29,7 +29,7 @@ use self::pace::Told;
 use self::slow_links::Speed;
 use super::publish::flight::{Flight, Tally};
 use super::{DropReason, PeerStats};
-use crate::mesh::{ClientId, Mesh, Standing, Time};
+use crate::mesh::{ClientId, Standing, Time};
 use crate::peers;
 use crate::stats::Amount;
 use crate::wire::Carried;
@@ -115,15 +115,8 @@ impl Peer {
 
     /// Whether it has this version of the subscriptions, and its messages for earlier ones have
     /// arrived and are acked.
-    pub(crate) fn is_flushed(&self, version: u64, mesh: &Mesh, now: Time) -> bool {
-        let Traffic {
-            answers, barrier, ..
-        } = &self.traffic;
-        let has_arrived = match mesh.speaks_13(self.instance()) {
-            true => barrier.is_confirmed(version),
-            false => answers.acked() >= Some(version) && now >= answers.acked_at() + LINGER,
-        };
-        has_arrived && !self.is_ack_due()
+    pub(crate) fn is_flushed(&self, version: u64) -> bool {
+        self.traffic.barrier.is_confirmed(version) && !self.is_ack_due()
     }
 
     /// The reason for dropped messages when there is no session.

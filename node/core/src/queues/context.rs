@@ -219,7 +219,7 @@ impl Context {
     pub(super) fn send(&mut self, to: Instance, message: Message) {
         if self.mesh.is_live(to) {
             self.wake_link(to);
-            self.outbox.push(&self.mesh, to, message);
+            self.outbox.push(to, message);
         }
     }
 

@@ -89,8 +89,9 @@ impl QueueCopy {
                     _ => {}
                 }
             }
-            // These concern the replica as a whole, or are converted when they arrive.
-            Change::Reset | Change::Seen(_) | Change::Forget | Change::Add(_) => {}
+            // These concern the replica as a whole.
+            Change::Reset | Change::Seen(_) | Change::Forget => {}
+            Change::Add(retired) => match *retired {},
         }
     }
 
@@ -177,11 +178,10 @@ impl QueueCopy {
     }
 
     /// Whether a message with this id adds nothing, because it has a task here or is done.
-    pub(super) fn has_message(&self, key: u128, task: TaskId) -> bool {
+    pub(super) fn has_message(&self, key: u128) -> bool {
         let tasks = self.deduplication.tasks(key);
         let is_known = |id: &TaskId| self.store.contains(*id) || self.finished.contains(*id);
-        let is_closed = self.deduplication.is_closed(key) && !tasks.contains(&task);
-        self.deduplication.is_recent(key) && (is_closed || tasks.iter().any(is_known))
+        self.deduplication.is_recent(key) && tasks.iter().any(is_known)
     }
 }
 
@@ -269,6 +269,6 @@ mod tests {
         let sizes = copies.each_ref();
         let sizes = sizes.map(|it| (it.finished.len(), it.deduplication.len()));
         assert_eq!(sizes, [(10, 10), (MAX_RANGES - 10, MOST_KEYS - 10)]);
-        assert!(!copies[1].has_message(10, task(1)) && copies[1].has_message(11, task(1)));
+        assert!(!copies[1].has_message(10) && copies[1].has_message(11));
     }
 }

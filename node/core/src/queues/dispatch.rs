@@ -3,8 +3,8 @@
 use bincode::serde::Compat;
 use bytes::Bytes;
 
+use super::Queues;
 use super::failure::Failure;
-use super::{Queues, older};
 use crate::mesh::Instance;
 use crate::wire::queues::{FinishedIds, Job, Message};
 
@@ -75,10 +75,6 @@ impl Queues {
                 owner.handle_piece(context, from, &queue, seq, last, piece);
             }
             Message::Moved { queue, seq } => owner.handle_moved(context, from, &queue, seq),
-            Message::Ids { queue, tasks, .. } => {
-                replicas.handle_ids(context, (from, queue), older::message_ids(tasks));
-            }
-            Message::Push { .. } | Message::Move { .. } => unreachable!("they are upgraded"),
             Message::Relayed(relayed) => workers.handle_relayed(context, from, relayed),
             Message::Job(job) => self.dispatch_job(from, job),
             Message::AskFinished { queue } => self.owner.tell_finished(context, from, &queue),

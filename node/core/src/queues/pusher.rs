@@ -184,9 +184,7 @@ impl Pushes {
     }
 
     fn refusal(&self, context: &Context, client: ClientId) -> Option<PushError> {
-        if !context.mesh.all_speak_12() {
-            Some(PushError::OlderNode)
-        } else if self.is_withdrawn {
+        if self.is_withdrawn {
             Some(PushError::Leaving)
         } else {
             let is_full = self.budget.refuses(client, context.limits);
@@ -198,7 +196,7 @@ impl Pushes {
     fn add(&mut self, context: &Context, source: Source, queue: Bytes, body: &Bytes) {
         let outgoing = self.queues.get(&queue);
         let newest = outgoing.and_then(Outgoing::newest_own);
-        let (number, previous) = self.numbers.next(&context.mesh, &queue, newest);
+        let (number, previous) = self.numbers.next(&queue, newest);
         let task = Pushed {
             number,
             again: false,

@@ -102,11 +102,9 @@ impl Replicas {
     }
 
     /// Whether no owner needs this node any more. An owner releases a replica when the next one is
-    /// complete. An older owner does not do so if no other node stays.
-    pub(super) fn are_released(&self, context: &Context) -> bool {
-        let mesh = &context.mesh;
-        let mut owners = self.queues.keys().map(|(owner, _)| *owner);
-        owners.all(|owner| mesh.is_live(owner) && !mesh.speaks_12(owner))
+    /// complete.
+    pub(super) fn are_released(&self) -> bool {
+        self.queues.is_empty()
     }
 
     /// Whether this node has tasks of a queue as the replica of another node than its owner.
@@ -139,12 +137,7 @@ impl Replicas {
         queues: &[Compat<Bytes>],
     ) -> Vec<(Bytes, Replica)> {
         let listed: HashSet<&Bytes> = queues.iter().map(|it| &it.0).collect();
-        let mut others = self.take(|(owner, queue), _| *owner == from && !listed.contains(queue));
-        // An older owner would take finished tasks for new ones.
-        if !context.mesh.speaks_12(from) {
-            let dropped = others.drain(..);
-            dropped.for_each(|(queue, replica)| replica.note_dropped(context, &queue));
-        }
+        let others = self.take(|(owner, queue), _| *owner == from && !listed.contains(queue));
         for Compat(queue) in queues {
             let key = (from, queue.clone());
             if !self.queues.contains_key(&key) {
@@ -153,13 +146,6 @@ impl Replicas {
         }
         context.wake_link(from);
         others
-    }
-
-    /// An older owner sends message ids, which have no sequence number.
-    pub(super) fn handle_ids(&mut self, context: &mut Context, key: (Instance, Bytes), ids: Piece) {
-        let replica = self.queues.entry(key.clone()).or_default();
-        replica.apply(context, &key, &Change::Merge(ids));
-        context.start_ticking();
     }
 
     /// An owner sends a change, with the sequence number of the previous one.

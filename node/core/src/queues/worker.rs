@@ -17,7 +17,6 @@ use self::reports::{Key, Reports, send_failed};
 use self::unmatched::Unmatched;
 use super::context::Context;
 use super::failure::Failure;
-use crate::command::NEEDS_UPGRADE;
 use crate::mesh::{ClientId, Instance};
 use crate::output::Output;
 use crate::wire::queues::{
@@ -152,7 +151,7 @@ impl Workers {
         if let Some(message) = self.reports.take_done(context, to) {
             return Some(message);
         }
-        if let Some(message) = self.relay.take_message(context, to) {
+        if let Some(message) = self.relay.take_message(to) {
             return Some(message);
         }
         let key = self.reports.take_changed(to)?;
@@ -263,9 +262,6 @@ impl Workers {
         if id == b"$zmesh.error" {
             // A worker may mistake an error for a task. This gets no answer, to avoid a loop.
             return;
-        }
-        if outcome.needs_jobs() && !context.mesh.all_speak_12() {
-            return self.refuse(context, client, NEEDS_UPGRADE);
         }
         let Some(task) = TaskId::parse_reported(id) else {
             let text = "$zmesh.working, done, failed and reject name a task by the id that came \

@@ -41,7 +41,7 @@ enum Subject<'a> {
 
 impl MeshRules {
     /// The settings that differ between members. An absent member only counts while its rule is
-    /// the one that applies. Nodes of earlier versions tell no rules, and are not compared.
+    /// the one that applies.
     pub fn differences(&self, now: Time) -> Vec<Difference> {
         let others = self.others.values().map(|it| (&it.rules, it.until));
         let members = others.chain([(&self.own, None)]);

@@ -31,12 +31,12 @@ impl MeshRules {
 
     /// This node's rules for its record, unless enough older members announce the same. Many large
     /// records would delay the news of failures.
-    pub(crate) fn to_gossiped(&self, can_gossip: impl Fn(Instance) -> bool) -> Option<Vec<u8>> {
+    pub(crate) fn to_gossiped(&self) -> Option<Vec<u8>> {
         let (version, topics) = (self.own.version, &self.own.settings.topics);
         let precedes = |it: &&Known| {
             let is_older = it.until.is_none() && it.rules.version < version;
             let is_alike = !it.differs_from(&self.own) && it.protected == self.own_protected;
-            is_older && is_alike && can_gossip(it.rules.version.instance)
+            is_older && is_alike
         };
         (self.others.values().filter(precedes).count() < RELAYING).then(|| {
             let protected = self.protected_of(std::slice::from_ref(&self.own)).concat();

@@ -175,11 +175,9 @@ impl Context {
         }
     }
 
-    /// Sends a message about waiting requests, if the node knows such messages.
+    /// Sends a message about waiting requests.
     pub(super) fn tell(&mut self, to: Instance, waiting: Waiting) {
-        if self.mesh.speaks_13(to) {
-            self.send(to, Message::Waiting(waiting));
-        }
+        self.send(to, Message::Waiting(waiting));
     }
 
     fn enqueue(&mut self, to: Instance, message: Message) {

@@ -231,10 +231,6 @@ impl Gets {
         self.open[at].is_partial |=
             page.is_warning() || context.mesh.coverage() == Coverage::Partial;
         if page.is_warning() {
-            if context.mesh.is_before_13(from) {
-                // It sends no values after its warning.
-                self.fail(context, at, MISSING);
-            }
             return;
         }
         let mut doubted = self.foreign(context, from, page);

@@ -257,15 +257,25 @@ impl Pools {
             }
             return context.fail_busy(id);
         }
-        let work = Message::Work {
-            id,
-            worker: client,
-            patience: Patience(until.saturating_sub(context.now)),
-            service,
-            body,
+        let (worker, patience) = (client, Patience(until.saturating_sub(context.now)));
+        let work = match caller {
+            Some(caller) => Message::WorkBy {
+                id,
+                caller,
+                worker,
+                patience,
+                service,
+                body,
+            },
+            None => Message::Work {
+                id,
+                worker,
+                patience,
+                service,
+                body,
+            },
         };
-        let caller = caller.filter(|_| context.mesh.speaks_13(node));
-        context.send(node, work.with_caller(caller));
+        context.send(node, work);
     }
 
     /// A node sends the registrations of all its workers, which replace the previous ones.

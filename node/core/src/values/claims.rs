@@ -114,7 +114,7 @@ impl Claims {
         }
         self.partitions = partitions;
         self.refused = PartitionSet::default();
-        self.waiting = context.live.iter().copied().collect();
+        self.waiting = context.mesh.live().iter().copied().collect();
         (self.received_at, self.patience) = (context.now, PATIENCE);
         self.heard_at = context.awake_time();
         (self.coordinator, self.asked_at) = (polls::coordinator(context), context.now);
@@ -136,7 +136,7 @@ impl Claims {
         if term != self.current || self.coordinator.is_none() {
             return;
         }
-        if polled == polls::digest(context.live.iter().chain([&context.me])) {
+        if polled == polls::digest(context.mesh.live().iter().chain([&context.me])) {
             self.waiting.retain(|it| holders.contains(it));
         }
         self.ask(context);
@@ -175,7 +175,7 @@ impl Claims {
     pub(super) fn check_overdue(&mut self, context: &mut Context, owned: &PartitionSet) {
         self.unanswered.retain(|(node, _), partitions| {
             *partitions = partitions.and(owned);
-            context.live.contains(node) && !partitions.is_empty()
+            context.mesh.live().contains(node) && !partitions.is_empty()
         });
         if self.remind_at <= context.now {
             self.remind(context);
@@ -190,17 +190,9 @@ impl Claims {
 
     fn remind(&mut self, context: &mut Context) {
         for ((node, term), partitions) in self.unanswered.clone() {
-            // An older node can only answer the claim again, with all its copies.
-            let (question, pause) = match context.mesh.speaks_13(node) {
-                true => (
-                    Message::AskOffered(question_of(term), partitions),
-                    RETRY_AFTER,
-                ),
-                false => (Message::Claim { term, partitions }, PATIENCE),
-            };
             if context.mesh.is_answering(node) {
-                self.remind_at = self.remind_at.max(context.now + pause);
-                context.send(node, question);
+                self.remind_at = self.remind_at.max(context.now + RETRY_AFTER);
+                context.send(node, Message::AskOffered(question_of(term), partitions));
             }
         }
     }
@@ -258,7 +250,8 @@ impl Claims {
 
     /// The partitions that no node has refused, once all living nodes have answered.
     fn take_granted(&mut self, context: &Context) -> Option<PartitionSet> {
-        self.waiting.retain(|node| context.live.contains(node));
+        self.waiting
+            .retain(|node| context.mesh.live().contains(node));
         if self.partitions.is_empty() || !self.waiting.is_empty() {
             return None;
         }
@@ -284,7 +277,8 @@ impl Claims {
         term: u64,
         claimed: PartitionSet,
     ) {
-        self.deferred.retain(|node, _| context.live.contains(node));
+        self.deferred
+            .retain(|node, _| context.mesh.live().contains(node));
         self.deferred.insert(from, (term, claimed));
     }
 
@@ -295,7 +289,7 @@ impl Claims {
         offers: &mut Offers,
     ) {
         for (from, (term, claimed)) in std::mem::take(&mut self.deferred) {
-            if context.live.contains(&from) {
+            if context.mesh.live().contains(&from) {
                 self.handle_claim(context, copies, offers, from, term, &claimed);
             }
         }
@@ -316,7 +310,7 @@ impl Claims {
         }
         self.note_term(term);
         let mut refused = PartitionSet::default();
-        let is_live = context.live.contains(&from);
+        let is_live = context.mesh.live().contains(&from);
         for partition in claimed.iter() {
             let has_copy = copies.log(partition).is_some();
             let is_owner = context.owner_of(partition) == Some(from);

@@ -89,14 +89,14 @@ impl Readings {
             clock.is_set = true;
             (self.next_at, self.start) = (Some(context.now + REPEAT), clock.start());
             self.due.clear();
-            for peer in BTreeSet::from_iter(context.live.clone()) {
+            for peer in BTreeSet::from_iter(context.mesh.live().clone()) {
                 self.send(context, clock, peer);
             }
         }
     }
 
     pub(super) fn send(&mut self, context: &mut Context, clock: &StampClock, to: Instance) {
-        if clock.is_set && context.mesh.speaks_13(to) {
+        if clock.is_set {
             self.due.insert(to);
             context.wake(to);
         }
@@ -113,8 +113,8 @@ impl Readings {
 /// Whether there are other members, and a reading of any of them would arrive.
 pub(super) fn hears_all(context: &Context) -> bool {
     let mesh = &context.mesh;
-    let is_heard = |it: &Instance| mesh.speaks_13(*it) && mesh.is_answering(*it);
-    !context.live.is_empty() && context.live.iter().all(is_heard)
+    let is_heard = |it: &Instance| mesh.is_answering(*it);
+    !context.mesh.live().is_empty() && context.mesh.live().iter().all(is_heard)
 }
 
 fn start_of(stamp: u64, now: Time) -> u64 {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
-use foldhash::HashSet;
 use zmesh_gossip::Standby;
 use zmesh_partition::Partition;
 
@@ -31,8 +30,6 @@ pub(super) struct Context {
     /// The time of the current input.
     pub(super) now: Time,
     pub(super) mesh: Mesh,
-    /// The other nodes that are alive. There are none while one of them cannot keep messages.
-    pub(super) live: HashSet<Instance>,
     /// Nodes that were alive, and may still be running without contact to this one.
     lost: BTreeSet<Instance>,
     /// When this node last met another one, or stopped missing one.
@@ -60,7 +57,6 @@ impl Context {
         Self {
             me,
             now: Time::ZERO,
-            live: HashSet::default(),
             mesh: Mesh::new(me),
             lost: BTreeSet::new(),
             met_at: None,
@@ -83,32 +79,31 @@ impl Context {
 
     /// Replaces the mesh. Returns whether the live nodes or the ring have changed.
     pub(super) fn set_mesh(&mut self, mesh: &Mesh) -> bool {
-        let live = match mesh.all_keep() {
-            true => mesh.live().clone(),
-            false => HashSet::default(),
-        };
-        if self.may_be_split() || !live.is_subset(&self.live) {
+        let live = mesh.live();
+        if self.may_be_split() || !live.is_subset(self.mesh.live()) {
             self.met_at = Some(self.now);
         }
         let was_dead = |it: &Instance| self.mesh.state_of(*it).standing() == Standing::Dead;
         if self.may_be_split() || live.iter().any(was_dead) {
             self.healed_at = Some(self.now);
         }
-        self.lost.extend(&self.live);
+        self.lost.extend(self.mesh.live());
         self.lost.retain(|node| mesh.is_cut_off_from(*node));
-        let is_same = self.live == live && Arc::ptr_eq(self.mesh.ring(), mesh.ring());
-        (self.live, self.mesh) = (live, mesh.clone());
+        let is_same = self.mesh.live() == live && Arc::ptr_eq(self.mesh.ring(), mesh.ring());
+        self.mesh = mesh.clone();
         if is_same {
             return false;
         }
-        self.messages.retain(|node, _| self.live.contains(node));
-        self.urgent.retain(|node, _| self.live.contains(node));
+        self.messages
+            .retain(|node, _| self.mesh.live().contains(node));
+        self.urgent
+            .retain(|node, _| self.mesh.live().contains(node));
         let is_old = |since: &Time| self.now.saturating_sub(*since) >= 2 * MEMORY;
         self.gone
-            .retain(|node, since| !self.live.contains(node) && !is_old(since));
+            .retain(|node, since| !self.mesh.live().contains(node) && !is_old(since));
         (self.mine, self.orphaned) = Default::default();
         let members = mesh.ring().members();
-        let gone = BTreeSet::from_iter(members.filter(|it| !self.live.contains(it)));
+        let gone = BTreeSet::from_iter(members.filter(|it| !self.mesh.live().contains(it)));
         for partition in PartitionSet::all().iter() {
             match self.owner_of(partition) {
                 Some(owner) if owner == self.me => self.mine.insert(partition),
@@ -149,7 +144,7 @@ impl Context {
 
     /// Whether a node has been gone for so long that it will not send its messages again.
     pub(super) fn has_gone(&mut self, node: Instance) -> bool {
-        if node == self.me || self.live.contains(&node) || self.mesh.is_answering(node) {
+        if node == self.me || self.mesh.live().contains(&node) || self.mesh.is_answering(node) {
             return false;
         }
         let since = *self.gone.entry(node).or_insert(self.now);
@@ -161,10 +156,10 @@ impl Context {
         self.mesh.owner_of(Partition::new(partition)?)
     }
 
-    /// The other node that is to get this node's copy of a partition, if it takes offers.
+    /// The other node that is to get this node's copy of a partition.
     pub(super) fn heir_of(&self, partition: u16) -> Option<Instance> {
         let owner = self.owner_of(partition);
-        owner.filter(|it| self.live.contains(it) && self.mesh.speaks_12(*it))
+        owner.filter(|it| self.mesh.live().contains(it))
     }
 
     /// Whether a partition's owner has gone, so that the next ring will name another one.
@@ -175,7 +170,7 @@ impl Context {
     /// The node that stores the replica of a partition of this node.
     pub(super) fn replica_of(&self, partition: u16) -> Option<Instance> {
         let replica = self.mesh.replica_of(Partition::new(partition)?);
-        replica.filter(|it| self.live.contains(it))
+        replica.filter(|it| self.mesh.live().contains(it))
     }
 
     pub(super) fn poll_output(&mut self) -> Option<Output> {
@@ -209,7 +204,7 @@ impl Context {
 
     /// Sends a message, unless its node has gone.
     pub(super) fn send(&mut self, to: Instance, message: Message) {
-        if self.live.contains(&to) {
+        if self.mesh.live().contains(&to) {
             self.reply(to, message);
         }
     }
@@ -228,10 +223,7 @@ impl Context {
     }
 
     /// Sends a message to a node that has sent one, even if it is considered dead.
-    pub(super) fn reply(&mut self, to: Instance, mut message: Message) {
-        if let Some(partitions) = message.partitions_mut() {
-            partitions.allow_list(self.mesh.speaks_13(to));
-        }
+    pub(super) fn reply(&mut self, to: Instance, message: Message) {
         let all = match message.is_urgent() {
             true => &mut self.urgent,
             false => {
@@ -251,19 +243,14 @@ impl Context {
         let bytes = record.logged.record.body.len();
         if let Some(open) = self.open.get_mut(&to).filter(|it| **it < MOST_BYTES) {
             *open += bytes;
-            match self.messages.get_mut(&to).and_then(VecDeque::back_mut) {
-                Some(Message::Append(all)) if all.len() < MOST_RECORDS => return all.push(record),
-                Some(Message::Replicate(all)) if all.len() < MOST_RECORDS => {
-                    return all.push(record.logged);
-                }
-                _ => {}
+            let last = self.messages.get_mut(&to).and_then(VecDeque::back_mut);
+            if let Some(Message::Append(all)) = last
+                && all.len() < MOST_RECORDS
+            {
+                return all.push(record);
             }
         }
-        let message = match self.mesh.speaks_12(to) {
-            true => Message::Append(vec![record]),
-            false => Message::Replicate(vec![record.logged]),
-        };
-        self.send(to, message);
+        self.send(to, Message::Append(vec![record]));
         self.open.insert(to, bytes);
     }
 
@@ -313,6 +300,6 @@ impl Context {
     pub(super) fn has_messages(&self) -> bool {
         let all = self.messages.iter().chain(&self.urgent);
         let mut waiting = all.filter(|(_, it)| !it.is_empty());
-        waiting.any(|(node, _)| self.live.contains(node))
+        waiting.any(|(node, _)| self.mesh.live().contains(node))
     }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::context::Context;
 use super::log::{Added, Log, Mark};
-use super::older;
 use super::ownership::Ownership;
 use super::pieces::{Splitter, Whole};
 use super::replication::{Change, Replica};
@@ -218,7 +217,7 @@ impl Copies {
                 origin: record.origin,
                 header,
                 body: record.body.0.clone(),
-                stamp: context.mesh.all_speak_13().then_some(stamp),
+                stamp,
             });
         }
         log.drop_finished();
@@ -258,16 +257,12 @@ impl Copies {
     }
 
     /// Stores a record in a replica. Returns `false` unless it is the next one from its owner.
-    /// Those of older nodes have the stamp 0.
-    pub(super) fn append(&mut self, from: Instance, mut stamped: Stamped, now: Time) -> bool {
+    pub(super) fn append(&mut self, from: Instance, stamped: Stamped, now: Time) -> bool {
         let (logged, partition) = (&stamped.logged, stamped.logged.record.partition());
         let log = self.logs.get_mut(&partition).filter(|log| {
             log.is_replica_of(from) && logged.is_sound() && logged.first == log.last + 1
         });
         let Some(log) = log else { return false };
-        if stamped.stamp == 0 {
-            stamped.stamp = self.values.stamp(&logged.record, now);
-        }
         self.values.store(&logged.record, stamped.stamp, now);
         log.append(stamped);
         log.note_stored();
@@ -321,7 +316,7 @@ impl Copies {
             last_records: log.last_records(),
         };
         let overwritten = self.values.overwritten_in(partition);
-        if !overwritten.is_empty() && context.mesh.speaks_13(to) {
+        if !overwritten.is_empty() {
             context.send(to, Message::Overwritten(partition, overwritten));
         }
         let contents = self.values.export(partition, context.now);
@@ -329,11 +324,7 @@ impl Copies {
         let mut pieces = Splitter::new(partition, offer);
         pieces.add(contents, records);
         for piece in pieces.end(end) {
-            let message = match context.mesh.speaks_12(to) {
-                true => Message::Merge(piece),
-                false => Message::State(older::state_of(piece)),
-            };
-            context.send(to, message);
+            context.send(to, Message::Merge(piece));
         }
     }
 
@@ -345,20 +336,15 @@ impl Copies {
 
     /// Merges a copy into this node's. With `takes_log`, its log replaces this node's, too. Returns
     /// whether the values have changed.
-    pub(super) fn merge(&mut self, context: &Context, mut whole: Whole, takes_log: bool) -> bool {
+    pub(super) fn merge(&mut self, context: &Context, whole: Whole, takes_log: bool) -> bool {
         let (partition, now) = (whole.partition, context.now);
-        let known = self.logs.get(&partition);
-        let stored = older::reconcile(context, &mut self.values, known, &mut whole, takes_log);
         let is_changed = self.values.merge(partition, whole.contents, now);
         // Origins send unpublished records again, so they need not survive a log that has lost.
         if !takes_log && !whole.is_replica {
             return is_changed;
         }
-        for Stamped { stamp, logged } in &mut whole.records {
-            if whole.is_converted {
-                *stamp = self.values.stamp(&logged.record, now);
-            }
-            if logged.first > stored {
+        for Stamped { stamp, logged } in &whole.records {
+            if logged.first > whole.end.stored {
                 self.values.store(&logged.record, *stamp, now);
             }
         }

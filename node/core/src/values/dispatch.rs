@@ -1,11 +1,11 @@
 //! Passes the messages of other nodes to the parts of [`Kept`].
 
 use super::offers::GRACE;
-use super::{Kept, claims, older, parked};
+use super::{Kept, claims, parked};
 use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Inner;
 use crate::wire::PartitionSet;
-use crate::wire::values::{KEPT, Message, Part, State};
+use crate::wire::values::{KEPT, Message, Part};
 
 impl Kept {
     /// A message has arrived over the link from a node.
@@ -21,15 +21,10 @@ impl Kept {
                 let ended = copies.end_replicas(from, &PartitionSet::all());
                 offers.check_all_at(ended.iter(), now + GRACE);
             }
-            Message::Replicate(records) => {
-                let records = records.into_iter().map(older::unstamped).collect();
-                replicas.handle_append(context, copies, offers, from, records);
-            }
             Message::Append(records) => {
                 replicas.handle_append(context, copies, offers, from, records);
             }
-            Message::State(state) => self.handle_state(from, state),
-            Message::Merge(piece) => self.handle_piece(from, piece, false),
+            Message::Merge(piece) => self.handle_piece(from, piece),
             Message::Merged(receipts) => offers.handle_receipts(context, copies, from, receipts),
             Message::Dismissed(partitions) => {
                 offers.check_all_at(copies.end_replicas(from, &partitions).iter(), now);
@@ -133,16 +128,8 @@ impl Kept {
         self.polls.advance(&mut self.context);
     }
 
-    /// An older node sends a piece of a partition's state.
-    fn handle_state(&mut self, from: Instance, state: State) {
-        let next = self.incoming.next_index(from, state.partition);
-        let index = if state.begins { 0 } else { next };
-        let arrival = self.copies.values().clock().read(self.context.now);
-        self.handle_piece(from, older::piece_of(state, index, arrival), true);
-    }
-
     /// A node sends a piece of a copy.
-    fn handle_piece(&mut self, from: Instance, mut piece: Part, is_converted: bool) {
+    fn handle_piece(&mut self, from: Instance, mut piece: Part) {
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         let (owner, offers, incoming) = (&mut self.owner, &mut self.offers, &mut self.incoming);
         let (partition, offer, end) = (piece.partition, piece.offer, piece.end.take());
@@ -152,7 +139,7 @@ impl Kept {
         }
         incoming.add(from, piece);
         let Some(end) = end else { return };
-        let Some(mut whole) = incoming.finish(from, partition, end, offer, is_converted) else {
+        let Some(mut whole) = incoming.finish(from, partition, end, offer) else {
             if offer.is_none() {
                 replicas.handle_broken_copy(context, from, partition);
             }

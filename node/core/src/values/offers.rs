@@ -113,7 +113,8 @@ impl Offers {
     }
 
     pub(super) fn retain_live(&mut self, context: &Context) {
-        self.pieces_at.retain(|node, _| context.live.contains(node));
+        self.pieces_at
+            .retain(|node, _| context.mesh.live().contains(node));
     }
 
     /// A session to a node begins.
@@ -254,13 +255,13 @@ impl Offers {
             }
             let cover = self.covered.get(partition).filter(|it| it.offer.is_none());
             let is_pending = self.due.contains_key(partition) || context.mine.contains(*partition);
-            is_pending && !cover.is_some_and(|it| context.live.contains(&it.node))
+            is_pending && !cover.is_some_and(|it| context.mesh.live().contains(&it.node))
         };
         let mut unconfirmed = copies.partitions().filter(is_unconfirmed);
         unconfirmed.any(|it| copies.values().topics_in(it) > 0)
     }
 
-    /// The copies that this node must hand off before it stops. Older owners confirm none.
+    /// The copies that this node must hand off before it stops.
     pub(super) fn to_hand_off(
         &self,
         context: &Context,

@@ -324,7 +324,7 @@ impl Owner {
             return;
         }
         // A dead node gets no receipt, so its repeated offers need not cost a copy each.
-        let needs_receipt = !whole.is_converted && context.mesh.is_awaited(from);
+        let needs_receipt = context.mesh.is_awaited(from);
         let is_new = needs_receipt && offer.is_some_and(|it| self.note_offer(partition, from, it));
         let is_first = copies.log(partition).is_none();
         let takes_log = !is_owned && copies.is_outranked_by(&whole);
@@ -377,8 +377,9 @@ impl Owner {
     /// Forgets the nodes that have gone.
     pub(super) fn retain_live(&mut self, context: &Context) {
         self.replication.retain_live(context);
-        self.merged.retain(|key, _| context.live.contains(&key.1));
-        let is_here = |node: &Instance| *node == context.me || context.live.contains(node);
+        self.merged
+            .retain(|key, _| context.mesh.live().contains(&key.1));
+        let is_here = |node: &Instance| *node == context.me || context.mesh.live().contains(node);
         self.refusals.retain(is_here);
     }
 }

@@ -142,7 +142,7 @@ impl Ownership {
             let named = partitions.iter().copied().step_by(step).collect();
             context.send(*owner, Message::Superseded(named));
         }
-        owners.retain(|node, _| context.live.contains(node));
+        owners.retain(|node, _| context.mesh.live().contains(node));
         self.reminders = owners;
     }
 }

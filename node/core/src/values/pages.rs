@@ -111,28 +111,21 @@ impl Fetches {
         if is_unsure {
             wanted = PartitionSet::default();
         }
-        let is_stamped = !is_get && context.mesh.all_speak_13() && context.mesh.speaks_13(from);
         let builder = Builder {
-            most_stamps: if is_stamped { MOST_STAMPS } else { 0 },
+            most_stamps: if is_get { 0 } else { MOST_STAMPS },
             // No new subscriber gets them, but its node must skip what they have superseded.
-            has_deletions: is_refresh(fetch.id)
-                || is_stamped && context.was_apart_since(context.now),
+            has_deletions: is_refresh(fetch.id) || !is_get && context.was_apart_since(context.now),
             ..Builder::default()
         };
-        let (mut read, builder) = read_page(context, copies, builder, fetch, &wanted);
-        read.allow_list(context.mesh.speaks_13(from));
+        let (read, builder) = read_page(context, copies, builder, fetch, &wanted);
         let Builder {
             headers,
-            mut heard,
-            mut pruned,
+            heard,
+            pruned,
             stamps,
             body,
             ..
         } = builder;
-        if !context.mesh.speaks_13(from) {
-            pruned.clear();
-            heard.retain(|it| it.2 != RETIRED);
-        }
         let page = Page {
             id: fetch.id,
             more: read.len() < wanted.len() || may_get_others && !wanted.is_empty(),
@@ -149,9 +142,6 @@ impl Fetches {
 /// A session to a node begins, so it may have missed records that the next owner publishes again.
 /// It must not take them after later ones.
 pub(super) fn announce_start(context: &mut Context, copies: &Copies, to: Instance) {
-    if !context.mesh.speaks_13(to) {
-        return;
-    }
     let mut heard = Vec::new();
     for partition in copies.unreported().iter() {
         let numbers = heard_in(context, copies, partition).into_iter();

@@ -20,8 +20,6 @@ pub(super) struct Whole {
     pub(super) contents: Contents,
     pub(super) records: Vec<Stamped>,
     pub(super) end: End,
-    /// Whether an older node has sent it.
-    pub(super) is_converted: bool,
     /// Whether it is for the replica. The ack then lets the owner publish its records.
     pub(super) is_replica: bool,
 }
@@ -59,7 +57,6 @@ impl Splitter {
 
     pub(super) fn add(&mut self, contents: Contents, records: impl Iterator<Item = Stamped>) {
         self.next.contents.forgotten = contents.forgotten;
-        self.next.contents.converted = contents.converted;
         for topic in contents.topics {
             let entries = topic.entries.iter().map(|it| it.message.len() + ITEM_BYTES);
             let bytes = topic.name.len() + entries.sum::<usize>();
@@ -104,7 +101,7 @@ impl Splitter {
 pub(super) struct Incoming(BTreeMap<(Instance, u16), Part>);
 
 impl Incoming {
-    pub(super) fn next_index(&self, from: Instance, partition: u16) -> u32 {
+    fn next_index(&self, from: Instance, partition: u16) -> u32 {
         let all = self.0.get(&(from, partition));
         all.map_or(u32::MAX, |it| it.index.saturating_add(1))
     }
@@ -131,7 +128,6 @@ impl Incoming {
         partition: u16,
         end: End,
         offer: Option<u64>,
-        is_converted: bool,
     ) -> Option<Whole> {
         let all = self.0.remove(&(from, partition));
         all.filter(|it| is_sound(it, &end)).map(|all| Whole {
@@ -140,7 +136,6 @@ impl Incoming {
             contents: all.contents,
             records: all.unfinished,
             end,
-            is_converted,
             is_replica: offer.is_none(),
         })
     }

@@ -46,7 +46,7 @@ struct Poll {
 /// The node that polls for this one's claims, if any does. Nodes need not agree on it.
 pub(super) fn coordinator(context: &Context) -> Option<Instance> {
     let mesh = &context.mesh;
-    let is_worthwhile = context.live.len() >= LEAST_PEERS && mesh.all_speak_13();
+    let is_worthwhile = context.mesh.live().len() >= LEAST_PEERS;
     let members = mesh.ring().members().filter(|_| is_worthwhile);
     members
         .filter(|it| mesh.is_reachable(*it) && !mesh.is_cut_off_from(*it))
@@ -101,8 +101,8 @@ impl Polls {
             term: claimants.values().map(|it| it.0).max().unwrap_or_default(),
             partitions: claimants.values().flat_map(|it| it.1.iter()).collect(),
         };
-        let nodes = context.live.iter().copied().chain([context.me]);
-        let nodes: BTreeSet<Instance> = nodes.filter(|it| context.mesh.speaks_13(*it)).collect();
+        let nodes = context.mesh.live().iter().copied().chain([context.me]);
+        let nodes: BTreeSet<Instance> = nodes.collect();
         for node in &nodes {
             context.post(*node, question.clone());
         }

@@ -149,7 +149,7 @@ impl Replicas {
         self.unacked.retain(|node| !context.has_gone(*node));
         self.receiving.retain(|node, _| !context.has_gone(*node));
         for (node, receiving) in &self.receiving {
-            if !context.live.contains(node) {
+            if !context.mesh.live().contains(node) {
                 receiving.repeat_refusals(context, *node);
             }
         }

@@ -93,7 +93,8 @@ impl Replication {
     }
 
     pub(super) fn retain_live(&mut self, context: &Context) {
-        self.sending.retain(|node, _| context.live.contains(node));
+        self.sending
+            .retain(|node, _| context.mesh.live().contains(node));
     }
 
     /// Replicas that have everything on their way, but have not acked anything for a while, because
@@ -152,9 +153,7 @@ impl Replication {
         while let Some((node, mut partitions)) = self.dismissed.pop_first() {
             let is_back = |it: &u16| copies.replica(*it).is_some_and(|it| it.node == node);
             partitions.subtract(&partitions.iter().filter(is_back).collect());
-            if context.mesh.speaks_12(node) {
-                context.send(node, Message::Dismissed(partitions));
-            }
+            context.send(node, Message::Dismissed(partitions));
         }
     }
 

@@ -26,7 +26,7 @@ impl RollCall {
         self.number += u64::from(is_merging && !self.is_open);
         self.is_open = is_merging;
         self.answered
-            .retain(|it| is_merging && context.live.contains(it));
+            .retain(|it| is_merging && context.mesh.live().contains(it));
     }
 
     pub(super) fn handle_answer(&mut self, from: Instance, number: u64) {
@@ -56,10 +56,10 @@ impl RollCall {
     ) -> impl Iterator<Item = Instance> {
         let is_waiting = self.is_open && !(owned.is_empty() && context.mine.is_empty());
         let live = is_waiting
-            .then_some(&context.live)
+            .then_some(context.mesh.live())
             .into_iter()
             .flatten()
             .copied();
-        live.filter(|it| context.mesh.speaks_13(*it) && !self.answered.contains(it))
+        live.filter(|it| !self.answered.contains(it))
     }
 }

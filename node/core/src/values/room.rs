@@ -59,7 +59,9 @@ impl Skipped {
 
     /// Stops waiting for a sender that has gone. Live holders are still awaited.
     fn give_up(&mut self, context: &Context) {
-        self.has_fitted |= self.from.is_some_and(|it| !context.live.contains(&it));
+        self.has_fitted |= self
+            .from
+            .is_some_and(|it| !context.mesh.live().contains(&it));
     }
 }
 
@@ -67,7 +69,7 @@ impl Kept {
     /// The live nodes with the only copy of values for which this one lacks the memory.
     pub(crate) fn only_sources(&self) -> impl Iterator<Item = Instance> {
         let sources = self.room.skipped.values().filter_map(Skipped::only_source);
-        sources.filter(|it| self.context.live.contains(it))
+        sources.filter(|it| self.context.mesh.live().contains(it))
     }
 
     /// Counts the values as lost that were left at nodes which have gone.
@@ -98,8 +100,7 @@ impl Room {
 
     /// Removes the values from a copy if they do not fit. Returns whether it has done so.
     pub(super) fn skip(&mut self, copies: &mut Copies, whole: &mut Whole, awake: Time) -> bool {
-        // The first release keeps nothing that it has handed off.
-        if self.memory.is_none() && self.skipped.is_empty() || whole.is_converted {
+        if self.memory.is_none() && self.skipped.is_empty() {
             return false;
         }
         let (partition, topics) = (whole.partition, whole.contents.topics.iter());
@@ -138,7 +139,7 @@ impl Room {
             // Only the owner in the ring gets offers.
             let is_mine = context.mine.contains(*partition);
             it.holders
-                .retain(|node| is_mine && context.live.contains(node));
+                .retain(|node| is_mine && context.mesh.live().contains(node));
             // Readers then get what there is, and an error.
             if context.mesh.coverage() == Coverage::Partial {
                 it.give_up(context);
@@ -188,9 +189,23 @@ mod tests {
                 stored: 0,
                 last_records: Vec::new(),
             },
-            is_converted: false,
             is_replica: false,
         }
+    }
+
+    fn set_live(context: &mut Context, nodes: &[u64]) {
+        let peer = |node: &u64| crate::mesh::Peer {
+            instance: Instance(*node),
+            record: Default::default(),
+        };
+        let topology = crate::mesh::Topology {
+            record: Default::default(),
+            peers: nodes.iter().map(peer).collect(),
+            dead: Default::default(),
+            left: Default::default(),
+            ring: context.mesh.ring().clone(),
+        };
+        context.mesh.handle_topology(&topology, Time::ZERO);
     }
 
     #[test]
@@ -199,7 +214,7 @@ mod tests {
             let (mut room, mut copies) = (Room::default(), Copies::default());
             let mut context = Context::new(Instance(1));
             context.mine.insert(7);
-            context.live.extend([2, 3].map(Instance));
+            set_live(&mut context, &[2, 3]);
             copies.note_merged(7, false);
             copies.take_over(7, 1);
             room.set_memory(Some(0));
@@ -211,7 +226,7 @@ mod tests {
             room.check(&mut context, &mut copies);
             assert!(copies.ownership().withheld().contains(7));
             if does_die {
-                context.live.clear();
+                set_live(&mut context, &[]);
                 room.check(&mut context, &mut copies);
             } else {
                 room.skip(&mut copies, &mut offer(3), Time::ZERO);

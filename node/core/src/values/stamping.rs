@@ -31,7 +31,7 @@ const MOST_SEARCHED: u32 = 1024;
 #[derive(Debug)]
 pub(super) struct Arrival {
     pub(super) record: Record,
-    /// The stamp of its origin. There is none in a mesh with older nodes.
+    /// The stamp of its origin, if it has sent one.
     pub(super) stamp: Option<u64>,
     /// Whether it has waited for an owner, at its origin or here.
     pub(super) has_waited: bool,
@@ -70,7 +70,7 @@ impl Arrival {
             return placed;
         }
         let age = Time::from_nanos(present.saturating_sub(entered));
-        let (latest, converted) = values.stamps_of(record.partition());
+        let latest = values.latest_stamp(record.partition());
         let since = now.saturating_sub(age);
         // Each join lets records wait briefly, and concurrent writers must not fail for that.
         let has_waited_apart = self.has_waited && context.was_split_since(since)
@@ -88,12 +88,12 @@ impl Arrival {
             return (record, stamp);
         };
         let (last, id) = last_since(entered, name, log, MOST_SEARCHED).max(values.last_of(name));
-        // Stamps that were raised or converted do not tell when their messages have entered.
+        // Stamps that were raised do not tell when their messages have entered.
         let is_earlier = id.is_some_and(|it| it.0 == record.origin && it.1 <= record.header.first);
-        if last > entered.max(converted) && !is_earlier {
+        if last > entered && !is_earlier {
             return (record.emptied(), entered);
         }
-        let least = last.max(converted).saturating_add(1);
+        let least = last.saturating_add(1);
         let stamp = values.give_stamp(&record, entered.max(least), now);
         (record, stamp)
     }

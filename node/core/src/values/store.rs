@@ -5,7 +5,6 @@
 //! keeps them within their limits.
 
 mod backup;
-mod converted;
 mod forgetting;
 mod gaps;
 mod index;
@@ -82,9 +81,8 @@ struct PartitionCopy {
     id_bytes: usize,
     /// The highest stamp that was seen or given out.
     latest: u64,
-    /// See the same fields of [`Contents`](crate::wire::values::Contents).
+    /// See the same field of [`Contents`](crate::wire::values::Contents).
     forgotten: u64,
-    converted: u64,
     /// When another copy was last merged into it.
     merged_at: Time,
     /// When its ids were last checked for their age.
@@ -163,7 +161,7 @@ impl Values {
     }
 
     fn next_stamp(&self, partition: u16, now: Time) -> u64 {
-        let (latest, _) = self.stamps_of(partition);
+        let latest = self.latest_stamp(partition);
         self.stamps.read(now).max(latest.saturating_add(1))
     }
 
@@ -309,7 +307,7 @@ impl Values {
     /// Whether topics of a partition may have ended without a trace.
     pub(super) fn has_lost_names(&self, partition: u16) -> bool {
         let copy = self.copies.get(&partition);
-        copy.is_some_and(|it| it.forgotten > 0 || it.converted > 0)
+        copy.is_some_and(|it| it.forgotten > 0)
     }
 
     /// Whether a partition may lack the ids of messages that it has stored.

@@ -208,7 +208,8 @@ impl Syncs {
     /// Asks replicas to sync. Each has one open request, unless that may be lost (`again`).
     pub(super) fn send_requests(&mut self, context: &mut Context, again: bool) {
         if again {
-            self.replicas.retain(|node, _| context.live.contains(node));
+            self.replicas
+                .retain(|node, _| context.mesh.live().contains(node));
         }
         for (node, it) in &mut self.replicas {
             let is_free = it.answered >= it.sent || again && !context.is_asking_to_sync(*node);

@@ -268,7 +268,7 @@ pub(crate) struct Profile {
     pub(crate) eras: Vec<Era>,
 }
 
-/// A message between two members, since version 13 of links.
+/// A message between two members.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Notice {
     /// Replaces the sender's last fact of this kind.

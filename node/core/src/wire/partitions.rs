@@ -11,7 +11,7 @@ use zmesh_partition::PARTITIONS;
 
 const WORDS: usize = PARTITIONS as usize / 64;
 
-/// Set in the length on a link if partitions follow instead of words.
+/// Set in the length on a link if partitions follow instead of words, because that is shorter.
 const LIST: u64 = 1 << 63;
 
 /// A set of partitions, as one bit for each.
@@ -20,20 +20,11 @@ const LIST: u64 = 1 << 63;
 pub struct PartitionSet {
     /// Words after the last partition can be zero or missing.
     words: Vec<u64>,
-    /// Whether it is encoded as a list.
-    #[serde(skip)]
-    is_list: bool,
 }
 
 impl PartitionSet {
     fn of_words(words: Vec<u64>) -> Self {
-        let is_list = false;
-        Self { words, is_list }
-    }
-
-    /// Chooses the shortest encoding that the receiver understands. Lists need link version 13.
-    pub(crate) fn allow_list(&mut self, is_allowed: bool) {
-        self.is_list = is_allowed && self.len() * size_of::<u16>() < size_of_val(&self.words[..]);
+        Self { words }
     }
 
     /// All partitions.
@@ -151,7 +142,7 @@ impl fmt::Debug for PartitionSet {
 
 impl Encode for PartitionSet {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        if !self.is_list {
+        if self.len() * size_of::<u16>() >= size_of_val(&self.words[..]) {
             return self.words.encode(encoder);
         }
         (LIST | self.iter().count() as u64).encode(encoder)?;
@@ -162,16 +153,13 @@ impl Encode for PartitionSet {
 impl<Context> Decode<Context> for PartitionSet {
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
         let length = u64::decode(decoder)?;
-        let (mut words, is_list) = (Vec::new(), length & LIST != 0);
-        if is_list {
-            let partitions = (0..length & !LIST).map(|_| u16::decode(decoder));
-            words = partitions.collect::<Result<Self, _>>()?.words;
-        } else {
-            for _ in 0..length {
-                words.push(u64::decode(decoder)?);
+        match length & LIST {
+            0 => {
+                let words = (0..length).map(|_| u64::decode(decoder));
+                words.collect::<Result<_, _>>().map(Self::of_words)
             }
+            _ => (0..length & !LIST).map(|_| u16::decode(decoder)).collect(),
         }
-        Ok(Self { words, is_list })
     }
 }
 

@@ -139,7 +139,7 @@ pub enum Message {
     },
 }
 
-/// What link version 13 adds to [`DiskStatus`].
+/// What a node tells about disks before its [`DiskStatus`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct DiskNews {
     /// The sender's wall clock, unless that is behind its disk.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 pub use self::jobs::{AckedTask, Job, Note};
 pub use self::piece::{Entry, FinishedIds, MessageId, NewEntry, Piece};
 pub use self::relayed::{Outcome, Relayed, ReportedTask};
-use super::{Body, Frame, Trailing};
+use super::{Body, Frame, Retired, Trailing};
 use crate::memory::compact;
 use crate::mesh::{ClientId, WorkerId};
 use crate::names::id;
@@ -68,9 +68,6 @@ pub(crate) fn mark(attempts: u8) -> u8 {
 pub(crate) fn merge(one: u8, other: u8) -> u8 {
     failures(one).max(failures(other)) | (one | other) & AGAIN
 }
-
-/// A hash of a message's publisher and id, and the task that had this id first.
-pub type FirstTask = (u128, TaskId);
 
 /// The state of a task in messages between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -165,8 +162,7 @@ pub enum FailureKind {
     /// The task waited behind others, or a node died. It is marked as redelivered, but has not
     /// failed.
     Unlucky,
-    /// The worker took too long, and this was its oldest task, so it may be the cause. Older nodes
-    /// also report this if the worker disconnected.
+    /// The worker took too long, and this was its oldest task, so it may be the cause.
     Stuck,
     /// The worker has failed it.
     Failed,
@@ -188,11 +184,11 @@ pub enum FailureKind {
 pub enum Change {
     /// Starts the replica again from the beginning.
     Reset,
-    /// The replica is complete. Older nodes list the last number from each pusher's node.
+    /// The replica is complete. The list is empty.
     Seen(Vec<(u64, u64)>),
-    /// [`Change::Merge`] of older nodes.
-    Add(Vec<Carried>),
-    /// Tasks that the owner has forgotten. Older nodes also list those that are done.
+    /// No longer sent.
+    Add(Retired),
+    /// Tasks that the owner has forgotten.
     Gone(Vec<TaskId>),
     /// The attempts of a task have changed.
     Attempt {
@@ -217,16 +213,8 @@ pub enum Change {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub enum Message {
-    /// [`Message::Tasks`] of older nodes.
-    Push {
-        /// The queue.
-        #[bincode(with_serde)]
-        queue: Bytes,
-        /// The number of the task before them, or 0 if they begin with the first uncommitted one.
-        after: u64,
-        /// The tasks.
-        tasks: Vec<Pushed>,
-    },
+    /// No longer sent.
+    Push(Retired),
     /// Owner → pusher's node: tasks are missing. Asks for all uncommitted ones.
     PushAgain {
         /// The queue.
@@ -304,20 +292,8 @@ pub enum Message {
         #[bincode(with_serde)]
         reason: Bytes,
     },
-    /// [`Message::Handoff`] of older nodes.
-    Move {
-        /// The queue.
-        #[bincode(with_serde)]
-        queue: Bytes,
-        /// Increases with every piece of any queue.
-        seq: u64,
-        /// Whether it is the last piece.
-        last: bool,
-        /// The last committed number of each pusher's node, with the last piece.
-        seen: Vec<(u64, u64)>,
-        /// The tasks.
-        tasks: Vec<Carried>,
-    },
+    /// No longer sent.
+    Move(Retired),
     /// New owner → former owner: it and its replica have a piece.
     Moved {
         /// The queue.
@@ -326,16 +302,8 @@ pub enum Message {
         /// The piece.
         seq: u64,
     },
-    /// Owner → replica or new owner: [`Piece::message_ids`] of older nodes.
-    Ids {
-        /// The queue.
-        #[bincode(with_serde)]
-        queue: Bytes,
-        /// Whether the receiver is the new owner.
-        moves: bool,
-        /// The ids, each with its first task.
-        tasks: Vec<FirstTask>,
-    },
+    /// No longer sent.
+    Ids(Retired),
     /// Owner → replica: all queues whose replica belongs to the receiver.
     Replicas(Vec<Compat<Bytes>>),
     /// A worker's command that was sent to another node than the one it concerns.
@@ -387,21 +355,19 @@ pub enum Message {
 impl Message {
     /// The bodies of all tasks in order. They form the second frame.
     pub(crate) fn bodies(&self) -> impl Iterator<Item = &Body> + Clone {
-        let (mut pushed, mut carried): (&[Pushed], &[Carried]) = Default::default();
-        let (mut new, mut entries): (&[NewEntry], &[Entry]) = Default::default();
+        let (mut new, mut carried, mut entries): (&[NewEntry], &[Carried], &[Entry]) =
+            Default::default();
         match self {
-            Self::Push { tasks, .. } => pushed = tasks,
             Self::Tasks { tasks, .. } => new = tasks,
-            Self::Give { tasks, .. } | Self::Move { tasks, .. } => carried = tasks,
-            Self::Handoff { piece, .. } => entries = &piece.tasks,
-            Self::Replicate { change, .. } => match change {
-                Change::Add(tasks) => carried = tasks,
-                Change::Merge(piece) => entries = &piece.tasks,
-                _ => {}
-            },
+            Self::Give { tasks, .. } => carried = tasks,
+            Self::Handoff { piece, .. }
+            | Self::Replicate {
+                change: Change::Merge(piece),
+                ..
+            } => entries = &piece.tasks,
             _ => {}
         }
-        let pushed = pushed.iter().chain(new.iter().map(|it| &it.task));
+        let pushed = new.iter().map(|it| &it.task);
         let carried = carried.iter().chain(entries.iter().map(|it| &it.task));
         pushed.map(|it| &it.body).chain(carried.map(|it| &it.body))
     }

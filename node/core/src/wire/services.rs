@@ -341,46 +341,6 @@ impl Message {
         }
     }
 
-    /// Adds the requester to a request.
-    pub(crate) fn with_caller(self, caller: Option<Caller>) -> Self {
-        match (self, caller) {
-            (
-                Self::Ask {
-                    id,
-                    passed_on: false,
-                    patience,
-                    service,
-                    body,
-                },
-                Some(caller),
-            ) => Self::AskBy {
-                id,
-                caller,
-                patience,
-                service,
-                body,
-            },
-            (
-                Self::Work {
-                    id,
-                    worker,
-                    patience,
-                    service,
-                    body,
-                },
-                Some(caller),
-            ) => Self::WorkBy {
-                id,
-                caller,
-                worker,
-                patience,
-                service,
-                body,
-            },
-            (message, _) => message,
-        }
-    }
-
     /// Separates a request from its requester.
     pub fn split_caller(self) -> (Self, Option<Caller>) {
         match self {

@@ -1,4 +1,4 @@
-//! A list at the end of a first frame that earlier versions do not have.
+//! An optional list at the end of a first frame.
 
 use std::ops::{Deref, DerefMut};
 
@@ -7,8 +7,8 @@ use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
 
-/// A list that takes no bytes if it is empty. Earlier versions ignore the rest of a frame, so it
-/// must be the last field of its message, or use [`Trailing::encode_before`].
+/// A list that takes no bytes if it is empty. So it must be the last field of its message, or use
+/// [`Trailing::encode_before`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trailing<T>(pub Vec<T>);
 

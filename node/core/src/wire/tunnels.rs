@@ -1,4 +1,4 @@
-//! Messages about the connections of tunnels, since version 13.
+//! Messages about the connections of tunnels.
 
 use bincode::{Decode, Encode};
 

@@ -10,7 +10,7 @@ pub use self::page::Page;
 pub(crate) use self::page::{FIRST_GET, FIRST_REFRESH, RETIRED, SESSION_START, is_refresh};
 use super::batch::Header;
 use super::partitions::PartitionSet;
-use super::{Body, Frame};
+use super::{Body, Frame, Retired};
 use crate::mesh::Instance;
 
 /// Set in the number of a partition to mark the messages of topics with kept messages. They have
@@ -42,16 +42,6 @@ pub struct Logged {
     pub record: Record,
 }
 
-/// The kept messages of one topic.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[bincode(decode_context = "Frame")]
-pub struct Values {
-    /// For how long the topic has been silent.
-    pub silent_ms: u64,
-    /// Its messages, oldest first.
-    pub messages: Vec<Body>,
-}
-
 /// The last record that an owner has received from an origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct LastRecord {
@@ -63,25 +53,7 @@ pub struct LastRecord {
     pub receivers: u32,
 }
 
-/// A piece of the state of a partition.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[bincode(decode_context = "Frame")]
-pub struct State {
-    /// The partition.
-    pub partition: u16,
-    /// Whether this is the first piece. It replaces what the receiver has.
-    pub begins: bool,
-    /// Whether the receiver is to store it as the replica. Otherwise, it has claimed the partition.
-    pub is_replica: bool,
-    /// The kept messages of some topics.
-    pub topics: Vec<Values>,
-    /// Records that some subscribers may not have yet, in the order of the log.
-    pub unfinished: Vec<Logged>,
-    /// Set in the last piece.
-    pub end: Option<End>,
-}
-
-/// The end of a partition's state.
+/// The end of a partition's copy.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct End {
     /// Whether the sender was the owner until now.
@@ -145,10 +117,10 @@ pub enum Message {
         /// Its number. Numbers of one owner rise.
         stream: u64,
     },
-    /// Owner → replica: records to store.
-    Replicate(Vec<Logged>),
-    /// Owner → replica, or former owner → new owner: a partition.
-    State(State),
+    /// No longer sent.
+    Replicate(Retired),
+    /// No longer sent.
+    State(Retired),
     /// Owner → replica: all subscribers have the records of these partitions up to these numbers.
     Finished(Vec<(u16, u64)>),
     /// Replica → owner: how many records and partitions of the stream it has stored.
@@ -170,7 +142,7 @@ pub enum Message {
         /// The partitions.
         partitions: PartitionSet,
     },
-    /// The answer, after the states of these partitions.
+    /// The answer, after the copies of these partitions.
     Claimed {
         /// The term.
         term: u64,
@@ -182,9 +154,9 @@ pub enum Message {
     Elsewhere(u16),
     /// Subscriber's node → all nodes: asks for kept messages.
     Fetch(Fetch),
-    /// Owner → replica: records to store. Older nodes get [`Message::Replicate`].
+    /// Owner → replica: records to store.
     Append(Vec<Stamped>),
-    /// Owner → replica, or any node → owner: a copy. Older nodes get [`Message::State`].
+    /// Owner → replica, or any node → owner: a copy.
     Merge(Part),
     /// Owner → nodes that have offered copies.
     Merged(Vec<Receipt>),
@@ -289,40 +261,17 @@ impl Message {
         }
     }
 
-    /// Its set of partitions, if it has one.
-    pub(crate) fn partitions_mut(&mut self) -> Option<&mut PartitionSet> {
-        match self {
-            Self::Claim { partitions, .. }
-            | Self::Locate { partitions, .. }
-            | Self::Poll { partitions, .. }
-            | Self::Held { partitions, .. }
-            | Self::Fetch(Fetch { partitions, .. })
-            | Self::Dismissed(partitions)
-            | Self::AskOffered(_, partitions)
-            | Self::AskFinished(partitions) => Some(partitions),
-            Self::Claimed { refused, .. } => Some(refused),
-            _ => None,
-        }
-    }
-
     /// The bodies in the second frame, in order.
     pub fn bodies(&self) -> impl Iterator<Item = &Body> + Clone {
-        let (values, logged): (&[Values], &[Logged]) = match self {
-            Self::State(state) => (&state.topics, &state.unfinished),
-            Self::Replicate(records) => (&[], records),
-            _ => (&[], &[]),
-        };
         let (topics, stamped): (&[TopicEntries], &[Stamped]) = match self {
             Self::Merge(piece) => (&piece.contents.topics, &piece.unfinished),
             Self::Overwritten(_, topics) => (topics, &[]),
             Self::Append(records) => (&[], records),
             _ => (&[], &[]),
         };
-        let messages = values.iter().flat_map(|it| &it.messages);
         let entries = topics.iter().flat_map(|it| &it.entries);
-        let messages = messages.chain(entries.map(|it| &it.message));
-        let records = logged.iter().chain(stamped.iter().map(|it| &it.logged));
-        messages.chain(records.map(|it| &it.record.body))
+        let records = stamped.iter().map(|it| &it.logged.record.body);
+        entries.map(|it| &it.message).chain(records)
     }
 }
 

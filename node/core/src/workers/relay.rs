@@ -60,12 +60,7 @@ pub(crate) struct Reporter {
     pub(crate) scope: Option<Arc<Scope>>,
 }
 
-impl Reporter {
-    /// The scope to send to a node. An older node cannot check it.
-    pub(crate) fn scope_for(&self, mesh: &Mesh, to: Instance) -> Option<Arc<Scope>> {
-        self.scope.clone().filter(|_| mesh.speaks_12(to))
-    }
-}
+impl Reporter {}
 
 /// The last reports that were relayed, oldest first.
 #[derive(Debug)]

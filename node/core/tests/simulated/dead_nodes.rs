@@ -43,8 +43,6 @@ const FAULTS: [Fault; 3] = [Fault::CutOff, Fault::OneWay, Fault::ClosedPort];
 
 struct World {
     mesh: Mesh<Core>,
-    /// The link version that `BAD` announces.
-    protocol: u16,
     fault: Option<Fault>,
 }
 
@@ -81,11 +79,7 @@ impl World {
     fn of(nodes: &[u64], has_disks: bool) -> Self {
         let mut mesh = Mesh::apart(4, START, move |it| new_core(it, has_disks));
         mesh.nodes.retain(|it, _| nodes.contains(it));
-        let mut world = Self {
-            mesh,
-            protocol: 13,
-            fault: None,
-        };
+        let mut world = Self { mesh, fault: None };
         world.view(nodes, nodes);
         world.pass(500);
         nodes.iter().for_each(|it| world.join(*it));
@@ -115,7 +109,7 @@ impl World {
                     is_closed.then_some(Standby::Unreachable),
                     0,
                 ));
-                (bad.record, bad.protocol) = (record.encode().into(), self.protocol);
+                bad.record = record.encode().into();
             }
             self.mesh.input(*node, Input::Topology(view));
         }
@@ -282,15 +276,6 @@ fn a_new_subscriber_is_ready_with_its_first_values() {
         world.fail(fault);
         assert_eq!(world.subscribe(2, "V."), (true, TOPICS), "{fault:?}");
     }
-}
-
-#[test]
-fn a_subscription_waits_for_a_dead_node_that_is_too_old_to_count_its_losses() {
-    let mut world = World::new();
-    world.protocol = 12;
-    world.view(&ALL, &ALL);
-    world.fail(Fault::CutOff);
-    assert_eq!(world.subscribe(2, "P."), (false, 0));
 }
 
 #[test]

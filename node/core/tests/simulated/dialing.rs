@@ -205,19 +205,6 @@ fn the_only_bridge_among_fifty_members_is_found() {
 }
 
 #[test]
-fn released_members_are_targets_but_no_relays() {
-    let mut node = Node::new(5);
-    node.members[1..4]
-        .iter_mut()
-        .for_each(|it| it.versions.1 = 12);
-    node.paths.insert(PEER, Path::Drops);
-    assert_eq!(
-        (node.relay_after(500), node.asked()),
-        (Some(Instance(5)), 1)
-    );
-}
-
-#[test]
 fn a_route_that_answers_but_opens_no_link_is_replaced_until_it_works() {
     let mut node = Node::with(3, Path::DropsLarge);
     assert_eq!(node.relay_after(5000), Some(Instance(3)));

@@ -19,7 +19,7 @@ use zmesh_core::settings::{ClientRule, JobRule, WorkQueueRule};
 use zmesh_partition::Partition;
 
 use crate::mesh::{Mesh, START};
-use crate::support::{plain_rules, ring, topology, wide_limits};
+use crate::support::{plain_rules, ring, wide_limits};
 
 const QUEUE: &str = "jobs";
 
@@ -74,13 +74,6 @@ impl Jobs {
             ..WorkQueueRule::named(QUEUE)
         }]);
         jobs
-    }
-
-    /// Lets a node take all others for those of the previous release.
-    fn meet_older_nodes(&mut self, node: u64) {
-        let mut topology = topology(node, &self.mesh.ids(), &self.mesh.ids());
-        topology.peers.iter_mut().for_each(|it| it.protocol = 9);
-        self.mesh.input(node, Input::Topology(topology));
     }
 
     fn open(&mut self, node: u64, kind: ClientKind) -> At {

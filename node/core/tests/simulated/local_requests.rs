@@ -3,8 +3,6 @@
 use zmesh_core::core::{ClientKind, Core, Input, Rules};
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::settings::ServiceRule;
-use zmesh_core::wire::Carried;
-use zmesh_core::wire::services::Message;
 use zmesh_partition::Partition;
 
 use crate::mesh::{Mesh, START};
@@ -255,19 +253,8 @@ fn check_uses_owner(in_flight: u32, sets_in_flight: bool) {
 
 #[test]
 fn local_requesters_that_always_come_first_starve_nobody() {
-    for (count, is_released) in [(1, false), (2, false), (1, true), (2, true)] {
+    for count in [1, 2] {
         let mut world = World::new();
-        if is_released {
-            let mut view = topology(world.here, &world.mesh.ids(), &world.mesh.ids());
-            view.peers.iter_mut().for_each(|it| it.protocol = 12);
-            world.mesh.input(world.here, Input::Topology(view));
-            world.mesh.intercept = |_, _, message| {
-                assert!(!matches!(
-                    message,
-                    Carried::Request(Message::Overbooked { .. })
-                ));
-            };
-        }
         let workers = Vec::from_iter((0..count).map(|_| world.worker(world.here, "1")));
         let ask = |world: &mut World, node| {
             let requester = world.dealer(node);

@@ -17,7 +17,7 @@ use zmesh_core::wire::{Carried, encode_carried};
 
 use crate::each_seed;
 use crate::mesh::{Mesh, START};
-use crate::support::{nothing, plain_rules, topology, wide_limits};
+use crate::support::{nothing, plain_rules, wide_limits};
 
 const CLIENT: ClientId = ClientId(1);
 const SECOND: Time = Time::from_secs(1);
@@ -195,20 +195,4 @@ fn a_claim_needs_no_message_of_a_poll() {
         join(&mut mesh);
         expect_values(&mut mesh, 2, "x", 3 * SECOND);
     }
-}
-
-#[test]
-fn released_nodes_get_neither_polls_nor_lists() {
-    let mut mesh = joined(0, 11);
-    let costs = costs(&mut mesh, |mesh| {
-        for node in mesh.ids() {
-            let mut view = topology(node, &mesh.ids(), &(1..11).collect());
-            view.peers.iter_mut().for_each(|it| it.protocol = 12);
-            mesh.input(node, Input::Topology(view));
-        }
-    });
-    assert!(
-        !costs.contains_key("Locate") && costs["Claim"] > 100 * 2000,
-        "{costs:?}"
-    );
 }

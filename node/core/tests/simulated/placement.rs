@@ -3,19 +3,18 @@
 use std::collections::BTreeSet;
 
 use zmesh_core::mesh::{Instance, LinkEvent, Mesh, Time};
-use zmesh_core::wire::PROTOCOL;
 use zmesh_gossip::{Member, Role, Standby};
 use zmesh_partition::Partition;
 
 use crate::support::{member, topology};
 
 /// The mesh of the first of these nodes. Each has a zone and a host.
-fn mesh(sites: &[(&str, &str)], protocol: u16) -> Mesh {
-    with_ring(sites, protocol, sites.len() as u64, |_| {})
+fn mesh(sites: &[(&str, &str)]) -> Mesh {
+    with_ring(sites, sites.len() as u64, |_| {})
 }
 
 /// The same, with only the first nodes in the ring, and with changed records.
-fn with_ring(sites: &[(&str, &str)], protocol: u16, ring: u64, change: fn(&mut Member)) -> Mesh {
+fn with_ring(sites: &[(&str, &str)], ring: u64, change: fn(&mut Member)) -> Mesh {
     let record = |node: u64| {
         let (zone, host) = sites[node as usize - 1];
         let mut member = member(node);
@@ -28,7 +27,7 @@ fn with_ring(sites: &[(&str, &str)], protocol: u16, ring: u64, change: fn(&mut M
     topology.record = record(1);
     let mut mesh = Mesh::new(Instance(1));
     for peer in &mut topology.peers {
-        (peer.record, peer.protocol) = (record(peer.instance.0), protocol);
+        peer.record = record(peer.instance.0);
         mesh.handle_link(peer.instance, LinkEvent::Up, Time::ZERO);
         mesh.handle_link(peer.instance, LinkEvent::Accepted, Time::ZERO);
     }
@@ -60,22 +59,13 @@ const SITES: [(&str, &str); 7] = [
 fn a_replica_goes_to_another_zone_or_else_to_another_host() {
     let cases: [(usize, &[u64]); 4] = [(7, &[6, 7]), (5, &[4, 5]), (3, &[2, 3]), (1, &[])];
     for (count, expected) in cases {
-        assert_eq!(replicas(&mesh(&SITES[..count], PROTOCOL)), expected);
-    }
-}
-
-#[test]
-fn with_an_older_node_a_replica_stays_at_the_next_node_of_its_row() {
-    let mesh = mesh(&SITES, 9);
-    for partition in partitions() {
-        let next = mesh.ring().owners(partition).find(|it| it.0 != 1);
-        assert_eq!(mesh.replica_of(partition), next);
+        assert_eq!(replicas(&mesh(&SITES[..count])), expected);
     }
 }
 
 #[test]
 fn a_node_with_a_broken_link_loses_its_replicas_unless_no_other_is_reachable() {
-    let mut mesh = mesh(&SITES[..4], PROTOCOL);
+    let mut mesh = mesh(&SITES[..4]);
     let mut after = |node, event, seconds| {
         mesh.handle_link(Instance(node), event, Time::from_secs(seconds));
         mesh.handle_timeout(Time::from_secs(seconds + 4));
@@ -90,8 +80,8 @@ fn a_node_with_a_broken_link_loses_its_replicas_unless_no_other_is_reachable() {
 
 #[test]
 fn a_node_that_was_alone_replicates_before_its_ring_has_the_others() {
-    assert_eq!(replicas(&with_ring(&SITES[..4], PROTOCOL, 1, |_| {})), [4]);
-    let leaving = with_ring(&SITES[..4], PROTOCOL, 1, |it| it.leaving = true);
+    assert_eq!(replicas(&with_ring(&SITES[..4], 1, |_| {})), [4]);
+    let leaving = with_ring(&SITES[..4], 1, |it| it.leaving = true);
     assert_eq!(replicas(&leaving), [0; 0]);
 }
 
@@ -102,7 +92,7 @@ fn a_node_on_standby_is_the_replica_only_if_it_is_reachable_and_no_other_can_be(
             member.set_role(Role::new(false, Some(reason), 0));
         }
     }
-    let of = |ring, change| replicas(&with_ring(&SITES[..6], PROTOCOL, ring, change));
+    let of = |ring, change| replicas(&with_ring(&SITES[..6], ring, change));
     assert_eq!(of(2, |it| withdraw(it, 3, Standby::Weightless)), [2]);
     assert_eq!(of(1, |it| withdraw(it, 2, Standby::Weightless)), [6]);
     assert_eq!(of(1, |it| withdraw(it, 2, Standby::DiskFailing)), [6]);

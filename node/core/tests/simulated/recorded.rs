@@ -1,4 +1,4 @@
-//! Recorded link messages of all versions must stay readable.
+//! Recorded link messages must stay readable. Each file is named after the version that added them.
 
 use std::collections::BTreeMap;
 
@@ -25,6 +25,9 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-13-edges.txt"),
     include_str!("recorded/links-13-pauses.txt"),
 ];
+
+/// The kinds and variants that no supported version sends.
+const RETIRED: [(u32, u32); 5] = [(4, 0), (4, 11), (4, 13), (5, 1), (5, 2)];
 
 const LIMITS: FrameLimits = FrameLimits {
     message_bytes: 1 << 20,
@@ -103,6 +106,9 @@ fn every_variant_is_recorded() {
         }
         let variant = number(&message, 1);
         let next = next.entry(kind).or_default();
+        while RETIRED.contains(&(kind, *next)) {
+            *next += 1;
+        }
         assert!(variant <= *next, "{variant} of {kind} comes too early");
         *next = (*next).max(variant + 1);
     }

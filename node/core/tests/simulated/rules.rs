@@ -9,8 +9,6 @@ use world::{TOPICS, World, keep};
 use zmesh_core::mesh::Time;
 use zmesh_core::rules::REMEMBERED;
 use zmesh_core::settings::{TopicOrder, TopicRule};
-use zmesh_core::wire::Carried;
-use zmesh_core::wire::pubsub::Message;
 
 const MINUTE: Time = Time::from_secs(60);
 
@@ -174,17 +172,4 @@ fn a_node_that_joins_just_after_a_death_learns_the_dead_nodes_rule() {
     world.drain("b");
     world.join("b", &[]);
     assert_eq!(world.keeping("S."), [true; 2]);
-}
-
-#[test]
-fn a_node_of_the_last_release_is_told_no_rules() {
-    const OLDER: u64 = 2;
-    let mut world = World::of(&[("a", &[keep("S.", 1)])]);
-    world.older.insert(OLDER);
-    world.mesh.intercept = |_, (_, to), message| {
-        assert!(to != OLDER || !matches!(message, Carried::Core(Message::Rules(..))));
-    };
-    world.join("b", &[]);
-    world.reload("a", &[keep("S.", 2)]);
-    assert_eq!(world.keeping("S."), [true, false]);
 }

@@ -60,7 +60,6 @@ pub(crate) fn topology(me: u64, here: &BTreeSet<u64>, members: &BTreeSet<u64>) -
     let peers = here.iter().filter(|it| **it != me).map(|it| Peer {
         instance: Instance(*it),
         record: record(*it),
-        protocol: PROTOCOL,
     });
     Topology {
         record: record(me),
@@ -174,7 +173,7 @@ pub(crate) fn member(node: u64) -> zmesh_gossip::Member {
         leaving: false,
         accusers: BTreeSet::new(),
         age: std::time::Duration::ZERO,
-        versions: (8, zmesh_core::wire::PROTOCOL),
+        versions: (wire::OLDEST, PROTOCOL),
         fields: std::collections::BTreeMap::new(),
     }
 }

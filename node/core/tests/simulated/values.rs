@@ -2,9 +2,9 @@
 
 mod accumulating;
 mod converging;
+mod hostile;
 mod merging;
 mod named;
-mod older;
 mod reading;
 mod returning;
 
@@ -12,13 +12,12 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use zmesh_core::core::{ClientKind, Core, Input, Turn};
-use zmesh_core::mesh::{ClientId, Instance, Ring, Time};
+use zmesh_core::mesh::{Instance, Ring, Time};
 use zmesh_core::output::{Inner, Output};
 use zmesh_core::settings::TopicRule;
 use zmesh_core::values::Kept;
 use zmesh_core::wire::values::{Fetch, KEPT, Message, Page, Record};
-use zmesh_core::wire::{self, Carried, Header, OLDEST, PROTOCOL, PartitionSet};
+use zmesh_core::wire::{Header, PartitionSet};
 use zmesh_partition::Partition;
 
 use crate::mesh::{Driven, Mesh, START as NOW};
@@ -309,32 +308,4 @@ fn a_page_of_large_values_ends_early() {
     assert_eq!(read(None), (b"ab".to_vec(), Some("b".into())));
     assert_eq!(read(Some(b"b")), (b"cd".to_vec(), Some("d".into())));
     assert_eq!(read(Some(b"d")), (b"e".to_vec(), None));
-}
-
-/// The partition of the record in which a node sends a message to its owner, which supports this
-/// version of links.
-fn partition_for(protocol: u16) -> u16 {
-    let (node, owner, client) = (1, 2, ClientId(1));
-    let mut mesh = Mesh::apart(1, NOW, reading::new_core);
-    let mut topology = support::topology(node, &[owner].into(), &[owner].into());
-    topology.peers[0].protocol = protocol;
-    mesh.input(node, Input::Topology(topology));
-    mesh.link(node, owner);
-    mesh.input(node, Input::Joined);
-    mesh.open(node, client, ClientKind::Publisher);
-    mesh.send_frames(node, client, &[b"a"]);
-    let next = |it: &mut Core, _| it.take_message(Instance(owner), &mut Turn::default());
-    let sent = std::iter::from_fn(|| mesh.at(node, next));
-    let mut records = sent.filter_map(|message| match &*message {
-        Carried::Core(wire::pubsub::Message::Publish(batch, _)) => Some(batch.headers[0].partition),
-        _ => None,
-    });
-    records.next().expect("the message is sent to its owner")
-}
-
-#[test]
-fn an_older_owner_gets_messages_in_a_form_that_it_supports() {
-    let partition = Partition::of_topic(b"a").get();
-    assert_eq!(partition_for(OLDEST), partition);
-    assert_eq!(partition_for(PROTOCOL), partition | KEPT);
 }

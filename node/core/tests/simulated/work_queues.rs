@@ -8,7 +8,6 @@ mod merged;
 mod moved;
 mod multihomed;
 mod net;
-mod older;
 mod overfull;
 mod paused;
 mod returns;

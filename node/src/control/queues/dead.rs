@@ -7,7 +7,6 @@ use axum::response::IntoResponse;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde::Deserialize;
-use zmesh_core::mesh::Mesh;
 use zmesh_core::queues::DeadTask;
 use zmesh_core::text;
 use zmesh_core::wire::queues::TaskId;
@@ -16,7 +15,6 @@ use super::tasks::{ListQuery, Preview, frames_of};
 use crate::control::Shared;
 use crate::control::api::{Answer, Asked, Stopping};
 use crate::control::elsewhere::{ask_all, with_query};
-use crate::control::operations::refuse_unless;
 use crate::driver::Hub;
 use crate::report::current as report;
 
@@ -106,9 +104,6 @@ pub(in crate::control) async fn part(
 ) -> Answer {
     if let Some(part) = part_at(&shared, &query).await? {
         return Ok(Json(part).into_response());
-    }
-    if let Some(refusal) = refuse_unless(&shared, Mesh::all_speak_13).await? {
-        return Ok(refusal);
     }
     let parts = [
         ("queue", query.queue),

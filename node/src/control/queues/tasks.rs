@@ -8,7 +8,6 @@ use axum::http::Method;
 use axum::response::IntoResponse;
 use bytes::Bytes;
 use serde::Deserialize;
-use zmesh_core::mesh::Mesh;
 use zmesh_core::pubsub::plain;
 use zmesh_core::queues::{RunningTask, WaitingTask};
 use zmesh_core::text;
@@ -16,7 +15,6 @@ use zmesh_core::text;
 use crate::control::Shared;
 use crate::control::api::{Answer, Asked, Stopping};
 use crate::control::elsewhere::{ask_all, with_query};
-use crate::control::operations::refuse_unless;
 use crate::control::services::name_in;
 use crate::driver::Hub;
 use crate::report::current as report;
@@ -68,13 +66,6 @@ pub(in crate::control) async fn waiting(
     State(shared): Asked,
     Query(query): Query<ListQuery>,
 ) -> Answer {
-    let is_supported = match query.delayed {
-        true => Mesh::all_speak_13,
-        false => Mesh::all_speak_12,
-    };
-    if let Some(refusal) = refuse_unless(&shared, is_supported).await? {
-        return Ok(refusal);
-    }
     let path = query.at("/api/v1/tasks-here");
     let others = ask_all::<report::WaitingTasks>(shared.others(), Method::GET, path);
     let (own, others) = tokio::join!(waiting_at(&shared, &query), others);
@@ -128,9 +119,6 @@ pub(in crate::control) async fn running(
     State(shared): Asked,
     Query(query): Query<ListQuery>,
 ) -> Answer {
-    if let Some(refusal) = refuse_unless(&shared, Mesh::all_speak_13).await? {
-        return Ok(refusal);
-    }
     let path = query.at("/api/v1/running-tasks-here");
     let others = ask_all::<report::RunningTasks>(shared.others(), Method::GET, path);
     let (own, others) = tokio::join!(running_at(&shared, &query), others);

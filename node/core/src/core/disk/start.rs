@@ -92,11 +92,11 @@ impl Start {
     /// The members that have ended their own wait.
     fn running<'a>(&'a self, mesh: &'a Mesh) -> impl Iterator<Item = Instance> {
         let live = mesh.live().iter().copied();
-        live.filter(|it| !mesh.speaks_12(*it) || self.heard.get(it) == Some(&false))
+        live.filter(|it| self.heard.get(it) == Some(&false))
     }
 
     /// A running member alone does not disprove a restart of the whole mesh: it may be new, or have
-    /// an empty or older disk. Members of earlier releases cannot say whom they know.
+    /// an empty or older disk.
     fn is_reboot(&self, mesh: &Mesh, absences: &Absences) -> bool {
         let is_new = self.rows.header == Header::default() && self.rows.loss.is_none();
         let is_known = is_new || absences.knows_predecessor(mesh);
@@ -104,7 +104,7 @@ impl Start {
         let is_witness =
             |node: Instance| extension.is_some_and(|it| it.witnesses.contains(&node.0));
         let mut running = self.running(mesh);
-        !running.any(|it| is_known || is_witness(it) || !mesh.speaks_13(it))
+        !running.any(|it| is_known || is_witness(it))
     }
 
     /// Ends the wait, if the node has met the members or the time is over.
@@ -122,7 +122,7 @@ impl Start {
         let is_known = |name: &str| members.is_live(name) || is_running && absences.knows(name);
         let missing = remembered.filter(|it| is_reboot && !is_known(it));
         let missing = Vec::from_iter(missing.cloned());
-        let is_heard = |it: &Instance| !mesh.speaks_12(*it) || self.heard.contains_key(it);
+        let is_heard = |it: &Instance| self.heard.contains_key(it);
         let mut awaited = mesh.live().iter().filter(|it| mesh.is_awaited(**it));
         let has_met = awaited.all(is_heard) && (is_running || missing.is_empty());
         if !has_met && now < until {

@@ -19,7 +19,6 @@ use super::carriers::Carriers;
 use super::context::{Context, Owner, SessionId};
 use super::terms::{HubRules, allowed};
 use super::{Broken, MAX_ALIASES, RESUMABLE, Review, SILENCE};
-use crate::command::NEEDS_UPGRADE;
 use crate::core::Input;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
@@ -168,9 +167,6 @@ impl Hub {
         }
         connection.heard_at = context.now;
         match (packet, &mut connection.edge) {
-            (Packet::Hello { .. }, None) if !context.core.mesh().all_speak_13() => {
-                context.write(client, &Packet::Refused(NEEDS_UPGRADE.into()));
-            }
             (Packet::Hello { name, version, .. }, None)
                 if name.len().max(version.len()) <= MAX_NAME_BYTES =>
             {
@@ -186,8 +182,6 @@ impl Hub {
                 });
                 connection.welcome(context, client, &self.rules);
             }
-            // It follows a hello that was refused.
-            (Packet::Ping(..), None) => {}
             (Packet::Ping(sent, backlog), Some(edge)) => {
                 edge.backlog = backlog.unwrap_or(edge.backlog);
                 self.roster.note(edge.clone(), context.now);

@@ -25,9 +25,6 @@ pub(super) struct Members(BTreeMap<Instance, VecDeque<Notice>>);
 
 impl Members {
     pub(super) fn send(&mut self, core: &mut Core, to: Instance, mut notice: Notice) {
-        if core.mesh().is_before_13(to) {
-            return;
-        }
         let waiting = self.0.entry(to).or_default();
         match &mut notice {
             Notice::Fact(new) => {
@@ -76,13 +73,10 @@ impl Members {
         self.0.get_mut(&peer)?.pop_front()
     }
 
-    /// Forgets the members that have gone, and wakes the links whose version was unknown.
-    pub(super) fn handle_tick(&mut self, core: &mut Core) {
+    /// Forgets the members that have gone.
+    pub(super) fn handle_tick(&mut self, core: &Core) {
         self.0.retain(|peer, waiting| {
             !waiting.is_empty() && (core.mesh().is_live(*peer) || core.router().has_member(*peer))
         });
-        core.context
-            .outputs
-            .extend(self.0.keys().copied().map(Output::Link));
     }
 }

@@ -140,7 +140,7 @@ impl Candidacy {
         let mut replaced = self.replaced.clone();
         if holds && !self.holds {
             self.trying_since = now;
-            replaced.extend(holders.iter().filter(|it| mesh.speaks_13(**it)));
+            replaced.extend(&holders);
         }
         replaced.retain(|it| holders.contains(it));
         self.set_replaced(router, address, replaced);
@@ -223,7 +223,6 @@ fn rivals(router: &Router, mesh: &Mesh, address: &str) -> BTreeMap<Instance, u64
     all.filter(|(node, _)| mesh.live().contains(node)).collect()
 }
 
-/// Earlier releases know only the first form, so they also take over from a node that has failed.
 fn candidate(address: &str, place: u64) -> String {
     match place {
         0 => format!("candidate {address}"),

@@ -57,9 +57,8 @@ impl Offers {
     pub(super) fn server_of(&self, router: &Router, mesh: &Mesh, name: &str) -> Option<Instance> {
         let group = group_of(name);
         let own = self.0.get(group).map(|it| (it.rank, mesh.me()));
-        let others = ranks(router, group).filter(|(_, node)| {
-            mesh.is_live(*node) && mesh.speaks_13(*node) && router.has_member(*node)
-        });
+        let others = ranks(router, group)
+            .filter(|(_, node)| mesh.is_live(*node) && router.has_member(*node));
         others.chain(own).min().map(|(_, node)| node)
     }
 

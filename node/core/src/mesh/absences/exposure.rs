@@ -82,8 +82,7 @@ impl Absences {
         let may_lack =
             is_unmerged || own.current == Exposure::Repairing || holdings.has_lost_member;
         let serves_alone = is_alone && mesh.ring.members().any(|it| it == mesh.me);
-        let is_exposed = mesh.all_speak_13()
-            && !(own.is_drained || mesh.stops_on_disk())
+        let is_exposed = !(own.is_drained || mesh.stops_on_disk())
             && (serves_alone
                 || is_unmerged && holdings.is_restoring
                 || may_lack && has_only_copies());

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use super::{Absences, LOST_AFTER, REVIEW_EVERY, wait_for};
 use crate::mesh::{Coverage, DOUBT, Instance, Mesh, Time};
 
-/// Older nodes do not confirm their offers. The next piece of a copy arrives within this time, and
-/// repeated offers are further apart.
+/// The next piece of a copy arrives within this time, and repeated offers are further apart.
 const NEXT_PIECE: Time = Time::from_secs(1);
 
 /// A link may never come up, and an owner without memory gets offers again and again.

@@ -290,9 +290,7 @@ impl Subscriptions {
             return;
         }
         let mut level = self.interest.version();
-        // An older node could not count what the subscribers miss if it is only cut off.
-        let counts =
-            |it: &&Peer| it.state().is_awaited() || context.mesh.is_before_13(it.instance());
+        let counts = |it: &&Peer| it.state().is_awaited();
         for peer in context.peers.members().filter(counts) {
             match peer.traffic.answers.acked() {
                 Some(acked) => level = level.min(acked),

@@ -228,7 +228,7 @@ fn announce_merged(context: &mut Context) {
     let merged = std::mem::take(&mut context.refresh.merged);
     context.refresh.doubt(merged.iter());
     for peer in context.peers.members_mut() {
-        if peer.traffic.due.queue_merged(&merged) && context.mesh.speaks_12(peer.instance()) {
+        if peer.traffic.due.queue_merged(&merged) {
             context.outputs.push_back(Output::Link(peer.instance()));
         }
     }
@@ -239,7 +239,7 @@ fn announce_merged(context: &mut Context) {
 /// It must be reading, and have read the last ones. So a subscriber that has stopped costs nothing,
 /// and one that stays slow gets its values at its own pace.
 fn choose(context: &mut Context, id: ClientId) -> bool {
-    let must_wait = context.clients.stands_by(id) || !context.mesh.all_speak_12();
+    let must_wait = context.clients.stands_by(id);
     let Some(client) = context.clients.get_mut(id) else {
         return false;
     };
@@ -268,8 +268,7 @@ fn ask(context: &mut Context) {
     waiting.for_each(|it| wanted.extend(it.partitions.iter()));
     let open = refresh.requests.values();
     open.for_each(|it| wanted.extend(it.partitions.iter()));
-    // Older owners send no deletions, and their values can go back.
-    if wanted.is_empty() || !context.has_joined || !context.mesh.all_speak_12() {
+    if wanted.is_empty() || !context.has_joined {
         return;
     }
     let mut owners: BTreeMap<Instance, PartitionSet> = BTreeMap::new();

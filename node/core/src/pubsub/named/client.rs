@@ -262,9 +262,7 @@ impl NamedClient {
             return true;
         };
         let progress = context.clients.progress(self.client);
-        // Older nodes do not report that they are about to stop.
-        let stays = context.mesh.speaks_12(node)
-            && progress.is_some_and(|it| !it.was_leaving(self.claim.term));
+        let stays = progress.is_some_and(|it| !it.was_leaving(self.claim.term));
         let is_new = self.is_younger && context.now.saturating_sub(self.since) < FORMER;
         stays && (is_new || is_reachable(context, node))
     }

@@ -243,7 +243,6 @@ impl InFlight {
             self.handle_reached(context, origin, record);
         } else if let Some(peer) = context.peers.by_instance_mut(origin)
             && peer.is_member()
-            && context.mesh.speaks_13(origin)
         {
             peer.traffic.due.queue_reached(record);
             context.outputs.push_back(Output::Link(origin));

@@ -11,8 +11,6 @@ pub(crate) struct Orders {
     rules: Vec<TopicRule>,
     /// Prefix → position in `rules`.
     index: PrefixIndex,
-    /// Whether all nodes support kept messages.
-    pub(crate) keeps: bool,
 }
 
 impl Orders {
@@ -40,11 +38,10 @@ impl Orders {
     /// Whether some topics with this prefix can have kept messages.
     pub(crate) fn may_keep(&self, prefix: &[u8]) -> bool {
         let mut keeping = self.rules.iter().filter(|rule| rule.keep > 0);
-        self.keeps
-            && keeping.any(|rule| {
-                let rule = rule.prefix.as_bytes();
-                rule.starts_with(prefix) || prefix.starts_with(rule)
-            })
+        keeping.any(|rule| {
+            let rule = rule.prefix.as_bytes();
+            rule.starts_with(prefix) || prefix.starts_with(rule)
+        })
     }
 }
 
@@ -61,7 +58,6 @@ mod tests {
         let mut orders = Orders::default();
         assert_eq!(orders.rule_of(b"a"), None);
         orders.set_rules(&[rule("a.b.", 1), rule("a.", 0), rule("", 2)]);
-        orders.keeps = true;
         let topics: [(&[u8], u32); 4] = [(b"a.b.c", 1), (b"a.c", 0), (b"a", 2), (b"", 2)];
         for (topic, expected) in topics {
             let keep = orders.rule_of(topic).map(|rule| rule.keep);
@@ -76,8 +72,6 @@ mod tests {
             keep: 1,
             ..TopicRule::new("a.b")
         }]);
-        assert!(!orders.may_keep(b""), "not all nodes support it");
-        orders.keeps = true;
         for (prefix, expected) in [(&b""[..], true), (b"a.b.c", true), (b"a.c", false)] {
             assert_eq!(orders.may_keep(prefix), expected);
         }

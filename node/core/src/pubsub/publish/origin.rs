@@ -323,11 +323,10 @@ impl Origin {
     /// The partition of a topic with one order for all publishers, with the mark [`KEPT`] if it has
     /// kept messages; otherwise [`DIRECT`].
     pub(crate) fn stream_of(context: &mut Context, topic: &[u8]) -> u16 {
-        let keeps = context.orders.keeps;
         let Some(rule) = context.orders.rule_of(topic) else {
             return DIRECT;
         };
-        match (keeps && rule.keep > 0, rule.order) {
+        match (rule.keep > 0, rule.order) {
             (true, _) => context.partitions.of_topic(topic) | KEPT,
             (false, TopicOrder::Topic) => context.partitions.of_topic(topic),
             (false, TopicOrder::Publisher) => DIRECT,
@@ -390,7 +389,7 @@ impl Origin {
         let Buffered { header, chunk, .. } = record;
         let (me, in_flight) = (context.me, &mut self.in_flight);
         let is_value = is_kept(header.partition);
-        let stamp = is_stamped(context, header, target).then_some(stamp);
+        let stamp = is_kept(header.partition).then_some(stamp);
         if target == me && is_value {
             let (origin, body) = (me, chunk.slice(record.range).into());
             let keep = Inner::Keep(
@@ -442,7 +441,7 @@ impl Origin {
     ) {
         while let Some((target, record)) = self.in_flight.next_due() {
             let mut header = record.header;
-            if record.acked_on.is_some() && is_stamped(context, header, target) {
+            if record.acked_on.is_some() && is_kept(header.partition) {
                 header.publisher |= RESENT;
             }
             let whole = Buffered::whole(context.me, header, &record.body);
@@ -455,9 +454,4 @@ impl Origin {
     pub(crate) fn ordered_records(&self) -> u64 {
         self.ordered.records + self.accumulated_messages
     }
-}
-
-/// Older owners stamp on arrival, so their values would seem to be the later ones.
-fn is_stamped(context: &Context, header: Header, owner: Instance) -> bool {
-    is_kept(header.partition) && context.mesh.all_speak_13() && context.mesh.speaks_13(owner)
 }

@@ -4,11 +4,7 @@
 //! other. So the draining node asks for a confirmation that follows those messages.
 
 use super::outgoing::{Outgoing, Tail};
-use crate::mesh::Time;
 use crate::wire::pubsub::Message;
-
-/// Older nodes send no confirmation. Their last messages get this long after their ack.
-pub(super) const LINGER: Time = Time::from_millis(100);
 
 /// The barriers between this node and a peer, by the version of the subscriptions.
 ///

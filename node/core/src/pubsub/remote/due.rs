@@ -134,12 +134,8 @@ impl Due {
         (count > 0).then(|| self.done.drain(..count).collect())
     }
 
-    /// The merged partitions. They wait while the peer would not understand them.
-    pub(super) fn take_merged(
-        &mut self,
-        is_understood: impl FnOnce() -> bool,
-    ) -> Option<PartitionSet> {
-        (!self.merged.is_empty() && is_understood()).then(|| std::mem::take(&mut self.merged))
+    pub(super) fn take_merged(&mut self) -> Option<PartitionSet> {
+        (!self.merged.is_empty()).then(|| std::mem::take(&mut self.merged))
     }
 
     pub(super) fn take_overfull(&mut self) -> bool {

@@ -123,7 +123,6 @@ pub(crate) struct Answers {
     /// The version of this node's greeting that it last answered.
     answered: Option<u64>,
     acked: Option<u64>,
-    acked_at: Time,
     has_joined: bool,
     is_missing: bool,
 }
@@ -134,17 +133,12 @@ impl Answers {
         self.acked
     }
 
-    pub(super) fn acked_at(&self) -> Time {
-        self.acked_at
-    }
-
     /// Whether this node has joined without the peer's subscriptions, and still lacks them.
     pub(crate) fn is_missing(&self) -> bool {
         self.is_missing
     }
 
-    pub(crate) fn handle_acked(&mut self, version: u64, now: Time) {
-        self.acked_at = now;
+    pub(crate) fn handle_acked(&mut self, version: u64) {
         self.acked = self.acked.max(Some(version));
     }
 

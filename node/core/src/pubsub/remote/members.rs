@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use zmesh_gossip::Member;
 
 use super::Traffic;
 use super::absences::published;
@@ -22,7 +23,7 @@ use crate::pubsub::interest::subscriptions::Subscriptions;
 use crate::pubsub::publish::in_flight::InFlight;
 use crate::pubsub::subscribers::blocked::Blocked;
 use crate::wire::pubsub::{KnownMember, Message};
-use crate::wire::{BadMessage, Trailing};
+use crate::wire::{BadMessage, OLDEST, PROTOCOL, Trailing};
 
 /// The time that a [`Message::Missed`] is assumed to take, so that the count is not too low.
 const TRANSIT: Time = Time::from_millis(500);
@@ -269,7 +270,7 @@ impl Members {
             let message = Message::Interest { version, changes };
             return Some((message, OnAck::Interest(version)));
         }
-        let (acked, mesh) = (peer.traffic.answers.acked(), &context.mesh);
+        let acked = peer.traffic.answers.acked();
         let message = if let Some((version, digest)) = due.take_answer() {
             Message::Answer {
                 version,
@@ -279,9 +280,7 @@ impl Members {
                     false => context.peers.list_for(instance, context.next_tick),
                 },
             }
-        } else if let Some(since) = context.absences.aware_again(instance, acked)
-            && mesh.speaks_13(instance)
-        {
+        } else if let Some(since) = context.absences.aware_again(instance, acked) {
             context.absences.note_reported(instance);
             let ago_ms = context.now.saturating_sub(since).as_millis() as u64;
             Message::Missed { ago_ms }
@@ -289,8 +288,7 @@ impl Members {
             Message::Reached { records }
         } else if let Some(records) = due.take_done() {
             Message::Done { records }
-        } else if let Some(mut partitions) = due.take_merged(|| mesh.speaks_12(instance)) {
-            partitions.allow_list(mesh.speaks_13(instance));
+        } else if let Some(partitions) = due.take_merged() {
             Message::Merged(partitions)
         } else if due.take_overfull() {
             Message::Overfull
@@ -375,7 +373,10 @@ impl Members {
         for member in members {
             let instance = member.instance;
             let has_left = context.mesh.state_of(instance).standing() == Standing::Left;
-            if has_left || instance == context.me || context.peers.find(instance).is_some() {
+            let is_known = instance == context.me || context.peers.find(instance).is_some();
+            // The previous release can have members that this one cannot link to.
+            let is_refused = |it: Member| !it.supports_any((OLDEST, PROTOCOL));
+            if has_left || is_known || Member::decode(&member.record).is_ok_and(is_refused) {
                 continue;
             }
             let slot = self.meet(context, in_flight, instance);

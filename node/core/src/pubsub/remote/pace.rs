@@ -10,7 +10,7 @@ use crate::wire::pubsub::{Message, Pace, Policy};
 /// Invariant: the first message after [`Told::repeat`] includes the policies.
 #[derive(Debug, Default)]
 pub(crate) struct Told {
-    /// `None` if the peer is older, or has not sent it yet.
+    /// `None` if the peer has not sent it yet.
     theirs: Option<Pace>,
     policies: Vec<Rc<Policy>>,
     /// The last state that was sent, and the pending one.

@@ -165,8 +165,7 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
     }
     for peer in context.peers.iter_mut() {
         let (instance, told) = (peer.instance(), &mut peer.traffic.told);
-        if context.mesh.speaks_12(instance)
-            && let Some(pace) = context.slow_links.pace(told.has_slow_link())
+        if let Some(pace) = context.slow_links.pace(told.has_slow_link())
             && told.schedule(pace)
             && peer.is_member()
         {

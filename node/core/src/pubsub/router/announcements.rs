@@ -1,7 +1,7 @@
 //! Short texts that a node shows to all members, for as long as it runs.
 //!
 //! They travel as subscriptions to a reserved prefix. So a node knows those of all members before
-//! it joins, and older nodes take them for subscriptions that match no topic.
+//! it joins.
 
 use super::Router;
 use crate::mesh::{Instance, Time};

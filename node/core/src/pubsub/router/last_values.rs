@@ -4,7 +4,6 @@ use bytes::Bytes;
 
 use super::Router;
 use crate::mesh::{Instance, Time};
-use crate::pubsub::last_values::refresh;
 use crate::pubsub::publish::buffered::Buffered;
 use crate::pubsub::publish::flight::Source;
 use crate::wire::Header;
@@ -17,13 +16,6 @@ impl Router {
     /// Sets the stamp of a value at the monotonic time zero.
     pub(crate) fn set_clock_start(&mut self, stamp: u64) {
         self.origin.in_flight.set_clock_start(stamp);
-    }
-
-    /// Whether all other nodes support kept messages. Otherwise, no messages are kept.
-    pub fn handle_keeping(&mut self, is_supported: bool) {
-        if self.context.orders.keeps != is_supported {
-            refresh::change_rules(&mut self.context, |it| it.orders.keeps = is_supported);
-        }
     }
 
     /// Sets the memory for the values that this node's subscribers have.
@@ -44,7 +36,7 @@ impl Router {
         origin: Instance,
         header: Header,
         body: &Bytes,
-        stamp: Option<u64>,
+        stamp: u64,
         now: Time,
     ) {
         let (owner, receiver) = (&mut self.owner, &mut self.receiver);
@@ -54,7 +46,7 @@ impl Router {
         let partition = header.partition;
         let source = Source::Stream { origin, partition };
         let record = Buffered {
-            stamp,
+            stamp: Some(stamp),
             ..Buffered::whole(origin, header, body)
         };
         let served = owner.serve(context, receiver, in_flight, source, record);

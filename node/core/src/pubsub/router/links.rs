@@ -122,7 +122,7 @@ impl Router {
         let (state, now) = (self.context.peers.get_mut(slot), self.context.now);
         let next = next.or_else(|| state.traffic.outgoing.take(now));
         let (message, on_ack) = next.or_else(|| {
-            let asks = self.context.clients.is_withdrawn() && self.context.mesh.speaks_13(peer);
+            let asks = self.context.clients.is_withdrawn();
             let version = asks.then(|| self.subscriptions.interest().version())?;
             Some((state.traffic.barrier.take_request(version)?, OnAck::Other))
         })?;
@@ -156,7 +156,7 @@ impl Router {
                 OnAck::Other => {}
                 OnAck::Interest(version) => {
                     if let Some(peer) = context.peers.by_instance_mut(from) {
-                        peer.traffic.answers.handle_acked(version, now);
+                        peer.traffic.answers.handle_acked(version);
                     }
                     if context.absences.aware_again(from, Some(version)).is_some() {
                         context.outputs.push_back(Output::Link(from));

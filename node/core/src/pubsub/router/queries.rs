@@ -195,11 +195,10 @@ impl Router {
 
     /// Whether this node has removed its subscriptions, and has received and acked the last
     /// messages for them from every living, linked member.
-    pub fn is_withdrawn(&self, now: Time) -> bool {
+    pub fn is_withdrawn(&self) -> bool {
         let (context, version) = (&self.context, self.subscriptions.interest().version());
         let mut linked = context.peers.awaited().filter(|it| it.is_linked());
-        context.clients.is_withdrawn()
-            && linked.all(|it| it.is_flushed(version, &context.mesh, now))
+        context.clients.is_withdrawn() && linked.all(|it| it.is_flushed(version))
     }
 
     /// The epoch of a peer's session, and the number of its last message that was accepted.

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use bytes::Bytes;
 
 use crate::mesh::{Instance, Mesh};
-use crate::queues::older;
 use crate::wire::queues::{Message, TaskId};
 
 /// This many waiting messages show that a link is overloaded or down.
@@ -16,7 +15,7 @@ pub(in crate::queues) type Acks = BTreeMap<(Instance, Bytes), u64>;
 
 /// What waits to be sent.
 ///
-/// **Invariant:** the messages for a node keep their order, and are in a form that it understands.
+/// **Invariant:** the messages for a node keep their order.
 /// At most one ack of each kind waits for each node and queue.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Outbox {
@@ -33,19 +32,12 @@ pub(in crate::queues) struct Outbox {
 }
 
 impl Outbox {
-    pub(super) fn push(&mut self, mesh: &Mesh, to: Instance, message: Message) {
+    pub(super) fn push(&mut self, to: Instance, message: Message) {
         let waiting = self.messages.entry(to).or_default();
         if waiting.len() >= LONG_BACKLOG {
             self.far_back.extend(given(&message).map(|id| (id, to)));
         }
-        if mesh.speaks_13(to) {
-            waiting.push_back(message);
-        } else if let Some(message) = older::before_13(message) {
-            match mesh.speaks_12(to) {
-                true => waiting.push_back(message),
-                false => waiting.extend(older::downgrade(message)),
-            }
-        }
+        waiting.push_back(message);
     }
 
     pub(super) fn ack_committed(&mut self, key: (Instance, Bytes), number: u64) {
@@ -111,7 +103,7 @@ impl Outbox {
     /// only add to its backlog.
     pub(in crate::queues) fn is_handing_off(&self, to: Instance) -> bool {
         let waiting = self.messages.get(&to).into_iter().flatten();
-        let is_piece = |it: &Message| matches!(it, Message::Handoff { .. } | Message::Move { .. });
+        let is_piece = |it: &Message| matches!(it, Message::Handoff { .. });
         // A longer backlog is not searched, because each queue asks several times a second.
         (0..)
             .zip(waiting)

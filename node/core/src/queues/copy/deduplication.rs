@@ -51,8 +51,6 @@ pub(in crate::queues) struct Deduplication {
 #[derive(Debug, Default)]
 struct Tasks {
     tasks: SmallVec<[TaskId; 1]>,
-    /// See [`MessageId::is_closed`].
-    is_closed: bool,
     created: Time,
 }
 
@@ -108,15 +106,11 @@ impl Deduplication {
             .is_some_and(|it| it.created > self.expired)
     }
 
-    pub(super) fn is_closed(&self, key: u128) -> bool {
-        self.ids.get(&key).is_some_and(|it| it.is_closed)
-    }
-
     /// Adds an id, or more tasks of a known one. Moving does not make an id younger.
     pub(in crate::queues) fn merge(&mut self, other: &MessageId, now: Time) {
         let created = now + PAST - Time::from_millis(other.age_ms.into());
         let is_old = |created: Time| created + REMEMBERED <= now + PAST;
-        // Ages end at these limits, in older nodes and in this one.
+        // Ages end at these limits.
         let is_unknown = [REMEMBERED, PAST].contains(&(now + PAST - created));
         if is_old(created) && now >= self.held_until || is_unknown {
             return;
@@ -138,7 +132,6 @@ impl Deduplication {
                 ..Tasks::default()
             }
         });
-        id.is_closed |= other.is_closed;
         for task in &other.tasks {
             if id.tasks.len() < MAX_TASKS
                 && let Entry::Vacant(entry) =
@@ -156,7 +149,7 @@ impl Deduplication {
         self.ids.get(&key).map(|it| MessageId {
             key,
             age_ms: age_ms(it.created, now),
-            is_closed: it.is_closed,
+            is_closed: false,
             tasks: it.tasks.to_vec(),
         })
     }

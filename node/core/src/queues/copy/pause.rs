@@ -1,7 +1,7 @@
 //! Whether an operator has paused a queue.
 //!
 //! The last command travels among the finished ids, so it reaches every replica, disk and next
-//! owner before the tasks do. Its origin is one that no task has, so older nodes take no harm.
+//! owner before the tasks do. Its origin is one that no task has.
 
 use crate::mesh::Time;
 use crate::wire::queues::FinishedIds;

@@ -113,7 +113,8 @@ impl Journal {
                 changed.note_tasks(tasks.iter().copied());
             }
             Change::Attempt { id, .. } => changed.note_tasks([*id]),
-            Change::Reset | Change::Seen(_) | Change::Forget | Change::Add(_) => {}
+            Change::Reset | Change::Seen(_) | Change::Forget => {}
+            Change::Add(retired) => match *retired {},
         }
     }
 

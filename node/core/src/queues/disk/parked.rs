@@ -99,7 +99,7 @@ impl Parked {
         has_node_gone: bool,
     ) -> BTreeMap<Bytes, QueueCopy> {
         self.parking.handle_mesh(mesh);
-        let is_due = || mesh.all_speak_12() && (has_node_gone || !self.is_needed(mesh));
+        let is_due = || has_node_gone || !self.is_needed(mesh);
         match !self.is_empty() && is_due() {
             true => std::mem::take(&mut self.queues),
             false => BTreeMap::new(),

@@ -118,7 +118,7 @@ pub(super) fn message_id_row(id: MessageId, clocks: Clocks) -> MessageIdRow {
     MessageIdRow {
         key: id.key,
         at: clocks.elapsed.saturating_sub(id.age_ms.into()),
-        is_closed: id.is_closed,
+        is_closed: false,
         tasks: id.tasks.iter().map(|it| (it.origin, it.number)).collect(),
     }
 }
@@ -128,7 +128,7 @@ fn message_id(row: MessageIdRow, clocks: Clocks) -> MessageId {
     MessageId {
         key: row.key,
         age_ms: u32::try_from(clocks.elapsed.saturating_sub(row.at)).unwrap_or(u32::MAX),
-        is_closed: row.is_closed,
+        is_closed: false,
         tasks: Vec::from_iter(tasks.map(|(origin, number)| TaskId { origin, number })),
     }
 }

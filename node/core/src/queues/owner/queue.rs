@@ -320,7 +320,7 @@ impl OwnedQueue {
     pub(super) fn handle_moved(&mut self, context: &mut Context, from: Instance, seq: u64) -> bool {
         let was_awaited = self.handoff.handle_ack(context, &mut self.copy, from, seq);
         if was_awaited {
-            self.arrival.abandon(context);
+            self.arrival.abandon();
             self.hand_off(context);
         }
         was_awaited

@@ -4,8 +4,6 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 
-use crate::mesh::Mesh;
-
 /// For how many queues without uncommitted tasks the last number is remembered.
 const MAX_IDLE_QUEUES: usize = 100_000;
 
@@ -26,11 +24,7 @@ pub(super) struct Numbers {
 impl Numbers {
     /// The number of a new task, and its `previous` one. `newest` is that of the last uncommitted
     /// task in its queue.
-    pub(super) fn next(&mut self, mesh: &Mesh, queue: &Bytes, newest: Option<u64>) -> (u64, u64) {
-        if !mesh.all_speak_12() {
-            // An older owner can move a task to another queue of its group, with the same number.
-            self.floor = self.last + 1;
-        }
+    pub(super) fn next(&mut self, queue: &Bytes, newest: Option<u64>) -> (u64, u64) {
         self.last += 1;
         let previous = newest.or_else(|| self.idle.remove(queue)).unwrap_or(0);
         (self.last, previous.max(self.floor).min(self.last - 1))

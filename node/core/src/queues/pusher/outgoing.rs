@@ -195,10 +195,9 @@ impl Outgoing {
 
     /// Sends as many tasks to the owner as may be in flight.
     pub(super) fn send(&mut self, context: &mut Context, queue: &Bytes) {
-        let knows_edges = !context.mesh.is_before_13(self.owner);
         loop {
             let first = self.sent;
-            let tasks = self.next_batch(knows_edges);
+            let tasks = self.next_batch();
             let Some(last) = tasks.last().map(|it| it.task.number) else {
                 return;
             };
@@ -206,7 +205,7 @@ impl Outgoing {
                 queue: queue.clone(),
                 after: std::mem::replace(&mut self.last, last),
                 tasks,
-                acked: self.acked_from(first, knows_edges, context.now),
+                acked: self.acked_from(first, context.now),
             };
             context.send(self.owner, message);
         }
@@ -221,7 +220,7 @@ impl Outgoing {
     }
 
     /// The next tasks that may be in flight, as many as fit into one message.
-    fn next_batch(&mut self, knows_edges: bool) -> Vec<NewEntry> {
+    fn next_batch(&mut self) -> Vec<NewEntry> {
         let (mut tasks, mut bytes) = (Vec::new(), 0);
         while self.sent < WINDOW_TASKS
             && self.sent_bytes < WINDOW_BYTES
@@ -232,7 +231,7 @@ impl Outgoing {
             self.sent += 1;
             self.sent_bytes += push.task.body.len();
             bytes += push.task.body.len();
-            let previous = push.previous_at_edge().filter(|_| knows_edges);
+            let previous = push.previous_at_edge();
             let (previous, task) = (previous.unwrap_or(push.previous), push.task.clone());
             tasks.push(NewEntry { previous, task });
         }
@@ -240,17 +239,14 @@ impl Outgoing {
     }
 
     /// The acked pushes among the sent tasks from this position on.
-    fn acked_from(&self, first: usize, knows_edges: bool, now: Time) -> Trailing<AckedTask> {
+    fn acked_from(&self, first: usize, now: Time) -> Trailing<AckedTask> {
         let sent = self.tasks.range(first..self.sent);
         let acked = sent.filter_map(|push| match &push.source {
             Source::Acked(_, acked) => Some(AckedTask {
                 number: push.task.number,
                 key: acked.key,
                 delay_ms: millis_until(acked.due_at, now)
-                    | acked
-                        .previous
-                        .filter(|_| knows_edges)
-                        .map_or(0, |_| AckedTask::OF_EDGE),
+                    | acked.previous.map_or(0, |_| AckedTask::OF_EDGE),
             }),
             _ => None,
         });

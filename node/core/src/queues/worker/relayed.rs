@@ -7,7 +7,6 @@ use foldhash::HashSet;
 
 use crate::mesh::{ClientId, Instance};
 use crate::queues::context::Context;
-use crate::queues::older;
 use crate::wire::queues::{Job, Message, Outcome, Relayed, ReportedTask, TaskId};
 use crate::workers::relay::{Recent, Reporter};
 
@@ -76,22 +75,16 @@ impl Relay {
         }
     }
 
-    pub(super) fn take_message(&mut self, context: &Context, to: Instance) -> Option<Message> {
+    pub(super) fn take_message(&mut self, to: Instance) -> Option<Message> {
         let (at, scope) = ((Instance(0), ClientId(0)), None);
         let first = (to, Reporter { at, scope }, None);
         let (key, _) = self.waiting.range(first..).next()?;
         let key = (key.0 == to).then(|| key.clone())?;
-        let mut tasks = self.waiting.remove(&key)?;
+        let tasks = self.waiting.remove(&key)?;
         self.count -= tasks.len();
-        if !context.mesh.speaks_13(to) {
-            tasks.iter_mut().for_each(|it| older::drop_delay(&mut it.1));
-        }
-        if !context.mesh.speaks_12(to) {
-            tasks.retain(|(_, outcome)| !outcome.needs_jobs());
-        }
         let (_, by, worker) = key;
         let at = by.at;
-        let relayed = match by.scope_for(&context.mesh, to) {
+        let relayed = match by.scope {
             None => Relayed::Ended { at, worker, tasks },
             Some(scope) => Relayed::EndedWithin {
                 scope,

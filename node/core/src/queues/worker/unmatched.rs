@@ -55,7 +55,7 @@ impl Unmatched {
             // An owner's answer would not say which of two outcomes it is about.
             Some(known) if known.outcome != Outcome::Working => return,
             Some(known) if outcome == Outcome::Working => return known.until = now + CLAIM_TIME,
-            None if is_full || !context.mesh.all_speak_12() => return,
+            None if is_full => return,
             _ => {}
         }
         let report = Report {

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::last_frame;
 
 use super::{Ask, Asks, Outcome};
-use crate::command::NEEDS_UPGRADE;
 use crate::memory::compact;
 use crate::mesh::{ClientId, Instance};
 use crate::services::context::Context;
@@ -30,13 +29,6 @@ pub(super) struct Survey {
 impl Asks {
     /// Asks all nodes for the workers of an open request's service.
     pub(super) fn begin_survey(&mut self, context: &mut Context, number: u64, body: &Bytes) {
-        if !context.mesh.all_speak_12() {
-            return self.end(
-                context,
-                number,
-                Err((Code::BadRequest, NEEDS_UPGRADE.into())),
-            );
-        }
         if self.retry_bytes > 0 && self.retry_bytes + body.len() > context.limits.bytes {
             let text = "this node has too many bytes of open requests: ask later".into();
             return self.end(context, number, Err((Code::Busy, text)));

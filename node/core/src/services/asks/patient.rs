@@ -32,8 +32,6 @@ pub(super) struct Parked {
     pub(super) next_tick: Option<Time>,
     /// The bytes of all patient requests, also of those that were sent.
     pub(super) bytes: usize,
-    /// When a node has last gone in a mesh with earlier releases.
-    pub(super) gone_at: Option<Time>,
 }
 
 /// The parked requests of one service.
@@ -68,9 +66,9 @@ impl Patient {
         }
     }
 
-    /// It is sent. Nodes of earlier releases run requests without a claim.
-    pub(super) fn note_sent(&mut self, context: &Context) {
-        (self.is_passed_on, self.may_have_run) = (false, !context.mesh.all_speak_13());
+    /// It is sent.
+    pub(super) fn note_sent(&mut self) {
+        (self.is_passed_on, self.may_have_run) = (false, false);
     }
 }
 
@@ -199,15 +197,6 @@ impl Asks {
         // A death is known a little before the new ring.
         if !context.mesh.is_live(context.owner_of(service)) {
             return self.park(context, number, false);
-        }
-        let deadline = context.rule(service).deadline;
-        if self
-            .parked
-            .gone_at
-            .is_some_and(|at| context.now < at + deadline)
-        {
-            self.deadlines
-                .push(Reverse((context.now + deadline, number)));
         }
         self.send(number, body);
     }

@@ -148,7 +148,7 @@ impl Asks {
         ask.sent = context.now;
         let caller = ask.reply.caller(ask.client);
         if let Some(patient) = &mut ask.patient {
-            patient.note_sent(context);
+            patient.note_sent();
         }
         match route {
             Route::Owner(owner) => {
@@ -158,15 +158,14 @@ impl Asks {
                     .last_sent
                     .insert((ask.client, ask.service.clone()), number);
                 context.note(id, Step::Asked(owner));
-                let message = Message::Ask {
+                let message = Message::AskBy {
                     id,
-                    passed_on: false,
+                    caller,
                     patience: Patience(ask.until.saturating_sub(context.now)),
                     service: ask.service.clone(),
                     body: body.into(),
                 };
-                let caller = context.mesh.speaks_13(owner).then_some(caller);
-                context.send(owner, message.with_caller(caller));
+                context.send(owner, message);
             }
             Route::Worker(worker) => {
                 (ask.owner, ask.worker) = (Some(me), Some(me));

@@ -97,12 +97,6 @@ impl Asks {
         self.search(context, unsure.into_iter().map(|it| it.number));
     }
 
-    /// A node of an earlier release may get any request that is on its way.
-    pub(in crate::services) fn handle_older_node(&mut self) {
-        let all = self.open.values_mut().filter_map(|it| it.patient.as_mut());
-        all.for_each(|it| it.may_have_run = true);
-    }
-
     /// Nodes have gone, or messages to or from them were lost.
     pub(in crate::services) fn search_after(
         &mut self,
@@ -110,11 +104,6 @@ impl Asks {
         lost: &BTreeSet<Instance>,
     ) {
         let (mesh, hosts) = (&context.mesh, &mut self.searches.hosts);
-        // Earlier releases pass requests on without a notice.
-        let is_untraced = lost.iter().any(|it| !mesh.is_live(*it)) && !mesh.all_speak_13();
-        if is_untraced {
-            self.parked.gone_at = Some(context.now);
-        }
         let open = std::mem::take(&mut self.searches.open).into_values();
         let mut numbers = BTreeSet::from_iter(open.flat_map(|it| it.missing).map(|it| it.number));
         for (number, ask) in &mut self.open {
@@ -122,7 +111,7 @@ impl Asks {
                 let hosts = hosts.get(&ask.service);
                 patient.may_have_run |= hosts.is_some_and(|it| !it.is_disjoint(lost));
                 let mut way = ask.owner.iter().chain(&ask.worker);
-                if is_untraced || patient.is_passed_on || way.any(|it| lost.contains(it)) {
+                if patient.is_passed_on || way.any(|it| lost.contains(it)) {
                     // The notice of this may be among the lost messages.
                     patient.is_passed_on = true;
                     numbers.insert(*number);

@@ -8,13 +8,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{Answer, Workers};
-use crate::command::NEEDS_UPGRADE;
 use crate::mesh::{ClientId, Instance};
 use crate::output::Output;
 use crate::services::Step;
 use crate::services::context::Context;
 use crate::services::reply::Reply;
-use crate::services::verbs::{Sender, Wrong};
+use crate::services::verbs::Sender;
 use crate::settings::{Right, Scope};
 use crate::wire::services::{Code, Message, RequestId};
 
@@ -78,16 +77,6 @@ impl Workers {
     ) {
         let requester = Instance(id.requester);
         let text = String::from_utf8_lossy(reason).into_owned();
-        if context.mesh.is_live(requester) && !context.mesh.speaks_12(requester) {
-            // The requester must not wait for its deadline, and the credit must be free again.
-            context.refuse(client, &Wrong::plain(NEEDS_UPGRADE.into()));
-            return self.finish(
-                context,
-                client,
-                id,
-                Err(format!("its worker has failed it: {text}")),
-            );
-        }
         let Some(scope) = self.scope_or_deny(context, client, id) else {
             return;
         };
@@ -130,8 +119,7 @@ impl Workers {
         if is_last {
             context.note(id, Step::Answered(client));
         }
-        // An older node cannot check the scope.
-        let message = match scope.filter(|_| context.mesh.speaks_12(requester)) {
+        let message = match scope {
             Some(scope) => Message::AnswerWithin {
                 scope,
                 number,

@@ -26,9 +26,7 @@ impl Workers {
     /// Passes a request without a deadline to its worker, as soon as it may run.
     pub(super) fn pass_gate(&mut self, context: &mut Context, work: Work) {
         let key = (Instance(work.request.id.requester), work.service.clone());
-        if context.mesh.is_before_13(key.0) {
-            return self.accept(context, work);
-        } else if !context.mesh.is_live(key.0) {
+        if !context.mesh.is_live(key.0) {
             return self.discard(context, work);
         }
         let gate = self.gates.entry(key.clone()).or_default();

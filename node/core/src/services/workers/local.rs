@@ -153,7 +153,7 @@ impl Service {
         worker: ClientId,
         service: Bytes,
     ) {
-        if self.queue.iter().any(|it| !it.is_pinned) && context.mesh.speaks_13(self.owner) {
+        if self.queue.iter().any(|it| !it.is_pinned) {
             context.send(self.owner, Message::Overbooked { service, worker });
         }
     }

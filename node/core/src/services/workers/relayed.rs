@@ -152,7 +152,7 @@ impl Pattern for Workers {
         requests: Vec<RequestId>,
     ) {
         let at = by.at;
-        let relayed = match by.scope_for(&context.mesh, to) {
+        let relayed = match by.scope.clone() {
             None => Relayed::Answered {
                 at,
                 worker,

@@ -85,7 +85,7 @@ impl Values {
             finished: self.finished_of(partition, now),
             keys,
             forgotten: copy.forgotten,
-            converted: copy.converted,
+            converted: 0,
         }
     }
 
@@ -142,8 +142,7 @@ impl Values {
         let revealed = self.merge_keys(partition, &other.keys, &finished, now);
         let (duplicates, mut is_new) = (revealed.duplicates, revealed.is_new);
         let copy = self.copies.get_or_default(partition);
-        copy.forgotten = copy.forgotten.max(other.forgotten);
-        copy.converted = copy.converted.max(other.converted);
+        copy.forgotten = copy.forgotten.max(other.forgotten).max(other.converted);
         let mut merge = Merge {
             seen: &mut copy.seen,
             finished: &finished,
@@ -153,11 +152,7 @@ impl Values {
             renamed: Vec::new(),
             last_two: Vec::new(),
             keys: &mut self.keys,
-            gaps: Gaps::new(
-                partition,
-                copy.forgotten.max(copy.converted),
-                &revealed.follows,
-            ),
+            gaps: Gaps::new(partition, copy.forgotten, &revealed.follows),
             partition,
             now,
         };
@@ -195,7 +190,7 @@ impl Values {
         for (origin, numbers, at) in ids {
             is_new |= copy.seen.insert(origin, numbers, at);
         }
-        copy.latest = copy.latest.max(copy.converted).max(copy.forgotten);
+        copy.latest = copy.latest.max(copy.forgotten);
         self.stamps.observe(copy.latest, now);
         copy.merged_at = now;
         self.count_ids(partition, now);
@@ -236,10 +231,9 @@ impl Values {
         revealed
     }
 
-    /// The highest stamp of a partition, and up to which stamp it has passed through older nodes.
-    pub(crate) fn stamps_of(&self, partition: u16) -> (u64, u64) {
-        let copy = self.copies.get(&partition);
-        copy.map_or((0, 0), |it| (it.latest, it.converted))
+    /// The highest stamp of a partition.
+    pub(crate) fn latest_stamp(&self, partition: u16) -> u64 {
+        self.copies.get(&partition).map_or(0, |it| it.latest)
     }
 }
 
@@ -443,7 +437,7 @@ fn without_entries(name: &[u8]) -> TopicEntries {
     }
 }
 
-pub(super) fn finished_of(ranges: &mut [FinishedIds], now: Time) -> Ids {
+fn finished_of(ranges: &mut [FinishedIds], now: Time) -> Ids {
     ranges.sort_unstable_by_key(|it| (it.origin, it.first));
     let mut ids = Ids::default();
     for it in ranges {

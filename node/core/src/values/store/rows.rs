@@ -185,7 +185,7 @@ impl PartitionCopy {
         SeenRow {
             ids,
             forgotten: self.forgotten,
-            converted: self.converted,
+            converted: 0,
         }
     }
 }

@@ -55,7 +55,7 @@ fn record(id: (u64, u64), key: Option<u64>, topic: &str, value: &str) -> Record 
 /// Stores a message with this id, which its owner stamps at this second.
 fn write(values: &mut Values, id: (u64, u64), topic: &str, value: &str, second: u64) {
     let record = record(id, None, topic, value);
-    let (latest, _) = values.stamps_of(record.partition());
+    let latest = values.latest_stamp(record.partition());
     let stamp = nanos(Time::from_secs(second)).max(latest + 1);
     values.store(&record, stamp, NOW);
 }
@@ -370,4 +370,14 @@ fn a_backup_from_a_fast_clock_replaces_only_an_earlier_backup() {
         TOPICS.map(|it| read_at(&mut values, it, NOW)),
         [["2"], ["new"], ["2"]]
     );
+}
+
+#[test]
+fn a_converted_stamp_counts_as_forgotten() {
+    let contents = Contents {
+        converted: 7,
+        ..Contents::default()
+    };
+    let read = export(&merged(1, [contents]));
+    assert_eq!((read.forgotten, read.converted), (7, 0));
 }

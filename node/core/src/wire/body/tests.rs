@@ -5,7 +5,7 @@ use zmesh_zmtp::frames::{FrameLimits, Item, item_at};
 
 use super::*;
 use crate::wire;
-use crate::wire::queues::{Message, Pushed};
+use crate::wire::queues::{Message, NewEntry, Pushed};
 use crate::wire::{Carried, decode, encode_carried};
 
 const LIMITS: FrameLimits = FrameLimits {
@@ -38,10 +38,12 @@ fn push(lengths: &[usize]) -> Message {
         again: false,
         body: Bytes::from(vec![7; *length]).into(),
     };
-    Message::Push {
+    let entry = |task| NewEntry { previous: 0, task };
+    Message::Tasks {
         queue: Bytes::new(),
         after: 0,
-        tasks: lengths.iter().map(task).collect(),
+        tasks: lengths.iter().map(task).map(entry).collect(),
+        acked: Default::default(),
     }
 }
 

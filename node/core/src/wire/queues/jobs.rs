@@ -1,4 +1,4 @@
-//! What later versions add to work queues: ids and delays of tasks, and reports of progress.
+//! Ids and delays of tasks, and reports of progress.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub struct AckedTask {
 }
 
 impl AckedTask {
-    /// Such a task has its key as its id, and its `previous` number belongs to that. Version 13.
+    /// Such a task has its key as its id, and its `previous` number belongs to that.
     pub(crate) const OF_EDGE: u64 = 1 << 63;
 
     pub(crate) fn own_id(self) -> Option<TaskId> {
@@ -129,7 +129,7 @@ pub enum Job {
         /// The tasks.
         tasks: Vec<ReportedTask>,
     },
-    /// Owner → worker's node: asks for the unwritten tasks of a silent worker. Version 13.
+    /// Owner → worker's node: asks for the unwritten tasks of a silent worker.
     Recall {
         /// The queue.
         #[bincode(with_serde)]

@@ -38,8 +38,7 @@ pub struct MessageId {
     pub key: u128,
     /// How long ago the first of these tasks arrived.
     pub age_ms: u32,
-    /// Whether an older node has accepted the message. Such a node does not report which tasks are
-    /// done, so the id accepts no further task.
+    /// Ignored. This release sends `false`.
     pub is_closed: bool,
     /// The tasks. If the sender has one of them, it is the first.
     pub tasks: Vec<TaskId>,

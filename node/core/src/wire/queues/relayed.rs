@@ -74,10 +74,3 @@ pub struct ReportedTask {
     /// The mark that follows the id.
     pub mark: u8,
 }
-
-impl Outcome {
-    /// Whether only nodes from version 12 on understand it.
-    pub(crate) fn needs_jobs(&self) -> bool {
-        matches!(self, Self::Rejected(_) | Self::Working)
-    }
-}

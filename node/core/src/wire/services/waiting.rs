@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::RequestId;
 use crate::mesh::Instance;
 
-/// A message of version 13. The wire format numbers the variants in this order.
+/// A message about such requests. The wire format numbers the variants in this order.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Waiting {
     /// Worker's node → requester's node: ROUTER sockets have not answered these requests.

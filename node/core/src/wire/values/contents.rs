@@ -17,7 +17,7 @@ pub struct Contents {
     pub keys: Vec<Key>,
     /// Finished ids and deletions up to this stamp may be forgotten.
     pub forgotten: u64,
-    /// Up to this stamp, the values have passed through an older node, which records no deletions.
+    /// Counts as `forgotten`. This release sends 0.
     pub converted: u64,
 }
 

@@ -4,10 +4,10 @@ use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::pubsub::{DropReason, Left};
 
-use super::{ALL, BAD, FAULTS, KINDS, TOPICS, WRITER, World};
+use super::{BAD, FAULTS, KINDS, TOPICS, WRITER, World};
 
 fn is_withdrawn(world: &mut World) -> bool {
-    world.mesh.at(1, |it, now| it.router().is_withdrawn(now))
+    world.mesh.at(1, |it, _| it.router().is_withdrawn())
 }
 
 #[test]
@@ -64,16 +64,10 @@ fn the_barrier_waits_for_the_last_messages_and_their_acks() {
 }
 
 #[test]
-fn only_an_older_node_needs_time_instead_of_the_barrier() {
-    for protocol in [12, 13] {
-        let mut world = World::new();
-        world.protocol = protocol;
-        world.view(&ALL, &ALL);
-        world.subscribe(1, "P.");
-        world.mesh.input(1, Input::Withdrawal);
-        world.mesh.carry_all();
-        assert_eq!(is_withdrawn(&mut world), protocol == 13);
-        world.pass(100);
-        assert!(is_withdrawn(&mut world));
-    }
+fn the_barrier_needs_no_time() {
+    let mut world = World::new();
+    world.subscribe(1, "P.");
+    world.mesh.input(1, Input::Withdrawal);
+    world.mesh.carry_all();
+    assert!(is_withdrawn(&mut world));
 }

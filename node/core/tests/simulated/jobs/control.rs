@@ -1,12 +1,10 @@
 //! Delays between attempts, time limits, tasks in flight, and paused queues.
 
-use zmesh_core::core::Input;
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::queues::Operation;
 use zmesh_core::settings::JobRule;
 
 use super::{At, Jobs, NONE, QUEUE};
-use crate::support::topology;
 
 /// The ways in which a queue keeps or changes its owner.
 const CHANGES: [fn(&mut Jobs); 3] = [|_| {}, |it| it.kill(it.owner), Jobs::move_queue];
@@ -96,17 +94,6 @@ fn a_worker_chooses_the_delay_over_any_connection_and_while_the_queue_moves() {
         jobs.mesh.carry_all();
         assert_eq!(jobs.next_after(worker, 50), id + ".1");
     }
-}
-
-#[test]
-fn an_older_owner_gets_a_failure_without_the_delay() {
-    let mut jobs = Jobs::new();
-    let (worker, id) = jobs.begin_job("1");
-    let mut topology = topology(jobs.third, &jobs.mesh.ids(), &jobs.mesh.ids());
-    topology.peers.iter_mut().for_each(|it| it.protocol = 12);
-    jobs.mesh.input(jobs.third, Input::Topology(topology));
-    jobs.send(worker, &["$zmesh.retry", &id, "50000", "busy"]);
-    jobs.next_after(worker, 1);
 }
 
 #[test]

@@ -249,17 +249,6 @@ fn reports_count_over_any_connection_of_a_socket() {
 }
 
 #[test]
-fn beside_older_nodes_the_new_reports_get_an_error() {
-    let mut jobs = Jobs::new();
-    let (worker, id) = jobs.start_job(jobs.third);
-    jobs.meet_older_nodes(worker.0);
-    jobs.write(worker, &["$zmesh.working", &id]);
-    jobs.write(worker, &["$zmesh.reject", &id, "no"]);
-    let errors = jobs.frames(worker, 2);
-    assert!(errors.len() == 2 && errors.iter().all(|it| it.contains("upgrade")));
-}
-
-#[test]
 fn repeated_acks_do_not_crowd_out_a_claim() {
     let mut jobs = Jobs::new();
     let (worker, id) = jobs.start_job(jobs.third);

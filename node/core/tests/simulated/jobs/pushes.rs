@@ -133,13 +133,7 @@ fn the_answer_has_the_envelope_of_a_req_socket_or_a_proxy() {
 #[test]
 fn a_push_that_is_refused_gets_an_error_with_its_id() {
     let mut jobs = Jobs::new();
-    let (pusher, stranger, mixed, leaving) = (
-        jobs.dealer(1),
-        jobs.stranger(1),
-        jobs.dealer(2),
-        jobs.dealer(3),
-    );
-    jobs.meet_older_nodes(2);
+    let (pusher, stranger, leaving) = (jobs.dealer(1), jobs.stranger(1), jobs.dealer(3));
     jobs.mesh.input(3, Input::Withdrawal);
     let later = |delay| ["$zmesh.push-later", "7", QUEUE, delay, "x"];
     for (at, frames, code, word) in [
@@ -154,7 +148,6 @@ fn a_push_that_is_refused_gets_an_error_with_its_id() {
         (pusher, &later("-1"), "bad_request", "milliseconds"),
         (pusher, &later("31622400001"), "bad_request", "366 days"),
         (stranger, &later("1"), "denied", "push"),
-        (mixed, &later("1"), "bad_request", "upgrade"),
         (leaving, &later("1"), "busy", "stop"),
     ] {
         jobs.write(at, frames);

@@ -131,12 +131,9 @@ fn a_node_that_lists_no_workers_is_reported() {
 }
 
 #[test]
-fn a_request_to_all_is_refused_for_req_sockets_and_beside_older_nodes() {
+fn a_request_to_all_is_refused_for_req_sockets() {
     let mut jobs = Jobs::new();
-    let (req, dealer) = (jobs.open(1, ClientKind::Req), jobs.dealer(1));
+    let req = jobs.open(1, ClientKind::Req);
     jobs.write(req, &[&[""][..], &ASK_ALL].concat());
     assert_eq!(jobs.frames(req, 2), ["bad_request"]);
-    jobs.meet_older_nodes(1);
-    jobs.write(dealer, &ASK_ALL);
-    assert!(jobs.frames(dealer, 2)[0].contains("upgrade"));
 }

@@ -77,12 +77,3 @@ fn kept_size_and_the_rules_of_work_queues_are_compared_without_ports() {
     ];
     assert_eq!(texts(&world, "a"), expected);
 }
-
-#[test]
-fn a_member_that_has_told_no_rules_does_not_differ() {
-    let mut world = World::of(&[("a", &[keep("S.", 1)])]);
-    // It sends nothing to a node that it takes for one of the last release.
-    world.older.extend([1, 2]);
-    world.join("b", &[]);
-    assert_eq!(texts(&world, "a"), [""; 0]);
-}

@@ -80,9 +80,6 @@ fn only_three_of_the_members_with_equal_rules_gossip_them() {
     world.cut_off("new", Time::MAX);
     assert_eq!(world.gossip(), ["a", "b", "c", "e"]);
     assert!(["S.", "T."].iter().all(|it| world.keeping(it) == [true; 6]));
-    world.released.insert(world.process("a"));
-    world.gossip();
-    assert!(world.gossip().contains(&"d"));
 }
 
 #[test]

@@ -40,10 +40,6 @@ pub(super) struct World {
     names: BTreeMap<u64, &'static str>,
     /// The processes that own partitions.
     ring: BTreeSet<u64>,
-    /// The processes that gossip reports with the protocol of the last release.
-    pub(super) older: BTreeSet<u64>,
-    /// The same, for the release that has rules but gossips none.
-    pub(super) released: BTreeSet<u64>,
     /// The processes that have withdrawn because nobody can link to them.
     pub(super) unreachable: BTreeSet<u64>,
     /// The rules in the record of each process.
@@ -61,8 +57,6 @@ impl World {
             mesh,
             names: BTreeMap::new(),
             ring: BTreeSet::new(),
-            older: BTreeSet::new(),
-            released: BTreeSet::new(),
             unreachable: BTreeSet::new(),
             gossiped: BTreeMap::new(),
         };
@@ -176,21 +170,10 @@ impl World {
             view.record = self.record(*node);
             for peer in &mut view.peers {
                 peer.record = self.record(peer.instance.0);
-                peer.protocol = self.protocol(peer.instance.0);
             }
             let ended = self.names.keys().filter(|it| !running.contains(it));
             view.dead = ended.map(|it| Instance(*it)).collect();
             self.mesh.input(*node, Input::Topology(view));
-        }
-    }
-
-    fn protocol(&self, node: u64) -> u16 {
-        if self.older.contains(&node) {
-            9
-        } else if self.released.contains(&node) {
-            12
-        } else {
-            PROTOCOL
         }
     }
 
@@ -213,7 +196,7 @@ impl World {
             leaving: false,
             accusers: BTreeSet::new(),
             age: Time::ZERO,
-            versions: (8, self.protocol(node)),
+            versions: (PROTOCOL, PROTOCOL),
             fields: BTreeMap::new(),
         };
         member.set_rules(self.gossiped.get(&node).map_or(&[], |it| it));

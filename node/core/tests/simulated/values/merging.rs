@@ -131,7 +131,7 @@ fn a_record_that_has_lost_a_merge_is_published_again_with_its_first_stamp() {
         // The log that continues knows only one of them.
         send(&mut mesh, owner, ORIGIN, 1000);
         stamps.extend(mesh.outputs.iter().filter_map(|it| match it.1 {
-            Output::Inner(Inner::Publish { stamp, .. }) => stamp,
+            Output::Inner(Inner::Publish { stamp, .. }) => Some(stamp),
             _ => None,
         }));
     }

@@ -2,7 +2,7 @@
 
 use zmesh_core::mesh::{Instance, LinkEvent, Time};
 use zmesh_core::wire::PartitionSet;
-use zmesh_core::wire::values::{Fetch, Message, State};
+use zmesh_core::wire::values::{Contents, Fetch, Message, Part};
 use zmesh_partition::Partition;
 
 use super::{ORIGIN, Owners, SECOND, owners, published_by};
@@ -160,17 +160,17 @@ fn a_claim_is_repeated_less_and_less_often_while_copies_arrive() {
     assert!(claims(&mut mesh) > 0);
     for part in 0..20 {
         mesh.now += Time::from_millis(900);
-        let state = State {
+        let piece = Part {
             partition: 0,
-            begins: part == 0,
-            is_replica: false,
-            topics: Vec::new(),
+            index: part,
+            offer: Some(0),
+            contents: Contents::default(),
             unfinished: Vec::new(),
             end: None,
         };
         let now = mesh.now;
         let kept = mesh.nodes.get_mut(&3).expect("it lives");
-        kept.handle_message(Instance(1), Message::State(state), now);
+        kept.handle_message(Instance(1), Message::Merge(piece), now);
         kept.handle_timeout(now);
         let expected = usize::from([5, 17].contains(&part));
         assert_eq!(claims(&mut mesh), expected, "part {part}");

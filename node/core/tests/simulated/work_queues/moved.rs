@@ -8,7 +8,7 @@ use bytes::Bytes;
 use zmesh_core::mesh::{ClientId, Instance, Ring, Time};
 use zmesh_core::queues::Limits;
 use zmesh_core::wire::queues::{
-    Carried, FailureKind, Message, Pushed, Registration, Standing, TaskId,
+    Carried, Entry, FailureKind, Message, NewEntry, Piece, Pushed, Registration, Standing, TaskId,
 };
 use zmesh_partition::Partition;
 
@@ -39,6 +39,23 @@ fn name(ring: &Ring) -> Bytes {
     owned.next().expect("every second is").into()
 }
 
+/// A whole hand-off.
+fn handoff(queue: &Bytes, tasks: Vec<Carried>) -> Message {
+    let entry = |task: Carried| Entry {
+        previous: task.id.number - 1,
+        task,
+    };
+    Message::Handoff {
+        queue: queue.clone(),
+        seq: 1,
+        last: true,
+        piece: Piece {
+            tasks: tasks.into_iter().map(entry).collect(),
+            ..Piece::default()
+        },
+    }
+}
+
 /// A node that becomes the owner of a queue with two tasks, which are in flight at a worker of the
 /// old owner. The tasks follow with the message.
 fn expecting() -> (Node, Bytes, Message) {
@@ -52,13 +69,7 @@ fn expecting() -> (Node, Bytes, Message) {
         standing: Standing::Given,
         body: message(&[b"body"]).into(),
     };
-    let part = Message::Move {
-        queue: queue.clone(),
-        seq: 1,
-        last: true,
-        seen: vec![(OLD.0, 2)],
-        tasks: vec![carried(1), carried(2)],
-    };
+    let part = handoff(&queue, vec![carried(1), carried(2)]);
     (node, queue, part)
 }
 
@@ -175,26 +186,25 @@ fn new_tasks_wait_for_those_of_the_former_owner() {
         again: false,
         body: message(&[b"later"]).into(),
     };
-    let push = Message::Push {
+    let push = Message::Tasks {
         queue: queue.clone(),
         after: 0,
-        tasks: vec![pushed],
+        tasks: vec![NewEntry {
+            previous: 0,
+            task: pushed,
+        }],
+        acked: Default::default(),
     };
     node.handle_message(REPLICA, push, NOW);
     assert_eq!(commit_all(&mut node, &queue), (1, 0, 0, 0));
     node.handle_timeout(NOW + Duration::from_millis(900));
-    let part = Message::Move {
-        queue: queue.clone(),
-        seq: 1,
-        last: true,
-        seen: vec![(OLD.0, 1)],
-        tasks: vec![Carried {
-            id: task(1),
-            attempt: 0,
-            standing: Standing::Ready,
-            body: message(&[b"earlier"]).into(),
-        }],
+    let earlier = Carried {
+        id: task(1),
+        attempt: 0,
+        standing: Standing::Ready,
+        body: message(&[b"earlier"]).into(),
     };
+    let part = handoff(&queue, vec![earlier]);
     node.handle_message(OLD, part, NOW + Duration::from_secs(1));
     let sent = std::iter::from_fn(|| node.take_message(REPLICA));
     let given = sent.filter_map(|it| match it {
@@ -280,10 +290,11 @@ fn an_outdated_copy_waits_for_the_finished_ids_of_each_former_owner() {
             heard: 0,
         };
         node.handle_message(WORKERS, Message::Registration(registration), NOW);
-        if let Message::Move { tasks, .. } = &mut part {
-            tasks
+        if let Message::Handoff { piece, .. } = &mut part {
+            piece
+                .tasks
                 .iter_mut()
-                .for_each(|it| it.standing = Standing::Ready);
+                .for_each(|it| it.task.standing = Standing::Ready);
         }
         for (from, given) in [(REPLICA, 0), (OLD, 2)] {
             node.handle_message(from, part.clone(), NOW + Duration::from_millis(900));

@@ -8,7 +8,7 @@ use zmesh_core::mesh::{ClientId, Instance, LinkEvent};
 use zmesh_core::output::Output;
 use zmesh_core::queues::Limits;
 use zmesh_core::settings::WorkQueueRule;
-use zmesh_core::wire::queues::{Message, Pushed};
+use zmesh_core::wire::queues::{Message, NewEntry, Pushed};
 
 use super::net::{Net, nodes, owners};
 use crate::mesh::Machine;
@@ -262,10 +262,11 @@ fn a_waiting_task_does_not_keep_its_whole_read_buffer() {
         again: false,
         body: buffer.slice(0..2).into(),
     };
-    let push = Message::Push {
+    let push = Message::Tasks {
         queue: Bytes::from_static(b"jobs"),
         after: 0,
-        tasks: vec![task],
+        tasks: vec![NewEntry { previous: 0, task }],
+        acked: Default::default(),
     };
     net.at(owner, |it, now| {
         it.handle_message(Instance(pusher), push, now)

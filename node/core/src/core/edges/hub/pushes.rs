@@ -45,7 +45,7 @@ impl Pushes {
             stream.send(&Frame::Pushed(ids.collect::<Option<_>>().ok_or(Broken)?));
         }
         while stream.has_frame()
-            && self.may_push(context)
+            && context.core.may_read(self.client)
             && let Some(frame) = stream.take()?
         {
             let Frame::Push(queue, tasks) = frame else {
@@ -72,11 +72,6 @@ impl Pushes {
                 .handle_acked_pushes(self.client, pushes, context.now);
         }
         Ok(())
-    }
-
-    /// An older owner would give the tasks other ids.
-    fn may_push(&self, context: &mut Context<'_>) -> bool {
-        context.core.mesh().all_speak_13() && context.core.may_read(self.client)
     }
 
     pub(super) fn close(self, context: &mut Context<'_>) {

@@ -113,11 +113,8 @@ impl Values {
         Ok(())
     }
 
-    /// An older owner would ignore the stamp.
     fn may_write(&self, context: &mut Context<'_>) -> bool {
-        self.writes.len() < MAX_WRITES
-            && context.core.mesh().all_speak_13()
-            && context.core.may_read(self.publisher)
+        self.writes.len() < MAX_WRITES && context.core.may_read(self.publisher)
     }
 
     fn write(

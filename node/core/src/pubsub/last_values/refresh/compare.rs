@@ -221,8 +221,8 @@ pub(crate) fn handle_page(
     let pruned = BTreeSet::from_iter(page.pruned.iter());
     for partition in read.iter() {
         let kept = partitions.remove(&partition).unwrap_or_default();
-        // Subscribers keep what was evicted or has expired. Older owners do not report that.
-        let lost = match context.mesh.speaks_13(from) && !pruned.contains(&partition) {
+        // Subscribers keep what was evicted or has expired.
+        let lost = match !pruned.contains(&partition) {
             true => lost::values(context, partition, &request.prefix, &kept),
             false => PageTopics::default(),
         };

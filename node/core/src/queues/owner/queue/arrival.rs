@@ -6,7 +6,6 @@ use bytes::Bytes;
 
 use crate::mesh::{Instance, Time};
 use crate::queues::context::{Context, HANDOFF_TIMEOUT, REGISTRATION_TIMEOUT};
-use crate::queues::older::UNACKED;
 use crate::wire::queues::Message;
 
 /// The delay before a queue is handed back to its sender. It must be shorter than
@@ -74,6 +73,12 @@ impl Arrival {
         is_missing || now < since + REGISTRATION_TIMEOUT || owners.filter_map(|it| it.0).any(is_due)
     }
 
+    /// This node has passed tasks on, so it can no longer vouch for the pieces that it has
+    /// received. Their senders repeat them, to whichever node owns the queue by then.
+    pub(super) fn abandon(&mut self) {
+        self.unacked.clear();
+    }
+
     /// A piece of a hand-off was just merged, with this `change`.
     pub(super) fn note_piece(
         &mut self,
@@ -87,14 +92,12 @@ impl Arrival {
             self.handed_off.insert(from);
             self.arrived_at = Some(now);
         }
-        if seq != UNACKED {
-            self.unacked.push_back(UnackedPiece {
-                from,
-                seq,
-                at: now,
-                change,
-            });
-        }
+        self.unacked.push_back(UnackedPiece {
+            from,
+            seq,
+            at: now,
+            change,
+        });
     }
 
     /// The replica of a dead owner was just merged.
@@ -131,20 +134,6 @@ impl Arrival {
             }
             let queue = queue.clone();
             context.send(from, Message::Moved { queue, seq });
-        }
-    }
-
-    /// This node has passed tasks on, so it can no longer vouch for the pieces that it has
-    /// received. Their senders repeat them, to whichever node owns the queue by then.
-    pub(super) fn abandon(&mut self, context: &mut Context) {
-        let mut senders: Vec<Instance> = self.unacked.drain(..).map(|it| it.from).collect();
-        senders.sort_unstable();
-        senders.dedup();
-        for node in senders {
-            if !context.mesh.speaks_12(node) {
-                // Only this makes an older node repeat a hand-off.
-                context.send(node, Message::TellRegistrations);
-            }
         }
     }
 }

@@ -128,7 +128,7 @@ impl Commits {
             // The bodies of pushers' tasks have no ids, whatever they look like.
             let key = is_group.then(|| key_in(&task.body)).flatten();
             if let Some(key) = key.or(acked.filter(|_| id == pushed).map(|it| it.key)) {
-                if copy.has_message(key, id) || !keys.insert(key) {
+                if copy.has_message(key) || !keys.insert(key) {
                     continue;
                 }
                 is_again |= copy.deduplication.is_recent(key);

@@ -71,7 +71,7 @@ impl Consumers {
     /// its tasks, and so their order.
     pub(super) fn recall(&self, context: &mut Context, queue: &Bytes, slow: BTreeSet<WorkerId>) {
         for (node, worker) in slow {
-            if context.mesh.speaks_13(node) && self.pool.iter().any(|(_, it)| it.busy() == 0) {
+            if self.pool.iter().any(|(_, it)| it.busy() == 0) {
                 let queue = queue.clone();
                 context.send(node, Message::Job(Job::Recall { queue, worker }));
             }

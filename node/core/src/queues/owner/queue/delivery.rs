@@ -46,7 +46,7 @@ pub(super) fn give(
             let mut task = task.carried(id);
             let note = marks::choose(&mut task, copy.store().notes().of(id));
             reserved.extend(note.map(|it| (id, it)));
-            if load.is_suspect && context.mesh.speaks_12(worker_id.0) {
+            if load.is_suspect {
                 task.standing = Standing::Alone;
             }
             given.entry(worker_id).or_default().push(task);

@@ -216,12 +216,10 @@ fn take_over(
         }
     }
     let reserved = reservation(copy.store(), id, FailureKind::Unlucky, context.now);
-    // Both copies have the same retries by now. Older nodes count none, so beside them, a task with
-    // a failure may be a dead letter that was retried.
-    let may_be_retried = failures(attempt) > 0 && !context.mesh.all_speak_12();
     let is_running = matches!(state, State::Given(..) | State::Reserved(..));
     let next = match (state, theirs.standing) {
-        (_, Standing::Dead) if !is_running && !may_be_retried => State::Dead,
+        // Both copies have the same retries by now.
+        (_, Standing::Dead) if !is_running => State::Dead,
         (State::Uncommitted, _) if holder.is_some() => State::Given(holder, context.now),
         (State::Uncommitted, Standing::Given) if !has_failed => {
             reserved.unwrap_or(State::Given(None, context.now))

@@ -185,7 +185,7 @@ fn an_old_copy_revives_no_value_while_those_with_its_deletion_are_away() {
     return_with_old_copy(Nodes::with_settings(Settings::keeping(1), 1, false));
 }
 
-/// Messages have no stamps while a node of an earlier release is a member.
+/// Stamps are optional on links.
 #[test]
 fn an_old_copy_revives_no_value_whose_deletion_came_without_a_stamp() {
     let mut mesh = Nodes::with_settings(Settings::keeping(1), 1, false);

@@ -7,7 +7,6 @@ use crate::command::Command;
 use crate::mesh::{ClientId, Mesh, Peer, Time, Topology};
 use crate::output::Grouped;
 use crate::queues::{Limits, Queues};
-use crate::wire::PROTOCOL;
 use crate::wire::queues::{Message, Registration};
 
 fn message(queue: &Bytes) -> Grouped {
@@ -57,7 +56,6 @@ fn a_silent_worker_that_returns_does_not_keep_tasks_that_it_never_got() {
     let peer = Peer {
         instance: node,
         record: Bytes::new(),
-        protocol: PROTOCOL,
     };
     let topology = Topology {
         record: Bytes::new(),
