@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import queue
+import select
 import threading
 from collections.abc import Coroutine, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -36,6 +37,12 @@ class Scene:
         self.a.notify(state)
         self.b.greet()
         until(lambda: self.client.node == self.b.address)
+
+    def lose_unseen(self) -> None:
+        """Ends `a`, and blocks the client's loop until libzmq has noticed."""
+        connection = self.client._session().requests().link.current.connection
+        self.a.close()
+        assert select.select([connection.monitor.fileno()], [], [], TIMEOUT)[0]
 
 
 class Jobs:
@@ -101,6 +108,37 @@ def test_an_open_call_ends_at_the_leaving_node_and_refused_ones_move(scene: Scen
     answer_call(scene.b, "unread")
     assert [it.result(TIMEOUT) for it in calls] == [[b"slow"], [b"refused"], [b"unread"]]
     assert list(scene.states.queue) == [scene.a.address, scene.b.address]
+
+
+def test_the_last_messages_of_a_node_count_although_it_has_closed_first(scene: Scene) -> None:
+    calls = [scene.start(scene.client.call(it)) for it in ("answered", "unread")]
+    answered, _ = (scene.a.expect("request")[0] for _ in calls)
+
+    async def block_the_loop() -> None:
+        scene.a.send("$zmesh.reply", answered, "answered")
+        scene.a.notify("closed")
+        scene.lose_unseen()
+
+    scene.start(block_the_loop()).result(TIMEOUT)
+    assert calls[0].result(TIMEOUT) == [b"answered"]
+    answer_call(scene.b, "unread")
+    assert calls[1].result(TIMEOUT) == [b"unread"]
+
+
+def test_no_call_is_sent_to_a_node_that_was_lost_while_the_loop_was_blocked(
+    scene: Scene, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def call_late() -> list[bytes]:
+        scene.lose_unseen()
+        return await scene.client.call("price")
+
+    monkeypatch.setattr("pyzmesh.channel.SLICE_SECONDS", 0)
+    first = scene.start(scene.client.call("first"))
+    answer_call(scene.a, "first")
+    first.result(TIMEOUT)
+    call = scene.start(call_late())
+    answer_call(scene.b, "price")
+    assert call.result(TIMEOUT) == [b"price"]
 
 
 def test_a_leaving_node_is_used_until_another_answers(scene: Scene) -> None:

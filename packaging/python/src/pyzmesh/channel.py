@@ -47,6 +47,11 @@ class Channel:
             if time.monotonic() >= self._write_at:
                 self._write()
             return True
+        # The socket accepts messages also after a loss, which a blocked loop has not seen yet.
+        if time.monotonic() >= self._write_at and self.connection.state() is State.LOST:
+            self._timer.cancel()
+            self._timer = self._loop.call_soon(self._check)
+            return False
         is_sent = sockets.send(self._socket, frames)
         # Sending can consume the signal of an incoming message.
         if sockets.is_readable(self._socket):

@@ -99,10 +99,9 @@ class AsyncClient:
         else:
             key, for_old = _key(idempotency_key, id), _needs_upgrade("idempotency_key")
             message = encode(b"$zmesh.publish-keyed", session.new_id(), key, topic, *body)
-        requests = session.requests(ACKED)
-        return int(
-            (await requests.ask(message, self._limit(timeout), PASSING, for_old=for_old))[0][2]
-        )
+        acked = session.requests(ACKED)
+        answers = await acked.ask(message, self._limit(timeout), PASSING, for_old=for_old)
+        return int(answers[0][2])
 
     async def delete(self, topic: Frame, *, timeout: float | None = None) -> None:
         """Deletes the last value of a topic."""
@@ -176,9 +175,8 @@ class AsyncClient:
             if timeout is None:
                 seconds = max(seconds, deadline + DEADLINE_MARGIN_SECONDS)
         retry_on = (*PASSING, NoWorker, WorkerLost) if retry else ()
-        return (await session.requests(CALLS).ask(message, seconds, retry_on, for_old=for_old))[0][
-            2:
-        ]
+        answers = await session.requests(CALLS).ask(message, seconds, retry_on, for_old=for_old)
+        return answers[0][2:]
 
     async def call_all(self, service: Frame, *body: Frame, timeout: float | None = None) -> Replies:
         """Asks every worker of a service."""

@@ -22,6 +22,8 @@ HANDSHAKE_SECONDS = 3.0
 # The pause after no node has answered.
 RETRY_SECONDS = 0.25
 POLL_SECONDS = 0.002
+# Twelve days. A lost connection is closed long before.
+NEVER_MS = 2**30
 EVENTS = (
     zmq.EVENT_CONNECTED
     | zmq.EVENT_HANDSHAKE_SUCCEEDED
@@ -59,7 +61,9 @@ class Connection:
             raise
         self.close = when_dropped(self, functools.partial(_close, socket, self.monitor))
         try:
-            socket.reconnect_ivl, socket.heartbeat_ivl = -1, 2000
+            # With -1, libzmq drops the messages that are unread when the connection ends.
+            socket.reconnect_ivl = NEVER_MS if kind == zmq.DEALER else -1
+            socket.heartbeat_ivl = 2000
             for option, value in options.items():
                 socket.set(option, value)
             events = f"inproc://{uuid.uuid4().hex}"
