@@ -20,9 +20,9 @@ use std::time::Duration;
 
 pub(crate) use zmesh_core::settings::SHOWN_BYTES;
 pub use zmesh_core::settings::{
-    ANY_CLIENT, ClientRule, JobRule, MAX_DEADLINE, MAX_KEEP, MAX_RULES, MAX_TASK_TIME, QueueConfig,
-    QueuePolicy, QueueRule, Right, RuleSubject, ServiceRule, TopicOrder, TopicRule, WorkQueueRule,
-    units,
+    ANY_CLIENT, ClientRule, JobRule, MAX_DEADLINE, MAX_KEEP, MAX_RULES, MAX_TASK_TIME,
+    MIN_DEADLINE, QueueConfig, QueuePolicy, QueueRule, Right, RuleSubject, ServiceRule, TopicOrder,
+    TopicRule, WorkQueueRule, units,
 };
 
 pub(crate) use self::checks::bracketed;
@@ -177,6 +177,7 @@ impl NodeConfig {
         // Released nodes lack these fields.
         let text = format!("{common:?}").replace(", absence: None", "");
         let text = text.replace(", sets_in_flight: false", "");
+        let text = text.replace(", max_deadline: None", "");
         let text = text.replace(&format!(", jobs: {:?}", JobRule::default()), "");
         let hash = blake3::hash(text.replace(", is_protected: false", "").as_bytes());
         let mut first = [0; 8];

@@ -30,7 +30,7 @@ const FRAMES: FrameLimits = FrameLimits {
 };
 
 /// Frames that clients often send.
-const COMMON_FRAMES: [&[u8]; 21] = [
+const COMMON_FRAMES: [&[u8]; 23] = [
     b"",
     b"$zmesh.serve",
     b"$zmesh.unserve",
@@ -52,6 +52,8 @@ const COMMON_FRAMES: [&[u8]; 21] = [
     &[4],
     b"mmi.service",
     b"$zmesh.get",
+    b"$zmesh.get-topic",
+    b"$zmesh.request-within",
 ];
 
 struct Trial<'a> {

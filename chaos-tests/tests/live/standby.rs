@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use chaos_tests::live::options::own_host;
 use chaos_tests::live::socket::{connect, receive};
 use chaos_tests::live::stored::StoredMesh;
-use chaos_tests::live::{Mesh, Node, wait};
+use chaos_tests::live::{Mesh, Node, http, wait};
 
 use crate::disks::{fill, wait_for};
 
@@ -34,6 +34,19 @@ fn a_node_with_a_closed_link_port_owns_nothing_and_delays_nobody() {
     wait_for_owners(&[&mesh.nodes[0], &mesh.nodes[1], &closed], 2);
     fill(&mesh.nodes[0]);
     wait_for(&mesh.nodes[1], 10, 10);
+    for (node, status, state) in [
+        (&closed, 503, "unreachable"),
+        (&mesh.nodes[0], 200, "ready"),
+    ] {
+        let client = connect(&zmq::Context::new(), zmq::DEALER, &[node.endpoint()]);
+        client.send("$zmesh.notices", 0).unwrap();
+        assert_eq!(
+            receive(&client, wait::TIMEOUT).unwrap()[1],
+            state.as_bytes()
+        );
+        let page = http::page(&node.client, "/readyz").unwrap();
+        assert_eq!(page, (status, format!("{state}\n")));
+    }
 }
 
 #[test]

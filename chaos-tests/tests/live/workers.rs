@@ -1,5 +1,6 @@
-//! Workers that send many requests, or use the wrong socket type.
+//! Workers that send many requests, use the wrong socket type, or are at a leaving node.
 
+use chaos_tests::live::raw::{Raw, frame};
 use chaos_tests::live::service::worker;
 use chaos_tests::live::socket::{connect, receive};
 use chaos_tests::live::wait::TIMEOUT;
@@ -58,4 +59,33 @@ fn a_req_socket_that_tries_to_serve_gets_an_error() {
         assert_eq!(answer[1], b"bad_request");
     }
     assert!(mesh.nodes[0].services().is_empty());
+}
+
+#[test]
+fn a_leaving_node_disconnects_each_plain_worker_when_it_has_no_open_work() {
+    let mut mesh = Mesh::start_with(2, &["--drain-timeout", "1h"]);
+    let node = &mesh.nodes[0];
+    let open = |frames: &[&str]| {
+        let mut raw = Raw::handshake(&node.client, "DEALER");
+        for (at, it) in frames.iter().enumerate() {
+            raw.send(&frame(it.as_bytes(), at + 1 < frames.len()));
+        }
+        raw
+    };
+    let mut idle = [["$zmesh.serve", "s", "1"], ["$zmesh.work", "mails", "1"]].map(|it| open(&it));
+    let mut busy = open(&["$zmesh.work", "videos", "1"]);
+    let mut pusher = open(&["$zmesh.push", "1", "videos", "long"]);
+    let id = busy.frame().1;
+    wait::until_true("all workers", || {
+        node.queues().len() == 2 && node.services().len() == 1
+    });
+    node.signal("TERM");
+    idle.iter_mut().for_each(|it| _ = it.until_closed());
+    // The job holds the drain, and the node serves other clients meanwhile.
+    pusher.send(&[frame(b"$zmesh.sync", true), frame(b"2", false)].concat());
+    while pusher.frame().1 != b"$zmesh.synced" {}
+    busy.send(&[frame(b"$zmesh.done", true), frame(&id, false)].concat());
+    busy.until_closed();
+    drop((idle, busy, pusher));
+    assert_eq!(mesh.nodes[0].wait_end(), Some(0));
 }

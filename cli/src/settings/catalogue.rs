@@ -414,8 +414,8 @@ pub(crate) const SETTINGS: [Setting; 50] = [
     Setting {
         name: ServiceRule::NAME,
         value_name: "NAME:KEY=VALUE…",
-        help: "Deadline, in-flight, idempotent, breaker or rep-port of a service, or of \
-               prefix=PREFIX; repeatable",
+        help: "Deadline, max-deadline, in-flight, idempotent, breaker or rep-port of a service, \
+               or of prefix=PREFIX; repeatable",
         heading: LIMITS,
         repeated: true,
         apply: |s, given| named::read(given).map(|rules| s.node.service_rules = rules),

@@ -3,13 +3,13 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use zmesh_node::settings::{MAX_DEADLINE, ServiceRule};
+use zmesh_node::settings::{MAX_DEADLINE, MIN_DEADLINE, ServiceRule};
 
 use super::given::{Given, Refusal};
 use super::named::Named;
 use super::units;
 
-const DEADLINES: RangeInclusive<Duration> = Duration::from_millis(10)..=MAX_DEADLINE;
+const DEADLINES: RangeInclusive<Duration> = MIN_DEADLINE..=MAX_DEADLINE;
 const IN_FLIGHT: RangeInclusive<u64> = 1..=1_000_000;
 const FAILURES: RangeInclusive<u64> = 0..=1_000_000;
 
@@ -18,8 +18,14 @@ impl Named for ServiceRule {
     const THING: &'static str = "a service";
     const EXAMPLE: &'static str = "prices:deadline=2s:idempotent=yes";
     const SUBJECTS: &'static [&'static str] = &["name", "prefix"];
-    const KEYS: &'static [&'static str] =
-        &["deadline", "in-flight", "idempotent", "breaker", "rep-port"];
+    const KEYS: &'static [&'static str] = &[
+        "deadline",
+        "in-flight",
+        "idempotent",
+        "breaker",
+        "rep-port",
+        "max-deadline",
+    ];
 
     fn of_file(given: &Given) -> Option<&Vec<Self>> {
         match given {
@@ -43,6 +49,9 @@ impl Named for ServiceRule {
     fn set(&mut self, key: &str, given: &Given) -> Option<Result<(), Refusal>> {
         Some(match key {
             "deadline" => given.duration(DEADLINES).map(|it| self.deadline = it),
+            "max-deadline" => given
+                .duration(DEADLINES)
+                .map(|it| self.max_deadline = Some(it)),
             "in-flight" => given
                 .number(IN_FLIGHT)
                 .map(|it| (self.in_flight, self.sets_in_flight) = (it as u32, true)),
@@ -60,6 +69,7 @@ impl Named for ServiceRule {
             Some(if self.idempotent { "yes" } else { "no" }.into()),
             Some(self.breaker.to_string()),
             self.rep_port.map(|port| port.to_string()),
+            self.max_deadline.map(units::show_duration),
         ]
     }
 }

@@ -3,6 +3,7 @@
 mod majordomo;
 mod names;
 mod push;
+mod request;
 #[cfg(test)]
 mod tests;
 
@@ -15,7 +16,7 @@ pub use self::names::{wrong_queue_name, wrong_service_name, wrong_worker_name};
 pub use self::push::MAX_DELAY;
 pub(crate) use self::push::{Push, is_push};
 use crate::mesh::Time;
-use crate::names::{MAX_PREFIX_BYTES, RESERVED_RULE, groups, is_reserved};
+use crate::names::{RESERVED_RULE, groups, is_reserved};
 use crate::text;
 use crate::wire::PartitionSet;
 
@@ -33,9 +34,11 @@ pub const MAX_CREDIT: u32 = 10_000;
 
 /// The first frame of an acked message.
 pub(crate) const PUBLISH: &[u8] = b"$zmesh.publish";
+const PUBLISH_KEYED: &[u8] = b"$zmesh.publish-keyed";
 
 /// Longer reasons of failed tasks and requests are cut to this length.
 const MAX_REASON_BYTES: usize = 1024;
+const KEY_RULE: &str = "an idempotency key has 1 to 255 bytes";
 const GROUPS: &str = "a member of a group sends [$zmesh.subscribe, prefix, group, credit, \
      \"sticky\"] or [$zmesh.unsubscribe, prefix, group]; the last two frames of the first are \
      optional";
@@ -47,6 +50,8 @@ pub enum Command {
     Publish {
         /// The publisher's id for it.
         id: Bytes,
+        /// Its idempotency key, which deduplicates it in place of the id.
+        key: Option<Bytes>,
         /// Its topic.
         topic: Bytes,
         /// The frames after the topic, with their headers.
@@ -96,8 +101,15 @@ pub enum Command {
         name: Bytes,
         /// The service.
         service: Bytes,
-        /// The frames after the service, with their headers.
+        /// The requester's deadline, which replaces that of the service.
+        deadline: Option<Time>,
+        /// The frames of the body, with their headers.
         body: Bytes,
+    },
+    /// Reads the kept messages of one topic.
+    GetTopic {
+        /// The topic.
+        topic: Bytes,
     },
     /// Reads kept messages.
     Get {
@@ -157,6 +169,18 @@ pub enum Command {
         /// The reason.
         reason: Bytes,
     },
+    /// Asks for notices about the state of the node.
+    Notices,
+    /// Asks for an answer that follows all requests and tasks that wait for the client.
+    Sync {
+        /// The id that the answer will have.
+        id: Bytes,
+    },
+    /// Gives up the first push that a full queue has refused, so that later ones are accepted.
+    Resume {
+        /// The queue.
+        queue: Bytes,
+    },
 }
 
 /// An invalid command.
@@ -185,11 +209,13 @@ impl Command {
     /// Parses a command. The error explains the correct format.
     pub fn parse(message: &Parts<'_>) -> Result<Self, Wrong> {
         match message.first() {
-            b"$zmesh.publish" => publish(message),
+            PUBLISH | PUBLISH_KEYED => publish(message),
+            first if is_about_connection(first) => connection(message),
             b"$zmesh.subscribe" => join(message),
             b"$zmesh.unsubscribe" => leave(message),
             first if is_about_tasks(first) => task(message),
-            b"$zmesh.request" | b"$zmesh.request-all" => request(message),
+            b"$zmesh.request" | b"$zmesh.request-all" => request::request(message),
+            b"$zmesh.request-within" => request::request_within(message),
             b"$zmesh.fail-request" => match (message.get(1), message.get(2), message.count()) {
                 (Some(id), Some(text), 3) => {
                     let reason = reason(&text);
@@ -197,16 +223,18 @@ impl Command {
                 }
                 _ => Err("the format is [$zmesh.fail-request, request id, reason]".into()),
             },
-            b"$zmesh.get" => get(message),
-            b"$zmesh.serve" => serve(message),
+            b"$zmesh.get" => request::get(message),
+            b"$zmesh.get-topic" => request::get_topic(message),
+            b"$zmesh.serve" => request::serve(message),
             b"$zmesh.unserve" => match (message.get(1), message.count()) {
                 (Some(service), 2) => Ok(Self::Unserve { service }),
                 _ => Err("the format is [$zmesh.unserve, service]".into()),
             },
             other => Err(format!(
-                "{} is not a command: a DEALER socket can send $zmesh.request, request-all, get, \
-                 serve, unserve, fail-request, publish, subscribe, unsubscribe, push, push-later, \
-                 work, unwork, working, done, failed, retry or reject",
+                "{} is not a command: a DEALER socket can send $zmesh.request, request-within, \
+                 request-all, get, get-topic, serve, unserve, fail-request, publish, \
+                 publish-keyed, subscribe, unsubscribe, push, push-later, push-keyed, resume, \
+                 work, unwork, working, done, failed, retry, reject, notices or sync",
                 text::of(&other[..other.len().min(64)])
             )
             .into()),
@@ -218,11 +246,17 @@ impl Command {
 /// the commands of other cores, and so also answers invalid commands, in the format that the client
 /// expects.
 pub(crate) fn is_about_requests(first: &[u8]) -> bool {
-    let is_of_topics = matches!(
-        first,
-        b"$zmesh.publish" | b"$zmesh.subscribe" | b"$zmesh.unsubscribe"
-    );
-    !is_of_topics && !is_about_tasks(first)
+    let is_of_groups = matches!(first, b"$zmesh.subscribe" | b"$zmesh.unsubscribe");
+    !(is_publish(first) || is_of_groups || is_about_tasks(first) || is_about_connection(first))
+}
+
+/// Whether a message that begins like this is an acked message.
+pub(crate) fn is_publish(first: &[u8]) -> bool {
+    matches!(first, PUBLISH | PUBLISH_KEYED)
+}
+
+fn is_about_connection(first: &[u8]) -> bool {
+    matches!(first, b"$zmesh.notices" | b"$zmesh.sync" | b"$zmesh.resume")
 }
 
 fn is_about_tasks(first: &[u8]) -> bool {
@@ -238,24 +272,51 @@ fn is_about_tasks(first: &[u8]) -> bool {
     )
 }
 
+fn connection(message: &Parts<'_>) -> Result<Command, Wrong> {
+    match (message.first(), message.get(1), message.count()) {
+        (b"$zmesh.notices", _, 1) => Ok(Command::Notices),
+        (b"$zmesh.sync", Some(id), 2) if id.len() <= MAX_NAME_BYTES => Ok(Command::Sync {
+            id: Bytes::copy_from_slice(&id),
+        }),
+        (b"$zmesh.resume", Some(queue), 2) => Ok(Command::Resume { queue }),
+        _ => Err(
+            "the formats are [$zmesh.notices], [$zmesh.resume, queue] and [$zmesh.sync, id], with \
+             an id of at most 255 bytes"
+                .into(),
+        ),
+    }
+}
+
 fn publish(message: &Parts<'_>) -> Result<Command, Wrong> {
-    let is_name = |id: &Bytes| (1..=MAX_NAME_BYTES).contains(&id.len());
-    let Some(id) = message.get(1).filter(is_name) else {
-        let text =
-            "the format is [$zmesh.publish, id, topic, frames…], with an id of 1 to 255 bytes";
-        return Err(text.into());
+    let (format, at) = match message.first() {
+        PUBLISH => ("[$zmesh.publish, id, topic, frames…]", 2),
+        _ => ("[$zmesh.publish-keyed, id, key, topic, frames…]", 3),
+    };
+    let Some(id) = message.get(1).filter(is_id) else {
+        return Err(format!("the format is {format}, with an id of 1 to 255 bytes").into());
     };
     let id = Bytes::copy_from_slice(&id);
-    let wrong = match message.get(2) {
-        Some(topic) if !is_reserved(&topic) => {
-            let rest = message.from(3);
-            return Ok(Command::Publish { id, topic, rest });
+    let key = message.get(2).filter(|_| at == 3);
+    let text = match message.get(at) {
+        None => format!("the format is {format}: the topic is missing"),
+        Some(topic) if is_reserved(&topic) => RESERVED_RULE.into(),
+        Some(_) if !key.as_ref().is_none_or(is_id) => KEY_RULE.into(),
+        Some(topic) => {
+            let rest = message.from(at + 1);
+            return Ok(Command::Publish {
+                id,
+                key,
+                topic,
+                rest,
+            });
         }
-        Some(_) => RESERVED_RULE,
-        None => "the format is [$zmesh.publish, id, topic, frames…]: the topic is missing",
     };
-    let text = wrong.into();
     Err(Wrong { id, text })
+}
+
+/// Whether a frame is valid as the id or the idempotency key of a message or task.
+fn is_id(frame: &Bytes) -> bool {
+    (1..=MAX_NAME_BYTES).contains(&frame.len())
 }
 
 fn join(message: &Parts<'_>) -> Result<Command, Wrong> {
@@ -354,73 +415,6 @@ fn task(message: &Parts<'_>) -> Result<Command, Wrong> {
 
 fn reason(text: &[u8]) -> Bytes {
     Bytes::copy_from_slice(&text[..text.len().min(MAX_REASON_BYTES)])
-}
-
-fn request(message: &Parts<'_>) -> Result<Command, Wrong> {
-    let (Some(name), Some(service)) = (message.get(1), message.get(2)) else {
-        let command = text::of(message.first());
-        return Err(format!("the format is [{command}, name, service, body…]").into());
-    };
-    if name.len() > MAX_NAME_BYTES {
-        return Err("the name of a request has at most 255 bytes".into());
-    }
-    let (name, body) = (Bytes::copy_from_slice(&name), message.from(3));
-    Ok(match message.first() {
-        b"$zmesh.request" => Command::Request {
-            name,
-            service,
-            body,
-        },
-        _ => Command::RequestAll {
-            name,
-            service,
-            body,
-        },
-    })
-}
-
-fn get(message: &Parts<'_>) -> Result<Command, Wrong> {
-    let shape = "the format is [$zmesh.get, prefix], and [$zmesh.get, prefix, next] for the next \
-                 page of a REQ socket, with `next` from the last reply";
-    let (Some(prefix), 2 | 3) = (message.get(1), message.count()) else {
-        return Err(shape.into());
-    };
-    if prefix.len() > MAX_PREFIX_BYTES {
-        return Err(format!("a prefix has at most {MAX_PREFIX_BYTES} bytes").into());
-    }
-    let next = message.get(2).unwrap_or_default();
-    let (set, is_partial) = match next.split_last() {
-        Some((&PARTIAL, set)) if set.len().is_multiple_of(8) => (set, true),
-        _ => (&next[..], false),
-    };
-    let partitions = match next.is_empty() {
-        true => PartitionSet::all(),
-        false => PartitionSet::from_bytes(set).ok_or(shape)?,
-    };
-    Ok(Command::Get {
-        prefix: Bytes::copy_from_slice(&prefix),
-        partitions,
-        is_partial,
-    })
-}
-
-fn serve(message: &Parts<'_>) -> Result<Command, Wrong> {
-    let shape = "the format is [$zmesh.serve, service, credit]";
-    let (Some(service), Some(credit), 3) = (message.get(1), message.get(2), message.count()) else {
-        return Err(shape.into());
-    };
-    if let Some(text) = names::wrong_worker_name(&service) {
-        return Err(text.into());
-    }
-    let service = Bytes::copy_from_slice(&service);
-    match number(&credit, MAX_CREDIT) {
-        Some(credit) => Ok(Command::Serve { service, credit }),
-        None => Err(format!(
-            "{shape}; the credit is the maximum number of requests in flight, from 1 to {}",
-            MAX_CREDIT
-        )
-        .into()),
-    }
 }
 
 /// Parses a decimal number from 1 to `most`.

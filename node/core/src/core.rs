@@ -22,6 +22,7 @@ mod endpoints;
 mod input;
 mod links;
 mod mesh;
+mod notices;
 mod output;
 mod patterns;
 mod protection;
@@ -234,10 +235,11 @@ impl Core {
     /// The next messages to write to a client.
     pub fn take_segment(&mut self, client: ClientId, now: Time) -> Option<Segment> {
         self.enter(now);
-        match self.edges {
+        let segment = match self.edges {
             Some(_) => self.take_any_segment(client),
             None => self.clients.take_segment(&mut self.patterns, client, now),
-        }
+        };
+        segment.or_else(|| self.take_last_segment(client))
     }
 
     /// A client subscribes to a prefix.
@@ -435,6 +437,8 @@ impl Core {
     }
 
     fn take_leaving(&mut self) {
+        let notices = self.clients.notices_mut();
+        notices.handle_leaving(&mut self.patterns.services);
         self.disk.handle_leaving();
         self.context.mesh.handle_leaving();
         self.patterns.share_mesh(&mut self.context);
@@ -442,6 +446,7 @@ impl Core {
     }
 
     fn take_withdrawal(&mut self) {
+        self.clients.notices_mut().handle_withdrawal();
         self.patterns.handle_withdrawal();
         self.tunnels.handle_withdrawal();
         self.absences.note_drained();

@@ -189,6 +189,8 @@ pub enum PushError {
     Leaving,
     /// Refused: too many tasks are not committed.
     Full,
+    /// Refused, like all later pushes of its connection to its queue, until it is resent.
+    QueueFull,
 }
 
 /// Identifies an acked message: its partition, and its sequence number there.

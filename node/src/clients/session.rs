@@ -3,6 +3,7 @@
 
 mod ahead;
 mod alive;
+mod closing;
 mod excess;
 mod lifecycle;
 mod reading;
@@ -20,27 +21,20 @@ use zmesh_core::stats::Amount;
 
 use self::ahead::Ahead;
 use self::alive::HELD_PONG_EVERY;
+use self::closing::Moving;
 use self::lifecycle::{report_disconnected, subscription};
 use self::receipts::Receipts;
 use super::adapter::{Export, Import};
 use super::listener::Shaken;
 use crate::driver::frame_limits;
 use crate::driver::web::WebProtocol;
-use crate::driver::{ClientInfo, DrainPhase, EndpointState, Handle, Hold, Hub};
+use crate::driver::{ClientInfo, EndpointState, Handle, Hold, Hub};
 use crate::settings::Endpoint;
 use crate::zmtp::frames::FrameLimits;
 use crate::zmtp::intake::Scanned;
 use crate::zmtp::pipe::Pipe;
 use crate::zmtp::stream::Peer;
 use crate::zmtp::{CloseReason, heartbeat};
-
-/// How long a publisher may continue to send after the node has half-closed the connection. ZeroMQ
-/// closes its side at once.
-const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How long a stopping node waits for the rest of a message that takes ZeroMQ several writes.
-const LAST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(3);
-const BATCH_BYTES: usize = 8 << 10;
 
 /// How often a client with a large incomplete message is checked for progress.
 const PROGRESS_EVERY: Duration = Duration::from_millis(500);
@@ -106,6 +100,7 @@ struct Session<'a> {
     /// Set while the node is stopping: how many messages a publisher had sent, and until when the
     /// node waits for the rest of the next one.
     last_message: Option<(u64, Option<Instant>)>,
+    moving: Moving,
     /// Set for a POST request: until when its response waits while the client is throttled.
     responds_at: Option<Instant>,
 }
@@ -209,6 +204,7 @@ impl<'a> Session<'a> {
             tasks: VecDeque::new(),
             close_at: None,
             last_message: None,
+            moving: Moving::of(info),
             responds_at: is_post.then(|| Instant::now() + POST_THROTTLE),
         }
     }
@@ -253,7 +249,7 @@ impl<'a> Session<'a> {
                 continue;
             }
             self.half_close(may_read)?;
-            let handle = Rc::clone(&self.handle);
+            let (handle, closing_at) = (Rc::clone(&self.handle), self.closing_deadline());
             let reads_ahead = !may_read && fits && self.ahead.is_reading();
             tokio::select! {
                 ready = self.pipe.ready(may_read || reads_ahead) => {
@@ -273,7 +269,7 @@ impl<'a> Session<'a> {
                 _ = held.tick(), if !may_read => self.answer_held()?,
                 _ = receipts.tick(), if self.receipts.is_waiting() => self.check_receipts(),
                 _ = arrival.tick(), if self.is_arriving() => self.check_arrival(),
-                () = until(self.close_at.or(self.last_message.and_then(|it| it.1))) => {}
+                () = until(closing_at) => {}
             }
             if self.handle.closing.get() && !self.is_finishing() {
                 return Ok(());
@@ -289,64 +285,6 @@ impl<'a> Session<'a> {
             && self.hub.ask(|core| {
                 core.may_read(self.id) && need.is_none_or(|it| core.router().has_room_for(it))
             })
-    }
-
-    /// If the node is stopping or the endpoint was removed, half-closes the connection once there
-    /// are no more messages for this client. ZeroMQ then closes the other side after all its
-    /// buffered data. So the node receives everything that a publisher has sent, and a subscriber
-    /// reads everything. Call this only if no messages wait in the core, or the pipe is full.
-    fn half_close(&mut self, may_read: bool) -> Result<(), CloseReason> {
-        let is_removed = self.endpoint.as_ref().is_some_and(|it| it.is_removed.get());
-        let phase = if is_removed || self.is_finishing() {
-            DrainPhase::Withdrawn
-        } else {
-            self.hub.drain_phase.get()
-        };
-        let is_publisher = self.kind.only_sends();
-        let stays = phase == DrainPhase::Running || !is_publisher && phase == DrainPhase::Leaving;
-        if stays || !self.hub.read(|core| core.is_idle(self.id)) {
-            return Ok(());
-        }
-        if is_publisher && may_read && self.is_within_large_message() {
-            return Ok(());
-        }
-        if self.pipe.unwritten() == 0 && !self.half_closed() {
-            if is_removed && !is_publisher {
-                // Unlike a node that drains, this one would give it more work.
-                self.hub.handle(Input::ClientClosed(self.id));
-            }
-            self.pipe.end();
-            self.handle.half_closed.set(Some(self.hub.now()));
-        }
-        if !is_publisher {
-            return Ok(());
-        }
-        let now = Instant::now();
-        match self.close_at {
-            Some(until) if may_read && now >= until => Err(CloseReason::Leaving),
-            Some(_) if may_read => Ok(()),
-            // The time starts when the publisher is read.
-            _ => {
-                self.close_at = Some(now + HALF_CLOSE_TIMEOUT);
-                Ok(())
-            }
-        }
-    }
-
-    /// Whether the large message is still arriving that a publisher had begun when the node began
-    /// to stop. ZeroMQ would drop it at the end of the connection.
-    fn is_within_large_message(&mut self) -> bool {
-        let (received, now) = (self.handle.received_messages.get(), Instant::now());
-        let is_large = self.pipe.incomplete().1 > BATCH_BYTES && !self.half_closed();
-        let first = (received, Some(now + LAST_MESSAGE_TIMEOUT));
-        let (before, until) = self.last_message.get_or_insert(first);
-        until.take_if(|until| !is_large || received > *before || now >= *until);
-        until.is_some()
-    }
-
-    /// Whether this side of the connection has ended.
-    fn half_closed(&self) -> bool {
-        self.handle.half_closed.get().is_some()
     }
 
     /// Writes once. Returns whether everything is written.

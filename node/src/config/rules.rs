@@ -123,6 +123,7 @@ impl From<ServiceRule> for settings::ServiceRule {
         Self {
             name: rule.name,
             deadline: rule.deadline,
+            max_deadline: None,
             in_flight: rule.in_flight,
             sets_in_flight: false,
             idempotent: rule.idempotent,

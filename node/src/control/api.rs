@@ -12,6 +12,7 @@ use axum::{Json, Router};
 use serde::Deserialize;
 use zmesh_core::pubsub::{DropReason, Stats};
 use zmesh_core::text;
+use zmesh_gossip::{Member, Standby};
 use zmesh_partition::{PARTITIONS, Partition};
 
 use super::connections::{connections, disconnect, endpoints};
@@ -156,12 +157,16 @@ async fn openapi() -> Response {
 }
 
 async fn readyz(State(shared): Asked) -> Response {
-    let phase = *shared.phase.borrow();
-    let status = match phase {
-        Phase::Ready => StatusCode::OK,
-        Phase::Joining | Phase::Leaving => StatusCode::SERVICE_UNAVAILABLE,
+    let (phase, view) = (*shared.phase.borrow(), Arc::clone(&shared.view.borrow()));
+    let standby = view.member(shared.id.0).and_then(Member::standby);
+    let (status, state) = match (phase, standby) {
+        (Phase::Ready, Some(Standby::Unreachable)) => {
+            (StatusCode::SERVICE_UNAVAILABLE, "unreachable")
+        }
+        (Phase::Ready, _) => (StatusCode::OK, phase.name()),
+        _ => (StatusCode::SERVICE_UNAVAILABLE, phase.name()),
     };
-    (status, format!("{}\n", phase.name())).into_response()
+    (status, format!("{state}\n")).into_response()
 }
 
 pub(super) fn state_name(state: zmesh_gossip::State) -> &'static str {

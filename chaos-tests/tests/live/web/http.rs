@@ -40,7 +40,7 @@ fn a_stream_has_last_values_then_ready_then_messages() {
 }
 
 #[test]
-fn an_idempotency_key_holds_across_nodes_but_not_across_topics() {
+fn an_idempotency_key_holds_across_nodes_and_protocols_but_not_across_topics() {
     let mesh = Mesh::start(2);
     let mut stream = subscribe(&mesh.nodes[0], "prefix=");
     for path in ["publish?topic=a", "publish?topic=b", "push?queue=jobs"] {
@@ -48,6 +48,27 @@ fn an_idempotency_key_holds_across_nodes_but_not_across_topics() {
             let request = call(node, &format!("POST {path}")).header("Idempotency-Key", "1");
             assert_eq!(request.body("x").send().status, 200);
         }
+    }
+    let dealer = connect(
+        &zmq::Context::new(),
+        zmq::DEALER,
+        &[mesh.nodes[1].endpoint()],
+    );
+    for (frames, ack) in [
+        (
+            &["$zmesh.publish-keyed", "7", "1", "a", "x"][..],
+            "$zmesh.published",
+        ),
+        (
+            &["$zmesh.push-keyed", "7", "1", "jobs", "0", "x"],
+            "$zmesh.pushed",
+        ),
+    ] {
+        dealer.send_multipart(frames, 0).unwrap();
+        assert_eq!(
+            receive(&dealer, TIMEOUT).unwrap()[..2],
+            [ack.as_bytes(), b"7"]
+        );
     }
     for _ in 0..2 {
         post(&mesh.nodes[1], "publish?topic=c", "x");

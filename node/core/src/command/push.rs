@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use zmesh_zmtp::parts::Parts;
 
-use super::{MAX_NAME_BYTES, Wrong, wrong_queue_name};
+use super::{KEY_RULE, Wrong, is_id, wrong_queue_name};
 use crate::mesh::Time;
 
 /// The longest delay of a task.
@@ -11,16 +11,21 @@ pub const MAX_DELAY: Time = Time::from_secs(366 * 24 * 3600);
 
 const PUSH: &[u8] = b"$zmesh.push";
 const PUSH_LATER: &[u8] = b"$zmesh.push-later";
+const PUSH_KEYED: &[u8] = b"$zmesh.push-keyed";
 
 const LATER: &str = "[$zmesh.push-later, id, queue, delay, body…]";
-const FORMATS: &str = "the formats are [$zmesh.push, id, queue, body…] and [$zmesh.push-later, id, \
-     queue, delay in ms, body…], with an id of 1 to 255 bytes";
+const KEYED: &str = "[$zmesh.push-keyed, id, key, queue, delay, body…]";
+const FORMATS: &str = "the formats are [$zmesh.push, id, queue, body…], [$zmesh.push-later, id, \
+     queue, delay in ms, body…] and [$zmesh.push-keyed, id, key, queue, delay in ms, body…], with \
+     an id of 1 to 255 bytes";
 
 /// A task whose pusher wants an ack.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Push {
     /// The pusher's id for it.
     pub(crate) id: Bytes,
+    /// Its idempotency key, which deduplicates it in place of the id.
+    pub(crate) key: Option<Bytes>,
     pub(crate) queue: Bytes,
     pub(crate) delay: Time,
     /// Its frames with their headers.
@@ -29,31 +34,37 @@ pub(crate) struct Push {
 
 /// Whether a message that begins like this is a push.
 pub(crate) fn is_push(first: &[u8]) -> bool {
-    first == PUSH || first == PUSH_LATER
+    matches!(first, PUSH | PUSH_LATER | PUSH_KEYED)
 }
 
 impl Push {
     pub(crate) fn parse(message: &Parts<'_>) -> Result<Self, Wrong> {
-        let is_name = |id: &Bytes| (1..=MAX_NAME_BYTES).contains(&id.len());
-        let id = message.get(1).filter(is_name).ok_or(FORMATS)?;
+        let id = message.get(1).filter(is_id).ok_or(FORMATS)?;
         let id = Bytes::copy_from_slice(&id);
         let wrong = |text: String| Wrong {
             id: id.clone(),
             text,
         };
-        let queue = message.get(2).ok_or_else(|| wrong(FORMATS.into()))?;
+        let key = message.get(2).filter(|_| message.first() == PUSH_KEYED);
+        let at = 2 + usize::from(key.is_some());
+        let queue = message.get(at).ok_or_else(|| wrong(FORMATS.into()))?;
+        if !key.as_ref().is_none_or(is_id) {
+            return Err(wrong(KEY_RULE.into()));
+        }
         if let Some(text) = wrong_queue_name(&queue) {
             return Err(wrong(text));
         }
         let (delay, body) = match message.first() {
             PUSH => (Time::ZERO, message.from(3)),
-            _ => (
-                delay(message.get(3), LATER).map_err(wrong)?,
-                message.from(4),
-            ),
+            first => {
+                let format = if first == PUSH_KEYED { KEYED } else { LATER };
+                let delay = delay(message.get(at + 1), format).map_err(wrong)?;
+                (delay, message.from(at + 2))
+            }
         };
         Ok(Self {
             id,
+            key,
             queue: Bytes::copy_from_slice(&queue),
             delay,
             body,

@@ -15,6 +15,7 @@ fn parse(parts: &[&[u8]]) -> Result<Command, Wrong> {
 fn a_published_message_has_an_id_a_topic_and_any_frames() {
     let publish = |topic, rest| Command::Publish {
         id: Bytes::from_static(b"7"),
+        key: None,
         topic: Bytes::from_static(topic),
         rest: Bytes::from_static(rest),
     };

@@ -1,24 +1,25 @@
 //! The clients of a node: their messages, and messages for them, by the type of their socket.
 
+mod commands;
+
 use std::collections::HashMap;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use zmesh_zmtp::address::Address;
 use zmesh_zmtp::excess::Excess;
-use zmesh_zmtp::frames::Span;
 use zmesh_zmtp::parts::Parts;
 
 use super::answers::refuse;
 use super::input::ClientMessages;
+use super::notices::Notices;
 use super::protection::REFUSAL;
 use super::pushing::Enveloped;
 use super::rights::Rights;
 use super::{Context, Patterns};
-use crate::command::{Command, Wrong};
+use crate::command::Command;
 use crate::mesh::{ClientId, Time};
 use crate::output::Output;
-use crate::services::NO_PROXY;
 use crate::settings::Right;
 use crate::{command, pubsub};
 
@@ -118,6 +119,7 @@ impl Segment {
 pub(super) struct Clients {
     kinds: HashMap<ClientId, ClientKind, FixedState>,
     rights: Rights,
+    notices: Notices,
 }
 
 impl Clients {
@@ -127,6 +129,14 @@ impl Clients {
 
     pub(super) fn rights_mut(&mut self) -> &mut Rights {
         &mut self.rights
+    }
+
+    pub(super) fn notices(&self) -> &Notices {
+        &self.notices
+    }
+
+    pub(super) fn notices_mut(&mut self) -> &mut Notices {
+        &mut self.notices
     }
 
     pub(super) fn may_read(&self, patterns: &mut Patterns, client: ClientId) -> bool {
@@ -230,6 +240,7 @@ impl Clients {
         };
         patterns.router.handle_client_closed(client, now);
         self.rights.handle_closed(client);
+        self.notices.handle_closed(client);
         match kind {
             ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Uplink => {}
             ClientKind::Pusher => patterns.queues.handle_pusher_closed(client),
@@ -248,7 +259,7 @@ impl Clients {
     }
 
     pub(super) fn handle_messages(
-        &self,
+        &mut self,
         context: &mut Context,
         patterns: &mut Patterns,
         client: ClientId,
@@ -283,6 +294,7 @@ impl Clients {
                 for span in spans {
                     if let Some(push) = Enveloped::parse(chunk, span, is_req) {
                         let services = &mut patterns.services;
+                        let rights = &self.rights;
                         pushes.extend(push.accept(context, services, rights, client, identity));
                         continue;
                     }
@@ -306,75 +318,6 @@ impl Clients {
                 }
             }
             Some(ClientKind::Subscriber | ClientKind::Puller(_) | ClientKind::Uplink) | None => {}
-        }
-    }
-
-    /// Handles a message of a REQ or DEALER socket, or of one behind it if it belongs to a proxy.
-    fn handle_dealer_message(
-        &self,
-        context: &mut Context,
-        patterns: &mut Patterns,
-        client: ClientId,
-        messages: &ClientMessages<'_>,
-        span: &Span,
-    ) {
-        let (chunk, now) = (messages.chunk, context.now);
-        let (address, content) = Address::take(chunk, span);
-        if command::is_about_requests(content.topic(chunk)) {
-            let services = &mut patterns.services;
-            return services.handle_client_message(client, chunk, span, now);
-        }
-        if !address.is_empty() && content.topic(chunk) != command::PUBLISH {
-            return refuse(&mut patterns.services, client, &address, NO_PROXY, b"");
-        }
-        let command = Command::parse(&Parts::of(chunk, &content));
-        if let Ok(command) = &command
-            && !self
-                .rights
-                .permits(context, patterns, client, &address, command)
-        {
-            return;
-        }
-        match command {
-            Ok(Command::Publish { id, topic, rest })
-                if context.protection.refuses(patterns, &topic, &rest) =>
-            {
-                let frames = [&b"$zmesh.error"[..], b"busy", REFUSAL.as_bytes(), &id];
-                patterns.services.send_to_client(client, &address, &frames);
-            }
-            Ok(Command::Publish { id, topic, rest }) => {
-                let publisher = [messages.identity, &address.bytes()].concat();
-                let key = self.rights.message_key(client, &publisher, &id);
-                let (id, parts) = (address.join(&id), (&topic[..], &rest[..]));
-                patterns
-                    .router
-                    .handle_acked_publish(client, id, key, parts, now);
-            }
-            Err(Wrong { id, text }) => refuse(&mut patterns.services, client, &address, &text, &id),
-            Ok(Command::Join {
-                name,
-                credit,
-                sticky,
-            }) => match patterns.router.handle_group_joined(client, &name, now) {
-                Ok(()) => patterns
-                    .queues
-                    .handle_member(client, name, credit, sticky, now),
-                Err(error) => refuse(
-                    &mut patterns.services,
-                    client,
-                    &address,
-                    &error.to_string(),
-                    b"",
-                ),
-            },
-            Ok(Command::Leave { name }) => {
-                patterns.router.handle_unsubscribe(client, &name);
-                patterns.queues.handle_member_left(client, name, now);
-            }
-            Ok(command) => {
-                let scope = self.rights.scope_of(client);
-                patterns.queues.handle_scoped(client, scope, command, now);
-            }
         }
     }
 

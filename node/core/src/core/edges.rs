@@ -256,7 +256,10 @@ impl Core {
             if let Some(packet) = context.common.take_packet(client) {
                 return Some(Segment::Replies(packet));
             }
-            let own = context.core.take_segment(client, context.now);
+            let core = &mut *context.core;
+            let own = core
+                .clients
+                .take_segment(&mut core.patterns, client, context.now);
             match role {
                 Role::Hub(_) => own,
                 Role::Edge(edge) => edge.take_segment(context, client, own),

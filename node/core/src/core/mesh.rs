@@ -43,6 +43,8 @@ impl Core {
         }
         self.absences
             .handle_topology(&mut context.mesh, &topology, context.now);
+        let notices = self.clients.notices_mut();
+        notices.handle_mesh(&mut patterns.services, &context.mesh);
         let live = context.mesh.live();
         let returned = live.difference(&before).copied();
         let returned = returned.filter(|it| patterns.router.has_member(*it));

@@ -79,9 +79,10 @@ impl Enveloped {
             refuse_push(services, client, &PushId { envelope, id }, "denied", &text);
             return None;
         }
-        let key = match self.address.is_empty() {
-            true => rights.message_key(client, identity, &id),
-            false => rights.message_key(client, &[identity, &self.address.bytes()].concat(), &id),
+        let key = match push.key {
+            Some(key) => rights.idempotency_key(client, &push.queue, &key),
+            None if self.address.is_empty() => rights.message_key(client, identity, &id),
+            None => rights.message_key(client, &[identity, &self.address.bytes()].concat(), &id),
         };
         Some(AckedPush {
             id: PushId { envelope, id },
@@ -90,6 +91,7 @@ impl Enveloped {
             delay: push.delay,
             body: push.body,
             previous: None,
+            is_restricted: rights.rule_of(client).is_some(),
         })
     }
 
@@ -125,6 +127,18 @@ pub(super) fn notify_pushed(
             "busy",
             "this node is about to stop and has not accepted the task: push it at another",
         ),
+        Some(PushError::QueueFull) => {
+            let text = "too many tasks wait for this queue, which is probably full: send the \
+                        refused pushes again later, in order";
+            let error = [
+                &b"$zmesh.error"[..],
+                b"busy",
+                text.as_bytes(),
+                &id.id,
+                b"full",
+            ];
+            return answer_push(services, client, id, &error);
+        }
         Some(PushError::Full) => (
             "busy",
             "too many tasks are not committed yet, probably because a queue is full: push it \

@@ -61,6 +61,12 @@ impl Rights {
         u128::from_be_bytes(own) | RESTRICTED_KEY
     }
 
+    /// The same for a key that all clients with one rule share for a topic or queue. The prefix is
+    /// the routing id of HTTP requests with an `Idempotency-Key`, so both kinds match.
+    pub(super) fn idempotency_key(&self, client: ClientId, name: &[u8], key: &[u8]) -> u128 {
+        self.message_key(client, &[b"$zmesh.http ", name].concat(), key)
+    }
+
     /// Replaces the permissions of a client, and adapts its subscriptions. Without a rule,
     /// everything is allowed.
     pub(super) fn restrict(
@@ -269,7 +275,11 @@ impl Rights {
             | Command::FailRequest { .. }
             | Command::Get { .. }
             | Command::Serve { .. }
-            | Command::Unserve { .. } => return true,
+            | Command::Unserve { .. }
+            | Command::GetTopic { .. }
+            | Command::Notices
+            | Command::Sync { .. }
+            | Command::Resume { .. } => return true,
         };
         let may = self.may(context, client, right, &name);
         if !may {

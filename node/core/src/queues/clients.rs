@@ -47,7 +47,17 @@ impl Queues {
 
     /// Whether a pusher may be read now. If not, [`Output::Client`] follows when it may.
     pub fn may_read(&self, client: ClientId) -> bool {
-        self.pushes.budget().may_read(client, &self.context.limits)
+        self.pushes.may_read(client, &self.context.limits)
+    }
+
+    /// A client wants its pushes to a full queue refused, so that it can still be read.
+    pub(crate) fn handle_refusals_wanted(&mut self, client: ClientId) {
+        self.pushes.refuse_when_full(client);
+    }
+
+    /// A client will not resend its first refused push to a queue.
+    pub(crate) fn handle_resume(&mut self, client: ClientId, queue: &[u8]) {
+        self.pushes.resume(client, queue);
     }
 
     /// The numbers of uncommitted tasks, in the order of their arrival.
@@ -77,12 +87,10 @@ impl Queues {
         self.pushes.budget().is_awaited_by(client)
     }
 
-    /// Whether a restricted pusher may be read. It reaches the limits of all pushers at half of
-    /// them. The driver must ask again after a while.
+    /// Whether a restricted pusher may be read. The driver must ask again after a while.
     pub(crate) fn has_share(&self, client: ClientId) -> bool {
-        let mut limits = self.context.limits;
-        limits.uncommitted_bytes = (limits.uncommitted_bytes / 2).max(1);
-        self.pushes.budget().may_read(client, &limits)
+        self.pushes
+            .may_read(client, &self.context.limits.restricted())
     }
 
     /// Replaces the names of restricted clients.

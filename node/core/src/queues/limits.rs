@@ -27,7 +27,8 @@ pub struct Limits {
     pub dead_bytes: usize,
     /// Bytes of the dead letters of all queues.
     pub all_dead_bytes: usize,
-    /// Uncommitted tasks of one pusher. It is not read while it has this many.
+    /// Uncommitted tasks of one pusher. It is not read while it has this many. For a client with
+    /// notices, the limit applies to each queue, and further pushes are refused.
     pub pusher_tasks: usize,
     /// Bytes of the uncommitted tasks of one pusher.
     pub pusher_bytes: usize,
@@ -35,6 +36,14 @@ pub struct Limits {
     pub uncommitted_bytes: usize,
     /// Bytes that wait for one worker.
     pub client_bytes: usize,
+}
+
+impl Limits {
+    /// The limits for restricted pushers. They reach those of all pushers at half of them.
+    pub(super) fn restricted(mut self) -> Self {
+        self.uncommitted_bytes = (self.uncommitted_bytes / 2).max(1);
+        self
+    }
 }
 
 impl Default for Limits {

@@ -5,6 +5,7 @@ mod budget;
 mod numbers;
 mod outgoing;
 mod pushed;
+mod refusals;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +17,9 @@ use self::acked::{Acked, Waiter};
 use self::budget::Budget;
 use self::numbers::Numbers;
 use self::outgoing::{Outgoing, Push, Source};
+use self::refusals::Refusals;
 use super::context::Context;
-use super::{Counts, Stats};
+use super::{Counts, Limits, Stats};
 use crate::memory::compact;
 use crate::mesh::{ClientId, Instance};
 use crate::output::{Grouped, Inner, Output, PushError, PushId};
@@ -31,6 +33,7 @@ pub(super) struct Pushes {
     queues: BTreeMap<Bytes, Outgoing>,
     numbers: Numbers,
     budget: Budget,
+    refusals: Refusals,
     /// Tasks that were committed.
     committed: u64,
     /// Messages that were refused or dropped.
@@ -62,6 +65,20 @@ impl Pushes {
     /// A pusher has disconnected. Its tasks stay.
     pub(super) fn close(&mut self, client: ClientId) {
         self.budget.close(client);
+        self.refusals.close(client);
+    }
+
+    /// From now on, the limits refuse a client's pushes, instead of stopping its connection.
+    pub(super) fn refuse_when_full(&mut self, client: ClientId) {
+        self.refusals.open(client);
+    }
+
+    pub(super) fn resume(&mut self, client: ClientId, queue: &[u8]) {
+        self.refusals.resume(client, queue);
+    }
+
+    pub(super) fn may_read(&self, client: ClientId, limits: &Limits) -> bool {
+        self.budget.may_read(client, limits) || self.refusals.are_wanted_by(client)
     }
 
     /// The numbers of the tasks, in the order of their arrival.
@@ -148,8 +165,10 @@ impl Pushes {
         let (mut queues, now) = (Vec::new(), context.now);
         // A pusher is not read at its limits, but what was read before still counts.
         let refusal = self.refusal(context, client);
+        let has_refusals = self.refusals.are_wanted_by(client);
         for push in all {
-            if let Some(why) = refusal {
+            let mut is_full = || has_refusals && !self.admit(context, client, &push);
+            if let Some(why) = refusal.or_else(|| is_full().then_some(PushError::QueueFull)) {
                 fail(context, client, push.id, why);
                 continue;
             }
@@ -159,11 +178,11 @@ impl Pushes {
             let outgoing = self.queues.get_mut(&push.queue);
             // The owner would forget the id if the queue stayed full for long.
             if let Some(acked) = outgoing.and_then(|it| it.find(push.key)) {
-                let earlier = acked.waiters.iter().position(|it| it.client == client);
-                let earlier = earlier.map(|at| acked.waiters.remove(at));
-                acked.waiters.push(waiter);
-                if earlier.is_some() {
-                    self.budget.end_wait(client);
+                if let Some((replaced, needs_answer)) = acked.add_waiter(waiter) {
+                    self.budget.end_wait(replaced.client);
+                    if needs_answer {
+                        fail(context, replaced.client, replaced.id, PushError::Late);
+                    }
                 }
                 continue;
             }
@@ -188,8 +207,21 @@ impl Pushes {
             Some(PushError::Leaving)
         } else {
             let is_full = self.budget.refuses(client, context.limits);
-            is_full.then_some(PushError::Full)
+            (is_full && !self.refusals.are_wanted_by(client)).then_some(PushError::Full)
         }
+    }
+
+    /// Decides about the push of a client whose limits apply to each queue.
+    fn admit(&mut self, context: &Context, client: ClientId, push: &AckedPush) -> bool {
+        let limits = match push.is_restricted {
+            true => context.limits.restricted(),
+            false => context.limits,
+        };
+        let outgoing = self.queues.get(&push.queue);
+        let is_resend = outgoing.is_some_and(|it| it.has(push.key));
+        let used = outgoing.map(|it| it.used_by(client)).unwrap_or_default();
+        let has_room = is_resend || self.budget.has_room(used, &limits);
+        self.refusals.admit(client, push, has_room)
     }
 
     /// Adds a task. [`Pushes::send`] sends it.

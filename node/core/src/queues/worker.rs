@@ -178,7 +178,7 @@ impl Workers {
         let time = context.rule(&queue).time;
         let worker = self.clients.get_mut(&client);
         let worker = worker.and_then(|it| it.admit(context, from, &queue, seq).then_some(it));
-        let Some(worker) = worker.filter(|_| !self.is_held) else {
+        let Some(worker) = worker.filter(|_| !self.is_held && !self.is_leaving) else {
             let tasks = tasks.into_iter().map(|task| task.id).collect();
             let unseen = Failure::new(FailureKind::Unseen, "");
             send_failed(context, (from, queue, client), tasks, unseen);

@@ -28,7 +28,7 @@ use super::Step;
 use super::context::Context;
 use super::reply::{Form, Reply};
 use super::shares::Shares;
-use super::verbs::Request;
+use super::verbs::{Request, Wrong};
 use crate::command::Version;
 use crate::memory::Shrink;
 use crate::memory::compact;
@@ -72,6 +72,8 @@ pub(super) struct Ask {
     survey: Option<u64>,
     /// Its socket is behind a proxy, and has too many requests.
     is_over: bool,
+    /// Its deadline is shorter than that of the service, so a timeout says nothing about workers.
+    is_hasty: bool,
 }
 
 /// All requests of this node's clients.
@@ -112,8 +114,12 @@ impl Asks {
 
     /// A client sends a request.
     pub(super) fn ask(&mut self, context: &mut Context, client: ClientId, request: Request) {
-        let body = request.body.clone();
-        let may_retry = context.rule(&request.service).idempotent;
+        let rule = context.rule(&request.service);
+        if let Some(text) = request.deadline.and_then(|it| rule.refuses_deadline(it)) {
+            let reply = request.reply;
+            return context.refuse(client, &Wrong { reply, text });
+        }
+        let (body, may_retry) = (request.body.clone(), rule.idempotent);
         let (number, is_greedy) = self.add(context, client, request, may_retry);
         let ask = &self.open[&number];
         if ask.patient.is_some() && !self.is_withdrawn {
@@ -149,6 +155,7 @@ impl Asks {
             reply,
             service,
             body,
+            deadline,
             otherwise,
         } = request;
         self.last += 1;
@@ -161,7 +168,8 @@ impl Asks {
         let patient = reply.is_patient().then(|| Patient::new(compact(&body)));
         let is_patient = patient.is_some();
         self.parked.bytes += patient.as_ref().map_or(0, |it| it.body.len());
-        let until = context.now + if is_patient { ENDLESS } else { rule.deadline };
+        let time = deadline.unwrap_or(rule.deadline);
+        let until = context.now + if is_patient { ENDLESS } else { time };
         let may_keep = may_retry && self.retry_bytes + body.len() <= context.limits.bytes;
         let retry_body = may_keep.then(|| compact(&body));
         self.retry_bytes += retry_body.as_ref().map_or(0, Bytes::len);
@@ -186,6 +194,7 @@ impl Asks {
             share: restricted.map(|it| (it, body.len())),
             survey: None,
             is_over,
+            is_hasty: time < rule.deadline,
         };
         let is_greedy = ask.share.as_ref().is_some_and(|(client, bytes)| {
             let request = (&service, *bytes);

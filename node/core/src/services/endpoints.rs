@@ -194,6 +194,7 @@ impl Client {
             },
             service: service.clone(),
             body: chunk.slice(start..range.end),
+            deadline: None,
             otherwise: None,
         })
     }

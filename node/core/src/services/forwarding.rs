@@ -126,7 +126,7 @@ impl Services {
     }
 
     fn parse_get(&self, client: ClientId, chunk: &Bytes, span: &Span) -> Option<Get> {
-        frames(chunk, span.range()).find(|it| chunk[it.1.clone()] == *b"$zmesh.get")?;
+        frames(chunk, span.range()).find(|it| chunk[it.1.clone()].starts_with(b"$zmesh.get"))?;
         match verbs::parse(chunk, span, self.context.clients.get(&client)?.sender) {
             Ok(Verb::Get(get)) => Some(get),
             _ => None,

@@ -14,6 +14,7 @@ use super::reply::{Form, Reply};
 use crate::command::PARTIAL;
 use crate::memory::compact;
 use crate::mesh::{ClientId, Coverage, Instance, Time};
+use crate::names::name_of;
 use crate::output::{Inner, Output};
 use crate::pubsub::{Orders, READ_TICK, Reader, for_each_message};
 use crate::values::NOT_KEPT;
@@ -49,6 +50,8 @@ pub(super) struct Get {
     pub(super) partitions: PartitionSet,
     /// Whether an earlier page may have lacked values.
     is_partial: bool,
+    /// Whether the prefix is a whole topic.
+    is_exact: bool,
 }
 
 /// A get that is not finished.
@@ -66,6 +69,8 @@ struct Open {
     page_bytes: usize,
     /// Whether values may be missing, so that it must end with an error.
     is_partial: bool,
+    /// See [`Get::is_exact`].
+    is_exact: bool,
 }
 
 /// All gets of this node's clients.
@@ -101,6 +106,9 @@ impl Open {
                 return Ok(());
             }
             for_each_message(chunk, range, WIDEST, |span| {
+                if self.is_exact && name_of(&span, chunk) != self.reader.prefix {
+                    return;
+                }
                 let message = compact(&chunk.slice(span.range()));
                 self.count += 1;
                 if self.is_paged() {
@@ -172,6 +180,7 @@ impl Gets {
             page: Vec::new(),
             page_bytes: 0,
             is_partial: get.is_partial,
+            is_exact: get.is_exact,
         });
         self.next_tick.get_or_insert(context.now + READ_TICK);
         self.advance(context, self.open.len() - 1);
@@ -349,6 +358,16 @@ impl Get {
             prefix,
             partitions,
             is_partial,
+            is_exact: false,
+        }
+    }
+
+    /// A get of one topic.
+    pub(super) fn of_topic(reply: Reply, topic: Bytes) -> Self {
+        let partitions = PartitionSet::from_iter([Partition::of_topic(&topic).get()]);
+        Self {
+            is_exact: true,
+            ..Self::new(reply, topic, partitions, false)
         }
     }
 }

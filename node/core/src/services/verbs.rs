@@ -11,6 +11,7 @@ use super::reply::{Form, Reply};
 use crate::command::{
     ClientFormat, Command, Header, MAX_NAME_BYTES, Side, Version, WorkerFormat, wrong_service_name,
 };
+use crate::mesh::Time;
 use crate::names::{MAX_SERVICE_BYTES, id};
 use crate::{command, text};
 
@@ -20,6 +21,8 @@ pub(super) struct Request {
     pub(super) reply: Reply,
     pub(super) service: Bytes,
     pub(super) body: Bytes,
+    /// The requester's deadline, if it has chosen one.
+    pub(super) deadline: Option<Time>,
     /// The second meaning of an ambiguous message, which applies if this service has no worker.
     pub(super) otherwise: Option<Box<Request>>,
 }
@@ -172,8 +175,16 @@ fn is_of_workers(first: &[u8]) -> bool {
     ) || id::is_like(first)
 }
 
+/// Whether a command has exactly one answer.
+fn is_for_req_sockets(first: &[u8]) -> bool {
+    matches!(
+        first,
+        b"$zmesh.request" | b"$zmesh.request-within" | b"$zmesh.get" | b"$zmesh.get-topic"
+    )
+}
+
 /// Reads a message that does not belong to the Majordomo protocol.
-fn plain(message: &Parts<'_>, mut reply: Reply, sender: Sender) -> Result<Verb, Wrong> {
+fn plain(message: &Parts<'_>, reply: Reply, sender: Sender) -> Result<Verb, Wrong> {
     let first = message.get(0).unwrap_or_default();
     let is_command = first.starts_with(b"$zmesh.");
     // A worker may answer an error as if it were a request. Further errors would cause a loop.
@@ -187,7 +198,7 @@ fn plain(message: &Parts<'_>, mut reply: Reply, sender: Sender) -> Result<Verb, 
     if !is_command {
         return request(reply, first, message.from(1));
     }
-    if reply.delimiter && first != "$zmesh.request" && first != "$zmesh.get" {
+    if reply.delimiter && !is_for_req_sockets(&first) {
         let text = format!(
             "{} is a command for DEALER sockets, without an empty frame before it; a REQ socket \
              sends [service, body…], [$zmesh.get, prefix] or [$zmesh.push, id, queue, body…]",
@@ -195,14 +206,25 @@ fn plain(message: &Parts<'_>, mut reply: Reply, sender: Sender) -> Result<Verb, 
         );
         return Err(Wrong { reply, text });
     }
+    command(message, reply)
+}
+
+fn command(message: &Parts<'_>, mut reply: Reply) -> Result<Verb, Wrong> {
     match Command::parse(message) {
         Ok(Command::Request {
             name,
             service,
+            deadline,
             body,
         }) => {
             reply.form = Form::Named(name);
-            request(reply, service, body)
+            request(reply, service, body).map(|verb| match verb {
+                Verb::Request(request) => Verb::Request(Request {
+                    deadline,
+                    ..request
+                }),
+                verb => verb,
+            })
         }
         Ok(Command::RequestAll {
             name,
@@ -221,13 +243,19 @@ fn plain(message: &Parts<'_>, mut reply: Reply, sender: Sender) -> Result<Verb, 
             partitions,
             is_partial,
         }) => Ok(Verb::Get(Get::new(reply, prefix, partitions, is_partial))),
+        Ok(Command::GetTopic { topic }) => Ok(Verb::Get(Get::of_topic(reply, topic))),
         Ok(Command::Serve { service, credit }) => Ok(Verb::Serve { service, credit }),
         Ok(Command::Unserve { service }) => Ok(Verb::Unserve { service }),
         Ok(_) => {
             let text = "this command is not about requests".into();
             Err(Wrong { reply, text })
         }
-        Err(command::Wrong { text, .. }) => Err(Wrong { reply, text }),
+        Err(command::Wrong { id, text }) => {
+            if !id.is_empty() {
+                reply.form = Form::Named(id);
+            }
+            Err(Wrong { reply, text })
+        }
     }
 }
 
@@ -272,6 +300,7 @@ pub(crate) fn request(reply: Reply, service: Bytes, body: Bytes) -> Result<Verb,
             reply,
             service: Bytes::copy_from_slice(&service),
             body,
+            deadline: None,
             otherwise: None,
         })),
     }

@@ -293,7 +293,8 @@ impl Workers {
 
     fn accept(&mut self, context: &mut Context, work: Work) {
         let (worker, service) = (work.worker, work.service);
-        match self.service(worker, &service) {
+        let is_open = !self.is_leaving;
+        match self.service(worker, &service).filter(|_| is_open) {
             Some(served) => {
                 served.queue.push_back(work.request);
                 match served.in_flight < served.credit {
@@ -301,7 +302,8 @@ impl Workers {
                     false => served.report_overbooked(context, worker, service),
                 }
             }
-            // The worker has gone. The owner learns this before it gets the request back.
+            // The worker has gone, or may be disconnected at any time. The owner learns this before
+            // it gets the request back.
             None => work.request.send_back(context, work.owner, &service),
         }
     }

@@ -5,6 +5,9 @@ use std::time::Duration;
 use super::RuleSubject;
 use crate::names::groups::ABSENCE;
 
+/// The shortest deadline that settings and requesters can choose.
+pub const MIN_DEADLINE: Duration = Duration::from_millis(10);
+
 /// The longest deadline of a request.
 pub const MAX_DEADLINE: Duration = Duration::from_secs(3600);
 
@@ -28,6 +31,8 @@ pub struct ServiceRule {
     pub name: String,
     /// A requester gets a reply or an error within this time.
     pub deadline: Duration,
+    /// The longest deadline that a requester may choose; `deadline` if unset.
+    pub max_deadline: Option<Duration>,
     /// How many requests may wait for a worker or be in flight, in the whole mesh.
     pub in_flight: u32,
     /// Whether `in_flight` was set, even if to its default.
@@ -48,6 +53,7 @@ impl ServiceRule {
         Self {
             name: name.into(),
             deadline: Duration::from_secs(5),
+            max_deadline: None,
             in_flight: 10_000,
             sets_in_flight: false,
             idempotent: false,
@@ -61,6 +67,17 @@ impl ServiceRule {
         self.sets_in_flight || self.in_flight != Self::named("").in_flight
     }
 
+    /// Why a requester may not choose this deadline, if it may not.
+    pub(crate) fn refuses_deadline(&self, deadline: Duration) -> Option<String> {
+        let most = self.max_deadline.unwrap_or(self.deadline);
+        (deadline > most).then(|| {
+            format!(
+                "a deadline of {deadline:?} is above this service's maximum of {most:?}: choose a \
+                 shorter one, or raise `max-deadline` in the [[service]] rule of the nodes"
+            )
+        })
+    }
+
     /// Why the rule is not valid, if it is not.
     pub fn problem(&self) -> Option<String> {
         let subject = RuleSubject::of(&self.name);
@@ -72,6 +89,11 @@ impl ServiceRule {
             "a rep-port is for one service: give the rule a name"
         } else if self.deadline.is_zero() || self.deadline > MAX_DEADLINE {
             "a deadline is longer than 0 and at most 1h"
+        } else if self
+            .max_deadline
+            .is_some_and(|it| it < self.deadline || it > MAX_DEADLINE)
+        {
+            "max-deadline is at least the deadline (5s by default), and at most 1h"
         } else if self.in_flight == 0 {
             "at least 1 request is in flight"
         } else {

@@ -4,6 +4,8 @@
 mod backlogs;
 mod control;
 mod crashes;
+mod full_queues;
+mod notices;
 mod operations;
 mod outages;
 mod progress;
@@ -84,6 +86,14 @@ impl Jobs {
 
     fn dealer(&mut self, node: u64) -> At {
         self.open(node, ClientKind::Dealer)
+    }
+
+    /// A client that has asked for notices.
+    fn listener(&mut self, node: u64) -> At {
+        let at = self.dealer(node);
+        self.send(at, &["$zmesh.notices"]);
+        assert_eq!(self.read(at), [["$zmesh.notice", "ready"]]);
+        at
     }
 
     /// A client that may only use the queues and services that begin with `other`.

@@ -224,6 +224,7 @@ impl Session<'_> {
             // them, because the end of its connection would lose the written ones.
             return is_silent.then_some(()).ok_or(CloseReason::HeartbeatTimeout);
         }
+        let has_notices = self.hub.read(|core| core.has_notices(self.id));
         self.hub.handle(Input::ClientClosed(self.id));
         // Messages for the old client id must not reach the worker when it registers again.
         let info = self.hub.clients.borrow_mut().remove(&self.id);
@@ -236,6 +237,9 @@ impl Session<'_> {
             self.hub.clients.borrow_mut().insert(self.id, info);
         }
         self.enter();
+        if has_notices {
+            self.hub.input(|core, _| core.continue_notices(self.id));
+        }
         Ok(())
     }
 

@@ -45,6 +45,13 @@ impl Session<'_> {
             && self.replies_before == Some(self.handle.received_messages.get())
     }
 
+    /// Whether it is a worker that looks for another node only once this one has disconnected it.
+    /// A program that this node has dialed looks for none.
+    pub(super) fn must_reconnect(&self) -> bool {
+        let is_dialed = self.endpoint.as_ref().is_some_and(|it| it.connects());
+        !is_dialed && self.hub.read(|core| core.must_reconnect(self.id))
+    }
+
     /// Lets the endpoint open its next connection while this one stays.
     pub(super) fn ask_for_successor(&mut self) {
         if let Some(successor) = self.successor.take() {

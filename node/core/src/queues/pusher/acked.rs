@@ -10,6 +10,9 @@ use crate::output::PushId;
 /// A task that is not committed by then is reported as late. It may still be committed.
 pub(super) const TIMEOUT: Time = Time::from_secs(30);
 
+/// How many pushes with one key can wait for the same task. Further ones displace the oldest.
+const MAX_WAITERS: usize = 1000;
+
 /// A task whose pusher wants an ack.
 #[derive(Debug)]
 pub(crate) struct AckedPush {
@@ -21,6 +24,8 @@ pub(crate) struct AckedPush {
     pub(crate) body: Bytes,
     /// Set for the task of an edge: see `AckedTask::OF_EDGE`. It waits without a time limit.
     pub(crate) previous: Option<u64>,
+    /// Whether its pusher has permissions, and so only a share of the node's budget.
+    pub(crate) is_restricted: bool,
 }
 
 /// What the pusher's node keeps with such a task.
@@ -31,6 +36,20 @@ pub(super) struct Acked {
     pub(super) key: u128,
     pub(super) due_at: Time,
     pub(super) previous: Option<u64>,
+}
+
+impl Acked {
+    /// Adds a client that has pushed the task again. Returns a waiter that this one replaces, and
+    /// whether that one needs an answer of its own.
+    pub(super) fn add_waiter(&mut self, waiter: Waiter) -> Option<(Waiter, bool)> {
+        let is_same = |it: &Waiter| it.client == waiter.client && it.id.id == waiter.id.id;
+        let replaced = match self.waiters.iter().position(is_same) {
+            Some(at) => Some((self.waiters.remove(at), false)),
+            None => (self.waiters.len() >= MAX_WAITERS).then(|| (self.waiters.remove(0), true)),
+        };
+        self.waiters.push(waiter);
+        replaced
+    }
 }
 
 /// A client that waits for an ack.

@@ -32,10 +32,16 @@ pub(in crate::queues) struct Budget {
 /// A client that pushes tasks.
 #[derive(Debug, Default)]
 struct Pusher {
-    tasks: usize,
-    bytes: usize,
+    used: Used,
     /// For how many acks it waits.
     awaited: usize,
+}
+
+/// The uncommitted tasks of one pusher, in all queues or in one.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Used {
+    tasks: usize,
+    bytes: usize,
 }
 
 impl Budget {
@@ -53,15 +59,18 @@ impl Budget {
     }
 
     /// Whether a client may be read now.
-    pub(in crate::queues) fn may_read(&self, client: ClientId, limits: &Limits) -> bool {
-        let Some(pusher) = self.pushers.get(&client) else {
-            return true;
-        };
-        !pusher.is_full(limits)
+    pub(super) fn may_read(&self, client: ClientId, limits: &Limits) -> bool {
+        let pusher = self.pushers.get(&client);
+        pusher.is_none_or(|it| self.has_room(it.used, limits))
+    }
+
+    /// Whether a pusher with these tasks may add another.
+    pub(super) fn has_room(&self, used: Used, limits: &Limits) -> bool {
+        !used.is_full(limits)
             && match self.fullness(limits) {
                 0 => true,
                 // A pusher without tasks still gets its turn.
-                1 => pusher.tasks == 0,
+                1 => used.is_empty(),
                 // Otherwise, pushers could connect, leave one task each, and disconnect, without
                 // end.
                 _ => false,
@@ -88,7 +97,7 @@ impl Budget {
         limits.pusher_tasks *= 2;
         limits.pusher_bytes *= 2;
         let pusher = self.pushers.get(&client);
-        pusher.is_some_and(|it| it.is_full(&limits)) || self.fullness(&limits) == 2
+        pusher.is_some_and(|it| it.used.is_full(&limits)) || self.fullness(&limits) == 2
     }
 
     /// Whether the queue of a group accepts no more messages. When all groups together reach their
@@ -115,8 +124,7 @@ impl Budget {
             Source::Pusher(client) | Source::Acked(client, _) => {
                 self.bytes += bytes;
                 if let Some(pusher) = self.pushers.get_mut(&client) {
-                    pusher.tasks += 1;
-                    pusher.bytes += bytes;
+                    pusher.used.add(bytes);
                 }
             }
             Source::Publisher(receipt) => {
@@ -175,11 +183,11 @@ impl Budget {
         };
         self.bytes -= bytes;
         if let Some(pusher) = self.pushers.get_mut(&client) {
-            let was_full = pusher.is_full(&context.limits);
-            pusher.tasks -= 1;
-            pusher.bytes -= bytes;
-            let has_room = was_full && !pusher.is_full(&context.limits);
-            if has_room || fullness > 0 && pusher.tasks == 0 {
+            let used = &mut pusher.used;
+            let was_full = used.is_full(&context.limits);
+            used.remove(bytes);
+            let has_room = was_full && !used.is_full(&context.limits);
+            if has_room || fullness > 0 && used.is_empty() {
                 context.outputs.push_back(Output::Client(client));
             }
         }
@@ -191,7 +199,21 @@ impl Budget {
     }
 }
 
-impl Pusher {
+impl Used {
+    pub(super) fn add(&mut self, bytes: usize) {
+        self.tasks += 1;
+        self.bytes += bytes;
+    }
+
+    pub(super) fn remove(&mut self, bytes: usize) {
+        self.tasks -= 1;
+        self.bytes -= bytes;
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.tasks == 0
+    }
+
     fn is_full(&self, limits: &Limits) -> bool {
         self.tasks >= limits.pusher_tasks || self.bytes >= limits.pusher_bytes
     }

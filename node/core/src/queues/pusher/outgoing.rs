@@ -1,11 +1,13 @@
 //! The uncommitted tasks of one queue, and the window in which they go to its owner.
 
+use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 use super::acked::{Acked, TIMEOUT, Waiter};
+use super::budget::Used;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Receipt;
 use crate::queues::context::Context;
@@ -54,6 +56,8 @@ pub(super) struct Outgoing {
     tasks: VecDeque<Push>,
     /// The numbers of the acked pushes among them.
     keys: HashMap<u128, u64, FixedState>,
+    /// What the acked pushes of each client take.
+    used: HashMap<ClientId, Used, FixedState>,
     /// Bytes of all tasks.
     bytes: usize,
     /// How many of them, from the first one on, are in flight, and their bytes.
@@ -84,6 +88,7 @@ impl Outgoing {
             owner,
             tasks: VecDeque::new(),
             keys: HashMap::default(),
+            used: HashMap::default(),
             bytes: 0,
             sent: 0,
             sent_bytes: 0,
@@ -115,10 +120,19 @@ impl Outgoing {
 
     pub(super) fn add(&mut self, push: Push) {
         self.bytes += push.cost();
-        if let Source::Acked(_, acked) = &push.source {
+        if let Source::Acked(client, acked) = &push.source {
             self.keys.insert(acked.key, push.task.number);
+            self.used.entry(*client).or_default().add(push.cost());
         }
         self.tasks.push_back(push);
+    }
+
+    pub(super) fn used_by(&self, client: ClientId) -> Used {
+        self.used.get(&client).copied().unwrap_or_default()
+    }
+
+    pub(super) fn has(&self, key: u128) -> bool {
+        self.keys.contains_key(&key)
     }
 
     /// The uncommitted task with this key.
@@ -141,8 +155,14 @@ impl Outgoing {
                 self.sent_bytes -= push.task.body.len();
             }
             self.bytes -= push.cost();
-            if let Source::Acked(_, acked) = &push.source {
+            if let Source::Acked(client, acked) = &push.source {
                 self.keys.remove(&acked.key);
+                if let Entry::Occupied(mut used) = self.used.entry(*client) {
+                    used.get_mut().remove(push.cost());
+                    if used.get().is_empty() {
+                        used.remove();
+                    }
+                }
             }
         }
         committed

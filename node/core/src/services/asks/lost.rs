@@ -30,7 +30,7 @@ impl Asks {
                 (None, _) => "its workers were lost, and no other took it in time",
             };
             let text = format!("no answer within {seconds} s: {where_it_is}");
-            if ask.survey.is_none() {
+            if ask.survey.is_none() && !ask.is_hasty {
                 // Each timeout counts, whenever its request was sent.
                 self.count_failure(context, &ask.service.clone(), number, context.now);
             }

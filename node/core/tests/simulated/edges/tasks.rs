@@ -103,3 +103,25 @@ fn a_group_spans_the_hub_and_its_edges() {
         .for_each(|it| world.publish(it, "t 1"));
     assert_eq!(members.map(|it| world.finish(it)), [["t 1"]; 3]);
 }
+
+#[test]
+fn synced_follows_the_tasks_that_are_on_their_way_from_the_hub() {
+    let mut world = World::new(&[1, 1]);
+    let worker = world.dealer(A, "$zmesh.work jobs 1");
+    world.pass(1);
+    world.line(A).is_stalled[1] = true;
+    world.ask(HUB, "$zmesh.push 1 jobs a");
+    world.send(worker, "$zmesh.unwork jobs");
+    world.send(worker, "$zmesh.sync last");
+    assert_eq!(world.receive(worker), NOTHING);
+    world.line(A).is_stalled[1] = false;
+    let received = world.receive(worker);
+    assert_eq!(
+        Vec::from_iter(received.iter().map(|it| split(it).1)),
+        ["a", "last"]
+    );
+    world.cut(A);
+    world.pass(35);
+    world.send(worker, "$zmesh.sync offline");
+    assert_eq!(world.receive(worker), ["$zmesh.synced offline"]);
+}

@@ -165,3 +165,22 @@ fn a_get_at_the_hub_follows_the_writes_of_all_nodes() {
     world.sites[0].are_disks_stuck = false;
     assert_eq!([A, A + 1].map(|it| world.get(it, "v")), [["v1 acked"]; 2]);
 }
+
+#[test]
+fn a_get_of_one_topic_returns_no_other_at_hub_or_edge() {
+    let mut world = World::new(&[2, 1]);
+    let hub = world.open(HUB, zmesh_core::core::ClientKind::Dealer);
+    // A space within the first frame keeps a longer topic in the same partition.
+    for topic in ["v1", "v1 b", "v10"] {
+        let frames = ["$zmesh.publish", topic, topic, "x"].map(str::as_bytes);
+        world.mesh(HUB).send_frames(HUB, hub.1, &frames);
+    }
+    world.pass(2);
+    for node in [HUB, HUB + 1, A] {
+        assert_eq!(
+            world.ask(node, "$zmesh.get-topic v1"),
+            ["$zmesh.value v1 x", "$zmesh.end v1 1"]
+        );
+        assert_eq!(world.ask(node, "$zmesh.get-topic v2"), ["$zmesh.end v2 0"]);
+    }
+}

@@ -1,7 +1,7 @@
 //! Requests that a worker fails, and requests to all workers.
 
 use zmesh_core::core::{ClientKind, Input, Rules};
-use zmesh_core::mesh::ClientId;
+use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::settings::{RuleSubject, ServiceRule};
 use zmesh_core::wire::services::Code;
 
@@ -136,4 +136,36 @@ fn a_request_to_all_is_refused_for_req_sockets() {
     let req = jobs.open(1, ClientKind::Req);
     jobs.write(req, &[&[""][..], &ASK_ALL].concat());
     assert_eq!(jobs.frames(req, 2), ["bad_request"]);
+}
+
+#[test]
+fn a_requester_chooses_its_deadline_up_to_the_maximum_of_the_rule() {
+    let mut jobs = Jobs::new();
+    let rule = ServiceRule {
+        max_deadline: Some(Time::from_secs(20)),
+        breaker: 1,
+        ..ServiceRule::named("time")
+    };
+    let rules = Rules {
+        services: &[rule],
+        ..plain_rules(&wide_limits())
+    };
+    jobs.mesh.input(1, Input::Rules(rules));
+    let (requester, worker) = (jobs.dealer(1), jobs.server(2));
+    let ask = |jobs: &mut Jobs, service, millis, seconds| {
+        jobs.send(requester, &["$zmesh.request-within", "n", service, millis]);
+        jobs.pass(seconds);
+        jobs.read(requester).pop()
+    };
+    for (service, millis) in [("time", "20001"), ("time", "9"), ("other", "5001")] {
+        let error = ask(&mut jobs, service, millis, 0).unwrap();
+        assert_eq!([&error[1], &error[3]], ["bad_request", "n"]);
+        assert!(error[2].contains("max-deadline"), "{error:?}");
+    }
+    assert_eq!(ask(&mut jobs, "time", "900", 1).unwrap()[1], "timeout");
+    assert_eq!(jobs.reply(worker, "late"), 1);
+    // The impatience of one requester has not opened the breaker.
+    assert_eq!(ask(&mut jobs, "time", "20000", 19), None);
+    assert_eq!(jobs.reply(worker, "noon"), 1);
+    assert_eq!(jobs.read(requester), [["$zmesh.reply", "n", "noon"]]);
 }

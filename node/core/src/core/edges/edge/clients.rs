@@ -6,7 +6,7 @@ use zmesh_zmtp::frames::Span;
 use zmesh_zmtp::parts::Parts;
 
 use super::Edge;
-use crate::command::{Command, PUBLISH, is_about_requests};
+use crate::command::{Command, is_about_requests, is_publish};
 use crate::core::edges::context::{Context, fits};
 use crate::core::{ClientKind, ClientMessages, Input, Segment};
 use crate::mesh::{ClientId, Time};
@@ -95,7 +95,10 @@ impl Edge {
         };
         let (chunk, mut spans) = (messages.chunk, messages.spans.to_vec());
         spans.retain(|span| match span.topic(chunk) {
-            PUBLISH => true,
+            first if is_publish(first) => true,
+            b"$zmesh.sync" => !self
+                .proxies
+                .pass_barrier(&mut self.sessions, client, chunk, span),
             b"$zmesh.serve" | b"$zmesh.unserve" => {
                 self.review.is_needed |= !context.core.services().serves(client);
                 true

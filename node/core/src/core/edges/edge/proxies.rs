@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use zmesh_zmtp::frames::Span;
 
 use super::flushes::Flushed;
 use super::proxy::Proxy;
@@ -104,6 +105,24 @@ impl Proxies {
                 .all
                 .get(&(client, 0))
                 .is_some_and(|it| it.is_registered(queue, message))
+    }
+
+    /// Sends a worker's `$zmesh.sync` to the hub, whose answer follows the tasks that are on their
+    /// way. Returns `false` if no tasks can come from there.
+    pub(super) fn pass_barrier(
+        &mut self,
+        sessions: &mut Sessions,
+        client: ClientId,
+        chunk: &Bytes,
+        span: &Span,
+    ) -> bool {
+        let proxy = self.all.get(&(client, 0));
+        let Some(proxy) = proxy.filter(|it| it.is_busy() && sessions.is_open(it.slot())) else {
+            return false;
+        };
+        proxy.send(sessions, Bytes::copy_from_slice(&chunk[span.range()]));
+        self.due.insert((client, 0));
+        true
     }
 
     /// Returns `false` if there are too many.

@@ -1,0 +1,114 @@
+//! Executes the commands of REQ and DEALER sockets, except pushes.
+
+use zmesh_zmtp::address::Address;
+use zmesh_zmtp::frames::Span;
+use zmesh_zmtp::parts::Parts;
+
+use super::Clients;
+use crate::command::{self, Command, Wrong};
+use crate::core::answers::refuse;
+use crate::core::protection::REFUSAL;
+use crate::core::{ClientMessages, Context, Patterns};
+use crate::mesh::ClientId;
+use crate::services::NO_PROXY;
+
+impl Clients {
+    /// Handles a message of a REQ or DEALER socket, or of one behind it if it belongs to a proxy.
+    pub(super) fn handle_dealer_message(
+        &mut self,
+        context: &mut Context,
+        patterns: &mut Patterns,
+        client: ClientId,
+        messages: &ClientMessages<'_>,
+        span: &Span,
+    ) {
+        let (chunk, now) = (messages.chunk, context.now);
+        let (address, content) = Address::take(chunk, span);
+        if command::is_about_requests(content.topic(chunk)) {
+            let services = &mut patterns.services;
+            return services.handle_client_message(client, chunk, span, now);
+        }
+        if !address.is_empty() && !command::is_publish(content.topic(chunk)) {
+            return refuse(&mut patterns.services, client, &address, NO_PROXY, b"");
+        }
+        let command = match Command::parse(&Parts::of(chunk, &content)) {
+            Ok(command) => command,
+            Err(Wrong { id, text }) => {
+                return refuse(&mut patterns.services, client, &address, &text, &id);
+            }
+        };
+        let rights = &self.rights;
+        if !rights.permits(context, patterns, client, &address, &command) {
+            return;
+        }
+        match command {
+            Command::Publish {
+                id, topic, rest, ..
+            } if context.protection.refuses(patterns, &topic, &rest) => {
+                let frames = [&b"$zmesh.error"[..], b"busy", REFUSAL.as_bytes(), &id];
+                patterns.services.send_to_client(client, &address, &frames);
+            }
+            Command::Publish {
+                id,
+                key,
+                topic,
+                rest,
+            } => {
+                let key = match key {
+                    Some(key) => rights.idempotency_key(client, &topic, &key),
+                    None => {
+                        let publisher = [messages.identity, &address.bytes()].concat();
+                        rights.message_key(client, &publisher, &id)
+                    }
+                };
+                let (id, parts) = (address.join(&id), (&topic[..], &rest[..]));
+                let router = &mut patterns.router;
+                router.handle_acked_publish(client, id, key, parts, now);
+            }
+            command => self.execute(context, patterns, client, command),
+        }
+    }
+
+    pub(in crate::core) fn begin_notices(&mut self, patterns: &mut Patterns, client: ClientId) {
+        self.notices.handle_request(&mut patterns.services, client);
+        patterns.queues.handle_refusals_wanted(client);
+    }
+
+    /// Executes a command that concerns the connection itself, so that no proxy can forward it.
+    fn execute(
+        &mut self,
+        context: &mut Context,
+        patterns: &mut Patterns,
+        client: ClientId,
+        command: Command,
+    ) {
+        let Patterns {
+            router,
+            services,
+            queues,
+            ..
+        } = patterns;
+        let now = context.now;
+        match command {
+            Command::Notices => self.begin_notices(patterns, client),
+            Command::Sync { id } => {
+                let wake = self.notices.handle_sync(services, client, id);
+                context.outputs.push_back(wake);
+            }
+            Command::Resume { queue } => queues.handle_resume(client, &queue),
+            Command::Join {
+                name,
+                credit,
+                sticky,
+            } => match router.handle_group_joined(client, &name, now) {
+                Ok(()) => queues.handle_member(client, name, credit, sticky, now),
+                Err(error) => refuse(services, client, &Address::NONE, &error.to_string(), b""),
+            },
+            Command::Leave { name } => {
+                router.handle_unsubscribe(client, &name);
+                queues.handle_member_left(client, name, now);
+            }
+            command => queues.handle_scoped(client, self.rights.scope_of(client), command, now),
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Tells clients the state of their node, and answers their barriers.
+//!
+//! Only clients that have asked get notices, because others would take them for replies or tasks.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use zmesh_gossip::Standby;
+use zmesh_zmtp::address::Address;
+use zmesh_zmtp::frames::message;
+
+use super::answers::refuse;
+use super::{Core, Segment};
+use crate::mesh::{ClientId, Mesh};
+use crate::output::Output;
+use crate::services::Services;
+
+/// A barrier is answered as soon as its client has read what waits before it.
+const MAX_BARRIERS: usize = 1000;
+
+const NOTICE: &[u8] = b"$zmesh.notice";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum State {
+    #[default]
+    Ready,
+    Unreachable,
+    Leaving,
+    /// The node executes no further request, get, push or publish of this client.
+    Closed,
+}
+
+impl State {
+    fn name(self) -> &'static [u8] {
+        match self {
+            Self::Ready => b"ready",
+            Self::Unreachable => b"unreachable",
+            Self::Leaving => b"leaving",
+            Self::Closed => b"closed",
+        }
+    }
+}
+
+/// Invariant: a client is told `leaving` before any refusal that the drain causes, and `closed`
+/// only when it has the answers to all that the node has executed.
+#[derive(Debug, Default)]
+pub(super) struct Notices {
+    state: State,
+    /// The node refuses all new work of its clients.
+    is_withdrawn: bool,
+    /// The clients that have asked, and what they were told last.
+    told: BTreeMap<ClientId, State>,
+    /// The ids of the unanswered `$zmesh.sync` commands of each client.
+    barriers: BTreeMap<ClientId, Vec<Bytes>>,
+}
+
+impl Notices {
+    pub(super) fn handle_request(&mut self, services: &mut Services, client: ClientId) {
+        let told = self.told.entry(client).or_insert(self.state);
+        services.send_to_client(client, &Address::NONE, &[NOTICE, told.name()]);
+    }
+
+    /// Returns the output that makes the driver look for the answer.
+    pub(super) fn handle_sync(
+        &mut self,
+        services: &mut Services,
+        client: ClientId,
+        id: Bytes,
+    ) -> Output {
+        let barriers = self.barriers.entry(client).or_default();
+        if barriers.len() < MAX_BARRIERS {
+            barriers.push(id);
+        } else {
+            let text = format!("{MAX_BARRIERS} syncs have no answer yet: receive messages first");
+            refuse(services, client, &Address::NONE, &text, &id);
+        }
+        Output::Client(client)
+    }
+
+    pub(super) fn handle_closed(&mut self, client: ClientId) {
+        self.told.remove(&client);
+        self.barriers.remove(&client);
+    }
+
+    /// This node's record may have changed.
+    pub(super) fn handle_mesh(&mut self, services: &mut Services, mesh: &Mesh) {
+        match (self.state, mesh.own_standby()) {
+            (State::Leaving, _) => {}
+            (_, Some(Standby::Unreachable)) => self.change(services, State::Unreachable),
+            _ => self.change(services, State::Ready),
+        }
+    }
+
+    pub(super) fn handle_leaving(&mut self, services: &mut Services) {
+        self.change(services, State::Leaving);
+    }
+
+    pub(super) fn handle_withdrawal(&mut self) {
+        self.is_withdrawn = true;
+    }
+
+    fn change(&mut self, services: &mut Services, state: State) {
+        if std::mem::replace(&mut self.state, state) == state {
+            return;
+        }
+        for (client, told) in &mut self.told {
+            *told = state;
+            services.send_to_client(*client, &Address::NONE, &[NOTICE, state.name()]);
+        }
+    }
+
+    fn take_synced(&mut self, client: ClientId) -> Option<Bytes> {
+        let ids = self.barriers.remove(&client)?;
+        let answer = |id: &Bytes| message(&[&b"$zmesh.synced"[..], id]);
+        Some(ids.iter().flat_map(answer).collect())
+    }
+
+    fn is_closing(&self, client: ClientId) -> bool {
+        self.is_withdrawn && self.told.get(&client) == Some(&State::Leaving)
+    }
+
+    fn close(&mut self, client: ClientId) -> Bytes {
+        self.told.insert(client, State::Closed);
+        message(&[NOTICE, State::Closed.name()]).into()
+    }
+}
+
+impl Core {
+    /// Whether a leaving node should disconnect this client as soon as it is idle. It is a worker
+    /// that gets no more work here, and has no other way to learn that.
+    pub fn must_reconnect(&self, client: ClientId) -> bool {
+        let (services, queues) = (self.services(), self.queues());
+        let is_worker = services.serves(client) || queues.works(client) || self.has_proxy(client);
+        is_worker && !self.has_notices(client)
+    }
+
+    /// Whether a client has asked for notices.
+    pub fn has_notices(&self, client: ClientId) -> bool {
+        self.clients.notices().told.contains_key(&client)
+    }
+
+    /// Whether any client has.
+    pub fn has_any_notices(&self) -> bool {
+        !self.clients.notices().told.is_empty()
+    }
+
+    /// Acts as if a client had asked for notices. Its connection has asked under another id.
+    pub fn continue_notices(&mut self, client: ClientId) {
+        self.clients.begin_notices(&mut self.patterns, client);
+    }
+
+    /// The messages that must follow everything else that waits for a client.
+    pub(super) fn take_last_segment(&mut self, client: ClientId) -> Option<Segment> {
+        let synced = self.clients.notices_mut().take_synced(client);
+        let closed = || {
+            let is_over = self.clients.notices().is_closing(client) && self.is_idle(client);
+            is_over.then(|| self.clients.notices_mut().close(client))
+        };
+        synced.or_else(closed).map(Segment::Replies)
+    }
+}

@@ -1,0 +1,57 @@
+//! The clients whose pushes to a full queue are refused, so that the node can go on reading them.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+
+use super::AckedPush;
+use crate::mesh::ClientId;
+
+/// For how many queues of one client the order is guarded. A client also holds back its own pushes.
+const MAX_QUEUES: usize = 10_000;
+
+/// Invariant: after a refusal, a client's next accepted push to that queue is the refused one,
+/// unless the client has given it up.
+#[derive(Debug, Default)]
+pub(super) struct Refusals {
+    /// For each client, the id of the first refused push to each queue.
+    clients: HashMap<ClientId, HashMap<Bytes, Bytes>, FixedState>,
+}
+
+impl Refusals {
+    pub(super) fn open(&mut self, client: ClientId) {
+        self.clients.entry(client).or_default();
+    }
+
+    pub(super) fn close(&mut self, client: ClientId) {
+        self.clients.remove(&client);
+    }
+
+    pub(super) fn are_wanted_by(&self, client: ClientId) -> bool {
+        self.clients.contains_key(&client)
+    }
+
+    /// A client will not resend its first refused push to a queue.
+    pub(super) fn resume(&mut self, client: ClientId, queue: &[u8]) {
+        if let Some(refused) = self.clients.get_mut(&client) {
+            refused.remove(queue);
+        }
+    }
+
+    /// Decides whether a push is accepted.
+    pub(super) fn admit(&mut self, client: ClientId, push: &AckedPush, has_room: bool) -> bool {
+        let Some(refused) = self.clients.get_mut(&client) else {
+            return true;
+        };
+        match refused.get(&push.queue) {
+            Some(first) if *first != push.id.id => return false,
+            Some(_) if has_room => _ = refused.remove(&push.queue),
+            None if !has_room && refused.len() < MAX_QUEUES => {
+                refused.insert(push.queue.clone(), push.id.id.clone());
+            }
+            _ => {}
+        }
+        has_room
+    }
+}
