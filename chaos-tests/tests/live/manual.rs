@@ -27,6 +27,13 @@ fn start(page: &str, index: usize, mesh: &Mesh) -> Program {
 }
 
 #[test]
+fn the_program_with_notices_learns_that_its_node_is_ready() {
+    let mesh = Mesh::start(3);
+    let program = start("notices.md", 0, &mesh);
+    assert_eq!(program.read_line(), "[b'$zmesh.notice', b'ready']");
+}
+
+#[test]
 fn the_subscriber_receives_the_first_message() {
     let mesh = Mesh::start(3);
     let program = start("publish-subscribe.md", 0, &mesh);

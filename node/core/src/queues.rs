@@ -245,8 +245,9 @@ impl Queues {
     /// Whether the node may stop, because everything is handed over or there is no other node.
     pub fn is_drained(&self) -> bool {
         let mesh = &self.context.mesh;
-        let is_last = mesh.stops_on_disk() || mesh.live().is_empty();
-        self.has_handed_off() && (is_last || self.workers.are_idle())
+        // A node that is alone waits for its jobs, too. They may need it for calls and pushes.
+        let is_alone = mesh.live().is_empty() && !self.workers.have_tasks();
+        self.has_handed_off() && (mesh.stops_on_disk() || is_alone || self.workers.are_idle())
     }
 
     /// The same, although its workers may still have tasks.

@@ -269,6 +269,8 @@ impl Rights {
                 }
                 return may;
             }
+            // These concern only the client's own connection.
+            Command::Notices | Command::Sync { .. } | Command::Resume { .. } => return true,
             // These go to the services, which check them.
             Command::Request { .. }
             | Command::RequestAll { .. }
@@ -276,10 +278,7 @@ impl Rights {
             | Command::Get { .. }
             | Command::Serve { .. }
             | Command::Unserve { .. }
-            | Command::GetTopic { .. }
-            | Command::Notices
-            | Command::Sync { .. }
-            | Command::Resume { .. } => return true,
+            | Command::GetTopic { .. } => return true,
         };
         let may = self.may(context, client, right, &name);
         if !may {

@@ -81,8 +81,11 @@ impl Workers {
 
     /// Whether no worker has a task and no outcome waits.
     pub(super) fn are_idle(&self) -> bool {
-        let is_idle = self.clients.values().all(|it| it.busy() == 0);
-        is_idle && !self.reports.has_done() && self.relay.is_empty()
+        !self.have_tasks() && !self.reports.has_done() && self.relay.is_empty()
+    }
+
+    pub(super) fn have_tasks(&self) -> bool {
+        self.clients.values().any(|it| it.busy() > 0)
     }
 
     /// Does everything whose time has come.
