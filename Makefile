@@ -40,12 +40,12 @@ test-image: build ## Build the image with Docker, and run the nodes of docker-co
 	packaging/test-image
 
 RATE ?= 20000
-test-upgrade: ## Upgrade a mesh from each release, under load, RATE=20000 a second (needs root)
+PREVIOUS = 62f4f209
+test-upgrade: ## Upgrade a mesh from the previous release, under load, RATE=20000 a second (needs root)
 	$(CARGO) build --locked --release -p zmesh -p chaos-tests
-	set -e; first=$$(packaging/build-older 7c08ff093e6e); second=$$(packaging/build-older c4d65c05ec1d); \
-	for key in "" --key; do \
-		target/release/chaos-tests upgrade --from "$$first" --rate $(RATE) $$key; \
-		target/release/chaos-tests upgrade --from "$$second" --rate $(RATE) --disks $$key; \
+	set -e; older=$$(packaging/build-older $(PREVIOUS)); \
+	for flags in "" --disks "--disks --key"; do \
+		target/release/chaos-tests upgrade --from "$$older" --rate $(RATE) $$flags; \
 	done
 
 windows: setup ## Build the program for Windows, and test its service under Wine (long at first)
