@@ -90,8 +90,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// `nodes` are addresses with commas between them: `HOST:PORT`, `HOST` for port 5555, or on Unix
-    /// `ipc://PATH`. All addresses of a name are tried.
+    /// `nodes` are addresses with commas between them: `HOST:PORT`, `HOST` for port 5555, or on
+    /// Unix `ipc://PATH`. All addresses of a name are tried.
     pub fn new(nodes: impl Into<String>) -> Self {
         Self {
             nodes: nodes.into(),

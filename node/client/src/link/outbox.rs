@@ -176,7 +176,7 @@ impl Outbox {
         self.confirmed >= count
     }
 
-    /// Makes the next confirmation wait for a new PONG, which follows all that the node has written.
+    /// Makes the next receipt wait for a new PONG, which follows all that the node has written.
     pub(super) fn mark(&mut self) {
         self.sent += 1;
     }
