@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use tokio::sync::Notify;
 use zmesh_core::core::Tunnels;
+use zmesh_core::mesh::Time;
 use zmesh_core::output::TunnelId;
 
 use super::Hub;
@@ -18,6 +19,7 @@ pub(crate) struct TunnelTasks {
     /// The fingerprints of the connections that this node has dialed.
     dialed: RefCell<BTreeMap<TunnelId, String>>,
     ahead_bytes: Cell<usize>,
+    busy_until: Cell<Time>,
     dial_due: Notify,
     bytes: Cell<[u64; 2]>,
 }
@@ -43,6 +45,11 @@ impl TunnelTasks {
     /// The memory that connections use for reading ahead.
     pub(crate) fn ahead_bytes(&self) -> &Cell<usize> {
         &self.ahead_bytes
+    }
+
+    /// Until when a connection counts as busy, so that a leaving node keeps the others.
+    pub(crate) fn busy_until(&self) -> &Cell<Time> {
+        &self.busy_until
     }
 
     /// The next connection that this node must dial, its tunnel, and its client's fingerprint.

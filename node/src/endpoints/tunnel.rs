@@ -1,6 +1,7 @@
 //! The two ends of a tunnel: one accepts clients, and the other connects to the server for each.
 
 mod ahead;
+mod closing;
 mod connection;
 mod loops;
 

@@ -12,15 +12,12 @@ use zmesh_core::core::TunnelStatus;
 use zmesh_core::output::TunnelId;
 
 use super::ahead::Ahead;
+use super::closing::{CHECK_EVERY, Closing, Tunnel};
 use super::{NEEDS_KEY, admits, report};
-use crate::driver::{EndpointState, Hub};
-use crate::endpoints::REMOVAL_TIMEOUT;
+use crate::driver::{EndpointState, Hub, Phase};
 use crate::zmtp::host;
 use crate::zmtp::intake::{ARENA_BYTES, Intake, Read};
 use crate::zmtp::stream::{Peer, Stream};
-
-/// How often a connection checks its host and its settings.
-const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// A program's host may be silent for as long as a node may.
 const HOST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -65,7 +62,7 @@ struct Connection<'a> {
     writing: Writing,
     /// Whether bytes have passed since the last check.
     is_active: bool,
-    removed_for: Duration,
+    closing: Closing<'a>,
     lingered_for: Duration,
 }
 
@@ -91,7 +88,7 @@ pub(super) async fn carry(
         is_reading: true,
         writing: Writing::Open,
         is_active: true,
-        removed_for: Duration::ZERO,
+        closing: Closing::new(hub.tunnels.busy_until()),
         lingered_for: Duration::ZERO,
     };
     tunnel.connections.set(tunnel.connections.get() + 1);
@@ -229,18 +226,19 @@ impl Connection<'_> {
         count
     }
 
-    /// A removed tunnel waits for a pause, in which a close loses nothing.
     fn check_settings(&mut self, tunnel: &EndpointState, peer: Peer, status: &TunnelStatus) {
         let is_blocked = status.room == 0 || !status.unwritten.is_empty();
         let is_busy = std::mem::take(&mut self.is_active) || is_blocked;
+        let state = match (tunnel.is_removed.get(), *self.hub.phase.borrow()) {
+            (false, _) => Tunnel::Open,
+            (true, Phase::Leaving) => Tunnel::Leaving,
+            (true, _) => Tunnel::Removed,
+        };
         if !admits(self.hub, tunnel, peer) {
             self.hub.tunnel(|it| it.close(self.id, Some(NEEDS_KEY)));
-        } else if tunnel.is_removed.get() {
-            self.removed_for += CHECK_EVERY;
-            if !is_busy || self.removed_for >= REMOVAL_TIMEOUT {
-                let error = is_busy.then_some("a drain or reload has cut a busy connection");
-                self.hub.tunnel(|it| it.close(self.id, error));
-            }
+        } else if self.closing.check(state, is_busy, self.hub.now()) {
+            let error = is_busy.then_some("a drain or reload has cut a busy connection");
+            self.hub.tunnel(|it| it.close(self.id, error));
         }
     }
 
