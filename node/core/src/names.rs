@@ -30,6 +30,10 @@ pub(crate) const CLIENT: &[u8] = b"$client.";
 /// Notifies a client that a subscription is not allowed.
 pub const DENIED_TOPIC: &[u8] = b"$zmesh.denied";
 
+/// Marks where a node begins and ends to deliver to a named client. Only a subscription to exactly
+/// this topic asks for it, so that one to all system topics gets no marks.
+pub const TERM_TOPIC: &[u8] = b"$zmesh.term";
+
 /// The queue in which an edge's writes of last values wait for its hub.
 pub(crate) const VALUES_OUTBOX: &[u8] = b"$zmesh.uplink values";
 

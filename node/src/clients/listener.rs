@@ -268,7 +268,17 @@ async fn answer(
         (CLUSTER, hub.me.cluster.as_bytes()),
         (INSTANCE, instance.as_bytes()),
     ];
-    let identity = pending.property(ENDPOINT).map_or(&[][..], |_| &identity);
+    let identity = match pending.property(ENDPOINT) {
+        Some(_) => &identity[..],
+        // libzmq cannot ask, and shows in no other way which node a message is from.
+        None if pending
+            .property("Socket-Type")
+            .is_some_and(|it| it == b"XSUB") =>
+        {
+            &identity[1..]
+        }
+        None => &[],
+    };
     let is_uplink = pending.property(UPLINK).is_some();
     let identity = if is_uplink {
         &[(UPLINK, b"1" as &[u8])]

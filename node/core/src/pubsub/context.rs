@@ -49,6 +49,8 @@ pub(super) struct Context {
     pub(super) limits: Limits,
     /// The time of the current input.
     pub(super) now: Time,
+    /// The clock that the nodes share, at the monotonic time zero.
+    pub(super) clock_start: u64,
     /// When time-outs are checked next.
     pub(super) next_tick: Time,
     /// This node has joined the mesh.
@@ -88,6 +90,7 @@ impl Context {
             me,
             limits,
             now,
+            clock_start: 0,
             next_tick: now + TICK,
             has_joined: false,
             lacks_rules: false,
@@ -206,9 +209,14 @@ impl Context {
     pub(super) fn notify_client(&mut self, client: ClientId, segment: Segment) {
         self.clients.set_record(None);
         // Otherwise it would get the message from two nodes.
-        if self.clients.stands_by(client) {
-            return;
+        if !self.clients.stands_by(client) {
+            self.queue_notice(client, segment);
         }
+    }
+
+    /// Queues a message of this node, also if it stands by for the client.
+    pub(super) fn queue_notice(&mut self, client: ClientId, segment: Segment) {
+        self.clients.set_record(None);
         let lane = LaneId::default();
         let held = self.clients.hold(segment, lane);
         let pushed = self

@@ -27,6 +27,9 @@ pub(super) const RECHECK_AFTER: Time = RETURN_AFTER;
 /// How many stream positions one message reports at most.
 const MAX_POSITIONS: usize = 4096;
 
+/// How many earlier connections of a client stay open.
+const MAX_SPARES: usize = 8;
+
 /// The named clients of this node.
 ///
 /// Invariant: a name has one current connection here, and is announced while it has one.
@@ -46,7 +49,9 @@ pub(super) struct NamedClients {
 
 impl NamedClients {
     /// A client has named itself. An earlier connection with this name is closed: it is left over
-    /// from a broken network, or another program uses the name by mistake.
+    /// from a broken network, or another program uses the name by mistake. One that has asked for
+    /// terms stays as a spare: its client may have two addresses of this node, and would reconnect
+    /// for ever.
     pub(super) fn open(
         &mut self,
         context: &mut Context,
@@ -58,8 +63,15 @@ impl NamedClients {
             return;
         }
         let mut named = NamedClient::new(client, context.now);
-        if let Some(before) = self.clients.get(&name) {
-            context.outputs.push_back(Output::Replaced(before.client));
+        if let Some(before) = self.clients.get_mut(&name) {
+            named.spares = std::mem::take(&mut before.spares);
+            let mut replaced = Some(before.client);
+            if set_aside(context, before) {
+                named.spares.push(before.client);
+                self.released.push(before.client);
+                replaced = (named.spares.len() > MAX_SPARES).then(|| named.spares.remove(0));
+            }
+            context.outputs.extend(replaced.map(Output::Replaced));
             if let Some(progress) = context.clients.progress_mut(before.client) {
                 progress.set_active(false);
             }
@@ -92,9 +104,7 @@ impl NamedClients {
             // The messages in its queue are not lost: another node has them, too.
             progress.hand_over();
         }
-        if named.is_some_and(|it| it.client == client) {
-            self.clients.remove(&name);
-        }
+        self.remove(context, &name, client);
     }
 
     /// A client has given up its name.
@@ -110,10 +120,21 @@ impl NamedClients {
             context.clients.remove_name(client);
             let is_ready = |prefix: &[u8]| subscriptions.interest().is_ready(prefix);
             catching_up::review(context, client, is_ready);
-            if self.clients.get(name).is_some_and(|it| it.client == client) {
-                self.clients.remove(name);
-            }
+            self.remove(context, name, client);
             context.outputs.push_back(Output::Client(client));
+        }
+    }
+
+    /// A connection no longer has a name. If it was the current one, the spares connect again.
+    fn remove(&mut self, context: &mut Context, name: &[u8], client: ClientId) {
+        let Some(named) = self.clients.get_mut(name) else {
+            return;
+        };
+        named.spares.retain(|it| *it != client);
+        if named.client == client {
+            let spares = named.spares.drain(..);
+            context.outputs.extend(spares.map(Output::Replaced));
+            self.clients.remove(name);
         }
     }
 
@@ -150,12 +171,15 @@ impl NamedClients {
     /// Notifies the other nodes that this one is there. If it was paused, it may have been
     /// replaced.
     pub(super) fn handle_tick(&mut self, me: Instance, was_paused: bool, now: Time) {
+        let mut covered = BTreeSet::new();
         for named in self.clients.values_mut() {
             if was_paused {
                 named.recheck(now);
             }
             if named.claim().node == Some(me) {
                 named.report_to_all();
+            } else {
+                named.report_to_rivals(&mut covered);
             }
         }
         self.is_changed = true;
@@ -203,7 +227,7 @@ impl NamedClients {
             return;
         };
         subscriptions.release(context, name);
-        self.clients.remove(name);
+        self.remove(context, name, client);
         if how == End::Alone {
             context.clients.remove_name(client);
         } else if let Some(progress) = context.clients.progress_mut(client) {
@@ -297,6 +321,24 @@ impl NamedClients {
         let named = self.clients.get_mut(name)?;
         (named.client == client).then(|| (name.to_vec(), named))
     }
+}
+
+/// Makes a connection a spare, if it has asked for terms. It still gets the messages that no other
+/// node has.
+fn set_aside(context: &mut Context, named: &NamedClient) -> bool {
+    let client = context.clients.get_mut(named.client);
+    let Some(client) = client.filter(|it| it.subscribed().wants_terms()) else {
+        return false;
+    };
+    if named.others().next().is_none() {
+        client.handle_other_node();
+    }
+    if let Some(progress) = context.clients.progress_mut(named.client) {
+        progress.hand_over();
+    }
+    context.catching_up.forget(named.client);
+    context.outputs.push_back(Output::Client(named.client));
+    true
 }
 
 impl Claim {

@@ -330,7 +330,10 @@ impl Router {
         now: Time,
     ) {
         let context = self.context.at(now);
-        context.notify_client(client, system::denied(prefix, allowed));
+        // A named client subscribes before its nodes have agreed on the one that delivers.
+        if !context.clients.is_elsewhere(client) {
+            context.queue_notice(client, system::denied(prefix, allowed));
+        }
     }
 
     /// Sends an event, such as `member.dead`, to the clients that subscribe to its topic.

@@ -5,7 +5,7 @@ use zmesh_zmtp::frames::{self, Item, Span};
 
 use super::DropReason;
 use super::subscribers::queue::Segment;
-use crate::names::DENIED_TOPIC;
+use crate::names::{DENIED_TOPIC, TERM_TOPIC};
 
 /// Notifies a client that every member knows its subscription.
 pub(crate) const READY_TOPIC: &[u8] = b"$zmesh.ready";
@@ -126,6 +126,12 @@ pub(crate) fn event(topic: &[u8], json: &[u8]) -> Segment {
 /// A message that says that every member knows a subscription.
 pub(crate) fn ready(prefix: &[u8]) -> Segment {
     message(&[READY_TOPIC, prefix])
+}
+
+/// A message that says that the term with this number begins, or that the last one has ended.
+pub(crate) fn term(number: Option<u64>) -> Segment {
+    let number = number.map(|it| it.to_string()).unwrap_or_default();
+    message(&[TERM_TOPIC, number.as_bytes()])
 }
 
 /// A message that says that a subscription is not allowed, or only these parts of it.

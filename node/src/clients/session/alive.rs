@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 use zmesh_core::core::{ClientKind, Input};
+use zmesh_core::names::TERM_TOPIC;
 
 use super::Session;
 use crate::driver::DrainPhase;
@@ -101,9 +102,22 @@ impl Session<'_> {
         let is_open = !self.half_closed() && !self.pipe.peer_has_ended();
         let is_idle = self.drained && self.pipe.unwritten() == 0 && since.elapsed() >= IDLE;
         if self.answers_pings && waits && is_open && is_idle {
-            let ping = heartbeat::ping(Duration::ZERO);
-            self.pipe.queue(Bytes::from(ping));
+            self.pipe.queue(self.heartbeat());
         }
+    }
+
+    /// libzmq answers a PING when it reads it, which a busy program can delay until the node has
+    /// stopped. The reset then makes libzmq discard the messages behind it. So subscribers and
+    /// silent members get a PONG instead, if they show that they are not of an earlier release.
+    fn heartbeat(&self) -> Bytes {
+        let needs_no_answer = self.hub.read(|core| {
+            let is_member = core.queues().is_silent(self.id) && core.has_notices(self.id);
+            is_member || core.router().subscribes(self.id, TERM_TOPIC)
+        });
+        Bytes::from(match needs_no_answer && !self.sends_pings {
+            true => heartbeat::pong(&[]),
+            false => heartbeat::ping(Duration::ZERO),
+        })
     }
 
     /// Answers PINGs of a client that the node does not read at the moment.
@@ -146,8 +160,7 @@ impl Session<'_> {
                 false => self.pulse.asked(),
             }
         } else if self.answers_pings && !self.pipe.peer_has_ended() {
-            self.pipe
-                .queue(Bytes::from(heartbeat::ping(Duration::ZERO)));
+            self.pipe.queue(self.heartbeat());
             self.pulse.asked();
         }
     }

@@ -1,6 +1,6 @@
 //! One named client, as this node and the others see it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::RECHECK_AFTER;
 use super::progress::READ;
@@ -56,6 +56,12 @@ pub(super) struct NamedClient {
     pub(super) has_replaced: bool,
     /// Another connection with this name is older, so it may belong to another program.
     is_younger: bool,
+    /// The client has had three nodes, so two may claim at once.
+    has_rivals: bool,
+    /// This node has claimed, and has not begun to deliver.
+    is_taking_over: bool,
+    /// Earlier connections with this name that stay open, and get nothing.
+    pub(super) spares: Vec<ClientId>,
     others: BTreeMap<Instance, Other>,
 }
 
@@ -88,6 +94,9 @@ impl NamedClient {
             is_leaving: false,
             has_replaced: false,
             is_younger: false,
+            has_rivals: false,
+            is_taking_over: false,
+            spares: Vec::new(),
             others: BTreeMap::new(),
         }
     }
@@ -158,6 +167,16 @@ impl NamedClient {
         self.others.values_mut().for_each(|it| it.is_due = true);
     }
 
+    /// Nodes that stand by must hear each other, or each would take over alone. One report is
+    /// enough for a node, so those that are `covered` get none.
+    pub(super) fn report_to_rivals(&mut self, covered: &mut BTreeSet<Instance>) {
+        if self.others.len() > 1 {
+            for (node, other) in &mut self.others {
+                other.is_due |= self.claim.node != Some(*node) && covered.insert(*node);
+            }
+        }
+    }
+
     /// This node may have missed that another one took over: it asks before it delivers again.
     pub(super) fn recheck(&mut self, now: Time) {
         self.recheck_since = Some(now);
@@ -188,6 +207,7 @@ impl NamedClient {
             others.insert(peer.instance(), other);
         }
         self.others = others;
+        self.has_rivals |= self.others.len() > 1;
         if was_alone
             && !self.others.is_empty()
             && let Some(client) = context.clients.get_mut(self.client)
@@ -214,22 +234,7 @@ impl NamedClient {
         };
         let takes_over = is_vacant && self.may_claim(context, is_known);
         if takes_over {
-            if self.may_succeed_another(context) {
-                catching_up::read_again(context, self.client);
-            }
-            if let Some(progress) = context.clients.progress_mut(self.client) {
-                progress.forget_written();
-            }
-            self.claim = self.claim.next(Some(me));
-            self.recheck_since = None;
-            for (node, other) in &mut self.others {
-                (other.reported, other.is_due) = (0, true);
-                // Earlier silences cannot have hidden a takeover from this claim.
-                other.returned_at = context
-                    .peers
-                    .by_instance(*node)
-                    .map_or(Time::ZERO, |it| it.liveness().returned_at());
-            }
+            self.take_over(context);
         }
         if takes_over || !is_vacant {
             self.vacant_since = None;
@@ -240,19 +245,47 @@ impl NamedClient {
         }
         let is_active = is_mine && self.recheck_since.is_none();
         let is_elsewhere = self.claim.node.is_some_and(|it| it != me);
-        let mut begins = false;
+        let mut has_news = false;
         if let Some(progress) = context.clients.progress_mut(self.client) {
             progress.set_elsewhere(is_elsewhere);
             if is_mine && self.is_leaving && progress.set_leaving(self.claim.term) {
                 self.report_to_all();
             }
-            begins = progress.set_active(is_active);
+            has_news = progress.set_active(is_active) || !is_mine && progress.end_term();
         }
         let client = context.clients.get(self.client);
-        if begins || !is_active && client.is_some_and(Client::is_only_here) {
+        if has_news || !is_active && client.is_some_and(Client::is_only_here) {
             context.outputs.push_back(Output::Client(self.client));
         }
-        takes_over
+        is_active && std::mem::take(&mut self.is_taking_over)
+    }
+
+    /// Claims the next term. A rival may do so at the same time, so this node asks before it
+    /// delivers.
+    fn take_over(&mut self, context: &mut Context) {
+        if self.may_succeed_another(context) {
+            catching_up::read_again(context, self.client);
+        }
+        let clock = (context.clock_start).saturating_add(context.now.as_nanos() as u64);
+        if let Some(progress) = context.clients.progress_mut(self.client) {
+            progress.forget_written();
+            progress.begin_term(clock);
+        }
+        self.claim = self.claim.next(Some(context.me));
+        self.is_taking_over = true;
+        self.recheck_since = self.has_rivals.then_some(context.now);
+        for (node, other) in &mut self.others {
+            (other.reported, other.is_due) = (0, true);
+            if self.has_rivals {
+                other.has_answered = !is_reachable(context, *node);
+                other.asks |= !other.has_answered;
+            }
+            // Earlier silences cannot have hidden a takeover from this claim.
+            other.returned_at = context
+                .peers
+                .by_instance(*node)
+                .map_or(Time::ZERO, |it| it.liveness().returned_at());
+        }
     }
 
     /// Whether the connection that delivered may have belonged to another program with this name:

@@ -2,12 +2,14 @@
 //! describes a message by its position in the stream of its origin, so that they can compare.
 
 mod marks;
+mod terms;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use zmesh_zmtp::frames::WIDEST;
 
 pub(crate) use self::marks::READ;
+use self::terms::Terms;
 use super::RECHECK_AFTER;
 use super::positions::Positions;
 use crate::mesh::{Instance, Time};
@@ -59,6 +61,7 @@ pub(crate) struct Progress {
     passed: u64,
     /// The partitions of the values that this node has written since it took over.
     written: PartitionSet,
+    terms: Terms,
 }
 
 #[derive(Debug)]
@@ -110,6 +113,7 @@ impl Progress {
     /// Another node delivers all messages that this one still has.
     pub(super) fn hand_over(&mut self) {
         (self.is_active, self.is_over) = (false, true);
+        self.end_term();
     }
 
     pub(crate) fn set_alone_until(&mut self, position: u64) {

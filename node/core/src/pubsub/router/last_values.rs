@@ -15,6 +15,7 @@ const MIN_LATEST_BYTES: usize = 1 << 20;
 impl Router {
     /// Sets the stamp of a value at the monotonic time zero.
     pub(crate) fn set_clock_start(&mut self, stamp: u64) {
+        self.context.clock_start = stamp;
         self.origin.in_flight.set_clock_start(stamp);
     }
 

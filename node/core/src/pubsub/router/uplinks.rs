@@ -39,7 +39,8 @@ impl Router {
             .filter(|it| !is_reserved(it))
     }
 
-    pub(crate) fn subscribes(&self, client: ClientId, prefix: &[u8]) -> bool {
+    /// Whether a client subscribes to exactly this prefix.
+    pub fn subscribes(&self, client: ClientId, prefix: &[u8]) -> bool {
         self.context.clients.subscribes(client, prefix)
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use crate::names::groups::GROUP;
-use crate::names::{self, SYSTEM};
+use crate::names::{self, SYSTEM, TERM_TOPIC};
 use crate::pubsub::system::{DROPPED_TOPIC, EVENT_TOPIC, READY_TOPIC};
 
 /// A client's prefixes. As in libzmq this is a set: a SUB socket that subscribes to one prefix
@@ -17,6 +17,7 @@ pub(crate) struct Subscribed {
     /// The numbers of prefixes that match [`READY_TOPIC`] and [`DROPPED_TOPIC`].
     ready: u32,
     dropped: u32,
+    terms: bool,
     /// The prefixes that match topics of events.
     events: BTreeSet<Vec<u8>>,
 }
@@ -41,6 +42,11 @@ impl Subscribed {
         self.dropped > 0
     }
 
+    /// Whether the client subscribes to `$zmesh.term`.
+    pub(crate) fn wants_terms(&self) -> bool {
+        self.terms
+    }
+
     pub(super) fn wants_event(&self, topic: &[u8]) -> bool {
         // The number of look-ups depends on the topic's length, not on the number of prefixes.
         let mut prefixes = (SYSTEM.len()..=topic.len()).map(|end| &topic[..end]);
@@ -56,6 +62,7 @@ impl Subscribed {
         if names::asks_for(EVENT_TOPIC, prefix) || prefix.starts_with(EVENT_TOPIC) {
             self.events.insert(prefix.to_vec());
         }
+        self.terms |= prefix == TERM_TOPIC;
         self.ready += u32::from(names::asks_for(READY_TOPIC, prefix));
         self.dropped += u32::from(names::asks_for(DROPPED_TOPIC, prefix));
         true
@@ -68,6 +75,7 @@ impl Subscribed {
         }
         self.bytes -= prefix.len();
         self.events.remove(prefix);
+        self.terms &= prefix != TERM_TOPIC;
         self.ready -= u32::from(names::asks_for(READY_TOPIC, prefix));
         self.dropped -= u32::from(names::asks_for(DROPPED_TOPIC, prefix));
         true

@@ -156,6 +156,7 @@ impl World {
         let subscriber = &mut self.subscribers[index];
         for got in read(segment.bytes()) {
             match got {
+                Got::Term(_) => panic!("it has not asked for marks"),
                 Got::Ready(prefix) => {
                     if let Some(ready) = subscriber.prefixes.get_mut(&prefix[..]) {
                         *ready = true;

@@ -72,6 +72,8 @@ impl Stamp {
 pub(crate) enum Got {
     Message(Stamp),
     Ready(String),
+    /// The number of the term that begins, or none at its end.
+    Term(Option<u64>),
 }
 
 /// Decodes the messages of a subscriber. Panics if a frame was changed.
@@ -80,6 +82,9 @@ pub(crate) fn read(bytes: &Bytes) -> Vec<Got> {
         let frames = texts(bytes, span);
         if frames[0] == READY {
             return Got::Ready(frames[1].into());
+        }
+        if frames[0] == "$zmesh.term" {
+            return Got::Term(frames[1].parse().ok());
         }
         let stamp = Stamp::parse(&frames);
         Got::Message(stamp.unwrap_or_else(|| panic!("changed message: {frames:?}")))

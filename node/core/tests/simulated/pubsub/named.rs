@@ -1,5 +1,8 @@
-//! A client that is connected to two nodes under one name: one of them delivers, and the other
+//! A client that is connected to several nodes under one name: one of them delivers, and another
 //! takes over without a loss.
+
+mod terms;
+mod three_nodes;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,6 +21,8 @@ struct Program {
     connections: BTreeMap<u64, Connection>,
     /// How often it received each message.
     received: BTreeMap<Stamp, u32>,
+    /// The marks of terms, with their nodes.
+    marks: Vec<(u64, Option<u64>)>,
 }
 
 struct Connection {
@@ -34,6 +39,7 @@ impl Program {
         let mut program = Self {
             connections: BTreeMap::new(),
             received: BTreeMap::new(),
+            marks: Vec::new(),
         };
         for node in nodes {
             program.connect_to(world, *node);
@@ -76,8 +82,11 @@ impl Program {
             while let Some(segment) = world.mesh.at(*node, next) {
                 connection.segments += 1;
                 for got in read(segment.bytes()) {
-                    let Got::Message(stamp) = got else { continue };
-                    *self.received.entry(stamp).or_default() += 1;
+                    match got {
+                        Got::Message(stamp) => *self.received.entry(stamp).or_default() += 1,
+                        Got::Term(number) => self.marks.push((*node, number)),
+                        Got::Ready(_) => {}
+                    }
                 }
                 let acked = Input::ClientAcked(client, connection.segments);
                 world.mesh.input(*node, acked);

@@ -139,7 +139,7 @@ impl Progress {
         partition.filter(|it| *it < PARTITIONS && self.received.get(stream) < position)
     }
 
-    fn mark(&mut self, stream: Stream, last: u64) {
+    pub(super) fn mark(&mut self, stream: Stream, last: u64) {
         self.received
             .confirm(stream, Position { last, messages: 1 });
     }

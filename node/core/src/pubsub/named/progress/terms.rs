@@ -1,0 +1,41 @@
+//! The terms in which this node delivers, as a client learns them. It reads its connections in the
+//! order of their terms, so that no message overtakes those of the node before.
+
+use super::{Progress, READ};
+use crate::mesh::Instance;
+use crate::wire::pubsub::Stream;
+
+/// Its position is the number of the last term. The origin is above those of partitions.
+const TERMS: Stream = (Instance(1 << 32), READ);
+
+#[derive(Debug, Default)]
+pub(super) struct Terms {
+    /// The number of this node's last term.
+    number: u64,
+    has_claim: bool,
+    /// The term that is open for the client.
+    told: Option<u64>,
+}
+
+impl Progress {
+    /// This node takes over. Claims begin anew when no node knows the client, which may still have
+    /// unread messages. So terms are numbered by the clock that the nodes share.
+    pub(crate) fn begin_term(&mut self, clock: u64) {
+        let number = clock.max(self.received.get(TERMS).last.saturating_add(1));
+        self.mark(TERMS, number);
+        (self.terms.number, self.terms.has_claim) = (number, true);
+    }
+
+    /// This node has no claim. Returns whether the client has to learn that.
+    pub(crate) fn end_term(&mut self) -> bool {
+        std::mem::take(&mut self.terms.has_claim) && self.terms.told.is_some()
+    }
+
+    /// The open term, if the client does not know it. `first` is the position of the queue's first
+    /// entry.
+    pub(crate) fn take_term(&mut self, first: Option<u64>) -> Option<Option<u64>> {
+        let is_open = self.terms.has_claim || self.is_only_here(first);
+        let open = is_open.then_some(self.terms.number);
+        (std::mem::replace(&mut self.terms.told, open) != open).then_some(open)
+    }
+}

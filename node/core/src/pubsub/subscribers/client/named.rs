@@ -1,0 +1,124 @@
+//! What the queue of a client needs if that is connected to several nodes.
+
+use super::{Client, Taken};
+use crate::mesh::Time;
+use crate::pubsub::subscribers::lane::LaneId;
+use crate::pubsub::{Stats, system};
+
+impl Client {
+    /// The mark of a term that begins or ends here, if the client wants it. It passes the queue,
+    /// which could drop it.
+    pub(super) fn take_mark(&mut self, stats: &mut Stats) -> Option<Taken> {
+        let progress = self.progress.as_mut();
+        let progress = progress.filter(|_| self.subscribed.wants_terms())?;
+        let segment = system::term(progress.take_term(self.queue.first())?);
+        stats.matched_messages += 1;
+        self.count_taken(&segment, stats);
+        Some(Taken {
+            segment,
+            freed: None,
+            lacks_values: false,
+        })
+    }
+
+    /// It has connected to another node, which does not have the messages that wait here.
+    pub(crate) fn handle_other_node(&mut self) {
+        if let Some(progress) = &mut self.progress
+            && progress.is_active()
+            && !self.queue.is_empty()
+        {
+            progress.set_alone_until(self.queue.last() + 1);
+        }
+    }
+
+    /// Whether this node must deliver its next messages, because no other node has them.
+    pub(crate) fn is_only_here(&self) -> bool {
+        let progress = self.progress();
+        progress.is_some_and(|it| it.is_only_here(self.queue.first()))
+    }
+
+    /// If its queue is empty and its host has acked everything: the version of the positions that
+    /// it has received.
+    pub(crate) fn has_delivered_all(&self) -> Option<u64> {
+        let progress = self.progress().filter(|it| it.has_acked_all())?;
+        self.queue.is_empty().then(|| progress.received.version())
+    }
+
+    /// Its host has acked all segments up to this one. Returns whether other nodes want to know.
+    pub(crate) fn handle_acked(&mut self, number: u64, now: Time) -> bool {
+        let before = self.progress().map(|it| it.received.version());
+        // The next positions must not hide dropped values from the other nodes.
+        self.report_missed();
+        let Some(progress) = &mut self.progress else {
+            return false;
+        };
+        let late = progress.handle_acked(number, now);
+        if !progress.is_active() {
+            // This node may take over again before another has repeated them.
+            self.queue.missed.add_whole(late);
+        }
+        progress.confirm_read(self.queue.first());
+        Some(progress.received.version()) != before
+    }
+
+    /// Lets the other nodes of a named client know whether it lacks values that this node has
+    /// dropped. If another node has left it behind, it may lack any value.
+    pub(crate) fn report_missed(&mut self) {
+        let Some(progress) = self.progress.as_mut().filter(|it| it.is_active()) else {
+            return;
+        };
+        let queue = &mut self.queue;
+        if progress.take_over_missed() {
+            queue.missed.add_all();
+        }
+        let is_sending = queue.refill_bytes() > 0 || !progress.has_acked(queue.refilled_until());
+        progress.set_behind(!queue.missed.is_empty() || is_sending);
+    }
+
+    /// All kept messages of a subscription are in its queue.
+    pub(crate) fn note_read(&mut self, prefix: &[u8]) {
+        if let Some(progress) = &mut self.progress {
+            progress.note_read(prefix, self.queue.end());
+            progress.confirm_read(self.queue.first());
+        }
+    }
+
+    /// The subscriptions whose kept messages only another connection has received. They now count
+    /// as unread.
+    pub(crate) fn take_read_elsewhere(&mut self) -> Vec<Vec<u8>> {
+        let mut unread = Vec::new();
+        let Some(progress) = &mut self.progress else {
+            return unread;
+        };
+        for prefix in self.subscribed.prefixes() {
+            if progress.has_read(prefix) && !progress.has_read_here(prefix) {
+                progress.forget_read(prefix);
+                // What the other connection lacked is among them.
+                progress.take_over_missed();
+                self.queue.missed.record_written();
+                unread.push(prefix.clone());
+            }
+        }
+        unread
+    }
+
+    /// Removes the messages from the beginning of its queue that another node has delivered.
+    /// Returns the lanes for which publishers no longer need to wait.
+    pub(crate) fn release(&mut self, stats: &mut Stats, now: Time) -> Vec<LaneId> {
+        let mut freed = Vec::new();
+        let Some(progress) = &mut self.progress else {
+            return freed;
+        };
+        while let Some(first) = self.queue.first()
+            && (progress.is_over() || progress.is_received(first))
+            && !progress.is_only_here(Some(first))
+            && let Some(popped) = self.queue.pop()
+        {
+            self.read_at = now;
+            let (messages, bytes) = popped.what.size();
+            stats.deliver_elsewhere(messages, bytes);
+            freed.extend(popped.freed.then_some(popped.lane));
+        }
+        freed
+    }
+}
