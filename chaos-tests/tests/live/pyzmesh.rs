@@ -60,3 +60,8 @@ fn it_moves_when_its_node_says_so() {
 fn it_has_values_keys_deadlines_and_flushes() {
     passes("tests/test_operations.py");
 }
+
+#[test]
+fn its_subscriptions_keep_their_order_and_drain() {
+    passes("tests/test_subscriptions.py");
+}

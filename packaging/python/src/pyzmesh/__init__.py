@@ -19,12 +19,15 @@ from .errors import (
 )
 from .frames import Replies, Task
 from .subscription import BlockingSubscription, Subscription
+from .watcher import BlockingWatcher, Change, Watcher
 
 __all__ = [
     "AsyncClient",
     "BadRequest",
     "BlockingSubscription",
+    "BlockingWatcher",
     "Busy",
+    "Change",
     "Client",
     "Denied",
     "Error",
@@ -38,6 +41,7 @@ __all__ = [
     "Task",
     "TimeLimit",
     "Timeout",
+    "Watcher",
     "WorkerLost",
     "WrongKey",
 ]

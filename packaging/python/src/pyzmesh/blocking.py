@@ -13,6 +13,7 @@ from .queue_workers import ReadyHandler, TaskHandler
 from .session import StateHandler
 from .signals import stop_on_signal
 from .subscription import BlockingSubscription
+from .watcher import BlockingWatcher
 from .workers import RequestHandler
 
 P = ParamSpec("P")
@@ -90,6 +91,11 @@ class Client:
     ) -> BlockingSubscription:
         """Returns when every node knows the subscription. Yields `[topic, frames…]`."""
         return BlockingSubscription(self._wait(self._client._watch(prefix, group, timeout)), self)
+
+    def watch(self, prefix: Frame = b"", *, timeout: float | None = None) -> BlockingWatcher:
+        """Yields the last values of a prefix, then `None` once, and then each change."""
+        watch = self._wait(self._client._watch(prefix, None, timeout, has_mark=True))
+        return BlockingWatcher(BlockingSubscription(watch, self))
 
     def serve(self, service: Frame, handler: RequestHandler, concurrency: int = 1) -> None:
         """Replies with the handler's result, until `stop`, SIGINT or SIGTERM."""

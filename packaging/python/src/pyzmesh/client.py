@@ -11,14 +11,14 @@ from typing import cast
 from . import errors
 from .errors import BadRequest, Busy, Error, NodeLost, NoWorker, Timeout, WorkerLost
 from .frames import Frame, Frames, Replies, encode
-from .inbox import Member, Subscriber
 from .loops import SLICE_SECONDS
 from .nodes import Nodes, Path
 from .process import PerProcess
 from .queue_workers import GroupWorker, QueueWorker, ReadyHandler, TaskHandler
 from .requests import Kind
 from .session import Session, StateHandler
-from .subscription import Subscription, Watch
+from .subscription import Opening, Subscription, Watch
+from .watcher import Watcher
 from .workers import RequestHandler, ServiceWorker
 
 # After these errors, it is safe to resend a message that is deduplicated by its id.
@@ -135,6 +135,10 @@ class AsyncClient:
         The members of a `group` share the messages.
         """
         return Subscription(await self._watch(prefix, group, timeout))
+
+    async def watch(self, prefix: Frame = b"", *, timeout: float | None = None) -> Watcher:
+        """Yields the last values of a prefix, then `None` once, and then each change."""
+        return Watcher(Subscription(await self._watch(prefix, None, timeout, has_mark=True)))
 
     async def get(
         self, prefix: Frame = b"", *, timeout: float | None = None
@@ -275,19 +279,14 @@ class AsyncClient:
             raise BadRequest(f"the topic {message[0]!r} is reserved: choose one without a $")
         return self._session().publisher.send(message)
 
-    async def _watch(self, prefix: Frame, group: Frame | None, seconds: float | None) -> Watch:
+    async def _watch(
+        self, prefix: Frame, group: Frame | None, seconds: float | None, has_mark: bool = False
+    ) -> Watch:
         session, [topic] = self._session(), encode(prefix)
-        if group is None:
-            watch = Watch(Subscriber(self._nodes, topic, session.name + b"." + session.new_id()))
-        else:
-            watch = Watch(Member(self._nodes, topic, *encode(group)))
-        session.add(watch)
-        try:
-            await watch.wait_until_ready(self._limit(seconds), self._check_keys)
-        except BaseException:
-            watch.close()
-            raise
-        return watch
+        opening = Opening(self._nodes, self._limit(seconds), session.add, self._check_keys)
+        if group is not None:
+            return await opening.member(topic, *encode(group))
+        return await opening.subscriber(topic, session.name + b"." + session.new_id(), has_mark)
 
     async def _until(self, is_done: Callable[[], bool], seconds: float | None, text: str) -> None:
         seconds = self._limit(seconds)

@@ -1,8 +1,10 @@
 """The socket of a subscription. Messages stay in it until the program asks for them."""
 
+import math
 import os
 import threading
 import time
+import uuid
 from collections import deque
 
 import zmq
@@ -13,35 +15,64 @@ from .frames import ERROR, SUBSCRIBED, Frames
 from .link import log
 from .nodes import Nodes
 from .process import when_dropped
+from .reader import DENIED, DROPPED, NOTICES, READY, TERM, Reader, TermReader
+from .targets import ADDRESSES_PER_NAME, Targets, follow
 
-READY, DENIED, DROPPED = b"$zmesh.ready", b"$zmesh.denied", b"$zmesh.dropped"
-NOTICES = frozenset([READY, DENIED, DROPPED, SUBSCRIBED, ERROR])
-JOIN_SECONDS = 1.0
+NAME = b"$zmesh.client."
+SUBSCRIBE, CANCEL = b"\x01", b"\x00"
+MAX_PREFIX_BYTES = 4096
+# Follows the first values of a watch. It is recognized by its identity.
+CAUGHT_UP = [READY]
+# How often an idle inbox repeats what a node may have missed.
+REPEAT_SECONDS = 1.0
 # How long a closed socket tries to tell the nodes that it has left.
 LEAVE_MS = 100
+# A drain ends after this silence, if no node confirms its end.
+DRAIN_SECONDS = 5.0
+# More than the system buffers for a connection.
+BUFFERED_BYTES = 16 << 20
+# After so many confirmations without a mark, two addresses are taken for one node of 0.2.0.
+REPLACEMENTS = 5
+
+
+class NameDenied(Denied):
+    """The client may subscribe at one node only."""
 
 
 class Inbox:
     """A socket at all nodes. Only the holder of the lock uses it, and never waits meanwhile."""
 
-    # A reader that waits calls `take` at least this often, in seconds.
-    patience = float("inf")
-
-    def __init__(self, nodes: Nodes, kind: int) -> None:
-        self.is_ready = self.is_closed = self._should_release = False
+    def __init__(self, nodes: Nodes, kind: int, reader: type[Reader], per_name: int) -> None:
+        self.is_ready = self.is_closed = self._should_release = self._should_drain = False
+        self.dropped = 0
         self.pid = os.getpid()
         self._early: deque[Frames] = deque()
         self._lock = threading.Lock()
         self._socket = socket = nodes.socket(kind)
         self._release = when_dropped(self, socket.close)
+        self._reader, self._targets = reader(socket), Targets(nodes, socket, per_name)
+        self._is_draining = False
+        self._repeat_at = 0.0
+        # Since when a drain has received nothing.
+        self._silent_since: float | None = None
         self.descriptor = socket.fileno()
         # Heartbeats would take a slow reader for a lost node.
         socket.tcp_keepalive, socket.tcp_keepalive_idle = 1, 2
         socket.tcp_keepalive_intvl, socket.tcp_keepalive_cnt = 1, 3
-        self._prepare()
-        for address in nodes.addresses:
-            socket.ipv6 = "[" in address
-            socket.connect(address)
+        self._is_polled = kind == zmq.DEALER
+
+    def _connect(self) -> None:
+        self._targets.update(self._reader)
+        if self._targets.has_names():
+            # That thread can consume the signal of a message.
+            self._is_polled = True
+            follow(self._follow_names)
+
+    @property
+    def patience(self) -> float:
+        """A reader that waits calls `take` at least this often, in seconds."""
+        is_polled = self._is_polled or self._should_drain
+        return min(self._reader.patience, REPEAT_SECONDS if is_polled else math.inf)
 
     def read_ahead(self) -> bool:
         """Keeps a message that precedes the confirmation. Returns whether there was one."""
@@ -60,6 +91,17 @@ class Inbox:
             self.close()
         return message
 
+    def drain(self) -> None:
+        """Never waits, like `close`. If the socket is in use, the next read begins the drain."""
+        self._should_drain = True
+        if self._lock.acquire(blocking=False):
+            try:
+                self._begin_drain()
+            finally:
+                self._lock.release()
+        if self._should_release:
+            self.close()
+
     def close(self) -> None:
         """Never waits, because a signal handler may have interrupted `take`, which then closes."""
         self.is_closed = self._should_release = True
@@ -73,86 +115,196 @@ class Inbox:
             finally:
                 self._lock.release()
 
+    def _follow_names(self) -> bool:
+        with self._lock:
+            if not self.is_closed and not self._is_draining:
+                self._targets.update(self._reader)
+        if self._should_release:
+            self.close()
+        return not self.is_closed
+
+    def _begin_drain(self) -> None:
+        if not self._is_draining and not self.is_closed:
+            self._is_draining = True
+            # If a node has gone, a write makes libzmq discard what it has not read from there.
+            self._reader.read_ahead(BUFFERED_BYTES)
+            self._leave()
+            self._ask_for_end()
+
     def _read(self) -> Frames | None:
+        if self._should_drain:
+            self._begin_drain()
         while not self.is_closed:
-            try:
-                message = sockets.receive(self._socket)
-            except zmq.Again:
-                return None
-            except BaseException:
-                # After a KeyboardInterrupt, the remaining frames would look like a message.
-                while self._socket.get(zmq.RCVMORE):
-                    self._socket.recv()
-                raise
+            if not (message := self._reader.read()):
+                if not self._handle_idle():
+                    return None
+                continue
+            self._silent_since = None
             if message[0] not in NOTICES:
                 return message
-            self._handle_notice(message)
+            if mark := self._handle_notice(message):
+                return mark
         return None
 
-    def _prepare(self) -> None:
+    def _handle_idle(self) -> bool:
+        """Returns whether it has used the socket, which can consume the signal of a message."""
+        if self._reader.patience < math.inf or not (self._is_polled or self._is_draining):
+            return False
+        now = time.monotonic()
+        if self._is_draining:
+            self._silent_since = self._silent_since or now
+            if now - self._silent_since >= (seconds := self._drain_seconds()):
+                if seconds == DRAIN_SECONDS:
+                    log.warning("no node has confirmed the end of a drain: check the nodes")
+                self.is_closed = True
+                return False
+        if now < self._repeat_at:
+            return False
+        self._repeat_at = now + REPEAT_SECONDS
+        self._repeat()
+        return True
+
+    def _handle_notice(self, message: Frames) -> Frames | None:
+        """Returns what the program gets instead."""
         raise NotImplementedError
 
-    def _handle_notice(self, message: Frames) -> None:
+    def _repeat(self) -> None:
         raise NotImplementedError
 
     def _leave(self) -> None:
+        raise NotImplementedError
+
+    def _ask_for_end(self) -> None:
+        """Asks for a notice that follows the last message."""
+        raise NotImplementedError
+
+    def _drain_seconds(self) -> float:
+        """The silence after which the drain ends."""
         raise NotImplementedError
 
 
 class Subscriber(Inbox):
-    """A named SUB socket at all nodes: one delivers, and another takes over without loss."""
+    """With a name, it uses all nodes: one delivers, and another takes over without loss.
 
-    def __init__(self, nodes: Nodes, prefix: bytes, name: bytes) -> None:
-        self._prefix = prefix
-        self._names = [b"$zmesh.client." + name] if len(nodes.addresses) > 1 else []
-        super().__init__(nodes, zmq.SUB)
+    It is an XSUB socket, because a SUB socket would drop the unread messages of a drain.
+    """
 
-    def _prepare(self) -> None:
-        for topic in (*self._names, DENIED, READY, DROPPED, self._prefix):
-            self._socket.subscribe(topic)
+    def __init__(self, nodes: Nodes, prefix: bytes, name: bytes | None, is_watch: bool) -> None:
+        self._prefix, self._is_watch = prefix, is_watch
+        self._name = NAME + name if name else None
+        # The prefix, or its permitted parts, until they are ready.
+        self._awaited, self._permitted = {prefix}, prefix
+        self._end: bytes | None = None
+        self._confirmations, self._is_drained = 0, False
+        reader, per_name = (TermReader, ADDRESSES_PER_NAME) if name else (Reader, 1)
+        super().__init__(nodes, zmq.XSUB, reader, per_name)
+        named = [self._name, TERM] if self._name else []
+        for topic in (*named, DENIED, READY, DROPPED, self._prefix):
+            self._send(SUBSCRIBE, topic)
+        self._connect()
 
-    def _handle_notice(self, message: Frames) -> None:
-        if message[0] == READY and message[-1].startswith(self._prefix):
-            self.is_ready = True
-        if message[0] == DENIED and len(message) == 2 and message[1] != DROPPED:
-            prefix = message[1].decode(errors="replace")
-            raise Denied(f"this client may not subscribe to {prefix}: add it to its rule")
+    def _handle_notice(self, message: Frames) -> Frames | None:
+        if message[0] == READY:
+            return self._handle_ready(message[-1])
+        if message[0] == DENIED:
+            self._handle_denied(*message[1:])
         if message[0] == DROPPED:
+            self.dropped += int(message[1])
             log.warning("%d messages were dropped: this subscriber is too slow", int(message[1]))
+        return None
+
+    def _handle_ready(self, prefix: bytes) -> Frames | None:
+        if prefix == self._end:
+            self._is_drained = True
+        if not prefix.startswith(self._prefix) or prefix == self._end:
+            return None
+        self._permitted = prefix
+        if isinstance(self._reader, TermReader) and not self._reader.has_marks:
+            self._confirmations += 1
+            if self._confirmations >= REPLACEMENTS:
+                self._targets.per_name = 1
+        self._awaited -= {prefix, self._prefix}
+        if self._awaited or self.is_ready:
+            return None
+        self.is_ready = True
+        return CAUGHT_UP if self._is_watch else None
+
+    def _handle_denied(self, prefix: bytes, *parts: bytes) -> None:
+        if parts and prefix == self._prefix and not self.is_ready:
+            self._awaited = {it for it in parts if not it.startswith(b"$zmesh.")}
+        if not parts and prefix not in (DROPPED, TERM, self._end):
+            text = f"this client may not subscribe to {prefix.decode(errors='replace')}"
+            raise (NameDenied if prefix == self._name else Denied)(f"{text}: add it to its rule")
+
+    def _repeat(self) -> None:
+        # A full queue can drop the notice.
+        if self._end:
+            self._send(CANCEL, self._end)
+            self._send(SUBSCRIBE, self._end)
 
     def _leave(self) -> None:
-        self._socket.unsubscribe(self._prefix)
+        self._send(CANCEL, self._prefix)
+
+    def _ask_for_end(self) -> None:
+        """No topic has this prefix, and its confirmation follows all earlier messages."""
+        unique = b"\x00" + uuid.uuid4().hex.encode()
+        self._end = self._permitted[: MAX_PREFIX_BYTES - len(unique)] + unique
+        self._send(SUBSCRIBE, self._end)
+        self._repeat_at = time.monotonic() + REPEAT_SECONDS
+
+    def _drain_seconds(self) -> float:
+        return 0.0 if self._is_drained else DRAIN_SECONDS
+
+    def _send(self, verb: bytes, prefix: bytes) -> None:
+        sockets.send(self._socket, [verb + prefix])
 
 
 class Member(Inbox):
-    """A member of a group without a credit. It joins repeatedly, as it may have reconnected."""
+    """A member of a group without a credit. It joins repeatedly, as it may have reconnected.
 
-    patience = JOIN_SECONDS
+    With `immediate`, libzmq would drop the unread messages of a node that closes.
+    """
 
     def __init__(self, nodes: Nodes, prefix: bytes, group: bytes) -> None:
-        self._subject, self._node_count = [prefix, group], len(nodes.addresses)
-        self._join_at = 0.0
-        super().__init__(nodes, zmq.DEALER)
+        self._subject = [prefix, group]
+        self._has_old_node, self._is_notice_due = False, True
+        super().__init__(nodes, zmq.DEALER, Reader, ADDRESSES_PER_NAME)
+        self._connect()
 
-    def _prepare(self) -> None:
-        self._socket.immediate = 1
+    def _handle_notice(self, message: Frames) -> Frames | None:
+        if message[0] == SUBSCRIBED:
+            self.is_ready = self._is_notice_due = True
+        elif message[0] == ERROR and b"is not a command" in message[2]:
+            self._has_old_node = self._is_draining
+        elif message[0] == ERROR and message[1] != b"busy" and not self._is_draining:
+            raise errors.from_frames(message[1], message[2])
+        return None
 
-    def _read(self) -> Frames | None:
-        now = time.monotonic()
-        if now >= self._join_at and not self.is_closed and self._tell_nodes(b"$zmesh.subscribe"):
-            self._join_at = now + JOIN_SECONDS
-        return super()._read()
-
-    def _handle_notice(self, message: Frames) -> None:
-        if message[0] != ERROR:
-            self.is_ready = True
-        elif not isinstance(error := errors.from_frames(message[1], message[2]), errors.Busy):
-            raise error
+    def _repeat(self) -> None:
+        """Only an idle member writes: see `_begin_drain`."""
+        if self._is_draining:
+            return
+        if self._is_notice_due:
+            # The node then sends no PINGs, whose answers would be writes, too.
+            self._tell_nodes(b"$zmesh.notices")
+            self._is_notice_due = False
+        self._tell_nodes(b"$zmesh.subscribe", *self._subject)
 
     def _leave(self) -> None:
-        self._tell_nodes(b"$zmesh.unsubscribe")
+        self._tell_nodes(b"$zmesh.unsubscribe", *self._subject)
 
-    def _tell_nodes(self, verb: bytes) -> bool:
-        """The socket uses its connections in turn."""
-        message = [verb, *self._subject]
-        return all(sockets.send(self._socket, message) for _ in range(self._node_count))
+    def _ask_for_end(self) -> None:
+        self._tell_nodes(b"$zmesh.sync", b"drain")
+
+    def _drain_seconds(self) -> float:
+        synced = self._reader.synced
+        if len(synced) >= len(self._targets):
+            return 0.0
+        # Others may be down. A node of 0.2.0 cannot confirm, but sends its last messages at once.
+        is_awaited = any(it.key not in synced for it in self._reader.sources())
+        return DRAIN_SECONDS if is_awaited and not self._has_old_node else REPEAT_SECONDS
+
+    def _tell_nodes(self, *message: bytes) -> None:
+        """The socket uses its connections in turn, and keeps messages for those that are down."""
+        for _ in range(len(self._targets)):
+            sockets.send(self._socket, list(message))

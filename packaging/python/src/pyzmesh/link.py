@@ -10,7 +10,6 @@ from .addresses import Endpoint
 from .channel import Channel, Receiver
 from .connection import POLL_SECONDS, RETRY_SECONDS, Connection, Options, State
 from .errors import Error
-from .loops import BATCH as BATCH
 from .nodes import Nodes, Turns
 from .notices import SEARCH_SECONDS, NodeState
 from .refusals import Refusals

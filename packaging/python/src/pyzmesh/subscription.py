@@ -7,13 +7,15 @@ import selectors
 import threading
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from .errors import Error, Timeout
 from .frames import Frames
-from .inbox import Inbox
-from .link import BATCH
-from .loops import SLICE_SECONDS, Loop, soon, wake
+from .inbox import Inbox, Member, NameDenied, Subscriber
+from .loops import BATCH, SLICE_SECONDS, Loop, soon, wake
+from .nodes import Nodes
 from .process import when_dropped
+from .targets import count_nodes
 
 # How soon a reader notices what its socket does not signal, such as a close by another thread.
 CHECK_SECONDS = 0.1
@@ -43,7 +45,7 @@ class Watch:
                 if (left := until - time.monotonic()) <= 0:
                     text = f"the subscription is not ready after {seconds} s: check the nodes"
                     raise Timeout(text)
-                await self.wait(min(left, CHECK_SECONDS))
+                await self.wait(min(left, CHECK_SECONDS, inbox.patience))
                 check()
         self._detach()
 
@@ -76,6 +78,12 @@ class Watch:
             self._loop.remove_reader(self.inbox.descriptor)
         self._loop = None
 
+    def drain(self) -> None:
+        if self.inbox.pid == os.getpid():
+            self.inbox.drain()
+            if loop := self._loop:
+                soon(loop, self.wake_all)
+
     def close(self) -> None:
         if self.inbox.pid != os.getpid():
             return
@@ -98,6 +106,40 @@ class Watch:
             self._detach()
 
 
+@dataclass
+class Opening:
+    """Opens a subscription. `add` gets each attempt, and `check` raises if there is no hope."""
+
+    nodes: Nodes
+    seconds: float
+    add: Callable[[Watch], None]
+    check: Callable[[], None]
+
+    async def subscriber(self, prefix: bytes, name: bytes, is_watch: bool) -> Watch:
+        if await count_nodes(self.nodes, self.seconds) > 1:
+            try:
+                return await self._ready(Subscriber(self.nodes, prefix, name, is_watch))
+            except NameDenied:
+                # A program that lists one address needs no permission for its name.
+                if len(self.nodes.addresses) > 1:
+                    raise
+        return await self._ready(Subscriber(self.nodes, prefix, None, is_watch))
+
+    async def member(self, prefix: bytes, group: bytes) -> Watch:
+        await count_nodes(self.nodes, self.seconds)
+        return await self._ready(Member(self.nodes, prefix, group))
+
+    async def _ready(self, inbox: Inbox) -> Watch:
+        watch = Watch(inbox)
+        try:
+            self.add(watch)
+            await watch.wait_until_ready(self.seconds, self.check)
+        except BaseException:
+            watch.close()
+            raise
+        return watch
+
+
 class Subscription:
     """Yields `[topic, frames…]` for each message, until it is closed or dropped."""
 
@@ -106,12 +148,21 @@ class Subscription:
         self._yield_at = 0.0
         when_dropped(self, watch.close)
 
+    @property
+    def dropped(self) -> int:
+        """How many messages the nodes have dropped before the last one that was received."""
+        return self._inbox.dropped
+
     async def receive(self, timeout: float | None = None) -> Frames:
         """Returns the next message. A timeout or a cancellation loses none."""
         try:
             return await self.__anext__(math.inf if timeout is None else timeout)
         except StopAsyncIteration:
             raise Error("the subscription is closed") from None
+
+    def drain(self) -> None:
+        """Unsubscribes. The iteration ends after the messages that were already delivered."""
+        self._watch.drain()
 
     def close(self) -> None:
         self._watch.close()
@@ -131,6 +182,7 @@ class Subscription:
             self._yield_at = time.monotonic() + SLICE_SECONDS
         while not (message := self._inbox.take()):
             if self._inbox.is_closed:
+                self.close()
                 raise StopAsyncIteration
             await self._watch.wait(min(_left(start, seconds), self._inbox.patience))
             self._yield_at = time.monotonic() + SLICE_SECONDS
@@ -147,12 +199,24 @@ class BlockingSubscription:
         self._threads = ThreadSelector(watch.inbox.descriptor)
         when_dropped(self, watch.close)
 
+    @property
+    def dropped(self) -> int:
+        """How many messages the nodes have dropped before the last one that was received."""
+        return self._inbox.dropped
+
     def receive(self, timeout: float | None = None) -> Frames:
         """Returns the next message. A timeout loses none."""
         try:
             return self._inbox.take() or self._wait(math.inf if timeout is None else timeout)
         except StopIteration:
             raise Error("the subscription is closed") from None
+
+    def drain(self) -> None:
+        """Unsubscribes. The iteration ends after the messages that were already delivered.
+
+        Other threads and signal handlers can call it.
+        """
+        self._watch.drain()
 
     def close(self) -> None:
         self._watch.close()
@@ -172,7 +236,7 @@ class BlockingSubscription:
     def _wait(self, seconds: float) -> Frames:
         start = time.monotonic()
         while not self._inbox.is_closed:
-            left = min(_left(start, seconds), CHECK_SECONDS)
+            left = min(_left(start, seconds), CHECK_SECONDS, self._inbox.patience)
             try:
                 self._threads.selector.select(left)
             except OSError:
@@ -180,6 +244,7 @@ class BlockingSubscription:
                     raise
             if message := self._inbox.take():
                 return message
+        self.close()
         raise StopIteration
 
 
