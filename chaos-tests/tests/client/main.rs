@@ -3,6 +3,7 @@
 mod faults;
 mod operations;
 mod proxies;
+mod subscriptions;
 
 use chaos_tests::live::Node;
 use chaos_tests::live::wait::TIMEOUT;

@@ -4,6 +4,7 @@ mod group;
 mod last;
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -128,19 +129,35 @@ fn subscribe(args: &SubArgs) -> Result<Subscription> {
     let patience = args
         .timeout
         .map_or(NODE_TIMEOUT, |timeout| timeout.min(NODE_TIMEOUT));
-    args.target.node().reach(patience)?;
+    client::reach_or(&args.target, patience, |it, time| it.reach(time).map(drop))?;
     let (report, has_several) = (client::reporter(&args.target), args.target.has_several());
+    let open = AtomicUsize::new(0);
     let options = client::options(&args.target).on_event(move |event| {
-        if has_several && let Event::Lost(node) = &event {
-            eprintln!("the connection to {node} is lost: messages may be missing");
+        // While another connection stays, its node takes over.
+        match &event {
+            Event::Connected(_) if open.fetch_add(1, Ordering::Relaxed) > 0 => return,
+            Event::Lost(_) if open.fetch_sub(1, Ordering::Relaxed) > 1 => return,
+            Event::Lost(node) if has_several => {
+                eprintln!("the connection to {node} is lost: messages may be missing");
+            }
+            _ => {}
         }
         report(event);
     });
-    let prefixes = prefixes(args).into_iter().map(str::as_bytes);
-    let all = [DENIED_TOPIC, DROPPED_TOPIC, READY_TOPIC]
-        .into_iter()
-        .chain(prefixes);
-    Ok(client::build(options)?.subscribe_raw(all)?)
+    let client = client::build(options)?;
+    let prefixes = Vec::from_iter(prefixes(args).into_iter().map(str::as_bytes));
+    // Each node has its own system topics, and the user means those of the first.
+    Ok(match asks_for_system_topics(args) {
+        true => {
+            let notices = [DENIED_TOPIC, DROPPED_TOPIC, READY_TOPIC];
+            client.subscribe_raw(notices.into_iter().chain(prefixes))?
+        }
+        false => client::wait(client.subscribe_all(&prefixes))?,
+    })
+}
+
+fn asks_for_system_topics(args: &SubArgs) -> bool {
+    args.prefix.iter().any(|it| it.starts_with("$zmesh."))
 }
 
 fn prefixes(args: &SubArgs) -> BTreeSet<&str> {
@@ -153,14 +170,10 @@ fn prefixes(args: &SubArgs) -> BTreeSet<&str> {
 /// Whether a message is the node's report of dropped messages, and the user has not subscribed to
 /// these reports. Such a report goes to stderr.
 fn is_drop_notice(args: &SubArgs, frames: &[Vec<u8>]) -> bool {
-    let asked = args
-        .prefix
-        .iter()
-        .any(|prefix| prefix.starts_with("$zmesh."));
     let [topic, count, reason, total, ..] = frames else {
         return false;
     };
-    if topic != DROPPED_TOPIC || asked {
+    if topic != DROPPED_TOPIC || asks_for_system_topics(args) {
         return false;
     }
     let [count, reason, total] = [count, reason, total].map(|frame| printable_bytes(frame));

@@ -36,6 +36,6 @@ pub use self::frames::{Body, FrameIter, Frames, Message};
 pub use self::options::{Event, Options};
 pub use self::sender::Sender;
 pub use self::server::{Reply, Server};
-pub use self::subscription::Subscription;
+pub use self::subscription::{Change, Subscription, Watcher};
 pub use self::values::{Kept, Values};
 pub use self::worker::{Ack, Failure, Source, Task, Worker};

@@ -1,123 +1,118 @@
 //! Subscriptions. A program that reads slowly leaves its messages in the queues of the nodes.
 
-use std::collections::VecDeque;
+mod feed;
+mod opening;
+mod terms;
+mod watcher;
+
+use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::task::coop::poll_proceed;
 use tokio::time::timeout;
 use zmesh_handshake::printable;
 
+use self::feed::Feed;
+use self::opening::subscription;
+use self::terms::Terms;
+pub use self::watcher::{Change, Watcher};
 use crate::error::ERROR;
-use crate::link::{Batch, Link, Outbox, Protocol, TICKS_PER_SECOND};
+use crate::link::State;
 use crate::sender::MESSAGES_PER_UNIT;
-use crate::{Client, Error, ErrorKind, Frames, Message, Result};
+use crate::{Error, ErrorKind, Frames, Message, Result};
 
+const SYSTEM: &[u8] = b"$zmesh.";
 const READY: &[u8] = b"$zmesh.ready";
 const DENIED: &[u8] = b"$zmesh.denied";
 const DROPPED: &[u8] = b"$zmesh.dropped";
+const TERM: &[u8] = b"$zmesh.term";
+const SYNCED: &[u8] = b"$zmesh.synced";
 pub(crate) const SUBSCRIBED: &[u8] = b"$zmesh.subscribed";
 
-/// The unread bytes at which a connection is no longer read.
-const UNREAD_BYTES: usize = 128 << 10;
 /// The kept messages that may precede the confirmation of a subscription.
 const EARLY_BYTES: usize = 16 << 20;
 /// A node closes the connection after a longer prefix.
 const MAX_PREFIX_BYTES: usize = 4096;
-/// How long a ready subscription waits for nodes that neither answer nor refuse.
-const STANDBY_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Client {
-    /// Subscribes to the topics with a prefix. Returns when every node knows the subscription, or
-    /// when 16 MiB of messages wait. One node delivers, and another takes over without loss.
-    pub async fn subscribe(&self, prefix: impl AsRef<[u8]>) -> Result<Subscription> {
-        let (session, prefix) = (&self.session, prefix.as_ref());
-        let name = format!("$zmesh.client.{}.{:032x}", session.name, session.new_id());
-        let dialers = self.dialer("SUB").each().await;
-        let name = (dialers.len() > 1).then_some(name.as_bytes());
-        let greeting = subscriptions(name.into_iter().chain([DENIED, READY, DROPPED, prefix]))?;
-        let open = |dialer| Link::open(dialer, Feed::new(&greeting, None));
-        let links = dialers.into_iter().map(open).collect();
-        Subscription::new(links, Some(prefix))
-            .ready(self.timeout)
-            .await
-    }
-
-    /// Shares the messages of a prefix with the other members of a group, without acks: messages
-    /// that a member has not read are lost when it ends. [`Self::work`] loses none.
-    pub async fn subscribe_group(
-        &self,
-        prefix: impl AsRef<[u8]>,
-        group: impl AsRef<[u8]>,
-    ) -> Result<Subscription> {
-        let join = Frames::new(("$zmesh.subscribe", prefix.as_ref(), group.as_ref()));
-        let link = Link::open(self.dialer("DEALER"), Feed::new(&[join], Some(0)));
-        Subscription::new(vec![link], Some(prefix.as_ref()))
-            .ready(self.timeout)
-            .await
-    }
-
-    /// Subscribes like a SUB socket at one node at a time, so a failover loses messages. It does
-    /// not wait, and passes on system topics such as `$zmesh.ready`.
-    pub fn subscribe_raw(
-        &self,
-        prefixes: impl IntoIterator<Item = impl AsRef<[u8]>>,
-    ) -> Result<Subscription> {
-        let link = Link::open(
-            self.dialer("SUB"),
-            Feed::new(&subscriptions(prefixes)?, None),
-        );
-        Ok(Subscription::new(vec![link], None))
-    }
-}
-
-fn subscriptions(prefixes: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Result<Vec<Frames>> {
-    let message = |prefix: &[u8]| match prefix.len() <= MAX_PREFIX_BYTES {
-        true => Ok(Frames::new([&[1], prefix].concat())),
-        false => Err(ErrorKind::BadRequest.because("a prefix has at most 4096 bytes")),
-    };
-    prefixes
-        .into_iter()
-        .map(|it| message(it.as_ref()))
-        .collect()
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Subscriber,
+    /// It passes on the notice that makes it ready.
+    Watcher,
+    Member,
+    /// It passes on all notices that the program has asked for.
+    Raw,
 }
 
 /// The messages of a subscription, also as a `Stream`. Dropping it unsubscribes.
 #[derive(Debug)]
 #[must_use]
 pub struct Subscription {
-    links: Vec<Link<Feed>>,
-    /// The link that has delivered last. It is read to its end before another one.
-    current: usize,
-    batch: Batch,
+    kind: Kind,
+    terms: Terms,
     early: VecDeque<Message>,
-    /// Set unless the notices of the node are passed on.
-    prefix: Option<Vec<u8>>,
+    prefixes: Vec<Vec<u8>>,
+    /// The topic that names it at several nodes.
+    name: Option<Vec<u8>>,
+    is_name_denied: bool,
+    /// The permitted parts of its prefix, until they are ready.
+    awaited: BTreeSet<Vec<u8>>,
     is_ready: bool,
+    /// A prefix that it may subscribe to.
+    permitted: Vec<u8>,
+    id: u128,
+    /// Set in a drain: a prefix of no topic, whose confirmation follows all earlier messages.
+    end: Option<Vec<u8>>,
     received: u64,
     dropped: u64,
 }
 
 impl Subscription {
-    fn new(links: Vec<Link<Feed>>, prefix: Option<&[u8]>) -> Self {
+    fn new(kind: Kind, terms: Terms, prefixes: &[&[u8]], id: u128) -> Self {
+        let ordinary = prefixes.iter().find(|it| !it.starts_with(SYSTEM));
         Self {
-            links,
-            current: 0,
-            batch: Batch::default(),
+            kind,
+            terms,
             early: VecDeque::new(),
-            prefix: prefix.map(<[u8]>::to_vec),
+            prefixes: prefixes.iter().map(|it| it.to_vec()).collect(),
+            name: None,
+            is_name_denied: false,
+            awaited: BTreeSet::new(),
             is_ready: false,
+            permitted: ordinary.map_or_else(Vec::new, |it| it.to_vec()),
+            id,
+            end: None,
             received: 0,
             dropped: 0,
         }
     }
 
-    /// The next message, or `None` after [`Client::close`]. Cancelling it loses no message. It
-    /// fails if the nodes refuse the subscription or the keys.
+    /// The next message, or `None` after [`Client::close`](crate::Client::close) and at the end of
+    /// a [drain](Self::drain). Cancelling it loses no message. It fails if the nodes refuse the
+    /// subscription or the keys.
     pub async fn receive(&mut self) -> Result<Option<Message>> {
         poll_fn(|context| self.poll_message(context)).await
+    }
+
+    /// Unsubscribes. [`Self::receive`] still returns the messages that were already delivered or
+    /// waited at the node, and then `None`. It waits at most 5 s for a node that is silent.
+    pub fn drain(&mut self) {
+        if self.end.is_some() {
+            return;
+        }
+        let unique = format!("\0{:032x}", self.id).into_bytes();
+        self.permitted.truncate(MAX_PREFIX_BYTES - unique.len());
+        let end = self.end.insert([&self.permitted[..], &unique].concat());
+        let mut farewell = Vec::new();
+        if self.kind != Kind::Member {
+            let cancelled = self.prefixes.iter().chain([&*end]);
+            farewell.extend(cancelled.map(|it| subscription(it, false)));
+            farewell.extend([READY, end].map(|it| subscription(it, true)));
+        }
+        self.terms.drain(&farewell);
     }
 
     /// How many messages the nodes have dropped before the last one that was received, usually
@@ -126,11 +121,11 @@ impl Subscription {
         self.dropped
     }
 
-    async fn ready(mut self, time: Duration) -> Result<Self> {
+    async fn ready(&mut self, time: Duration) -> Result<()> {
         let mut bytes = 0;
         let confirmed = poll_fn(|context| {
             while !self.is_ready && bytes < EARLY_BYTES {
-                let frames = ready!(self.poll_frames(context))?;
+                let frames = ready!(self.terms.poll_next(context, false))?;
                 bytes += frames.bytes() + size_of::<Message>();
                 if !self.takes_notice(&frames)? {
                     self.early.push_back(Message(frames));
@@ -139,18 +134,9 @@ impl Subscription {
             Poll::Ready(Ok(()))
         });
         let confirmed = timeout(time, confirmed).await;
-        confirmed.unwrap_or_else(|_| Err(self.links[self.current].lock().timeout(time)))?;
-        let standbys = async {
-            for index in (0..self.links.len()).filter(|it| *it != self.current) {
-                let is_known = self.links[index].until(|it| {
-                    (it.has_failed() || it.outbox.is_some() && it.settle()).then_some(())
-                });
-                is_known.await;
-            }
-        };
-        // A node that hangs gets the subscription when it continues.
-        let _ = timeout(STANDBY_TIMEOUT, standbys).await;
-        Ok(self)
+        confirmed.unwrap_or_else(|_| Err(self.terms.with_current(|it, _| it.timeout(time))))?;
+        self.terms.standbys().await;
+        Ok(())
     }
 
     #[inline]
@@ -163,7 +149,7 @@ impl Subscription {
             return Poll::Ready(Ok(Some(message)));
         }
         Poll::Ready(loop {
-            match ready!(self.poll_frames(context)) {
+            match ready!(self.terms.poll_next(context, self.is_ready)) {
                 Ok(frames) if frames.at(0).starts_with(b"$") && self.takes_notice(&frames)? => {}
                 Ok(frames) => break Ok(Some(Message(frames))),
                 Err(error) if error.kind() == ErrorKind::Closed => break Ok(None),
@@ -172,61 +158,68 @@ impl Subscription {
         })
     }
 
-    #[inline]
-    fn poll_frames(&mut self, context: &mut Context<'_>) -> Poll<Result<Frames>> {
-        loop {
-            match self.batch.next() {
-                Some(frames) => return Poll::Ready(Ok(frames)),
-                None => self.batch = ready!(self.poll_batch(context))?,
-            }
-        }
-    }
-
-    fn poll_batch(&mut self, context: &mut Context<'_>) -> Poll<Result<Batch>> {
-        self.batch = Batch::default();
-        let (count, mut failure, mut has_hope) = (self.links.len(), None, false);
-        for index in (self.current..self.current + count).map(|it| it % count) {
-            let mut state = self.links[index].lock();
-            if let Some(batch) = state.protocol.batches.pop_front() {
-                if !state.protocol.has_room() {
-                    state.wake();
-                }
-                state.protocol.bytes -= batch.bytes();
-                self.current = index;
-                return Poll::Ready(Ok(batch));
-            }
-            state.protocol.reader.clone_from(context.waker());
-            match state.protocol.refusal.clone().or(state.check().err()) {
-                Some(error) => failure = Some(error),
-                None => has_hope |= self.is_ready || !state.has_failed(),
-            }
-        }
-        let failure = failure.filter(|_| !has_hope);
-        failure.map_or(Poll::Pending, |it| Poll::Ready(Err(it)))
-    }
-
-    /// Whether the message is a notice of the node.
+    /// Whether the message is a notice that the program does not get.
     fn takes_notice(&mut self, frames: &Frames) -> Result<bool> {
-        let Some(prefix) = &self.prefix else {
-            return Ok(false);
-        };
         match frames.at(0) {
-            READY => self.is_ready |= frames.at(1).starts_with(prefix),
-            SUBSCRIBED => self.is_ready = true,
-            DENIED if frames.len() == 2 && frames.at(1) != DROPPED => {
-                let prefix = printable(frames.at(1));
-                let text = format!("this client may not subscribe to {prefix}: add it to its rule");
-                return Err(ErrorKind::Denied.because(text));
+            TERM => self.terms.handle_mark(frames),
+            READY if self.end.as_deref() == Some(frames.at(1)) => self.terms.note_drained(),
+            READY => return Ok(self.takes_ready(frames.at(1))),
+            DENIED => return self.takes_denied(frames),
+            _ if self.kind == Kind::Raw => return Ok(false),
+            SYNCED => self.terms.note_drained(),
+            SUBSCRIBED => {
+                self.is_ready = true;
+                (self.terms).with_current(|it, connection| it.protocol.note_joined(connection));
             }
             DROPPED => {
                 let (count, reason) = (frames.number(1), printable(frames.at(2)));
                 self.dropped = self.dropped.saturating_add(count);
                 tracing::warn!(count, reason, "messages for this subscriber were dropped");
             }
-            ERROR if frames.at(1) != b"busy" => return Err(Error::of(frames)),
-            DENIED | ERROR => {}
+            ERROR if frames.at(1) != b"busy" && !self.has_left() => return Err(Error::of(frames)),
+            ERROR => {}
             _ => return Ok(false),
         }
+        Ok(true)
+    }
+
+    /// Whether the last message is from a node that it leaves, whose errors no longer matter.
+    fn has_left(&self) -> bool {
+        let is_retired = |it: &mut State<Feed>, connection| {
+            it.retired.iter().any(|it| it.number() == connection)
+        };
+        self.end.is_some() || self.terms.with_current(is_retired)
+    }
+
+    fn takes_ready(&mut self, prefix: &[u8]) -> bool {
+        let was_ready = self.is_ready;
+        if self.prefixes.iter().any(|it| prefix.starts_with(it)) {
+            self.awaited.remove(prefix);
+            self.is_ready |= self.awaited.is_empty();
+            self.permitted = prefix.to_vec();
+        }
+        match self.kind {
+            Kind::Raw => false,
+            Kind::Watcher => was_ready || !self.is_ready,
+            Kind::Subscriber | Kind::Member => true,
+        }
+    }
+
+    fn takes_denied(&mut self, frames: &Frames) -> Result<bool> {
+        let (prefix, parts) = (frames.at(1), frames.iter().skip(2));
+        let is_name = self.name.as_deref() == Some(prefix);
+        self.is_name_denied |= is_name;
+        if prefix == TERM || self.end.is_some() {
+            return Ok(true);
+        } else if self.kind == Kind::Raw && !is_name {
+            return Ok(false);
+        } else if frames.len() == 2 && prefix != DROPPED {
+            let prefix = printable(prefix);
+            let text = format!("this client may not subscribe to {prefix}: add it to its rule");
+            return Err(ErrorKind::Denied.because(text));
+        }
+        let ordinary = parts.filter(|it| !it.starts_with(SYSTEM));
+        self.awaited.extend(ordinary.map(<[u8]>::to_vec));
         Ok(true)
     }
 }
@@ -236,57 +229,5 @@ impl futures_core::Stream for Subscription {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.get_mut().poll_message(context).map(Result::transpose)
-    }
-}
-
-/// The unread messages of one link. Invariant: `bytes` is the size of `batches`.
-struct Feed {
-    greeting: Vec<Frames>,
-    /// Set if the greeting is repeated, because a node can be too busy for a member of a group.
-    ticks: Option<u32>,
-    refusal: Option<Error>,
-    batches: VecDeque<Batch>,
-    bytes: usize,
-    reader: Waker,
-}
-
-impl Feed {
-    fn new(greeting: &[Frames], ticks: Option<u32>) -> Self {
-        Self {
-            greeting: greeting.to_vec(),
-            ticks,
-            refusal: None,
-            batches: VecDeque::new(),
-            bytes: 0,
-            reader: Waker::noop().clone(),
-        }
-    }
-}
-
-impl Protocol for Feed {
-    fn handle_connect(&mut self, outbox: &mut Outbox) {
-        self.refusal = self.greeting.iter().find_map(|it| outbox.send(it).err());
-        self.reader.wake_by_ref();
-    }
-
-    fn handle_batch(&mut self, batch: Batch) {
-        self.bytes += batch.bytes();
-        self.batches.push_back(batch);
-        self.reader.wake_by_ref();
-    }
-
-    fn handle_tick(&mut self, outbox: &mut Outbox) {
-        self.ticks = self.ticks.map(|it| (it + 1) % TICKS_PER_SECOND);
-        if self.ticks == Some(0) && outbox.has_room() {
-            self.handle_connect(outbox);
-        }
-    }
-
-    fn handle_failure(&mut self, _: &Error) {
-        self.reader.wake_by_ref();
-    }
-
-    fn has_room(&self) -> bool {
-        self.bytes < UNREAD_BYTES
     }
 }

@@ -1,0 +1,209 @@
+//! The unread messages of one link, and what a subscription tells its node.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::task::Waker;
+
+use crate::link::{Batch, Loss, Outbox, Protocol, TICKS_PER_SECOND};
+use crate::{Error, Frames};
+
+/// The unread bytes at which a connection is no longer read.
+const UNREAD_BYTES: usize = 128 << 10;
+/// A drain ends after this silence, if no node confirms its end.
+const DRAIN_TICKS: u32 = 5 * TICKS_PER_SECOND;
+
+pub(super) enum Item {
+    Batch(Batch),
+    /// The connection of the earlier batches has ended.
+    End,
+}
+
+/// Invariant: `bytes` is the size of `items`.
+pub(super) struct Feed {
+    greeting: Vec<Frames>,
+    /// Ends the deliveries of a connection, and asks for a notice after the last one.
+    farewell: Vec<Frames>,
+    is_member: bool,
+    is_draining: bool,
+    /// Whether the link has only retired connections.
+    is_moving: bool,
+    /// The connections that have got the farewell, and those that have not confirmed it.
+    told: BTreeSet<u64>,
+    unconfirmed: BTreeSet<u64>,
+    /// The last connection whose node has confirmed the member.
+    joined: u64,
+    ticks: u32,
+    /// The ticks since the subscription last read a message, of any link.
+    quiet_ticks: u32,
+    drain_ticks: u32,
+    /// Whether the reader waits for the next tick.
+    is_timed: bool,
+    pub(super) refusal: Option<Error>,
+    items: VecDeque<Item>,
+    bytes: usize,
+    pub(super) reader: Waker,
+}
+
+impl Feed {
+    pub(super) fn subscriber(greeting: &[Frames]) -> Self {
+        Self {
+            greeting: greeting.to_vec(),
+            farewell: Vec::new(),
+            is_member: false,
+            is_draining: false,
+            is_moving: false,
+            told: BTreeSet::new(),
+            unconfirmed: BTreeSet::new(),
+            joined: 0,
+            ticks: 0,
+            quiet_ticks: 0,
+            drain_ticks: DRAIN_TICKS,
+            is_timed: false,
+            refusal: None,
+            items: VecDeque::new(),
+            bytes: 0,
+            reader: Waker::noop().clone(),
+        }
+    }
+
+    pub(super) fn member(prefix: &[u8], group: &[u8]) -> Self {
+        let leave = Frames::new(("$zmesh.unsubscribe", prefix, group));
+        Self {
+            farewell: vec![leave, Frames::new(("$zmesh.sync", "member"))],
+            is_member: true,
+            ..Self::subscriber(&[Frames::new(("$zmesh.subscribe", prefix, group))])
+        }
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Item> {
+        let item = self.items.pop_front()?;
+        if let Item::Batch(batch) = &item {
+            self.bytes -= batch.bytes();
+        }
+        Some(item)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.items.is_empty()
+    }
+
+    /// Counts the ticks while the link is read. The reader is woken at the next one.
+    pub(super) fn await_tick(&mut self) -> u32 {
+        self.is_timed = true;
+        self.ticks
+    }
+
+    pub(super) fn note_read(&mut self) {
+        self.quiet_ticks = 0;
+    }
+
+    pub(super) fn note_joined(&mut self, connection: u64) {
+        self.joined = connection.max(self.joined);
+    }
+
+    /// The last message of a connection was read, or with `None` that of all.
+    pub(super) fn note_confirmed(&mut self, connection: Option<u64>) {
+        (self.unconfirmed).retain(|it| connection.is_some_and(|confirmed| confirmed != *it));
+    }
+
+    /// Begins a drain. A member has a farewell of its own.
+    pub(super) fn drain<'a>(
+        &mut self,
+        farewell: &[Frames],
+        outboxes: impl Iterator<Item = &'a mut Outbox>,
+    ) {
+        self.farewell.extend_from_slice(farewell);
+        (self.is_draining, self.quiet_ticks) = (true, 0);
+        self.greeting.clear();
+        outboxes.for_each(|it| self.take_leave(it));
+    }
+
+    /// Whether a drain expects nothing more from this link.
+    pub(super) fn is_drained(&self) -> bool {
+        let is_over = self.unconfirmed.is_empty() || self.quiet_ticks >= self.drain_ticks;
+        self.is_draining && is_over && self.is_empty()
+    }
+
+    fn take_leave(&mut self, outbox: &mut Outbox) {
+        if self.told.insert(outbox.number()) {
+            self.unconfirmed.insert(outbox.number());
+            if self.is_member && !outbox.has_notices() {
+                // A node of 0.2.0 cannot confirm the end, but sends its last messages at once.
+                self.drain_ticks = TICKS_PER_SECOND;
+            }
+            // If the node would drop it, it has refused the greeting, too.
+            let _ = self.farewell.iter().try_for_each(|it| outbox.send(it));
+        }
+    }
+
+    fn tick(&mut self) {
+        self.ticks = self.ticks.wrapping_add(1);
+        self.quiet_ticks = self.quiet_ticks.saturating_add(1);
+        if std::mem::take(&mut self.is_timed) || self.is_draining {
+            self.reader.wake_by_ref();
+        }
+    }
+}
+
+impl Protocol for Feed {
+    fn handle_connect(&mut self, outbox: &mut Outbox) {
+        self.is_moving = false;
+        self.refusal = self.greeting.iter().find_map(|it| outbox.send(it).err());
+        self.reader.wake_by_ref();
+    }
+
+    fn handle_batch(&mut self, batch: Batch) {
+        self.bytes += batch.bytes();
+        self.items.push_back(Item::Batch(batch));
+        self.reader.wake_by_ref();
+    }
+
+    fn handle_tick(&mut self, outbox: &mut Outbox) {
+        self.tick();
+        if !self.ticks.is_multiple_of(TICKS_PER_SECOND) || !outbox.has_room() {
+            return;
+        }
+        if self.is_member {
+            // A node can be too busy for a member.
+            self.handle_connect(outbox);
+        } else if self.quiet_ticks >= TICKS_PER_SECOND
+            && self.unconfirmed.contains(&outbox.number())
+        {
+            // A full queue can drop the notice.
+            self.told.remove(&outbox.number());
+            self.take_leave(outbox);
+        }
+    }
+
+    fn handle_retire(&mut self, _: &mut Outbox) {
+        self.is_moving = true;
+    }
+
+    /// A member leaves its old node only when all nodes know the new one, so that its group stays.
+    fn tick_retired(&mut self, outbox: &mut Outbox) -> bool {
+        if self.is_moving {
+            self.tick();
+        }
+        if self.is_member && self.joined > outbox.number() {
+            self.take_leave(outbox);
+        }
+        let has_left = !self.is_member || self.told.contains(&outbox.number());
+        has_left && !self.unconfirmed.contains(&outbox.number())
+    }
+
+    fn handle_loss(&mut self, loss: &Loss) {
+        self.told.remove(&loss.connection);
+        self.unconfirmed.remove(&loss.connection);
+        if !matches!(self.items.back(), Some(Item::End)) {
+            self.items.push_back(Item::End);
+        }
+        self.reader.wake_by_ref();
+    }
+
+    fn handle_failure(&mut self, _: &Error) {
+        self.reader.wake_by_ref();
+    }
+
+    fn has_room(&self) -> bool {
+        self.bytes < UNREAD_BYTES
+    }
+}
