@@ -94,7 +94,11 @@ fn a_node_joins_no_mesh_with_an_old_member() {
 #[test]
 fn an_old_node_that_joins_through_the_previous_release_is_no_member_here() {
     let mut net = mesh(&[PREVIOUS, NEW]);
-    start(&mut net, 2, OLD, &[&host(0)]);
+    start(&mut net, 2, OLD, &[]);
+    net.run(secs(1));
+    // Unlike a released node, this one would refuse the seed's table.
+    let old = net.node(2).machine.me().clone();
+    net.with(0, |it, now| it.handle_record(old, now));
     net.run(secs(20));
     assert_eq!(net.node(0).state_of("n2"), Some(State::Alive));
     assert_eq!(net.node(1).state_of("n2"), None);

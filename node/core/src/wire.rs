@@ -36,8 +36,8 @@ pub const PROTOCOL: u16 = 13;
 pub const OLDEST: u16 = 13;
 
 /// What to do about two nodes without a common version.
-pub const UPGRADE_REMEDY: &str = "these releases cannot share a mesh. Upgrade all nodes through 0.2.0, one \
-                                  release at a time";
+pub const UPGRADE_REMEDY: &str =
+    "these releases cannot share a mesh: upgrade all nodes through 0.2.0 first";
 
 /// The maximum size of a first frame. Only clients' messages can be larger.
 const MAX_HEAD_BYTES: usize = 128 << 20;
