@@ -265,6 +265,9 @@ impl Core {
     /// Applies an operator's change to this node's copy of a queue.
     pub fn operate(&mut self, queue: &Bytes, operation: Operation, now: Time) -> Operated {
         self.enter(now);
+        if operation == Operation::Delete {
+            self.patterns.router.delete_group(queue);
+        }
         self.patterns.queues.operate(queue, operation, now)
     }
 

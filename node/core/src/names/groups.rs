@@ -7,8 +7,7 @@ use crate::mesh::Time;
 /// The prefix of groups' names, among subscriptions and work queues.
 pub const GROUP: &[u8] = b"$group.";
 
-/// How long a group still takes messages after the connection of its last member broke. After an
-/// unsubscription it stops at once.
+/// How long a group still takes messages without members, unless its rule sets that.
 pub const ABSENCE: Time = Time::from_secs(30);
 
 /// The name of a group's subscription to a prefix. All names of a group have the same owner,

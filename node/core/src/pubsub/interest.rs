@@ -1,5 +1,6 @@
 //! The subscriptions of this node's clients, and when all other nodes know them.
 
+pub(super) mod absent;
 pub(super) mod groups;
 pub(super) mod prefixes;
 pub(super) mod subscriptions;
@@ -114,6 +115,11 @@ impl Interest {
         if let Some(waiting) = held.and_then(|held| self.waiting.get_mut(&held.since)) {
             waiting.retain(|waiting| waiting.client != client);
         }
+    }
+
+    /// How many subscriptions there are to a prefix.
+    pub(crate) fn count_of(&self, prefix: &[u8]) -> u32 {
+        self.prefixes.get(prefix).map_or(0, |held| held.connections)
     }
 
     /// The version that has added a prefix.

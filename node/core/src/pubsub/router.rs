@@ -302,10 +302,12 @@ impl Router {
         &mut self,
         client: ClientId,
         name: &[u8],
+        has_credit: bool,
         now: Time,
     ) -> Result<(), SubscribeError> {
         let context = self.context.at(now);
-        self.subscriptions.join_group(context, client, name)
+        self.subscriptions
+            .join_group(context, client, name, has_credit)
     }
 
     /// The node is about to stop. Removes its clients' subscriptions at all nodes, but keeps the

@@ -14,7 +14,8 @@ use crate::wire::queues::TaskId;
 pub enum Operation {
     /// Removes the tasks that wait for a worker or for their time.
     Purge,
-    /// Removes all committed tasks, and the queue unless it has workers.
+    /// Removes all committed tasks, and the queue unless it has workers. A group without members
+    /// ends.
     Delete,
     /// Removes a dead letter.
     Discard(TaskId),

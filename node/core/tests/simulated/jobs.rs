@@ -1,6 +1,7 @@
 //! Acked and delayed pushes, long jobs, crashed workers, purging, and requests to all workers, on
 //! whole cores.
 
+mod absences;
 mod backlogs;
 mod control;
 mod crashes;

@@ -100,7 +100,7 @@ impl Clients {
                 name,
                 credit,
                 sticky,
-            } => match router.handle_group_joined(client, &name, now) {
+            } => match router.handle_group_joined(client, &name, credit.is_some(), now) {
                 Ok(()) => queues.handle_member(client, name, credit, sticky, now),
                 Err(error) => refuse(services, client, &Address::NONE, &error.to_string(), b""),
             },

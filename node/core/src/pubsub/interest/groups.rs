@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
 
+use super::absent::Departure;
 use super::prefixes::PrefixIndex;
 use crate::names::groups::{GROUP, parts};
 use crate::names::is_reserved;
@@ -25,6 +26,8 @@ pub(crate) struct Groups {
     names: Vec<Bytes>,
     /// For each name, the number of its group.
     groups: Vec<u32>,
+    /// For each name, how its members have gone. Only matters in a group with several prefixes.
+    departures: Vec<Option<Departure>>,
     /// Prefix → index in `names`.
     index: PrefixIndex,
 }
@@ -43,9 +46,19 @@ impl Groups {
     fn rebuild(&mut self, nodes: &PrefixIndex) {
         self.seen = nodes.changes();
         let names = nodes.beginning_with(GROUP);
-        if names.iter().map(Vec::as_slice).eq(self.names.iter()) {
-            return;
+        if !names.iter().map(Vec::as_slice).eq(self.names.iter()) {
+            self.set_names(names);
         }
+        let (mut names, departures) = (self.names.iter(), &mut self.departures);
+        departures.clear();
+        for group in self.groups.chunk_by(|one, next| one == next) {
+            for name in names.by_ref().take(group.len()) {
+                departures.push((group.len() > 1).then(|| departure(nodes, name)).flatten());
+            }
+        }
+    }
+
+    fn set_names(&mut self, names: Vec<Vec<u8>>) {
         *self = Self {
             seen: self.seen,
             ..Self::default()
@@ -97,17 +110,39 @@ impl Groups {
     }
 
     /// The work queues of the groups that match a topic, one for each group. If several prefixes of
-    /// a group match, the longest one decides.
+    /// a group match, the longest one decides. An unsubscribed one yields to any that has members.
     fn of(&mut self, topic: &[u8]) -> impl Iterator<Item = &Bytes> {
         let set = self.index.find(topic);
-        let ids = self.index.ids(set);
-        let group = |id: u32| self.groups.get(id as usize);
-        let last = ids.iter().enumerate().filter(move |(at, id)| {
-            let next = ids.get(at + 1);
-            next.is_none_or(|next| group(*next) != group(**id))
-        });
-        last.filter_map(|(_, id)| self.names.get(*id as usize))
+        let Self {
+            index,
+            groups,
+            departures,
+            names,
+            ..
+        } = &*self;
+        let by_group = index
+            .ids(set)
+            .chunk_by(|one, next| groups[*one as usize] == groups[*next as usize]);
+        by_group.filter_map(|ids| {
+            let mut ids = ids.iter().map(|id| *id as usize);
+            let has_members = ids.clone().any(|id| departures[id].is_none());
+            let yields = |id: usize| has_members && departures[id] == Some(Departure::Unsubscribed);
+            ids.rfind(|id| !yields(*id)).map(|id| &names[id])
+        })
     }
+}
+
+/// How the members of a name have gone, unless a node has some. A node that a member has moved away
+/// from still awaits it, so an unsubscription at any node decides.
+fn departure(nodes: &PrefixIndex, name: &[u8]) -> Option<Departure> {
+    let all = [Departure::Disconnected, Departure::Unsubscribed];
+    let [disconnected, unsubscribed] = all.map(|it| nodes.ids_of(&it.mark(name)));
+    let mut announcers = nodes.ids_of(name).iter();
+    let is_absent = announcers.all(|it| disconnected.contains(it) || unsubscribed.contains(it));
+    is_absent.then_some(match unsubscribed.is_empty() {
+        true => Departure::Disconnected,
+        false => Departure::Unsubscribed,
+    })
 }
 
 #[cfg(test)]

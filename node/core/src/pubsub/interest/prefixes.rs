@@ -124,6 +124,11 @@ impl PrefixIndex {
         self.changes
     }
 
+    /// The ids of exactly this prefix.
+    pub(crate) fn ids_of(&self, prefix: &[u8]) -> &[u32] {
+        self.prefixes.get(prefix).map_or(&[], |ids| ids)
+    }
+
     /// The prefixes that begin with these bytes, sorted.
     pub(crate) fn beginning_with(&self, bytes: &[u8]) -> Vec<Vec<u8>> {
         let from = self.prefixes.range::<[u8], _>((Included(bytes), Unbounded));

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::Interest;
+use super::absent::{AbsentMembers, Departure};
 use super::prefixes::Prefix;
 use crate::mesh::{ClientId, Time};
-use crate::names::groups::{ABSENCE, GROUP};
+use crate::names::groups::GROUP;
 use crate::names::{CLIENT, MAX_PREFIX_BYTES, SYSTEM, is_reserved};
 use crate::output::{Inner, Output};
 use crate::pubsub::context::{Context, SELF};
@@ -15,7 +16,7 @@ use crate::pubsub::last_values::{catching_up, refresh};
 use crate::pubsub::limits::Limits;
 use crate::pubsub::remote::Peer;
 use crate::pubsub::system;
-use crate::settings::{RuleSet, WorkQueueRule};
+use crate::settings::WorkQueueRule;
 use crate::wire::PartitionSet;
 
 /// Limits for the bytes of all prefixes of one client, and of all clients of a node, because every
@@ -23,8 +24,7 @@ use crate::wire::PartitionSet;
 const CLIENT_PREFIX_BYTES: usize = 8 << 20;
 const NODE_PREFIX_BYTES: usize = 64 << 20;
 
-/// How many group members with broken connections are waited for. The subscriptions of others are
-/// removed at once.
+/// For how many prefixes of groups absent members are awaited. Further ones are removed at once.
 const MOST_ABSENT: usize = 10_000;
 
 /// Why a subscription was refused. The connection is then closed.
@@ -52,11 +52,7 @@ impl Limits {
 #[derive(Debug, Default)]
 pub(crate) struct Subscriptions {
     interest: Interest,
-    /// Subscriptions of group members whose connections have ended, each with the awake time until
-    /// which they may return.
-    absent: BTreeMap<Vec<u8>, Time>,
-    /// How long that is for each group.
-    absences: Option<RuleSet<Time>>,
+    absent: AbsentMembers,
     known_clients: BTreeSet<Vec<u8>>,
     /// Those that wait for the hub of this edge, and whether all members know them.
     withheld: BTreeMap<(ClientId, Vec<u8>), bool>,
@@ -132,6 +128,7 @@ impl Subscriptions {
         context: &mut Context,
         client: ClientId,
         name: &[u8],
+        has_credit: bool,
     ) -> Result<(), SubscribeError> {
         if name.len() > MAX_PREFIX_BYTES {
             return Err(SubscribeError::TooLong);
@@ -141,14 +138,17 @@ impl Subscriptions {
         let Some(state) = context.clients.get(client) else {
             return Ok(());
         };
-        if state.subscribed().prefixes().contains(name) || withdrawn {
-            return Ok(());
+        if !state.subscribed().prefixes().contains(name) {
+            if withdrawn {
+                return Ok(());
+            } else if !has_room {
+                return Err(SubscribeError::TooMany);
+            }
+            context.clients.subscribe(client, name);
+            self.hold(context, client, name);
+            self.update_mark(context, name);
         }
-        if !has_room {
-            return Err(SubscribeError::TooMany);
-        }
-        context.clients.subscribe(client, name);
-        self.hold(context, client, name);
+        self.absent.note_member(client, name, has_credit);
         Ok(())
     }
 
@@ -190,7 +190,8 @@ impl Subscriptions {
         }
         context.catching_up.end(client, prefix);
         self.interest.forget_prefix(client, prefix);
-        self.release(context, prefix);
+        let most = most_absent(context, client);
+        self.end(context, (client, most), prefix, Departure::Unsubscribed);
     }
 
     /// The node is about to stop: removes all subscriptions of its clients.
@@ -201,64 +202,85 @@ impl Subscriptions {
         }
     }
 
-    /// A connection has ended. A group member may return soon, so its subscription stays for a
-    /// while and the group misses nothing.
+    /// A connection has ended.
     pub(crate) fn handle_closed(&mut self, context: &mut Context, client: ClientId) {
-        let most = match context.clients.get(client) {
-            Some(state) if state.share().is_some() => MOST_ABSENT / 2,
-            _ => MOST_ABSENT,
-        };
+        let most = most_absent(context, client);
         for prefix in context.clients.close(client, &mut context.stats) {
-            if prefix.starts_with(GROUP) && self.absent.len() < most {
-                self.await_member(context, &prefix);
-            } else {
-                self.release(context, &prefix);
-            }
+            self.end(context, (client, most), &prefix, Departure::Disconnected);
         }
         self.interest.forget(client);
     }
 
+    /// Ends a client's subscription. That of a group member can stay for a while, so that the group
+    /// misses nothing if a member returns.
+    fn end(
+        &mut self,
+        context: &mut Context,
+        (client, most): (ClientId, usize),
+        prefix: &[u8],
+        how: Departure,
+    ) {
+        let stays = prefix.starts_with(GROUP)
+            && self.absent.note_gone(client, prefix, how)
+            && self.absent.has_room_for(prefix, most);
+        if !(stays && self.absent.begin(prefix, how)) {
+            self.release(context, prefix);
+        }
+        self.update_mark(context, prefix);
+    }
+
     /// A node has gone. The members of its groups may reconnect elsewhere, so this node keeps their
     /// subscriptions for a while.
-    pub(crate) fn inherit_groups(&mut self, context: &mut Context, names: Vec<Vec<u8>>) {
+    pub(crate) fn inherit_groups(
+        &mut self,
+        context: &mut Context,
+        groups: Vec<(Vec<u8>, Departure)>,
+    ) {
         if context.clients.is_withdrawn() {
             return;
         }
-        for name in names {
+        for (name, how) in groups {
             let has_room = self.interest.bytes() + name.len() <= NODE_PREFIX_BYTES;
             // The other half is for this node's own clients.
-            if has_room && self.absent.len() < MOST_ABSENT / 2 {
-                self.keep(context, &name);
-                self.await_member(context, &name);
+            if has_room && self.absent.has_room_for(&name, MOST_ABSENT / 2) {
+                // That node may only remember a member that has moved here, and then unsubscribed.
+                let own = self
+                    .absent
+                    .departure(&name)
+                    .filter(|it| *it == Departure::Unsubscribed);
+                if self.absent.begin(&name, own.unwrap_or(how)) {
+                    self.keep(context, &name);
+                }
+                self.update_mark(context, &name);
             }
         }
     }
 
     pub(crate) fn set_group_rules(&mut self, rules: &[WorkQueueRule]) {
-        let absences = rules
-            .iter()
-            .filter_map(|it| Some((&it.name[..], it.absence?)));
-        self.absences = Some(RuleSet::new(absences, ABSENCE));
+        self.absent.set_rules(rules);
     }
 
-    /// Takes over a subscription to a group. One is enough for all its absent members.
-    fn await_member(&mut self, context: &mut Context, name: &[u8]) {
-        let absence = self.absences.as_ref().map_or(ABSENCE, |it| *it.get(name));
-        if self
-            .absent
-            .insert(name.into(), context.mesh.awake_time(context.now) + absence)
-            .is_some()
-        {
-            self.release(context, name);
+    /// Tells the other nodes whether a group's prefix has only absent members here.
+    fn update_mark(&mut self, context: &mut Context, name: &[u8]) {
+        let [old, new] = self.absent.set_mark(name, self.interest.count_of(name) > 1);
+        if let Some(new) = new {
+            self.keep(context, &new.mark(name));
+        }
+        if let Some(old) = old {
+            self.release(context, &old.mark(name));
         }
     }
 
     /// Removes the subscriptions of group members that have not returned in time.
     pub(crate) fn release_absent(&mut self, context: &mut Context, now: Time) {
-        let by = context.mesh.awake_time(now);
-        let over = self.absent.iter().filter(|(_, until)| **until <= by);
-        for prefix in Vec::from_iter(over.map(|(prefix, _)| prefix.clone())) {
-            self.absent.remove(&prefix);
+        for name in self.absent.expired(context.mesh.awake_time(now)) {
+            self.end_absence(context, &name);
+        }
+    }
+
+    /// Stops waiting for the members of a group's prefix.
+    pub(crate) fn end_absence(&mut self, context: &mut Context, name: &[u8]) {
+        for prefix in self.absent.end(name) {
             self.release(context, &prefix);
         }
     }
@@ -376,6 +398,14 @@ fn begin(context: &mut Context, client: ClientId, prefix: &[u8]) {
         .is_some_and(|it| it.subscribed().wants_ready())
     {
         context.notify_client(client, system::ready(prefix));
+    }
+}
+
+/// A restricted client leaves half of the room for absent members to others.
+fn most_absent(context: &Context, client: ClientId) -> usize {
+    match context.clients.get(client) {
+        Some(state) if state.share().is_some() => MOST_ABSENT / 2,
+        _ => MOST_ABSENT,
     }
 }
 

@@ -6,6 +6,7 @@ use std::ops::Bound::{Included, Unbounded};
 use crate::names::groups::GROUP;
 use crate::names::{CLIENT, MAX_PREFIX_BYTES, is_reserved};
 use crate::peers::Slot;
+use crate::pubsub::interest::absent::Departure;
 use crate::pubsub::interest::prefixes::{Prefix, PrefixIndex};
 use crate::wire::pubsub::Change;
 
@@ -14,10 +15,13 @@ pub(crate) type Prefixes = BTreeSet<Prefix>;
 
 /// What a peer has reported about its subscriptions.
 ///
-/// Invariant: the index that messages are matched against has either all of them or none.
+/// Invariant: the index that messages are matched against has either none of them, or all except
+/// the deleted groups.
 #[derive(Debug, Default)]
 pub(crate) struct PeerInterest {
     prefixes: Prefixes,
+    /// The groups that an operator has deleted while the peer was reported dead.
+    deleted: Prefixes,
     is_known: bool,
     is_indexed: bool,
 }
@@ -51,6 +55,7 @@ impl PeerInterest {
     /// Adds the prefixes to the index.
     pub(super) fn index(&mut self, slot: Slot, index: &mut PrefixIndex) {
         if !std::mem::replace(&mut self.is_indexed, true) {
+            self.deleted.clear();
             for prefix in &self.prefixes {
                 index.insert(prefix, slot);
             }
@@ -58,14 +63,49 @@ impl PeerInterest {
     }
 
     /// Removes the prefixes from the index. Returns the groups among them.
-    pub(super) fn unindex(&mut self, slot: Slot, index: &mut PrefixIndex) -> Vec<Vec<u8>> {
+    pub(super) fn unindex(
+        &mut self,
+        slot: Slot,
+        index: &mut PrefixIndex,
+    ) -> Vec<(Vec<u8>, Departure)> {
         if !std::mem::replace(&mut self.is_indexed, false) {
             return Vec::new();
         }
         for prefix in &self.prefixes {
             index.remove(prefix, slot);
         }
-        self.beginning_with(GROUP).map(|it| it.to_vec()).collect()
+        self.groups()
+    }
+
+    /// The groups that other nodes must continue if this one has gone.
+    pub(super) fn groups(&self) -> Vec<(Vec<u8>, Departure)> {
+        let names = self
+            .beginning_with(GROUP)
+            .filter(|it| !self.deleted.contains(&it[..]));
+        let how = |name: &[u8]| match self
+            .prefixes
+            .contains(&Departure::Unsubscribed.mark(name)[..])
+        {
+            true => Departure::Unsubscribed,
+            false => Departure::Disconnected,
+        };
+        names.map(|it| (it.to_vec(), how(it))).collect()
+    }
+
+    /// Ignores a group of a dead peer, unless the peer returns.
+    pub(super) fn delete_group(&mut self, slot: Slot, name: &[u8], index: &mut PrefixIndex) {
+        if index.remove(name, slot) {
+            self.deleted.insert(name.into());
+        }
+    }
+
+    /// The peer is alive, so its deleted groups may still have members.
+    pub(super) fn restore_groups(&mut self, slot: Slot, index: &mut PrefixIndex) {
+        for name in std::mem::take(&mut self.deleted) {
+            if self.is_indexed && self.prefixes.contains(&name) {
+                index.insert(&name, slot);
+            }
+        }
     }
 
     /// The peer has sent all its prefixes.

@@ -19,6 +19,7 @@ use crate::mesh::{ClientId, Instance, Standing, Time, Topology};
 use crate::output::{Inner, Output};
 use crate::peers::{STALL, Slot};
 use crate::pubsub::context::Context;
+use crate::pubsub::interest::absent::Departure;
 use crate::pubsub::interest::subscriptions::Subscriptions;
 use crate::pubsub::publish::in_flight::InFlight;
 use crate::pubsub::subscribers::blocked::Blocked;
@@ -40,7 +41,7 @@ pub(crate) struct Members {
     /// The processes that gossip has last reported as dead.
     dead: BTreeSet<Instance>,
     /// The groups of processes that have gone, until this node has inherited them.
-    orphaned_groups: Vec<Vec<u8>>,
+    orphaned_groups: Vec<(Vec<u8>, Departure)>,
 }
 
 impl Members {
@@ -60,7 +61,15 @@ impl Members {
                 known.note_revived();
             }
         }
-        self.dead = topology.dead.iter().copied().collect();
+        let dead = BTreeSet::from_iter(topology.dead.iter().copied());
+        // A node that joins before their sessions end cannot learn the groups from them.
+        for peer in dead
+            .difference(&self.dead)
+            .filter_map(|it| context.peers.by_instance(*it))
+        {
+            self.orphaned_groups.extend(peer.traffic.interest.groups());
+        }
+        self.dead = dead;
         context.ring = Arc::clone(&topology.ring);
         context.peers.set_own_record(topology.record);
         context
@@ -146,8 +155,20 @@ impl Members {
         self.orphaned_groups.extend(groups);
     }
 
+    /// An operator has deleted a group. Dead nodes cannot retract it themselves.
+    pub(crate) fn delete_group(context: &mut Context, name: &[u8]) {
+        for slot in context.peers.slots() {
+            let peer = context.peers.get_mut(slot);
+            if !peer.state().is_awaited() {
+                peer.traffic
+                    .interest
+                    .delete_group(slot, name, &mut context.nodes);
+            }
+        }
+    }
+
     /// The groups of the processes that have gone since the last call.
-    pub(crate) fn take_orphaned_groups(&mut self) -> Vec<Vec<u8>> {
+    pub(crate) fn take_orphaned_groups(&mut self) -> Vec<(Vec<u8>, Departure)> {
         std::mem::take(&mut self.orphaned_groups)
     }
 
@@ -224,6 +245,10 @@ impl Members {
         if !peer.state().is_awaited() {
             let flights = peer.excuse_batches();
             in_flight.excuse(context, flights);
+        } else {
+            peer.traffic
+                .interest
+                .restore_groups(slot, &mut context.nodes);
         }
         Self::apply_pause(context, slot);
     }

@@ -6,6 +6,8 @@
 use super::Router;
 use crate::mesh::{Instance, Time};
 use crate::names::groups::GROUP;
+use crate::pubsub::interest::absent::Departure;
+use crate::pubsub::remote::members::Members;
 use crate::settings::WorkQueueRule;
 use crate::wire::Carried;
 
@@ -46,7 +48,16 @@ impl Router {
     /// Announces groups for as long as their members may take to return.
     pub(crate) fn keep_groups(&mut self, names: Vec<Vec<u8>>, now: Time) {
         let context = self.context.at(now);
-        self.subscriptions.inherit_groups(context, names);
+        let groups = names.into_iter().map(|it| (it, Departure::Disconnected));
+        self.subscriptions.inherit_groups(context, groups.collect());
+    }
+
+    /// Stops waiting for the members of a queue, if it is that of a group.
+    pub(crate) fn delete_group(&mut self, queue: &[u8]) {
+        if queue.starts_with(GROUP) {
+            self.subscriptions.end_absence(&mut self.context, queue);
+            Members::delete_group(&mut self.context, queue);
+        }
     }
 
     pub(crate) fn retract(&mut self, text: &str) {

@@ -48,7 +48,7 @@ fn a_group_stays_while_its_members_node_drains() {
     router.handle_joined(Time::ZERO);
     for member in [ClientId(2), ClientId(3)] {
         router.handle_client_opened(member);
-        let joined = router.handle_group_joined(member, &name(b"bills", b"a"), Time::ZERO);
+        let joined = router.handle_group_joined(member, &name(b"bills", b"a"), false, Time::ZERO);
         joined.expect("there is room");
     }
     // One member is disconnected for a moment when the node starts to drain.
@@ -56,7 +56,15 @@ fn a_group_stays_while_its_members_node_drains() {
     carried(&mut router);
     router.handle_withdrawal();
     router.handle_client_closed(ClientId(3), Time::ZERO);
-    assert_eq!(carried(&mut router), [], "the group still wants messages");
+    let sent = Vec::from_iter(std::iter::from_fn(|| router.take_message(PEER)));
+    let removes = |it: &Carried| match it {
+        Carried::Core(Message::Interest { changes, .. }) => changes.iter().any(|it| !it.0),
+        _ => false,
+    };
+    assert!(
+        !sent.iter().any(|it| removes(it)),
+        "the group still wants messages"
+    );
 }
 
 #[test]
