@@ -11,11 +11,12 @@ import lab
 
 from .history import History, during, program_of
 from .judge import PROMISES, Finding, judge, seconds
-from .programs import SHOPS
+from .programs import SHOPS, Load
 from .site import Site
 from .steps import STEPS
 
 EXAMPLES = 3
+FULL, SHORT = Load(job_seconds=8, pause_seconds=0.05), Load(job_seconds=1.5, pause_seconds=0.15)
 
 
 def operate(site: Site, options: argparse.Namespace) -> None:
@@ -63,13 +64,16 @@ def print_findings(title: str, history: History, findings: list[Finding]) -> Non
 def main() -> int:
     parser = lab.parser(__doc__)
     parser.add_argument("--rounds", type=int, default=1)
-    parser.add_argument("--job-seconds", type=float, default=8, help="the time of a long job")
-    parser.add_argument("--untimed", action="store_true", help="accept slow operations")
+    parser.add_argument(
+        "--short",
+        action="store_true",
+        help="for a busy machine: shorter jobs, less traffic, and no limit on times",
+    )
     names = [it.__name__ for it in STEPS]
     parser.add_argument("--steps", nargs="+", choices=names, help="only these steps")
     options = parser.parse_args()
     lab.isolate()
-    site = Site(lab.Lab(options), options.job_seconds)
+    site = Site(lab.Lab(options), SHORT if options.short else FULL)
     is_complete = False
     try:
         operate(site, options)
@@ -77,7 +81,7 @@ def main() -> int:
     except (AssertionError, OSError):
         print(f"Stopped in {site.history.step_at(time.time())}:\n{traceback.format_exc(-3)}")
         print("What was under way then counts as lost.")
-    faults, allowed = judge(site.history, not options.untimed)
+    faults, allowed = judge(site.history, is_timed=not options.short)
     print_totals(site.history, faults, allowed)
     print_findings("Losses that the manual allows:", site.history, allowed)
     print_findings("Faults:", site.history, faults)

@@ -17,6 +17,14 @@ SHOP_KINDS = ("set", "get", "call", "task", "order", "news")
 
 
 @dataclass(frozen=True)
+class Load:
+    """The time of a shop's long jobs, and the time between its operations of each other kind."""
+
+    job_seconds: float
+    pause_seconds: float
+
+
+@dataclass(frozen=True)
 class Program:
     name: str
     # The kinds of operations that it sends all the time, and those that it subscribes to.
@@ -59,8 +67,8 @@ class Instance:
 
 
 class Launcher:
-    def __init__(self, lab: Lab, history: History, job_seconds: float) -> None:
-        self._lab, self._history, self._job_seconds = lab, history, job_seconds
+    def __init__(self, lab: Lab, history: History, load: Load) -> None:
+        self._lab, self._history, self._load = lab, history, load
         self._numbers = itertools.count(1)
 
     def start(self, program: Program, mesh: Sequence[Node], key: str) -> Instance:
@@ -70,7 +78,7 @@ class Launcher:
         if program.peer:
             variables["ZMESH_NODE"] = ",".join(it.address for it in nodes)
             command = [*self._shop(program), name, program.name, program.peer]
-            command.append(str(self._job_seconds))
+            command += [str(self._load.job_seconds), str(self._load.pause_seconds)]
         else:
             nodes = nodes[: program.nodes]
             addresses = [f"tcp://{it.address}" for it in nodes]

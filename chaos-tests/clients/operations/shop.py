@@ -1,6 +1,6 @@
 """A small application on pyzmesh. node/client/tests/programs/shop.rs is the same in Rust.
 
-    shop.py INSTANCE OWN PEER JOB_SECONDS
+    shop.py INSTANCE OWN PEER JOB_SECONDS PAUSE_SECONDS
 
 It works for the names that end with OWN, and gives work to those that end with PEER. The lines
 `open` and `close` on stdin start and end its traffic, and `reports` pushes a burst of large tasks.
@@ -17,9 +17,9 @@ from typing import Any
 
 import pyzmesh
 
-INSTANCE, OWN, PEER, JOB_SECONDS = *sys.argv[1:4], float(sys.argv[4])
+INSTANCE, OWN, PEER = sys.argv[1:4]
+JOB_SECONDS, PAUSE_SECONDS = map(float, sys.argv[4:])
 QUEUES = ["task", "job", "report"]
-PAUSE = 0.05
 # A worker has room for all jobs that are open at once, so none has to wait.
 JOBS_AT_ONCE, CONCURRENCY = 4, 16
 # Together they exceed what a node buffers for one connection.
@@ -71,7 +71,7 @@ class Shop:
         while self.is_open:
             written = await self.attempt("set", lambda id: self.mesh.publish(topic, id))
             await self.attempt("get", get)
-            await asyncio.sleep(PAUSE)
+            await asyncio.sleep(PAUSE_SECONDS)
 
     async def trade(self) -> None:
         """No operation waits for an earlier one, so a stall delays all of its time."""
@@ -84,7 +84,7 @@ class Shop:
             if time.monotonic() >= next_job:
                 next_job = time.monotonic() + JOB_SECONDS / JOBS_AT_ONCE
                 self.begin("job", lambda id: mesh.push(f"job.{PEER}", id))
-            await asyncio.sleep(PAUSE)
+            await asyncio.sleep(PAUSE_SECONDS)
 
     def obey(self) -> None:
         line = sys.stdin.readline().strip()

@@ -11,18 +11,18 @@ from lab import Lab, Node, until, wait_for_mesh
 
 from .history import History, during
 from .judge import is_complete
-from .programs import PLAIN_RECEIVERS, PLAIN_SENDERS, PROGRAMS, SHOPS, Instance, Launcher, Program
+from .programs import PLAIN_RECEIVERS, PLAIN_SENDERS, PROGRAMS, SHOPS, Instance, Launcher, Load, Program
 
 QUEUE_ROOM = 10
 
 
 class Site:
-    def __init__(self, lab: Lab, job_seconds: float) -> None:
+    def __init__(self, lab: Lab, load: Load) -> None:
         self.lab, self.history = lab, History()
         self.nodes: list[Node] = []
         self.instances: dict[Program, Instance] = {}
         self.key = self.password = ""
-        self._launcher = Launcher(lab, self.history, job_seconds)
+        self._launcher = Launcher(lab, self.history, load)
         self._hosts, self._keys = itertools.count(1), itertools.count(1)
 
     def open(self) -> None:

@@ -12,7 +12,6 @@ use zmesh_client::{Client, Options, Source, Subscription};
 
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
-const PAUSE: Duration = Duration::from_millis(50);
 /// A worker has room for all jobs that are open at once, so none has to wait.
 const JOBS_AT_ONCE: u32 = 4;
 const CONCURRENCY: usize = 16;
@@ -26,6 +25,7 @@ struct Shop {
     own: String,
     peer: String,
     job_time: Duration,
+    pause: Duration,
     sent: Cell<u64>,
     is_open: Cell<bool>,
 }
@@ -33,14 +33,15 @@ struct Shop {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Outcome {
     let arguments = Vec::from_iter(std::env::args().skip(1));
-    let [instance, own, peer, seconds] = arguments.try_into().map_err(|_| "four arguments")?;
+    let [instance, own, peer, job, pause] = arguments.try_into().map_err(|_| "five arguments")?;
     let lines = input()?;
     let shop = Rc::new(Shop {
         mesh: Options::from_env().connect().await?,
         instance,
         own,
         peer,
-        job_time: Duration::from_secs_f64(seconds.parse()?),
+        job_time: Duration::from_secs_f64(job.parse()?),
+        pause: Duration::from_secs_f64(pause.parse()?),
         sent: Cell::new(0),
         is_open: Cell::new(true),
     });
@@ -116,7 +117,7 @@ impl Shop {
                 next_job = Instant::now() + self.job_time / JOBS_AT_ONCE;
                 self.begin("job", &mut open);
             }
-            sleep(PAUSE).await;
+            sleep(self.pause).await;
             while open.try_join_next().is_some() {}
         }
         open.join_all().await;
@@ -165,7 +166,7 @@ impl Shop {
                 Ok(())
             };
             self.attempt("get", get).await;
-            sleep(PAUSE).await;
+            sleep(self.pause).await;
         }
     }
 
