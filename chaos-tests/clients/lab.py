@@ -24,11 +24,12 @@ PORT = 5555
 T = TypeVar("T")
 
 
-def until(what: str, condition: Callable[[], T | None], pause: float = 0.05) -> T:
-    deadline = time.monotonic() + TIMEOUT
+def until(what: str, condition: Callable[[], T | None]) -> T:
+    """Asks ever less often, so that it takes little from the nodes of a busy machine."""
+    deadline, pause = time.monotonic() + TIMEOUT, 0.01
     while not (result := condition()):
         assert time.monotonic() < deadline, f"waited in vain for {what}"
-        time.sleep(pause)
+        time.sleep(pause := min(1.4 * pause, 0.2))
     return result
 
 
@@ -91,7 +92,7 @@ class Process:
 
     def wait(self) -> int:
         """Returns the exit code, when all lines are read."""
-        until(f"the end of {self.log.stem}", lambda: not self.runs(), 0.02)
+        until(f"the end of {self.log.stem}", lambda: not self.runs())
         self._reader.join(TIMEOUT)
         return self.popen.returncode
 

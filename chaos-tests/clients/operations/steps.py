@@ -55,7 +55,7 @@ def new_key(site: Site) -> str:
         name, label = "zmesh_key_last_used_timestamp_seconds", f'key="{public[:8]}"'
         return max(it.metric(name, label) for it in site.nodes)
 
-    until("the last use of the old key", lambda: 0 < last_use(old) < last_use(new), 0.2)
+    until("the last use of the old key", lambda: 0 < last_use(old) < last_use(new))
     site.reload({"key": [f"{new}.key_secret"]})
     words = ["members", f"--node={site.nodes[0].address}", f"--key={old}.key_secret"]
     assert site.lab.start("old-key", [site.lab.zmesh, *words]).wait(), "the old key still works"
