@@ -115,7 +115,8 @@ class Lab:
         self._environment = {
             "PATH": os.environ["PATH"],
             "PYTHONPATH": str(options.pyzmesh),
-            "PYTHONDONTWRITEBYTECODE": "1",
+            # Without a cache, the imports of each program take more time than its work.
+            "PYTHONPYCACHEPREFIX": str(ROOT / "target/pycache"),
             "PYTHONUNBUFFERED": "1",
             "XDG_RUNTIME_DIR": str(self.folder),
         }

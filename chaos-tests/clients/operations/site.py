@@ -11,7 +11,16 @@ from lab import Lab, Node, until, wait_for_mesh
 
 from .history import History, during
 from .judge import is_complete
-from .programs import PLAIN_RECEIVERS, PLAIN_SENDERS, PROGRAMS, SHOPS, Instance, Launcher, Load, Program
+from .programs import (
+    PLAIN_RECEIVERS,
+    PLAIN_SENDERS,
+    PROGRAMS,
+    SHOPS,
+    Instance,
+    Launcher,
+    Load,
+    Program,
+)
 
 QUEUE_ROOM = 10
 

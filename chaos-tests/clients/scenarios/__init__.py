@@ -1,0 +1,1 @@
+"""One set of scenarios for pyzmesh, the Rust client and the commands, with real nodes."""

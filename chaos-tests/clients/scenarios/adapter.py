@@ -1,0 +1,162 @@
+"""The adapter for pyzmesh. clients.py describes its operations.
+
+It passes only the arguments that a scenario gives, so it also runs with pyzmesh 0.2.0.
+"""
+
+import asyncio
+import itertools
+import os
+import sys
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import pyzmesh
+
+PAUSE = 0.02
+ARGUMENTS: dict[str, tuple[str, Callable[[str], object]]] = {
+    "id": ("id", str),
+    "key": ("idempotency_key", str),
+    "timeout": ("timeout", float),
+    "deadline": ("deadline", float),
+    "concurrency": ("concurrency", int),
+    "group": ("group", str),
+}
+RUNNING: dict[str, asyncio.Task[None]] = {}
+
+
+def is_gate_open() -> bool:
+    return os.path.exists(os.environ["GATE"])
+
+
+async def gate() -> None:
+    while not is_gate_open():  # noqa: ASYNC110 - no event tells of a new file
+        await asyncio.sleep(PAUSE)
+
+
+def text(frame: bytes) -> str:
+    return frame.decode().strip()
+
+
+class Operation:
+    def __init__(self, mesh: pyzmesh.AsyncClient, number: str, words: list[str]) -> None:
+        self.mesh, self.number = mesh, number
+        self.keys = dict(it.split("=", 1) for it in words)
+        self.name = self.keys["name"]
+        given = ((ARGUMENTS[key], value) for key, value in self.keys.items() if key in ARGUMENTS)
+        self.arguments: dict[str, Any] = {name: kind(value) for (name, kind), value in given}
+
+    def tell(self, event: str, text: object = "") -> None:
+        sys.stdout.write(f"{self.number} {event} {text}\n")
+
+    async def run(self, verb: str) -> None:
+        try:
+            self.tell("ok", await getattr(self, verb)() or "")
+        except pyzmesh.Error as error:
+            self.tell("id", getattr(error, "id", ""))
+            self.tell("error", f"{error.code} {error}")
+        except Exception as error:
+            self.tell("error", f"exception {error!r}")
+
+    async def call(self, body: str = "") -> str:
+        reply = await self.mesh.call(self.name, body or self.keys["body"], **self.arguments)
+        return text(reply[-1])
+
+    async def push(self, body: str = "") -> None:
+        await self.mesh.push(self.name, body or self.keys["body"], **self.arguments)
+
+    async def publish(self, body: str = "") -> str:
+        return str(await self.mesh.publish(self.name, body or self.keys["body"], **self.arguments))
+
+    def body(self, number: int) -> str:
+        return str(number).ljust(int(self.keys.get("size", 0)))
+
+    async def unacked(self) -> None:
+        for number in range(int(self.keys["count"])):
+            await self.mesh.publish_unacked(self.name, self.body(number))
+        await self.mesh.flush()
+
+    async def series(self) -> int:
+        send: Callable[[str], Awaitable[object]] = getattr(self, self.keys["of"])
+        sent = []
+        for number in range(int(self.keys["count"])) if "count" in self.keys else itertools.count():
+            if "count" not in self.keys:
+                await asyncio.sleep(PAUSE)
+                if is_gate_open():
+                    break
+            sent.append(asyncio.ensure_future(send(self.body(number))))
+        for outcome in await asyncio.gather(*sent, return_exceptions=True):
+            if isinstance(outcome, Exception):
+                raise outcome
+        return len(sent)
+
+    async def get(self) -> str:
+        values = await self.mesh.get(self.name)
+        return " ".join(f"{text(topic)}={text(values[topic][-1])}" for topic in sorted(values))
+
+    async def value(self) -> str:
+        value = await self.mesh.value(self.name)
+        return "none" if value is None else text(value[-1])
+
+    async def delete(self) -> None:
+        await self.mesh.delete(self.name)
+
+    async def subscribe(self) -> None:
+        subscription = await self.mesh.subscribe(self.name)
+        self.tell("ready")
+        if "drain" in self.keys:
+            await gate()
+            subscription.drain()
+        async for message in subscription:
+            self.tell("message", text(message[-1]))
+            self.tell("dropped", getattr(subscription, "dropped", 0))
+
+    async def watch(self) -> None:
+        async for change in await self.mesh.watch(self.name):
+            if change is None:
+                self.tell("current")
+            elif change.value is None:
+                self.tell("deleted", text(change.topic))
+            else:
+                self.tell("value", f"{text(change.topic)}={text(change.value[-1])}")
+
+    async def handle(self, frames: list[bytes]) -> bytes:
+        self.tell("begin", body := text(frames[-1]))
+        if body.startswith("hold"):
+            await gate()
+        elif body == "fail":
+            raise RuntimeError("as the body asks")
+        self.tell("end", body)
+        return bytes(2_000_000) if body == "large" else frames[-1]
+
+    async def serve(self) -> None:
+        await self.mesh.serve(self.name, self.handle, **self.arguments)
+
+    async def work(self) -> None:
+        async def handle(task: pyzmesh.Task) -> None:
+            self.tell("delivery", getattr(task, "delivery", ""))
+            await self.handle(task.body)
+
+        if "," in self.name:
+            self.arguments["on_ready"] = lambda: self.tell("joined")
+        source = self.name.split(",") if "," in self.name else self.name
+        await self.mesh.work(source, handle, **self.arguments)
+
+    async def stop(self) -> None:
+        self.mesh.stop()
+
+    async def cancel(self) -> None:
+        RUNNING[self.keys["number"]].cancel()
+
+
+async def main() -> None:
+    lines = asyncio.StreamReader()
+    protocol = asyncio.StreamReaderProtocol(lines)
+    await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, sys.stdin)
+    mesh = pyzmesh.AsyncClient(name=os.environ.get("CLIENT_NAME"))
+    async for line in lines:
+        number, verb, *words = line.decode().split()
+        RUNNING[number] = asyncio.create_task(Operation(mesh, number, words).run(verb))
+
+
+if __name__ == "__main__":
+    asyncio.run(main())

@@ -1,0 +1,120 @@
+"""One interface to the three clients.
+
+A library runs in an adapter, which reads lines `NUMBER OPERATION KEY=VALUE…` and prints lines
+`NUMBER EVENT TEXT`. Operations run at once. Each ends with the event `ok RESULT`, or with
+`error CODE TEXT`. `name` is the topic, queue or service, and times are in seconds.
+
+| operation       | keys                            | events and result                         |
+|-----------------|---------------------------------|-------------------------------------------|
+| call            | body, deadline, timeout         | the reply. `id ID` precedes an error      |
+| push, publish   | body, id, key, timeout          | for publish, the number of receivers      |
+| unacked         | count, size                     | ends when a node has read the messages    |
+| series          | of, count, size, timeout        | the number of messages                    |
+| get, value      |                                 | `TOPIC=VALUE…`; the value or `none`       |
+| delete          |                                 |                                           |
+| subscribe       | drain                           | `ready`, `message BODY`, `dropped COUNT`  |
+| watch           |                                 | `value TOPIC=VALUE`, `deleted`, `current` |
+| serve, work     | concurrency, group              | `joined`, `begin BODY`, `delivery`, `end` |
+| stop            |                                 | stops all workers                         |
+| cancel          | number                          | cancels that operation                    |
+
+A series sends the numbers from 0 with `call`, `push` or `publish`, and none waits for an earlier
+one. Without a count, it goes on until the gate opens. A subscription with `drain` reads nothing
+until then. The gate is the file that the variable GATE names.
+
+A handler returns its body. It waits for the gate if the body begins with `hold`, fails for `fail`,
+and returns 2 MB for `large`.
+"""
+
+import itertools
+import sys
+from abc import ABC, abstractmethod
+from collections.abc import Mapping
+from pathlib import Path
+
+from lab import Lab, until
+
+HERE = Path(__file__).parent
+
+
+class Operation:
+    def __init__(self, number: int, title: str) -> None:
+        self.number, self.title = number, title
+        self.events: list[tuple[str, str]] = []
+
+    def texts(self, event: str) -> list[str]:
+        return [text for name, text in self.events if name == event]
+
+    def has_ended(self) -> bool:
+        return any(name in ("ok", "error") for name, _ in self.events)
+
+    def expect(self, event: str, count: int = 1) -> list[str]:
+        """Waits for this number of events, and returns the texts of all."""
+
+        def is_over() -> bool:
+            return len(self.texts(event)) >= count or self.has_ended()
+
+        until(f"{count} of `{event}` from `{self.title}`", is_over)
+        assert len(self.texts(event)) >= count, f"`{self.title}` has ended: {self.events[-3:]}"
+        return self.texts(event)
+
+    def result(self) -> str:
+        return self.expect("ok")[0]
+
+    def error(self) -> tuple[str, str]:
+        code, _, text = self.expect("error")[0].partition(" ")
+        return code, text
+
+
+class Client(ABC):
+    """`variables` configure it. CLIENT_NAME is the name of a library's client."""
+
+    def __init__(self, lab: Lab, title: str, variables: Mapping[str, str]) -> None:
+        self.lab, self.title, self.variables = lab, title, variables
+        self._numbers = itertools.count()
+
+    def start(self, verb: str, name: str = "", **keys: object) -> Operation:
+        operation = Operation(next(self._numbers), f"{verb} {name}".strip())
+        self._begin(operation, verb, {"name": name} | {k: str(v) for k, v in keys.items()})
+        return operation
+
+    def do(self, verb: str, name: str = "", **keys: object) -> str:
+        return self.start(verb, name, **keys).result()
+
+    @abstractmethod
+    def _begin(self, operation: Operation, verb: str, keys: dict[str, str]) -> None: ...
+
+    @abstractmethod
+    def kill(self) -> None: ...
+
+
+class Library(Client):
+    def __init__(self, lab: Lab, title: str, variables: Mapping[str, str]) -> None:
+        super().__init__(lab, title, variables)
+        self._operations: dict[str, Operation] = {}
+        self._process = lab.start(title, self._adapter(), variables, self._read)
+
+    @abstractmethod
+    def _adapter(self) -> list[str | Path]: ...
+
+    def _begin(self, operation: Operation, verb: str, keys: dict[str, str]) -> None:
+        self._operations[str(operation.number)] = operation
+        words = (f"{key}={value}" for key, value in keys.items())
+        self._process.tell(" ".join([str(operation.number), verb, *words]))
+
+    def _read(self, line: str) -> None:
+        number, event, text = line.split(" ", 2)
+        self._operations[number].events.append((event, text))
+
+    def kill(self) -> None:
+        self._process.popen.kill()
+
+
+class Pyzmesh(Library):
+    def _adapter(self) -> list[str | Path]:
+        return [sys.executable, HERE / "adapter.py"]
+
+
+class Rust(Library):
+    def _adapter(self) -> list[str | Path]:
+        return [self.lab.rust_program("adapter")]
