@@ -102,7 +102,8 @@ def _findings(operation: Operation, is_timed: bool) -> Iterator[Finding]:
         yield Finding(operation, "lost", missing)
     elif is_timed and promise.is_timed and seconds(operation) > MAX_SECONDS:
         yield Finding(operation, "slow", f"{seconds(operation):.1f} s")
-    for receiver in set(promise.receivers) - set(promise.repeats_at):
+    # A node that gets no processor for 2 s counts as hanging, and its takeover may repeat messages.
+    for receiver in set(promise.receivers) - set(promise.repeats_at) if is_timed else ():
         deliveries = _deliveries(operation, receiver)
         # During a deployment, both instances of a subscriber receive a message.
         if any(len(it) > 1 for it in deliveries.values()):

@@ -15,7 +15,8 @@ class Peer:
 
     def __init__(self, node: Node, kind: int = zmq.DEALER) -> None:
         self.socket: zmq.Socket[bytes] = zmq.Context.instance().socket(kind)
-        self.socket.linger = self.socket.sndhwm = self.socket.rcvhwm = 0
+        for option in [zmq.LINGER, zmq.SNDHWM, zmq.RCVHWM]:
+            self.socket.set(option, 0)
         self.socket.connect(f"tcp://{node.address}")
 
     def send(self, *frames: str) -> None:
