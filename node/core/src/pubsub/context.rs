@@ -209,7 +209,8 @@ impl Context {
     pub(super) fn notify_client(&mut self, client: ClientId, segment: Segment) {
         self.clients.set_record(None);
         // Otherwise it would get the message from two nodes.
-        if !self.clients.stands_by(client) {
+        let progress = self.clients.progress(client);
+        if progress.is_none_or(|it| it.has_claim()) {
             self.queue_notice(client, segment);
         }
     }

@@ -58,8 +58,6 @@ pub(super) struct NamedClient {
     is_younger: bool,
     /// The client has had three nodes, so two may claim at once.
     has_rivals: bool,
-    /// This node has claimed, and has not begun to deliver.
-    is_taking_over: bool,
     /// Earlier connections with this name that stay open, and get nothing.
     pub(super) spares: Vec<ClientId>,
     others: BTreeMap<Instance, Other>,
@@ -95,7 +93,6 @@ impl NamedClient {
             has_replaced: false,
             is_younger: false,
             has_rivals: false,
-            is_taking_over: false,
             spares: Vec::new(),
             others: BTreeMap::new(),
         }
@@ -257,7 +254,7 @@ impl NamedClient {
         if has_news || !is_active && client.is_some_and(Client::is_only_here) {
             context.outputs.push_back(Output::Client(self.client));
         }
-        is_active && std::mem::take(&mut self.is_taking_over)
+        takes_over
     }
 
     /// Claims the next term. A rival may do so at the same time, so this node asks before it
@@ -272,7 +269,6 @@ impl NamedClient {
             progress.begin_term(clock);
         }
         self.claim = self.claim.next(Some(context.me));
-        self.is_taking_over = true;
         self.recheck_since = self.has_rivals.then_some(context.now);
         for (node, other) in &mut self.others {
             (other.reported, other.is_due) = (0, true);

@@ -11,7 +11,7 @@ use zmesh_core::core::{ClientKind, Core, Input};
 use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::settings::TopicRule;
 
-use super::message::{Got, Stamp, TOPICS, read};
+use super::message::{Got, READY, Stamp, TOPICS, read};
 use super::plan::Plan;
 use super::world::{A, B, C, World};
 use crate::support::{is_fetch, nothing};
@@ -21,6 +21,7 @@ struct Program {
     connections: BTreeMap<u64, Connection>,
     /// How often it received each message.
     received: BTreeMap<Stamp, u32>,
+    confirmations: usize,
     /// The marks of terms, with their nodes.
     marks: Vec<(u64, Option<u64>)>,
 }
@@ -39,6 +40,7 @@ impl Program {
         let mut program = Self {
             connections: BTreeMap::new(),
             received: BTreeMap::new(),
+            confirmations: 0,
             marks: Vec::new(),
         };
         for node in nodes {
@@ -85,7 +87,7 @@ impl Program {
                     match got {
                         Got::Message(stamp) => *self.received.entry(stamp).or_default() += 1,
                         Got::Term(number) => self.marks.push((*node, number)),
-                        Got::Ready(_) => {}
+                        Got::Ready(_) => self.confirmations += 1,
                     }
                 }
                 let acked = Input::ClientAcked(client, connection.segments);
@@ -217,6 +219,22 @@ fn an_earlier_silence_does_not_delay_a_takeover() {
     let count = publish(&mut world);
     program.run(&mut world, Duration::from_secs(3));
     assert_eq!(program.counts(), (count, 0));
+}
+
+#[test]
+fn a_subscription_that_becomes_ready_while_its_node_confirms_its_claim_is_reported() {
+    let mut world = World::new(&Plan::direct());
+    let mut program = Program::connect(&mut world, &[A, B]);
+    let node = program.delivering(&world)[0];
+    world.mesh.wait(Duration::from_millis(1500));
+    assert_eq!(program.delivering(&world).len(), 0, "it has stood still");
+    let client = program.connections[&node].client;
+    world.mesh.subscribe(node, client, READY.as_bytes());
+    program.run(&mut world, Duration::from_secs(1));
+    assert_eq!(
+        (program.delivering(&world)[0], program.confirmations),
+        (node, 1)
+    );
 }
 
 #[test]

@@ -26,6 +26,11 @@ impl Progress {
         (self.terms.number, self.terms.has_claim) = (number, true);
     }
 
+    /// Whether this node delivers, or will continue when it has confirmed its claim.
+    pub(crate) fn has_claim(&self) -> bool {
+        self.terms.has_claim
+    }
+
     /// This node has no claim. Returns whether the client has to learn that.
     pub(crate) fn end_term(&mut self) -> bool {
         std::mem::take(&mut self.terms.has_claim) && self.terms.told.is_some()

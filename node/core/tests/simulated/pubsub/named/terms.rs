@@ -61,6 +61,7 @@ fn a_spare_connection_gets_what_has_waited_and_ends_with_the_current_one() {
     let mut second = Program {
         connections: Default::default(),
         received: Default::default(),
+        confirmations: 0,
         marks: Vec::new(),
     };
     second.connect_to(&mut world, A);
