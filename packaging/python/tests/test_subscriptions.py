@@ -6,14 +6,18 @@ import re
 import signal
 import socket
 import subprocess
+from collections import deque
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import pytest
+import zmq
 from conftest import TIMEOUT, ZMESH, Mesh, until
 
 import pyzmesh
 from pyzmesh import Change
+from pyzmesh.reader import ROUND, TERM, TermReader
 
 KEEP = ("--topic", "S.=keep=1")
 # More than the 1000 messages that libzmq takes from the system.
@@ -75,6 +79,58 @@ def test_a_busy_subscriber_ends_with_the_current_value(mesh: Mesh, how: signal.S
         numbers = [int(it[1]) for it in changes]
     assert numbers[-1] == 9000 and len(set(numbers)) == BACKLOG * 3 // 2 + 1
     assert how == signal.SIGKILL or len(numbers) == len(set(numbers))
+
+
+@dataclass
+class FakeFrame:
+    bytes: bytes
+    more: bool
+    node: str
+
+    def get(self, option: int | str) -> int | str:
+        return self.node if isinstance(option, str) else -1
+
+
+class FakeSocket:
+    """Reads its connections in turn, like libzmq. Each has terms of so many messages."""
+
+    def __init__(self, **nodes: dict[int, int]) -> None:
+        self.pipes: deque[deque[FakeFrame]] = deque()
+        for node, terms in nodes.items():
+            self.pipes.append(pipe := deque[FakeFrame]())
+            for term, count in terms.items():
+                number = b"%d" % term
+                for first, last in [(TERM, number), *[(b"news", number)] * count, (TERM, b"")]:
+                    pipe += [FakeFrame(first, True, node), FakeFrame(last, False, node)]
+
+    def recv(self, *_: object, **__: object) -> FakeFrame:
+        if not self.pipes:
+            raise zmq.Again
+        frame = self.pipes[0].popleft()
+        if not frame.more and (pipe := self.pipes.popleft()):
+            self.pipes.append(pipe)
+        return frame
+
+
+@pytest.mark.parametrize("count", range(ROUND // 2 - 4, ROUND // 2 + 2))
+def test_a_term_is_found_behind_the_end_of_another(count: int) -> None:
+    reader = TermReader(cast(Any, FakeSocket(a={1: count, 3: 5}, b={2: 5, 4: ROUND})))
+    terms = [int(it[1]) for it in iter(reader.read, None)]
+    assert terms == sorted(terms) and len(terms) == count + 10 + ROUND
+
+
+def test_a_busy_subscriber_returns_to_a_node_that_has_restarted(mesh: Mesh) -> None:
+    nodes = mesh.start(2, "--bind", "127.0.0.1")
+    with pyzmesh.Client(nodes) as client, client.subscribe("news") as messages:
+        delivering(mesh, ["a", "b"])
+        stop(mesh, "a", signal.SIGTERM)
+        seed, port = mesh.ask("members")["members"], nodes[0].rpartition(":")[2]
+        seeds = [f"--seed={it['gossip']}" for it in seed if it["name"] == "b"]
+        mesh.run(ZMESH, "node", "--name=c", "--bind=127.0.0.1", f"--port={port}", *seeds)
+        until(lambda: client.publish("news", "both") == 2)
+        stop(mesh, "b", signal.SIGTERM)
+        client.publish("news", "last")
+        until(lambda: messages.receive(TIMEOUT)[1] == b"last")
 
 
 def test_a_watcher_marks_the_end_of_the_first_values_once(mesh: Mesh) -> None:

@@ -25,6 +25,8 @@ MAX_PREFIX_BYTES = 4096
 CAUGHT_UP = [READY]
 # How often an idle inbox repeats what a node may have missed.
 REPEAT_SECONDS = 1.0
+# A program counts as busy after so many rounds of `follow`. One that waits reads more often.
+BUSY_ROUNDS = 3
 # How long a closed socket tries to tell the nodes that it has left.
 LEAVE_MS = 100
 # A drain ends after this silence, if no node confirms its end.
@@ -52,7 +54,7 @@ class Inbox:
         self._release = when_dropped(self, socket.close)
         self._reader, self._targets = reader(socket), Targets(nodes, socket, per_name)
         self._is_draining = False
-        self._repeat_at = 0.0
+        self._repeat_at, self._unused_rounds = 0.0, 0
         # Since when a drain has received nothing.
         self._silent_since: float | None = None
         self.descriptor = socket.fileno()
@@ -63,10 +65,10 @@ class Inbox:
 
     def _connect(self) -> None:
         self._targets.update(self._reader)
-        if self._targets.has_names():
+        if self._targets.has_names() or isinstance(self._reader, TermReader):
             # That thread can consume the signal of a message.
             self._is_polled = True
-            follow(self._follow_names)
+            follow(self._follow_nodes)
 
     @property
     def patience(self) -> float:
@@ -115,10 +117,14 @@ class Inbox:
             finally:
                 self._lock.release()
 
-    def _follow_names(self) -> bool:
+    def _follow_nodes(self) -> bool:
         with self._lock:
             if not self.is_closed and not self._is_draining:
                 self._targets.update(self._reader)
+                self._unused_rounds += 1
+                if self._unused_rounds >= BUSY_ROUNDS:
+                    # libzmq subscribes at a node that has returned only when the socket is used.
+                    self._reader.is_empty()
         if self._should_release:
             self.close()
         return not self.is_closed
@@ -132,6 +138,7 @@ class Inbox:
             self._ask_for_end()
 
     def _read(self) -> Frames | None:
+        self._unused_rounds = 0
         if self._should_drain:
             self._begin_drain()
         while not self.is_closed:

@@ -173,14 +173,13 @@ class TermReader(Reader):
             count = 0
             while count < ROUND and (message := self._receive()):
                 self._sort(message)
-                count += 1
+                # The next term of this connection can precede those of the others.
+                count = 0 if message[0] == TERM else count + 1
             is_waiting = self._release(closed)
             self.patience = POLL_SECONDS if is_waiting else math.inf
-            self._is_merging = len(self._terms) != 1 or self._held_bytes > 0
-            if self._ahead:
-                return self._ahead.popleft()
-            if is_waiting or count < ROUND:
-                return None
+            if self._ahead or is_waiting or count < ROUND:
+                self._is_merging = len(self._terms) != 1 or self._held_bytes > 0
+                return self._ahead.popleft() if self._ahead else None
 
     def _sort(self, message: Frames) -> None:
         key = _key(self._frame)

@@ -80,7 +80,7 @@ def _is_idle(endpoint: Endpoint, reader: Reader) -> bool:
 
 
 class _Follower:
-    """A thread that runs while a subscription uses names. Their programs may be busy."""
+    """A thread that runs while a subscription has names or several nodes. Programs can be busy."""
 
     def __init__(self) -> None:
         self._updates: set[WeakMethod[Callable[[], bool]]] = set()
@@ -93,7 +93,7 @@ class _Follower:
     def _start(self) -> None:
         if self._updates and self._running.acquire(blocking=False):
             try:
-                threading.Thread(target=self._run, name="pyzmesh-names", daemon=True).start()
+                threading.Thread(target=self._run, name="pyzmesh-nodes", daemon=True).start()
             except RuntimeError:
                 # Python 3.12 starts no thread in an exit handler.
                 self._running.release()
