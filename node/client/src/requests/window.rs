@@ -22,6 +22,8 @@ pub(super) struct Window {
     /// With their sizes, whose sum is `bytes`.
     unanswered: BTreeMap<u64, usize>,
     bytes: usize,
+    /// After a refusal, how many may be unanswered: what the node had taken, and one for each ack.
+    limit: Option<usize>,
     /// Whether the node refuses this queue.
     is_refused: bool,
     /// The length of the last pause. It is 0 after an ack.
@@ -44,7 +46,8 @@ impl Window {
         // After a refusal, one push at a time finds out whether the queue has room.
         let is_probing = self.pause_ticks > 0 && !self.is_refused && !self.unanswered.is_empty();
         let is_last = (self.unanswered.last_key_value()).is_none_or(|it| *it.0 < number);
-        let is_full = self.unanswered.len() >= MAX_PUSHES || self.bytes >= MAX_BYTES;
+        let limit = self.limit.unwrap_or(MAX_PUSHES);
+        let is_full = self.unanswered.len() >= limit || self.bytes >= MAX_BYTES;
         is_last && !is_full && !is_probing && self.ticks_left == 0
     }
 
@@ -69,11 +72,14 @@ impl Window {
 
     pub(super) fn note_ack(&mut self) {
         (self.pause_ticks, self.ticks_left) = (0, 0);
+        self.limit = self.limit.map(|it| MAX_PUSHES.min(it + 1));
     }
 
     pub(super) fn note_refusal(&mut self, key: Key) {
         self.remove(key.1);
         self.held.insert(key.1, key);
+        // The refusals of all later pushes follow, and the last one leaves only those taken.
+        self.limit = Some(self.unanswered.len().max(1));
         if !std::mem::replace(&mut self.is_refused, true) {
             self.pause_ticks = (2 * self.pause_ticks).clamp(1, MAX_PAUSE_TICKS);
             self.ticks_left = self.pause_ticks;
@@ -98,5 +104,25 @@ impl Window {
 
     pub(super) fn into_held(self) -> BTreeMap<u64, Key> {
         self.held
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn after_a_refusal_the_window_grows_by_one_for_each_ack() {
+        let mut window = Window::default();
+        (0..100).for_each(|it| window.note_sent(it, 1));
+        (2..100).for_each(|it| window.note_refusal((Default::default(), it)));
+        window.remove(0);
+        window.note_ack();
+        let mut resent = Vec::new();
+        while let Some((number, _)) = window.release() {
+            window.note_sent(number, 1);
+            resent.push(number);
+        }
+        assert_eq!(resent, [2, 3]);
     }
 }

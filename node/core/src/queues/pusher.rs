@@ -220,7 +220,8 @@ impl Pushes {
         let outgoing = self.queues.get(&push.queue);
         let is_resend = outgoing.is_some_and(|it| it.has(push.key));
         let used = outgoing.map(|it| it.used_by(client)).unwrap_or_default();
-        let has_room = is_resend || self.budget.has_room(used, &limits);
+        let queue_bytes = outgoing.map_or(0, |it| it.size().1);
+        let has_room = is_resend || self.budget.has_room_in(queue_bytes, used, &limits);
         self.refusals.admit(client, push, has_room)
     }
 

@@ -14,6 +14,9 @@ use crate::queues::context::Context;
 const MAX_GROUPED_TASKS: usize = 100_000;
 const MAX_GROUPED_BYTES: usize = 64 << 20;
 
+/// So many queues can have a share beyond the budget of all pushers, before it is exceeded twice.
+const QUEUE_SHARES: usize = 64;
+
 /// What the uncommitted tasks take, and who waits for them.
 ///
 /// **Invariant:** a task counts from [`Budget::add`] until [`Budget::release`], also if its pusher
@@ -64,8 +67,16 @@ impl Budget {
         pusher.is_none_or(|it| self.has_room(it.used, limits))
     }
 
+    /// Whether a pusher with these tasks in a queue may add another to it. While full queues take
+    /// the budget, each of the others still has a small share.
+    pub(super) fn has_room_in(&self, queue_bytes: usize, used: Used, limits: &Limits) -> bool {
+        let is_small = queue_bytes < limits.uncommitted_bytes / QUEUE_SHARES;
+        let has_share = is_small && self.fullness(limits) < 2 && !used.is_full(limits);
+        has_share || self.has_room(used, limits)
+    }
+
     /// Whether a pusher with these tasks may add another.
-    pub(super) fn has_room(&self, used: Used, limits: &Limits) -> bool {
+    fn has_room(&self, used: Used, limits: &Limits) -> bool {
         !used.is_full(limits)
             && match self.fullness(limits) {
                 0 => true,

@@ -99,3 +99,20 @@ fn each_push_with_the_key_of_a_waiting_task_gets_its_ack() {
     assert_eq!(jobs.do_all(), ["a", "b", "c", "keyed"]);
     assert_eq!(jobs.bodies(other), ["1", "2"]);
 }
+
+#[test]
+fn a_full_queue_that_takes_the_whole_budget_leaves_others_a_share() {
+    let mut limits = wide_limits();
+    (limits.queues.queue_tasks, limits.queues.uncommitted_bytes) = (1, 64_000);
+    let mut jobs = Jobs::with_limits(limits);
+    let (client, large) = (jobs.listener(jobs.third), "x".repeat(64_000));
+    for id in ["a", "b"] {
+        jobs.send(client, &["$zmesh.push", id, QUEUE, &large]);
+    }
+    jobs.read(client);
+    assert_eq!(jobs.push_acked(client, "c"), ["busy c full"]);
+    for id in ["1", "2", "3"] {
+        jobs.write(client, &["$zmesh.push", id, "mails"]);
+    }
+    assert_eq!(jobs.ids(client), NONE, "none is refused");
+}
