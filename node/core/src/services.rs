@@ -383,6 +383,11 @@ impl Services {
             .contains(self.context.dialed_worker(client).unwrap_or(client))
     }
 
+    /// Whether requests are assigned to a client, and wait for its credit.
+    pub(crate) fn has_queued(&self, client: ClientId) -> bool {
+        self.workers.has_queued(client)
+    }
+
     /// Number of requests that a client has received and not answered.
     pub fn in_flight_of(&self, client: ClientId) -> usize {
         match self.context.dialed_worker(client) {

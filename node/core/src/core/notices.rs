@@ -109,7 +109,10 @@ impl Notices {
         }
     }
 
-    fn take_synced(&mut self, client: ClientId) -> Option<Bytes> {
+    fn take_synced(&mut self, services: &Services, client: ClientId) -> Option<Bytes> {
+        if !self.barriers.contains_key(&client) || services.has_queued(client) {
+            return None;
+        }
         let ids = self.barriers.remove(&client)?;
         let answer = |id: &Bytes| message(&[&b"$zmesh.synced"[..], id]);
         Some(ids.iter().flat_map(answer).collect())
@@ -151,7 +154,8 @@ impl Core {
 
     /// The messages that must follow everything else that waits for a client.
     pub(super) fn take_last_segment(&mut self, client: ClientId) -> Option<Segment> {
-        let synced = self.clients.notices_mut().take_synced(client);
+        let services = &self.patterns.services;
+        let synced = self.clients.notices_mut().take_synced(services, client);
         let closed = || {
             let is_over = self.clients.notices().is_closing(client) && self.is_idle(client);
             is_over.then(|| self.clients.notices_mut().close(client))

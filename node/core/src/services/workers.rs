@@ -178,6 +178,12 @@ impl Workers {
         self.workers.get(&client).map_or(0, |it| it.in_flight.len())
     }
 
+    /// Whether requests wait for the credit of a client.
+    pub(super) fn has_queued(&self, client: ClientId) -> bool {
+        let worker = self.workers.get(&client);
+        worker.is_some_and(|it| it.services.values().any(|it| !it.queue.is_empty()))
+    }
+
     /// Number of requests that the clients of this node have not answered.
     pub(super) fn in_flight(&self) -> usize {
         let given: usize = self.workers.values().map(|it| it.in_flight.len()).sum();

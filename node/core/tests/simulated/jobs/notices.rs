@@ -103,3 +103,19 @@ fn the_unanswered_syncs_of_a_client_are_limited() {
     let answers = jobs.bodies(client);
     assert_eq!((&*answers[0], answers.len()), ("bad_request", 1001));
 }
+
+#[test]
+fn synced_follows_a_request_that_waits_for_the_credit_of_the_worker() {
+    let mut jobs = Jobs::new();
+    let (worker, requester) = (jobs.dealer(1), jobs.dealer(2));
+    jobs.send(worker, &["$zmesh.serve", "time", "1"]);
+    jobs.send(requester, &["time", "first"]);
+    jobs.send(requester, &["$zmesh.request-all", "n", "time", "second"]);
+    jobs.mesh.input(1, Input::Leaving);
+    jobs.send(worker, &["$zmesh.sync", "last"]);
+    let [id] = &jobs.ids(worker)[..] else {
+        panic!("only the first request");
+    };
+    jobs.send(worker, &[id, "noon"]);
+    assert_eq!(jobs.bodies(worker), ["second", "last"]);
+}
