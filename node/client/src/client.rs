@@ -55,6 +55,16 @@ impl Session {
         })
     }
 
+    /// Opens the connections that a job may need, unless there is another node for them. A leaving
+    /// node accepts no new ones, and would wait for a job that waits for it.
+    pub(crate) fn prepare_for_jobs(&self) {
+        if self.nodes.has_one_address() {
+            for lane in [Lane::Calls, Lane::Acks, Lane::Gets] {
+                self.lane(lane);
+            }
+        }
+    }
+
     pub(crate) fn new_id(&self) -> u128 {
         u128::from(self.random) << 64 | u128::from(self.ids.fetch_add(1, Ordering::Relaxed))
     }

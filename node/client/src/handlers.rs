@@ -114,6 +114,7 @@ impl Client {
         R: Future<Output = Result<Option<J>>>,
         F: Future<Output = ()> + Send + 'static,
     {
+        self.session.prepare_for_jobs();
         let (mut running, session) = (JoinSet::new(), Arc::as_ptr(&self.session).addr());
         loop {
             while running.try_join_next().is_some() {}

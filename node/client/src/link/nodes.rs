@@ -44,6 +44,10 @@ pub(crate) struct Nodes {
 }
 
 impl Nodes {
+    pub(crate) fn has_one_address(&self) -> bool {
+        self.addresses.len() == 1
+    }
+
     pub(crate) fn new(list: &str, keys: Option<Keys>, observer: Observer) -> Result<Self> {
         let mut addresses: Vec<Address> = Vec::new();
         for given in list.split(',').map(str::trim) {

@@ -67,6 +67,10 @@ class Session:
 
     async def run(self, worker: Worker) -> None:
         self._track_state()
+        if len(self._nodes.addresses) == 1:
+            # A leaving node accepts no new connection, and would wait for a job that waits for one.
+            for kind in Kind:
+                self.requests(kind)
         self._workers.add(worker)
         try:
             if self._is_stop_due:
