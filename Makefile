@@ -11,7 +11,7 @@ export PROPTEST_RNG_SEED = $(TEST_SEED)
 
 .PHONY: help setup build fmt lint lint-python lint-js lint-shell lint-windows check test test-long \
 	test-nightly live chaos soak test-memory test-power sim detect fuzz console performance \
-	deb test-deb test-chart test-image test-upgrade windows wheels dist test-dist \
+	deb test-deb test-chart test-image test-operations test-upgrade windows wheels dist test-dist \
 	test-gunicorn python-performance test-three-hosts test-go test-csharp \
 	test-edges test-many-edges sim-edges edge-performance
 
@@ -39,14 +39,27 @@ test-chart: ## Render the Helm chart, and check it against the schemas of Kubern
 test-image: build ## Build the image with Docker, and run the nodes of docker-compose.yml
 	packaging/test-image
 
+LAB = PYTHONPATH=chaos-tests/clients target/programs/bin/python -B -m
+RELEASE = --zmesh target/release/zmesh --rust target/release/examples
+BUILD_LAB = $(CARGO) build --locked --release -p zmesh -p zmesh-client -p chaos-tests --bins \
+	--example shop --example adapter
+
+test-operations: ROUNDS = 10
+test-operations: setup ## Run applications while an operator restarts and deploys, ROUNDS=10 times
+	$(BUILD_LAB)
+	$(LAB) operations $(RELEASE) --rounds $(ROUNDS)
+
 RATE ?= 20000
 PREVIOUS = 62f4f209
-test-upgrade: ## Upgrade a mesh from the previous release, under load, RATE=20000 a second (needs root)
-	$(CARGO) build --locked --release -p zmesh -p chaos-tests
+test-upgrade: setup ## Upgrade a mesh from the previous release, at RATE=20000 a second (needs root)
+	$(BUILD_LAB)
 	set -e; older=$$(packaging/build-older $(PREVIOUS)); \
 	for flags in "" --disks "--disks --key"; do \
 		target/release/chaos-tests upgrade --from "$$older" --rate $(RATE) $$flags; \
-	done
+	done; \
+	$(LAB) scenarios $(RELEASE) --released nodes --node "$$older"
+	git archive --prefix=target/older/pyzmesh/ $(PREVIOUS):packaging/python/src | tar -x
+	$(LAB) scenarios $(RELEASE) --released pyzmesh --pyzmesh target/older/pyzmesh
 
 windows: setup ## Build the program for Windows, and test its service under Wine (long at first)
 	packaging/windows/build
@@ -76,6 +89,7 @@ lint-python: setup ## Check Python with ruff and mypy
 	target/programs/bin/ruff format --check
 	target/programs/bin/ruff check
 	cd packaging/python && ../../target/programs/bin/mypy
+	cd chaos-tests/clients && ../../target/programs/bin/mypy
 
 lint-js: setup ## Check JavaScript with eslint
 	node_modules/.bin/eslint
@@ -116,7 +130,7 @@ test-nightly: ## Run the tests that `make test` skips: the package check, and ol
 	$(TESTS) --tests nightly_
 
 live: setup ## Run only the tests with real processes and real ZeroMQ clients
-	$(TESTS) --test program --test chaos --test client --test live
+	$(TESTS) --test program --test chaos --test client --test live --examples
 
 chaos: setup ## Every fault against real nodes in network namespaces, under load (an hour; needs root)
 	$(CARGO) build --locked --release -p zmesh -p chaos-tests
