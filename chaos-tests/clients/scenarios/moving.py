@@ -179,3 +179,22 @@ def clients_leave_an_unreachable_node(stage: Stage) -> None:
     assert subscriber.bodies(3) == ["before", *numbers(2)]
     peer.publish(inbound, "after")
     assert subscription.expect("message") == ["after"]
+
+
+@scenario(nodes=2, new="clients", lacks={"commands": "a member prints, and has no long jobs"})
+def a_busy_member_keeps_its_group_when_its_node_has_gone(stage: Stage) -> None:
+    first, second = stage.nodes
+    name, client = stage.name(), stage.client()
+    member = client.start("work", name, group=name, concurrency=1)
+    member.expect("joined")
+    client.do("publish", name, body="hold")
+    member.expect("begin")
+    stage.together(first.process.popen.kill)
+
+    def has_member() -> bool:
+        subscriptions = second.list("subscriptions")
+        return any(name in it["prefix"] and it["connections"] for it in subscriptions)
+
+    until("the member at the next node", has_member)
+    stage.open_gate()
+    assert member.expect("end") == ["hold"]

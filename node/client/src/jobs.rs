@@ -33,6 +33,7 @@ pub(crate) struct Registration {
     pub(crate) joining: Vec<Frames>,
     pub(crate) is_sticky: bool,
     pub(crate) is_service: bool,
+    pub(crate) is_group: bool,
     pub(crate) leaving: Vec<Frames>,
     pub(crate) credit: usize,
     pub(crate) reports_progress: bool,
@@ -241,7 +242,10 @@ impl Jobs {
     fn join(&mut self, outbox: &mut Outbox) {
         let (registration, credit) = (&self.registration, self.free_credit());
         let has_room = self.waiting.len() + self.running < registration.credit;
-        if (has_room || registration.is_service) && !self.is_stopping() {
+        // A group without members ends, so even a full one joins once its former node has gone.
+        let is_missing = self.current.standing == Standing::Unknown && self.retired.is_empty();
+        let is_needed = registration.is_service || registration.is_group && is_missing;
+        if (has_room || is_needed) && !self.is_stopping() {
             self.current.standing = Standing::Joined(credit);
             let terms = (
                 credit.to_string(),

@@ -28,6 +28,7 @@ impl Server {
             joining: vec![Frames::new(("$zmesh.serve", service))],
             is_sticky: false,
             is_service: true,
+            is_group: false,
             leaving: vec![Frames::new(("$zmesh.unserve", service))],
             credit,
             reports_progress: false,

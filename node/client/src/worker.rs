@@ -68,6 +68,7 @@ impl Source {
             joining: subjects().map(|it| Frames::new((join, it))).collect(),
             is_sticky: self.is_sticky,
             is_service: false,
+            is_group: self.group.is_some(),
             leaving: subjects().map(|it| Frames::new((leave, it))).collect(),
             credit,
             reports_progress: true,

@@ -159,6 +159,11 @@ class GroupWorker(QueueWorker):
         super().__init__(b", ".join(prefixes), handler, concurrency, registration)
         self._unconfirmed, self._on_ready = set(prefixes), on_ready
 
+    def _credit(self, channel: Channel) -> int:
+        """A group without members ends, so even a full one joins once its former node has gone."""
+        is_missing = not (self._registration.credit(channel) or self._link.retired)
+        return self._concurrency if is_missing else super()._credit(channel)
+
     def _handle_answer(self, channel: Channel, message: Frames) -> None:
         if message[0] != SUBSCRIBED:
             return super()._handle_answer(channel, message)
