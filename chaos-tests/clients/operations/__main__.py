@@ -67,7 +67,7 @@ def main() -> int:
     parser.add_argument(
         "--short",
         action="store_true",
-        help="for a busy machine: shorter jobs and less traffic, and only failures and losses count",
+        help="for a busy machine: shorter jobs, less traffic, and no time limit",
     )
     names = [it.__name__ for it in STEPS]
     parser.add_argument("--steps", nargs="+", choices=names, help="only these steps")

@@ -45,7 +45,7 @@ fn an_old_node_that_knows_the_members_changes_nothing() {
     let join = join.map(|it| decode(&it).unwrap());
     let join = join
         .filter(|it| matches!(it.body, Body::Join { .. }))
-        .last()
+        .next_back()
         .unwrap();
     let old = net.node(2).machine.me().clone();
     let accused = Member {
@@ -66,7 +66,7 @@ fn an_old_node_that_knows_the_members_changes_nothing() {
         joiner: 12,
         seed: 13,
     };
-    assert_eq!(refusals(&net, 0), [reason.clone()]);
+    assert_eq!(refusals(&net, 0), std::slice::from_ref(&reason));
 
     net.recorded = Some(Vec::new());
     net.with(0, |it, now| it.handle_packet(&encode(&join), now));

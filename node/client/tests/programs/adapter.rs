@@ -87,7 +87,7 @@ impl Operation {
                 return Ok(Vec::from_iter(pairs).join(" "));
             }
             "value" => return Ok(mesh.value(name).await?.as_ref().map_or("none".into(), last)),
-            "delete" => _ = mesh.delete(name).await?,
+            "delete" => mesh.delete(name).await?,
             "unacked" => {
                 for number in 0..self.count("count").unwrap_or(1) {
                     mesh.publish_unacked(name, self.body(number)).await?;
