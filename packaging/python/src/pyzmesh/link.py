@@ -17,6 +17,8 @@ from .refusals import Refusals
 log = logging.getLogger("pyzmesh")
 
 FLUSH_SECONDS = 2.0
+# Nobody waits for a connection that is left behind, so a large reply on a slow line gets longer.
+MOVE_FLUSH_SECONDS = 10.0
 # A silent node delays the next one only this long. At first, the order of the list counts more.
 FIRST_STAGGER_SECONDS, STAGGER_SECONDS = 1.0, 0.25
 
@@ -74,7 +76,8 @@ class Link:
         self._lingering = [it for it in self._lingering if not it.is_flushed()]
         if flush and channel.is_open:
             self._lingering.append(channel.connection)
-        channel.close(FLUSH_SECONDS if flush else 0)
+        seconds = MOVE_FLUSH_SECONDS if self.current else FLUSH_SECONDS
+        channel.close(seconds if flush else 0)
 
     def close(self, flush: bool = False) -> list[Connection]:
         """Returns the connections that may still be writing."""

@@ -37,6 +37,11 @@ class Registration:
         if channel.send([SYNC, b"end"]):
             self._sync_deadlines[channel] = time.monotonic() + SYNC_SECONDS
 
+    def prolong(self, channel: Channel) -> None:
+        """A job from there still runs. Requests that wait for its credit come before the answer."""
+        if channel in self._sync_deadlines:
+            self._sync_deadlines[channel] = time.monotonic() + SYNC_SECONDS
+
     def note_synced(self, channel: Channel) -> None:
         self._sync_deadlines.pop(channel, None)
 

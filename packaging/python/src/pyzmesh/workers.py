@@ -133,6 +133,8 @@ class Worker:
     def _maintain(self) -> None:
         link = self._link
         for channel in link.retired.copy():
+            if self._needs(channel):
+                self._registration.prolong(channel)
             if self._can_release(channel):
                 self._registration.forget(channel)
                 link.release(channel, flush=True)
