@@ -13,7 +13,7 @@ from .history import History, during, program_of
 from .judge import PROMISES, Finding, judge, seconds
 from .programs import SHOPS, Load
 from .site import Site
-from .steps import STEPS
+from .steps import STEPS, deployment
 
 EXAMPLES = 3
 FULL, SHORT = Load(job_seconds=8, pause_seconds=0.05), Load(job_seconds=1.5, pause_seconds=0.15)
@@ -21,9 +21,11 @@ FULL, SHORT = Load(job_seconds=8, pause_seconds=0.05), Load(job_seconds=1.5, pau
 
 def operate(site: Site, options: argparse.Namespace) -> None:
     site.open()
+    # The new key and the new host include a deployment, so a short run needs no third one.
+    omitted = [deployment] if options.short and not options.steps else []
     for number in range(1, options.rounds + 1):
         for step in STEPS:
-            if options.steps and step.__name__ not in options.steps:
+            if step in omitted or (options.steps and step.__name__ not in options.steps):
                 continue
             name, begin = f"round {number}, {step.__name__.replace('_', ' ')}", time.monotonic()
             with during(site.history.steps, name):

@@ -4,6 +4,7 @@ It passes only the arguments that a scenario gives, so it also runs with pyzmesh
 """
 
 import asyncio
+import inspect
 import itertools
 import os
 import sys
@@ -136,7 +137,7 @@ class Operation:
             self.tell("delivery", getattr(task, "delivery", ""))
             await self.handle(task.body)
 
-        if "," in self.name:
+        if "group" in self.keys and "on_ready" in inspect.signature(self.mesh.work).parameters:
             self.arguments["on_ready"] = lambda: self.tell("joined")
         source = self.name.split(",") if "," in self.name else self.name
         await self.mesh.work(source, handle, **self.arguments)

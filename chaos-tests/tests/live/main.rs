@@ -9,6 +9,7 @@ mod bad_input;
 mod binary_names;
 mod boards;
 mod client_address;
+mod clients;
 mod cluster;
 mod command_faults;
 mod command_line;

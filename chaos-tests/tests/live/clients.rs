@@ -1,0 +1,49 @@
+//! Runs the scenarios of the three clients, and a short test of ordinary operation. Both are in
+//! Python, and use the examples of zmesh-client.
+
+use std::path::Path;
+use std::process::Command;
+
+use chaos_tests::live::{language, options};
+
+fn module(name: &str) -> Command {
+    let mut python = language::python_with_libraries();
+    python.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients"));
+    python.args(["-B", "-m", name]);
+    python
+}
+
+fn suite(name: &str) -> Command {
+    // Tests are in target/*/deps.
+    let test = std::env::current_exe().unwrap();
+    let examples = test.ancestors().nth(2).unwrap().join("examples");
+    let mut suite = module(name);
+    suite.arg("--zmesh").arg(options::program());
+    suite.arg("--rust").arg(examples);
+    suite
+}
+
+fn passes(command: &mut Command) {
+    let output = command.output().unwrap();
+    let printed = [output.stdout, output.stderr].concat();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&printed)
+    );
+}
+
+#[test]
+fn the_three_clients_behave_alike() {
+    passes(&mut suite("scenarios"));
+}
+
+#[test]
+fn programs_do_not_notice_what_operators_do() {
+    passes(suite("operations").arg("--short"));
+}
+
+#[test]
+fn the_judge_of_operations_finds_planted_faults() {
+    passes(module("pytest").args(["-p", "no:cacheprovider", "operations/test_judge.py"]));
+}
