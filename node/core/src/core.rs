@@ -467,7 +467,9 @@ impl Core {
         self.announce_changes();
         self.patterns.share_mesh(&mut self.context);
         if self.patterns.router.next_deadline() <= now {
-            self.patterns.router.handle_timeout(now);
+            let Patterns { router, queues, .. } = &mut self.patterns;
+            router.prolong_absences(|| queues.groups_with_jobs(now));
+            router.handle_timeout(now);
             self.check_exposure(false);
             self.review_rules();
             self.tunnels(now).handle_tick();

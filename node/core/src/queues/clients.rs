@@ -216,6 +216,11 @@ impl Queues {
         self.in_flight_of(client) == 0 || self.context.mesh.stops_on_disk()
     }
 
+    /// The groups of which a client of this node has a message that is not late.
+    pub(crate) fn groups_with_jobs(&self, now: Time) -> BTreeSet<Bytes> {
+        self.workers.groups_with_jobs(&self.context, now)
+    }
+
     /// Whether a client is a worker.
     pub fn works(&self, client: ClientId) -> bool {
         self.workers.works(client)

@@ -17,7 +17,7 @@ use self::reports::{Key, Reports, send_failed};
 use self::unmatched::Unmatched;
 use super::context::Context;
 use super::failure::Failure;
-use crate::mesh::{ClientId, Instance};
+use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::wire::queues::{
     Carried, FailureKind, Message, Outcome, Registration, ReportedTask, TaskId,
@@ -55,6 +55,12 @@ impl Workers {
     pub(super) fn works(&self, client: ClientId) -> bool {
         let worker = self.clients.get(&client);
         worker.is_some_and(|it| !it.credits().is_empty() || it.busy() > 0)
+    }
+
+    pub(super) fn groups_with_jobs(&self, context: &Context, now: Time) -> BTreeSet<Bytes> {
+        let workers = self.clients.values();
+        let groups = workers.flat_map(|it| it.groups_with_jobs(context, now));
+        groups.cloned().collect()
     }
 
     pub(super) fn in_flight_of(&self, client: ClientId) -> usize {

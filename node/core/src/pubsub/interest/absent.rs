@@ -109,6 +109,17 @@ impl AbsentMembers {
         )
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+
+    /// Starts the time of an absence again, if there is one.
+    pub(super) fn prolong(&mut self, name: &[u8]) {
+        if let Some(absence) = self.groups.get_mut(name) {
+            absence.since = None;
+        }
+    }
+
     /// The names whose members have not returned in time.
     pub(super) fn expired(&mut self, awake: Time) -> Vec<Vec<u8>> {
         let over = self.groups.iter_mut().filter_map(|(name, it)| {

@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use bytes::Bytes;
+
 use super::Interest;
 use super::absent::{AbsentMembers, Departure};
 use super::prefixes::Prefix;
@@ -268,6 +270,13 @@ impl Subscriptions {
         }
         if let Some(old) = old {
             self.release(context, &old.mark(name));
+        }
+    }
+
+    /// Starts the absences of these groups again. They are only listed if any absence runs.
+    pub(crate) fn prolong_absences(&mut self, names: impl FnOnce() -> BTreeSet<Bytes>) {
+        if !self.absent.is_empty() {
+            names().iter().for_each(|it| self.absent.prolong(it));
         }
     }
 

@@ -3,6 +3,10 @@
 //! They travel as subscriptions to a reserved prefix. So a node knows those of all members before
 //! it joins.
 
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
 use super::Router;
 use crate::mesh::{Instance, Time};
 use crate::names::groups::GROUP;
@@ -50,6 +54,12 @@ impl Router {
         let context = self.context.at(now);
         let groups = names.into_iter().map(|it| (it, Departure::Disconnected));
         self.subscriptions.inherit_groups(context, groups.collect());
+    }
+
+    /// A member that still finishes messages of these groups is not absent yet. Its successor may
+    /// start only when it has ended.
+    pub(crate) fn prolong_absences(&mut self, names: impl FnOnce() -> BTreeSet<Bytes>) {
+        self.subscriptions.prolong_absences(names);
     }
 
     /// Stops waiting for the members of a queue, if it is that of a group.

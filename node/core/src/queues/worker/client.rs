@@ -80,6 +80,18 @@ impl Worker {
         self.in_flight.len()
     }
 
+    /// The group of each of its messages that is not late.
+    pub(super) fn groups_with_jobs(
+        &self,
+        context: &Context,
+        now: Time,
+    ) -> impl Iterator<Item = &Bytes> {
+        let messages = self.in_flight.values();
+        let messages = messages.filter(|it| it.queue.starts_with(GROUP));
+        let jobs = messages.filter(move |it| now < it.late_at(context.rule(&it.queue).time));
+        jobs.map(|it| &it.queue)
+    }
+
     /// The queue of a task, if it has that.
     pub(super) fn queue_of(&self, id: TaskId) -> Option<&Bytes> {
         self.in_flight.get(&id).map(|it| &it.queue)

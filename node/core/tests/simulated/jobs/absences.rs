@@ -254,3 +254,29 @@ fn a_deleted_group_goes_on_if_it_has_a_member() {
         assert_eq!(jobs.collected(), [0, 3]);
     }
 }
+
+#[test]
+fn the_absence_begins_when_the_last_job_of_a_stopping_member_ends_or_is_late() {
+    for is_finished in [true, false] {
+        let mut jobs = Jobs::new();
+        let member = jobs.member(1, SOME, true);
+        jobs.read(member);
+        let publisher = jobs.open(2, ClientKind::Publisher);
+        jobs.send(publisher, &["ORDER.eu.new", "long"]);
+        jobs.pass(1);
+        let id = jobs.ids(member).remove(0);
+        jobs.leave(member, SOME);
+        for _ in 0..6 {
+            jobs.pass(10);
+            jobs.send(member, &["$zmesh.working", &id]);
+        }
+        match is_finished {
+            true => jobs.send(member, &["$zmesh.done", &id]),
+            false => jobs.pass(30),
+        }
+        jobs.pass(25);
+        assert_eq!(jobs.collected(), [0, 3]);
+        jobs.pass(5);
+        assert_eq!(jobs.collected(), [0, 0]);
+    }
+}
