@@ -206,7 +206,7 @@ fn a_wrong_rule_for_services_is_refused_with_its_line_and_what_is_allowed() {
         (
             "nme = \"A\"",
             "2: unknown key `nme` of [[service]]; it has name, prefix, deadline, in-flight, \
-             idempotent, breaker, rep-port",
+             idempotent, breaker, rep-port, max-deadline",
         ),
     ] {
         assert_eq!(
@@ -226,7 +226,7 @@ fn a_wrong_rule_for_services_is_refused_with_its_line_and_what_is_allowed() {
         (
             "A:x=2",
             "x of A is no key of a service; it has deadline, in-flight, idempotent, breaker, \
-             rep-port",
+             rep-port, max-deadline",
         ),
         ("A,A", "there are two rules for A: keep one"),
     ] {
