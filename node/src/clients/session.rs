@@ -204,7 +204,7 @@ impl<'a> Session<'a> {
             tasks: VecDeque::new(),
             close_at: None,
             last_message: None,
-            moving: Moving::of(info),
+            moving: Moving::Never,
             responds_at: is_post.then(|| Instant::now() + POST_THROTTLE),
         }
     }

@@ -142,11 +142,6 @@ impl Core {
         self.clients.notices().told.contains_key(&client)
     }
 
-    /// Whether any client has.
-    pub fn has_any_notices(&self) -> bool {
-        !self.clients.notices().told.is_empty()
-    }
-
     /// Acts as if a client had asked for notices. Its connection has asked under another id.
     pub fn continue_notices(&mut self, client: ClientId) {
         self.clients.begin_notices(&mut self.patterns, client);

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use zmesh_core::core::{Core, Input};
+use zmesh_core::core::{ClientKind, Input};
 
 use super::Session;
-use crate::driver::{ClientInfo, DrainPhase};
+use crate::driver::DrainPhase;
 use crate::zmtp::CloseReason;
+use crate::zmtp::frames::Span;
 
 /// How long a publisher may continue to send after the node has half-closed the connection. ZeroMQ
 /// closes its side at once.
@@ -17,8 +18,8 @@ const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 const LAST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(3);
 const BATCH_BYTES: usize = 8 << 10;
 
-/// How long a stopping node leaves an XPUB socket connected. Its program may have got a notice over
-/// another connection, and libzmq drops the unwritten messages when the node closes first.
+/// How long a stopping node waits for a publisher that gets notices over another connection. libzmq
+/// drops the unwritten messages when the node closes first.
 const MOVE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Whether a publisher may leave a stopping node by itself.
@@ -27,15 +28,6 @@ pub(super) enum Moving {
     Never,
     Possible,
     Until(Instant),
-}
-
-impl Moving {
-    pub(super) fn of(client: &ClientInfo) -> Self {
-        match client.socket_type == "XPUB" && client.endpoint.is_none() {
-            true => Self::Possible,
-            false => Self::Never,
-        }
-    }
 }
 
 impl Session<'_> {
@@ -101,6 +93,16 @@ impl Session<'_> {
         self.handle.half_closed.get().is_some()
     }
 
+    /// Removes a publisher's first message if it says that the program gets notices.
+    pub(super) fn take_notices(&mut self, chunk: &[u8], spans: &mut Vec<Span>) {
+        let is_command = |it: &Span| it.frames == 1 && it.topic(chunk) == b"$zmesh.notices";
+        let is_own = self.kind == ClientKind::Publisher && self.endpoint.is_none();
+        if is_own && spans.first().is_some_and(is_command) {
+            spans.remove(0);
+            self.moving = Moving::Possible;
+        }
+    }
+
     /// When [`Session::half_close`] must be called again.
     pub(super) fn closing_deadline(&self) -> Option<Instant> {
         match self.moving {
@@ -113,9 +115,7 @@ impl Session<'_> {
     fn may_move(&mut self) -> bool {
         let now = Instant::now();
         self.moving = match self.moving {
-            Moving::Possible if self.hub.read(Core::has_any_notices) => {
-                Moving::Until(now + MOVE_TIMEOUT)
-            }
+            Moving::Possible => Moving::Until(now + MOVE_TIMEOUT),
             Moving::Until(at) if now < at => Moving::Until(at),
             _ => Moving::Never,
         };

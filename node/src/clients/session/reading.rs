@@ -118,10 +118,13 @@ impl Session<'_> {
 
     pub(super) fn take(&mut self, scanned: Scanned) -> Result<(), CloseReason> {
         let (mut spans, mut chunk) = (scanned.spans, scanned.chunk);
-        let received = &self.handle.received_messages;
-        if received.get() == 0 && spans.first().is_some_and(|it| self.is_gossip(&chunk, it)) {
-            return Err(CloseReason::WrongPort);
+        if self.handle.received_messages.get() == 0 {
+            if spans.first().is_some_and(|it| self.is_gossip(&chunk, it)) {
+                return Err(CloseReason::WrongPort);
+            }
+            self.take_notices(&chunk, &mut spans);
         }
+        let received = &self.handle.received_messages;
         received.set(received.get() + spans.len() as u64);
         if let Some(import) = &self.import {
             chunk = import.translate(chunk, &mut spans);

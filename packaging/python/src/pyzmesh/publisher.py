@@ -18,7 +18,7 @@ from .errors import NodeLost
 from .frames import Frames
 from .limits import Limits, receive_first
 from .nodes import Nodes
-from .notices import NodeState, Observer, Search
+from .notices import ASK, NodeState, Observer, Search
 from .process import PerProcess
 from .sockets import Socket
 
@@ -135,6 +135,9 @@ class Publisher:
         elif not self._subscribed and sockets.is_readable(connection.socket):
             _, self._limits = receive_first(connection.socket)
             self._subscribed = connection.socket
+            if self._node and self._node.state() is not NodeState.OLD:
+                # A leaving node then lets this side close first, so libzmq drops nothing.
+                sockets.send(connection.socket, [ASK])
 
     def _check_node(self, now: float) -> None:
         state = self._node.state() if self._node else NodeState.GONE
