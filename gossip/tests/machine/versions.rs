@@ -42,11 +42,9 @@ fn an_old_node_that_knows_the_members_changes_nothing() {
     start(&mut net, 2, OLD, &[&host(0)]);
     net.run(secs(1));
     let join = net.recorded.take().unwrap().into_iter();
-    let join = join.map(|it| decode(&it).unwrap());
-    let join = join
-        .filter(|it| matches!(it.body, Body::Join { .. }))
-        .next_back()
-        .unwrap();
+    let mut packets = join.map(|it| decode(&it).unwrap());
+    let join = packets.rfind(|it| matches!(it.body, Body::Join { .. }));
+    let join = join.unwrap();
     let old = net.node(2).machine.me().clone();
     let accused = Member {
         state: State::Dead,
