@@ -344,9 +344,11 @@ def test_unacked_messages_leave_an_unreachable_node_in_order(
         sent = pool.submit(publish)
         try:
             a.greet()
+            assert first.recv() == b"$zmesh.notices"
             received = [first.recv()]
             a.notify("unreachable")
             b.greet()
+            assert second.recv() == b"$zmesh.notices"
             later = [second.recv()]
         finally:
             has_moved.set()
