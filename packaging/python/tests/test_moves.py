@@ -231,7 +231,10 @@ def test_a_refused_push_is_repeated_until_it_is_given_up(scene: Scene) -> None:
 def test_a_burst_to_one_queue_stays_within_its_window(scene: Scene) -> None:
     pushes = [scene.start(scene.client.push("jobs", it, bytes(1 << 20))) for it in "123"]
     pushes.append(scene.start(scene.client.push("mails", "other")))
-    ack(scene.a, *expect_pushes(scene.a, "1", "2", "other"))
+    # Only the pushes to one queue keep their order.
+    ids = {body: id for id, _, body, *_ in (scene.a.expect("push") for _ in range(3))}
+    assert [it for it in ids if it != b"other"] == [b"1", b"2"]
+    ack(scene.a, ids[b"1"], ids[b"2"], ids[b"other"])
     ack(scene.a, *expect_pushes(scene.a, "3"))
     assert [it.result(TIMEOUT) for it in pushes] == [None] * 4
 
