@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import os
 import re
 import signal
 import socket
@@ -120,13 +121,16 @@ def test_a_term_is_found_behind_the_end_of_another(count: int) -> None:
 
 
 def test_a_busy_subscriber_returns_to_a_node_that_has_restarted(mesh: Mesh) -> None:
-    nodes = mesh.start(2, "--bind", "127.0.0.1")
+    # On a host of its own, no other test takes the port during the restart.
+    bind = f"--bind=127.250.{os.getpid() // 250 % 250}.{os.getpid() % 250 + 1}"
+    nodes = mesh.start(2, bind)
     with pyzmesh.Client(nodes) as client, client.subscribe("news") as messages:
         delivering(mesh, ["a", "b"])
         stop(mesh, "a", signal.SIGTERM)
         seed, port = mesh.ask("members")["members"], nodes[0].rpartition(":")[2]
         seeds = [f"--seed={it['gossip']}" for it in seed if it["name"] == "b"]
-        mesh.run(ZMESH, "node", "--name=c", "--bind=127.0.0.1", f"--port={port}", *seeds)
+        ports = f"--port={port}", "--gossip-port=0", "--link-port=0"
+        mesh.run(ZMESH, "node", "--name=c", bind, *ports, *seeds)
         until(lambda: client.publish("news", "both") == 2)
         stop(mesh, "b", signal.SIGTERM)
         client.publish("news", "last")
@@ -206,7 +210,8 @@ def test_a_name_of_two_nodes_has_a_standby_also_at_a_later_address(
 ) -> None:
     port = mesh.start(1, "--bind", "127.0.0.1")[0].rpartition(":")[2]
     seed = mesh.ask("members")["members"][0]["gossip"]
-    node = mesh.run(ZMESH, "node", "--name=b", "--bind=127.0.0.2", f"--port={port}", "--seed", seed)
+    ports = f"--port={port}", "--gossip-port=0", "--link-port=0"
+    node = mesh.run(ZMESH, "node", "--name=b", "--bind=127.0.0.2", *ports, "--seed", seed)
     while not re.match("ready ", node.line()):
         pass
     mesh.nodes["b"], mesh.addresses["b"] = node, f"127.0.0.2:{port}"
