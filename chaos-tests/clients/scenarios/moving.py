@@ -192,8 +192,9 @@ def a_busy_member_keeps_its_group_when_its_node_has_gone(stage: Stage) -> None:
     stage.together(first.process.popen.kill)
 
     def has_member() -> bool:
-        subscriptions = second.list("subscriptions")
-        return any(name in it["prefix"] and it["connections"] for it in subscriptions)
+        # A claim also makes it a worker of the queue, but one without a credit.
+        workers = second.find("queues", f"$group.{name} {name}").get("workers", [])
+        return any(it["node"] == second.name and it["credit"] for it in workers)
 
     until("the member at the next node", has_member)
     stage.open_gate()
