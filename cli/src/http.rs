@@ -49,6 +49,18 @@ impl fmt::Display for Unauthorized {
 
 impl std::error::Error for Unauthorized {}
 
+/// The error of a node that accepts the password, but not for this request: it is read-only.
+#[derive(Debug)]
+pub(crate) struct Forbidden(String);
+
+impl fmt::Display for Forbidden {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Forbidden {}
+
 /// Sends a GET request for `/api/v1/…` to a node.
 pub(crate) fn get(node: &Address, path: &str, query: &[(&str, &str)]) -> Result<Answer> {
     let request = known(node, agent().get(url(node, path))).query_pairs(query.iter().copied());
@@ -162,12 +174,14 @@ fn answer(node: &Address, called: Called, may_be_missing: bool) -> Result<Answer
         .limit(MAX_ANSWER_BYTES)
         .read_to_string();
     let body = body.with_context(|| format!("the answer of {node} broke off: try again"))?;
+    let refusal = || format!("{node} refuses: {}", printable(&first_line(&body)));
     match status.as_u16() {
         200 => Ok(Answer::Yes(body)),
         503 if !Missing::of(&body).is_empty() => Ok(Answer::Yes(body)),
         502 | 503 => Ok(Answer::No(first_line(&body))),
         401 => Err(Unauthorized(format!("{node} {}", access::refused_by_http(node))).into()),
-        400 => bail!("{node} refuses: {}", printable(&first_line(&body))),
+        400 => bail!(refusal()),
+        403 => Err(Forbidden(refusal()).into()),
         404 if may_be_missing && !body.starts_with("not here;") => {
             Ok(Answer::No(first_line(&body)))
         }
