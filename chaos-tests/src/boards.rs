@@ -13,7 +13,7 @@ use crate::tidy::root;
 use model::Board;
 
 /// The boards, in the order in which an operator needs them.
-pub const BOARDS: [&str; 4] = ["mesh", "node", "messages", "gossip"];
+pub const BOARDS: [&str; 5] = ["mesh", "work", "node", "messages", "gossip"];
 
 /// Metrics that no board shows, with the reason.
 pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
@@ -28,8 +28,7 @@ pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
     ),
     (
         "zmesh_tasks_bytes",
-        "the dashboard Messages shows the number of tasks, and the dashboard Node shows the total \
-         memory of a node",
+        "the dashboard Queues and services shows the part that counts against `tasks-budget`",
     ),
     (
         "zmesh_queue_memory_bytes",
@@ -38,8 +37,19 @@ pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
     ),
     (
         "zmesh_config_reloads_total",
-        "reloads are manual, and the log shows their result. The dashboard Mesh shows nodes whose \
-         settings differ",
+        "reloads are manual, and a refused one is a finding",
+    ),
+    (
+        "zmesh_config_hash",
+        "the value has no meaning by itself, and different settings are a finding",
+    ),
+    (
+        "zmesh_certificate_valid_seconds",
+        "few nodes have it, and a certificate that expires is a finding",
+    ),
+    (
+        "zmesh_uplink_up",
+        "only edges have it, and an uplink that is offline is a finding",
     ),
     (
         "zmesh_key_last_used_timestamp_seconds",

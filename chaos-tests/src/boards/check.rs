@@ -21,17 +21,15 @@ const PANEL_TYPES: [&str; 7] = [
 /// Number of columns of a board.
 const COLUMNS: u32 = 24;
 /// Recording rules that boards may use, with their labels.
-const RULES: [(&str, &[&str]); 5] = [
+const RULES: [(&str, &[&str]); 4] = [
     ("zmesh:messages_unaccounted", &["cluster"]),
     ("zmesh:messages_unexplained", &["cluster"]),
-    ("zmesh:members_missing", &["cluster"]),
-    ("zmesh:message_done_seconds:p99", &["cluster"]),
     ("zmesh:views", &["cluster"]),
+    (CATALOGUE, &["finding", "title", "remedy", "runbook"]),
 ];
 
-/// Prometheus's series of alerts. It is not filtered by cluster, because the alert for a silent
-/// node has no such label.
-const ALERTS: &str = "ALERTS{";
+/// The texts of all findings. They belong to no cluster.
+const CATALOGUE: &str = "zmesh:finding_info";
 
 /// The labels of a metric or rule, or `None` if it does not exist.
 fn labels(name: &str) -> Option<Vec<&'static str>> {
@@ -138,8 +136,12 @@ fn misleading(panel: &Panel) -> impl Iterator<Item = &'static str> {
             "it is green while its value is unknown",
         ),
         (
-            expressions().all(|it| it.ends_with(" > 0")) && field.no_value.is_none(),
-            "it says \"No data\" when all is well: set noValue",
+            has("or 0 *") || matches!(field.no_value.as_deref(), Some("none" | "0")),
+            "it shows absent data as zero",
+        ),
+        (
+            expressions().all(|it| it.ends_with(" > 0")),
+            "it says \"No data\" when all is well: add a line at zero, from the same metric",
         ),
         (
             is_graph && has("topk(") && !has("@ end()"),
@@ -184,8 +186,9 @@ fn of_target(target: &Target) -> Vec<String> {
         }
     }
     let chosen = expression.matches(r#"{cluster=~"$cluster""#).count();
-    let alerts = expression.contains(ALERTS);
-    if !alerts && (metrics.is_empty() || chosen != mentions(expression).len()) {
+    let mentions = mentions(expression);
+    let of_clusters = mentions.iter().filter(|name| *name != CATALOGUE).count();
+    if chosen == 0 || chosen != of_clusters {
         found.push(format!("{expression} does not filter by $cluster"));
     }
     found

@@ -68,6 +68,7 @@ fn mistakes_in_a_board_are_found() {
     board.panels[3].targets[0].expr = "sum by (colour) (zmesh_nothing)".into();
     board.panels[3].targets[0].legend_format = "{{node}}".into();
     board.templating.list[0].current.take();
+    board.panels[4].targets[0].expr += " or 0 * count(zmesh_ready)";
     let graph = board.panels.last_mut().unwrap();
     graph.targets.truncate(1);
     graph.targets[0].expr = "topk(1, increase(zmesh_links{}[$__rate_interval])) > 0".into();
@@ -80,7 +81,8 @@ fn mistakes_in_a_board_are_found() {
         "the default source",
         "count several times",
         "green while",
-        "set noValue",
+        "a line at zero",
+        "absent data as zero",
         "chooses anew",
         "no maximum",
         "no fixed colours",

@@ -246,7 +246,7 @@ fn grafana_finds_its_boards_and_prometheus() {
     let providers = yaml("dashboards/grafana/provisioning/dashboards/zmesh.yml");
     let path = providers.expect("providers")["providers"][0]["options"]["path"].clone();
     let path = path.as_str().expect("a path").to_string();
-    for board in ["mesh", "node", "messages", "gossip"] {
+    for board in chaos_tests::boards::BOARDS {
         let inside = format!("{path}/{board}.json");
         assert!(here(&grafana, &inside).is_some(), "{inside} is not mounted");
     }
