@@ -51,6 +51,9 @@ extraVolumeMounts: []
 # dashboards cover all meshes, so only one release needs them.
 monitoring:
   podMonitor: false
+  # Name of a Secret with the item password, from `zmesh key --read-only-password`. In a mesh with
+  # a key, the PodMonitor needs it for the names of topics, queues and services.
+  passwordSecret: ""
   rules: false
   dashboards: false
   # Labels by which Prometheus selects these objects, such as  release: prometheus

@@ -22,6 +22,13 @@ spec:
   podMetricsEndpoints:
     - port: client
       interval: 15s
+      {{- with $monitoring.passwordSecret }}
+      authorization:
+        type: Bearer
+        credentials:
+          name: {{ . | quote }}
+          key: password
+      {{- end }}
       # Nodes label their series with cluster and node themselves.
       honorLabels: true
       relabelings:
