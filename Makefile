@@ -9,8 +9,8 @@ export PATH := $(PATH):/usr/sbin:/sbin
 export TEST_SEED ?= 0
 export PROPTEST_RNG_SEED = $(TEST_SEED)
 
-.PHONY: help setup build fmt lint lint-python lint-js lint-shell lint-windows check test test-long \
-	test-nightly live chaos soak test-memory test-power sim detect fuzz console performance \
+.PHONY: help setup build fmt lint lint-python lint-js lint-boards lint-shell lint-windows check test \
+	test-long test-nightly live chaos soak test-memory test-power sim detect fuzz console performance \
 	deb test-deb test-chart test-image test-operations test-upgrade windows wheels dist test-dist \
 	test-gunicorn python-performance test-three-hosts test-go test-csharp \
 	test-edges test-many-edges sim-edges edge-performance
@@ -93,6 +93,9 @@ lint-python: setup ## Check Python with ruff and mypy
 
 lint-js: setup ## Check JavaScript with eslint
 	node_modules/.bin/eslint
+
+lint-boards: setup ## Check the Grafana boards against the types of @grafana/schema
+	node chaos-tests/tests/board_types.mjs
 
 lint-shell: setup ## Check shell scripts with shellcheck
 	grep -rlIE '^#(!.*sh$$| shellcheck shell=)' .ci packaging cli/src chaos-tests/fuzz/run | xargs shellcheck -x

@@ -1,0 +1,111 @@
+// Checks the Grafana boards against the types of @grafana/schema. Grafana ignores a wrong option
+// without a word. The boards become TypeScript in memory, with one constant for each part.
+
+import assert from "node:assert/strict";
+import fs from "node:fs";
+import path from "node:path";
+import test from "node:test";
+import { fileURLToPath } from "node:url";
+import ts from "typescript";
+
+const HERE = path.dirname(fileURLToPath(import.meta.url));
+const FOLDER = path.join(HERE, "../../dashboards/grafana");
+
+// For each type of panel: its name in the package, and whether it has custom field options.
+const PANELS = {
+  bargauge: ["BarGauge", false],
+  gauge: ["Gauge", false],
+  heatmap: ["Heatmap", true],
+  stat: ["Stat", false],
+  "state-timeline": ["StateTimeline", true],
+  table: ["Table", true],
+  timeseries: ["TimeSeries", true],
+};
+
+// JSON has strings in place of enums, and Grafana fills in what is left out.
+const PRELUDE = [
+  'import * as schema from "@grafana/schema";',
+  ...Object.values(PANELS).map(([name]) => {
+    const folder = `@grafana/schema/dist/esm/raw/composable/${name.toLowerCase()}/panelcfg/x`;
+    return `import * as ${name} from "${folder}/${name}PanelCfg_types.gen";`;
+  }),
+  "type Json<T> = T extends string ? `${T}` : T extends (infer Item)[] ? Json<Item>[]" +
+    " : T extends object ? { [Key in keyof T]?: Json<T[Key]> } : T;",
+  'type Field<Custom> = Omit<schema.FieldConfig, "custom"> & { custom: Custom };',
+];
+
+/** An override as the field options that it sets: `custom.width` becomes `{custom: {width}}`. */
+function overridden({ id, value }) {
+  return id.split(".").reduceRight((inner, key) => ({ [key]: inner }), value);
+}
+
+/** The parts of a board, each with its place, its type and its value. */
+function* parts(file, { panels, ...board }) {
+  yield [file, "schema.Dashboard", board];
+  for (const panel of panels) {
+    const place = `${file}, ${panel.title}`;
+    assert.ok(panel.type in PANELS, `${place}: add the type ${panel.type} to PANELS`);
+    const [name, hasCustom] = PANELS[panel.type];
+    const field = `Field<${hasCustom ? `${name}.FieldConfig` : "never"}>`;
+    yield [place, "schema.Panel", panel];
+    yield [place, `${name}.Options`, panel.options];
+    yield [place, field, panel.fieldConfig.defaults];
+    for (const property of panel.fieldConfig.overrides.flatMap((it) => it.properties)) {
+      yield [place, field, overridden(property)];
+    }
+  }
+}
+
+/** What the compiler finds wrong in boards, which are pairs of a file's name and its content. */
+function complaints(boards) {
+  const all = boards.flatMap(([file, board]) => [...parts(file, board)]);
+  const constants = all.map(
+    ([, type, value], at) => `const part${at}: Json<${type}> = ${JSON.stringify(value)};`,
+  );
+  const name = path.join(HERE, "boards.ts");
+  const options = {
+    strict: true,
+    skipLibCheck: true,
+    types: [],
+    lib: ["lib.es5.d.ts"],
+    moduleResolution: ts.ModuleResolutionKind.Node10,
+  };
+  const host = ts.createCompilerHost(options);
+  const source = [...PRELUDE, ...constants].join("\n");
+  host.readFile = (file) => (path.resolve(file) === name ? source : ts.sys.readFile(file));
+  return ts.getPreEmitDiagnostics(ts.createProgram([name], options, host)).map((it) => {
+    const line = it.file?.getLineAndCharacterOfPosition(it.start).line;
+    const [place] = all[line - PRELUDE.length] ?? ["the test itself"];
+    return `${place}: ${ts.flattenDiagnosticMessageText(it.messageText, " ")}`;
+  });
+}
+
+function read(file) {
+  return JSON.parse(fs.readFileSync(path.join(FOLDER, file), "utf8"));
+}
+
+test("all boards have the types of Grafana", () => {
+  const files = fs.readdirSync(FOLDER).filter((it) => it.endsWith(".json"));
+  assert.ok(files.includes("mesh.json"));
+  assert.deepEqual(complaints(files.map((file) => [file, read(file)])), []);
+});
+
+test("wrong options are found", () => {
+  const board = read("mesh.json");
+  const panel = (title) => board.panels.find((it) => it.title === title);
+  board.graphTooltip = 7;
+  panel("Views").options.colorMode = "backdrop";
+  panel("Findings").options.showHeaders = true;
+  panel("Findings").fieldConfig.overrides[0].properties.push({ id: "custom.width", value: "9" });
+  panel("Messages").fieldConfig.defaults.custom.lineWidht = 1;
+  const expected = [
+    /^mesh.json: .*'7'/,
+    /^mesh.json, Views: .*backdrop/,
+    /^mesh.json, Findings: .*showHeaders/,
+    /^mesh.json, Findings: .*'string' is not assignable to type 'number'/,
+    /^mesh.json, Messages: .*lineWidht/,
+  ];
+  const found = complaints([["mesh.json", board]]);
+  assert.equal(found.length, expected.length, found.join("\n"));
+  expected.forEach((pattern, at) => assert.match(found[at], pattern));
+});
