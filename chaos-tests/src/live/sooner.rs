@@ -1,8 +1,8 @@
 //! The rules and configurations of `dashboards/` with shorter times, so that tests are fast.
 //! Expressions, thresholds, labels and texts are the original ones.
 //!
-//! - The duration of each alert (`for`) and all ranges in square brackets are divided by
-//!   [`FACTOR`].
+//! - The durations of each alert (`for`, `keep_firing_for`) and all ranges in square brackets are
+//!   divided by [`FACTOR`].
 //! - The minimum is [`LEAST_FOR`] or [`LEAST_RANGE`] seconds, because a rate needs several scrapes.
 //! - Prometheus scrapes and evaluates every second, and the Alertmanager waits a second.
 //!
@@ -67,8 +67,10 @@ pub fn rules(path: &str) -> Result<Value> {
     for rule in all.flatten() {
         let text = rule["expr"].as_str().context("every rule has expr")?;
         rule["expr"] = expression(text)?.into();
-        if let Some(waits) = rule.get("for").and_then(Value::as_str) {
-            rule["for"] = shorter(waits, LEAST_FOR)?.into();
+        for key in ["for", "keep_firing_for"] {
+            if let Some(waits) = rule.get(key).and_then(Value::as_str) {
+                rule[key] = shorter(waits, LEAST_FOR)?.into();
+            }
         }
     }
     Ok(file)

@@ -28,8 +28,11 @@ fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
     assert!(came, "timed out while waiting for {what}");
 }
 
-fn names(list: &[&str]) -> BTreeSet<String> {
-    list.iter().map(|name| name.to_string()).collect()
+/// Whether this alert fires once, and no other page is even pending.
+fn pages_only(prometheus: &Prometheus, name: &str) -> bool {
+    let pages = prometheus.query(r#"ALERTS{severity="page"}"#);
+    matches!(&pages.unwrap_or_default()[..], [page]
+        if page.labels["alertname"] == name && page.labels["alertstate"] == "firing")
 }
 
 /// Waits until Prometheus has scraped all nodes and evaluated all rules without errors.
@@ -46,7 +49,7 @@ fn wait_watching(prometheus: &Prometheus, nodes: usize) {
 }
 
 #[test]
-fn a_killed_node_fires_alerts_until_it_is_back_and_every_panel_has_data() {
+fn a_killed_node_pages_once_until_it_is_back_and_every_panel_has_data() {
     // Topics with one order move to another owner, which a panel shows.
     let flags = ["--queue-size", "64KiB", "--topic", "STOCK.=topic"];
     let mut stored = StoredMesh::start(3, &flags);
@@ -64,10 +67,9 @@ fn a_killed_node_fires_alerts_until_it_is_back_and_every_panel_has_data() {
     mesh.nodes[2].signal("STOP");
     fill_an_outbox(&mesh.nodes[0]);
     mesh.nodes[2].kill();
-    let wanted = names(&["ZmeshNodeDown", "ZmeshMemberDead", "ZmeshMembersMissing"]);
-    eventually("the alerts of a dead node", || {
+    eventually("the alert of a dead member, and no other page", || {
         let held = alertmanager.alerts().unwrap_or_default();
-        held.is_superset(&wanted)
+        held.contains("ZmeshMemberDead") && pages_only(&prometheus, "ZmeshMemberDead")
     });
     mesh.nodes[2].restart();
     mesh.settle();
@@ -96,10 +98,9 @@ fn a_drained_member_does_not_count_as_missing_but_killed_ones_fire_an_alert() {
     assert_eq!(mesh.nodes[2].wait_end(), Some(0));
     mesh.nodes.truncate(2);
     mesh.settle();
-    // This alert is as fast as those for missing members, so they would be active now, too.
+    // The alert of a dead member is faster than this one, so it would be active now, too.
     eventually("the alert of a silent node", || {
-        let firing = prometheus.firing_names().unwrap_or_default();
-        firing.contains("ZmeshNodeDown")
+        pages_only(&prometheus, "ZmeshNodeDown")
     });
     expect_its_section(&prometheus, "ZmeshNodeDown");
     let goodbyes = "max(increase(zmesh_gossip_leaves_total[1m]))";
@@ -110,8 +111,7 @@ fn a_drained_member_does_not_count_as_missing_but_killed_ones_fire_an_alert() {
     assert_eq!(missing.expect("an answer").len(), 0);
     mesh.nodes.iter_mut().for_each(Node::kill);
     eventually("the alert of no node at all", || {
-        let firing = prometheus.firing_names().unwrap_or_default();
-        firing.contains("ZmeshNoNodes")
+        pages_only(&prometheus, "ZmeshNoNodes")
     });
     // There is no Alertmanager, which must not cause errors.
     let errors = prometheus.errors();
@@ -195,7 +195,7 @@ fn complaint(series: &[Series], target: &Target) -> Option<String> {
 }
 
 #[test]
-fn an_alert_fires_while_a_network_partition_divides_the_mesh() {
+fn a_network_partition_pages_once() {
     let mut network = Network::new(3);
     let mesh = Mesh::start_each(3, |host, options| {
         options.on(network.host(host), [5555, 5556, 5557])
@@ -212,7 +212,9 @@ fn an_alert_fires_while_a_network_partition_divides_the_mesh() {
         prometheus.number("zmesh:views") == Some(1.0) && disagree() == Some(false)
     });
     network.isolate(&[0]);
-    eventually("the alert of two views", || disagree() == Some(true));
+    eventually("the alert of two views", || {
+        pages_only(&prometheus, "ZmeshViewsDisagree")
+    });
     assert_eq!(prometheus.number("zmesh:views"), Some(2.0));
     assert_eq!(
         prometheus.number("count(up == 1)"),
@@ -231,6 +233,8 @@ fn promtool(arguments: &[&str]) {
     let mut command = Command::new("promtool");
     command
         .args(arguments)
+        // With the default, its tests spend much of their time on collecting garbage.
+        .env("GOGC", "1000")
         .current_dir(root().join("dashboards"));
     let output = command
         .output()
@@ -251,8 +255,8 @@ fn promtool_accepts_rules_and_configurations() {
 }
 
 #[test]
-fn every_rule_passes_its_own_tests() {
-    promtool(&["test", "rules", "rules/tests.yml"]);
+fn the_rules_pass_their_scenarios() {
+    promtool(&["test", "rules", "rules/tests.yml", "rules/long-tests.yml"]);
 }
 
 #[test]
@@ -294,11 +298,9 @@ fn alerts_are_grammatical_for_a_single_member() {
 }
 
 #[test]
-fn every_alert_has_texts_a_section_in_the_runbook_and_a_test() {
+fn every_alert_has_texts_and_a_section_in_the_runbook() {
     let runbook = std::fs::read_to_string(root().join("docs/runbook.md")).expect("a runbook");
     let alerts = yaml("dashboards/rules/alerts.yml").expect("alerts");
-    let tests = yaml("dashboards/rules/tests.yml").expect("their tests");
-    let fired = fired_in(&tests);
     let mut complaints = Vec::new();
     for alert in rules_of(&alerts) {
         let name = alert["alert"].as_str().expect("an alert has a name");
@@ -321,11 +323,50 @@ fn every_alert_has_texts_a_section_in_the_runbook_and_a_test() {
         if !runbook.lines().any(|line| line == format!("## {name}")) {
             complaints.push(format!("{name} has no section in docs/runbook.md"));
         }
-        if !fired.contains(name) {
-            complaints.push(format!("{name} fires in no test of tests.yml"));
-        }
     }
+    let names = names_in(&alerts);
+    let sections = runbook.lines().filter_map(|line| line.strip_prefix("## "));
+    let stray = sections.filter(|it| !names.contains(it));
+    complaints.extend(stray.map(|it| format!("the runbook's section {it} has no alert")));
     expect_none(complaints);
+}
+
+#[test]
+fn every_hand_written_alert_fires_in_a_scenario() {
+    let text = std::fs::read_to_string(root().join("dashboards/rules/alerts.yml")).expect("alerts");
+    let (by_hand, _) = text.split_once("\n  # Generated").expect("the marker");
+    let alerts: Value = serde_yaml_ng::from_str(by_hand).expect("alerts");
+    let files = ["tests", "long-tests"].map(|it| yaml(&format!("dashboards/rules/{it}.yml")));
+    let fired = files
+        .into_iter()
+        .flat_map(|it| fired_in(&it.expect("tests")));
+    let fired = BTreeSet::from_iter(fired);
+    let untested = names_in(&alerts)
+        .into_iter()
+        .filter(|it| !fired.contains(*it));
+    expect_none(untested.map(|it| format!("{it} never fires")).collect());
+}
+
+/// Routes and silences of users name these alerts.
+const RELEASED: &str = "\
+    AllRestarted ConfigDrift DiskFails DiskFillingUp DrainStuck Drops EdgeAway EndpointDown \
+    FileSetAside GossipStarved GroupDrops JoinsRefused LatencyHigh LinkBacklog LinkDown \
+    LinkRelayed MemberDead MembersMissing MessagesUnexplained NoDescriptors NoNodes NodeDown \
+    NodeLost NodeRestarts NotReady OwnershipFlapping QueueFillingUp QueueOutage QueueWithoutCopy \
+    RequestsFail SlowConsumer Standby SuspicionStorm TasksDead TasksUnattended ValuesEvicted \
+    ValuesFillingUp ViewsDisagree WrongServerKey";
+
+#[test]
+fn released_alerts_keep_their_names() {
+    let alerts = yaml("dashboards/rules/alerts.yml").expect("alerts");
+    let names = names_in(&alerts);
+    let released = RELEASED.split(' ').map(|it| format!("Zmesh{it}"));
+    expect_none(released.filter(|it| !names.contains(&**it)).collect());
+}
+
+fn names_in(file: &Value) -> BTreeSet<&str> {
+    let rules = rules_of(file).into_iter();
+    rules.filter_map(|it| it["alert"].as_str()).collect()
 }
 
 fn rules_of(file: &Value) -> Vec<&Value> {
