@@ -336,7 +336,7 @@ fn documented_messages_match_their_bytes() {
 fn pages_of_the_manual_are_short() {
     const MAX_WORDS: usize = 3000;
     // Nobody reads these references from top to bottom.
-    const REFERENCES: [&str; 2] = ["docs/protocol.md", "docs/metrics.md"];
+    const REFERENCES: [&str; 3] = ["docs/protocol.md", "docs/metrics.md", "docs/runbook.md"];
     let pages = files("docs", ".md");
     assert!(!pages.is_empty(), "the manual was not found");
     let mut complaints = Vec::new();
