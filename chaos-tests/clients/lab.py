@@ -199,7 +199,7 @@ class Node:
             headers["Authorization"] = f"Bearer {self.password}"
         data = None if body is None else body.encode()
         request = urllib.request.Request(f"http://{self.address}{path}", data, headers)
-        with _HTTP.open(request, timeout=TIMEOUT) as response:
+        with HTTP.open(request, timeout=TIMEOUT) as response:
             return str(response.read().decode())
 
     def list(self, what: str) -> list[dict[str, Any]]:
@@ -232,4 +232,4 @@ def _toml(value: object) -> str:
     return json.dumps(value)
 
 
-_HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))

@@ -12,6 +12,7 @@ import lab
 from .history import History, during, program_of
 from .judge import PROMISES, Finding, judge, seconds
 from .programs import SHOPS, Load
+from .prometheus import Alert, Prometheus
 from .site import Site
 from .steps import STEPS, deployment
 
@@ -63,22 +64,31 @@ def print_findings(title: str, history: History, findings: list[Finding]) -> Non
             print(f"      {moment:%T.%f} {it.operation.id}: {it.text}")
 
 
+def print_alerts(history: History, alerts: list[Alert]) -> None:
+    print(f"\nAlerts that were pending or firing: {len(alerts)}")
+    for it in alerts:
+        print(f"  {history.step_at(it.since)}: {it}")
+
+
 def main() -> int:
     parser = lab.parser(__doc__)
     parser.add_argument("--rounds", type=int, default=1)
     parser.add_argument(
         "--short",
         action="store_true",
-        help="for a busy machine: shorter jobs, less traffic, and no time limit",
+        help="for a busy machine: shorter jobs, less traffic, no time limit and no Prometheus",
     )
     names = [it.__name__ for it in STEPS]
     parser.add_argument("--steps", nargs="+", choices=names, help="only these steps")
     options = parser.parse_args()
     lab.isolate()
-    site = Site(lab.Lab(options), SHORT if options.short else FULL)
-    is_complete = False
+    place = lab.Lab(options)
+    prometheus = None if options.short else Prometheus(place)
+    site = Site(place, SHORT if options.short else FULL, prometheus)
+    is_complete, alerts = False, []
     try:
         operate(site, options)
+        alerts = prometheus.alerts() if prometheus else []
         is_complete = True
     except (AssertionError, OSError):
         print(f"Stopped in {site.history.step_at(time.time())}:\n{traceback.format_exc(-3)}")
@@ -87,7 +97,9 @@ def main() -> int:
     print_totals(site.history, faults, allowed)
     print_findings("Losses that the manual allows:", site.history, allowed)
     print_findings("Faults:", site.history, faults)
-    has_passed = is_complete and not faults
+    if prometheus and is_complete:
+        print_alerts(site.history, alerts)
+    has_passed = is_complete and not faults and not any(it.pages() for it in alerts)
     site.lab.close(keeps_logs=not has_passed)
     print("passed" if has_passed else "FAILED")
     return int(not has_passed)

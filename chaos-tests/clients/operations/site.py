@@ -1,4 +1,4 @@
-"""The installation that the operator looks after: its nodes, its key and its programs."""
+"""The installation that the operator looks after: its nodes, key, programs and Prometheus."""
 
 import itertools
 import signal
@@ -21,13 +21,14 @@ from .programs import (
     Load,
     Program,
 )
+from .prometheus import Prometheus
 
 QUEUE_ROOM = 10
 
 
 class Site:
-    def __init__(self, lab: Lab, load: Load) -> None:
-        self.lab, self.history = lab, History()
+    def __init__(self, lab: Lab, load: Load, prometheus: Prometheus | None) -> None:
+        self.lab, self.history, self.prometheus = lab, History(), prometheus
         self.nodes: list[Node] = []
         self.instances: dict[Program, Instance] = {}
         self.key = self.password = ""
@@ -46,6 +47,9 @@ class Site:
             node.settings["seed"] = [it.gossip for it in self.nodes]
             node.start()
         wait_for_mesh(self.nodes)
+        if self.prometheus:
+            self.prometheus.start(self.nodes)
+            self.prometheus.wait_for(self.nodes)
         self.command("pub", "stock.catalogue", "everything", "--ack")
         self._start([*SHOPS, *PLAIN_RECEIVERS])
         self._start(PLAIN_SENDERS)
@@ -68,6 +72,8 @@ class Site:
             ),
         )
         self._stop(self.running())
+        if self.prometheus:
+            self.prometheus.wait_for(self.nodes)
 
     def running(self) -> list[Instance]:
         return list(self.instances.values())
@@ -77,10 +83,18 @@ class Site:
         return key
 
     def use_key(self, key: str) -> None:
-        """Commands, HTTP and programs that start from now on use this key."""
+        """Commands, HTTP, Prometheus, and programs that start from now on use this key."""
         self.key, self.password = key, self.lab.run("key", "--http-password", f"{key}.key_secret")
         for node in self.nodes:
             node.password = self.password
+        if self.prometheus:
+            self.prometheus.use_key(key)
+
+    def use_nodes(self, nodes: list[Node]) -> None:
+        """Commands, Prometheus, and programs that start from now on use these nodes."""
+        self.nodes = nodes
+        if self.prometheus:
+            self.prometheus.watch(nodes)
 
     def new_node(self, settings: dict[str, Any]) -> Node:
         name = f"host{next(self._hosts)}"

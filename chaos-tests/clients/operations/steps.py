@@ -109,7 +109,7 @@ def new_host(site: Site) -> str:
     """docs/operations.md, "Move a node to another host", steps 1 and 2."""
     node = site.new_node(site.nodes[0].settings)
     node.start()
-    site.nodes.append(node)
+    site.use_nodes([*site.nodes, node])
     wait_for_mesh(site.nodes)
     site.deploy(retiring=site.nodes[0])
     site.wait_for_subscribers(node)
@@ -121,7 +121,7 @@ def retired_host(site: Site) -> str:
     node = site.nodes[0]
     jobs = until(f"a long job at {node.name}", lambda: _jobs_at(site, node))
     site.stop_node(node)
-    site.nodes.remove(node)
+    site.use_nodes(site.nodes[1:])
     site.reload({"seed": [it.gossip for it in site.nodes]})
     wait_for_mesh(site.nodes)
     return f"{node.name} has left during {jobs} long jobs"
