@@ -1,6 +1,7 @@
 //! Tests of whole meshes: real processes with clients in several languages, a simulation, and a
 //! fuzzer. Also generates parts of the documentation.
 
+pub mod alerts;
 pub mod boards;
 pub mod console;
 pub mod fuzz;

@@ -51,6 +51,8 @@ enum Verb {
     Growth(chaos_tests::growth::GrowthArgs),
     /// Print docs/metrics.md: all metrics, and the boards that show them
     Metrics,
+    /// Rewrite the generated rules in dashboards/rules and in the chart, from the findings
+    Alerts,
 }
 
 #[derive(Debug, Args)]
@@ -105,6 +107,7 @@ fn main() -> ExitCode {
         }
         Verb::Performance(args) => ended(performance::run(&args)),
         Verb::Growth(args) => ended(chaos_tests::growth::run(&args)),
+        Verb::Alerts => ended(chaos_tests::alerts::write()),
         Verb::Metrics => ended(read_all().map(|boards| print!("{}", metrics_page::page(&boards)))),
     }
 }

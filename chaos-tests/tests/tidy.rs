@@ -49,8 +49,8 @@ const LAYERS: [(&str, &str); 2] = [
     ),
     (
         "node/src/",
-        "clock keys offload zmtp settings config report check metrics events listen auth gossip \
-         disk driver link clients endpoints drain control node compat lib",
+        "clock keys offload zmtp settings config report findings metrics events listen auth \
+         gossip disk driver link clients endpoints drain control node compat lib",
     ),
 ];
 
@@ -400,4 +400,29 @@ fn every_link_works() {
         }
     }
     expect_none(complaints);
+}
+
+#[test]
+fn the_rules_are_generated_from_the_findings_and_each_has_its_alert_and_section() {
+    for (path, text) in chaos_tests::alerts::files(&root()).unwrap() {
+        let is_current = fs::read_to_string(root().join(&path)).unwrap() == text;
+        assert!(
+            is_current,
+            "{path}: run `cargo run -p chaos-tests -- alerts`"
+        );
+    }
+    let [rules, runbook] = ["dashboards/rules/alerts.yml", "docs/runbook.md"]
+        .map(|it| fs::read_to_string(root().join(it)).unwrap());
+    for kind in zmesh_node::findings::catalogue::KINDS {
+        let (name, alert) = (kind.name, kind.alert.name);
+        assert!(rules.contains(&format!("- alert: {alert}\n")), "{alert}");
+        let section = runbook
+            .split("\n## ")
+            .find(|it| it.lines().next() == Some(alert));
+        let is_named = section.is_some_and(|it| it.contains(&format!("`{name}`")));
+        assert!(
+            is_named,
+            "docs/runbook.md: the section {alert} must name `{name}`"
+        );
+    }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::Deserialize;
-use zmesh_node::check::words::missing_data;
+use zmesh_node::findings::words::missing_data;
 
 use crate::exit::Outcome;
 use crate::output::printable;

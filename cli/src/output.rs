@@ -4,7 +4,7 @@ use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
 use std::sync::mpsc::{Receiver, channel};
 
 use anyhow::{Context, Result};
-pub(crate) use zmesh_node::check::words::{bytes, counted, printable, thousands};
+pub(crate) use zmesh_node::findings::words::{bytes, counted, printable, thousands};
 
 use crate::stderr::TIMEOUT;
 

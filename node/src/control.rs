@@ -11,6 +11,7 @@ mod drain;
 mod edges;
 mod elsewhere;
 mod explain;
+mod findings;
 mod foreign;
 mod half_close;
 mod http;
@@ -71,6 +72,8 @@ pub(crate) struct Shared {
     pub(crate) events: Events,
     /// A hash of the settings that should be equal on all nodes.
     pub(crate) config_hash: AtomicU64,
+    /// Why the last reload was refused, if it was.
+    pub(crate) refused_reload: Mutex<Option<String>>,
     pub(crate) mesh: MeshCache,
     pub(crate) web: Web,
     /// Locked while an answer to `/metrics` is built.

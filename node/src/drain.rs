@@ -238,7 +238,7 @@ impl Drain {
         log_waiting(&report, false);
     }
 
-    async fn report(&self, phase: &str) -> Option<report::Drain> {
+    pub(crate) async fn report(&self, phase: &str) -> Option<report::Drain> {
         let read = |hub: &Hub| (Remaining::of(hub), hub.drain_waits_for());
         let (remaining, waits_for) = self.data.ask(read).await?;
         let progress = self.progress.borrow().clone();

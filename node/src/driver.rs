@@ -19,6 +19,7 @@ mod life;
 mod outputs;
 mod permits;
 pub(crate) mod settings;
+mod signals;
 mod tunnels;
 mod turn;
 pub(crate) mod web;
@@ -96,6 +97,8 @@ pub(crate) struct Handle {
     pub(crate) received_at: Cell<Time>,
     /// The round-trip time of a link's last ping.
     pub(crate) rtt: Cell<Option<Time>>,
+    /// How many of its recent pings were late.
+    pub(crate) late_pings: Cell<u32>,
     /// The address of the peer, if this node has dialed it directly.
     pub(crate) address: Cell<Option<SocketAddr>>,
     /// Set if the connection must be closed.

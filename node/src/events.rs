@@ -7,6 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use tokio::sync::mpsc;
 
+use crate::findings::Refusals;
 use crate::metrics::{EVENTS, Metrics};
 use crate::report::current::{Event, EventKind};
 
@@ -23,6 +24,7 @@ pub(crate) struct Events {
     node: Arc<str>,
     metrics: Metrics,
     latest: Arc<Mutex<Latest>>,
+    refusals: Refusals,
     to_clients: mpsc::Sender<Event>,
 }
 
@@ -40,6 +42,7 @@ impl Events {
             node: node.into(),
             metrics,
             latest: Arc::default(),
+            refusals: Refusals::default(),
             to_clients,
         };
         (events, for_clients)
@@ -83,6 +86,11 @@ impl Events {
     /// The metrics, for counters that belong to an event.
     pub(crate) fn metrics(&self) -> &Metrics {
         &self.metrics
+    }
+
+    /// The clients that were refused lately.
+    pub(crate) fn refusals(&self) -> &Refusals {
+        &self.refusals
     }
 
     /// The latest events, oldest first.

@@ -53,13 +53,13 @@ pub mod report;
 #[doc(hidden)]
 pub mod auth;
 #[doc(hidden)]
-pub mod check;
-#[doc(hidden)]
 pub mod clients;
 #[doc(hidden)]
 pub mod disk;
 #[doc(hidden)]
 pub mod drain;
+#[doc(hidden)]
+pub mod findings;
 #[doc(hidden)]
 pub mod gossip;
 #[doc(hidden)]

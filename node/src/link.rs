@@ -7,6 +7,7 @@ mod compressor;
 mod dial;
 mod error;
 mod pieces;
+mod pings;
 pub(crate) mod relay;
 mod session;
 mod socket;

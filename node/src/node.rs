@@ -313,6 +313,7 @@ fn spawn_control(
         phase: phases,
         metrics: events.metrics().clone(),
         events,
+        refused_reload: Mutex::default(),
         mesh: MeshCache::default(),
         web,
         link_totals: Mutex::default(),

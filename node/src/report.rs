@@ -10,6 +10,7 @@ mod disk;
 mod edges;
 mod endpoints;
 mod events;
+mod findings;
 mod jobs;
 mod mesh;
 mod queues;

@@ -179,6 +179,7 @@ impl NodeConfig {
         let text = text.replace(", sets_in_flight: false", "");
         let text = text.replace(", max_deadline: None", "");
         let text = text.replace(&format!(", jobs: {:?}", JobRule::default()), "");
+        let text = text.replace(", warn_after: None", "");
         let hash = blake3::hash(text.replace(", is_protected: false", "").as_bytes());
         let mut first = [0; 8];
         first.copy_from_slice(&hash.as_bytes()[..8]);

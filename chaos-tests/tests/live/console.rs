@@ -14,7 +14,7 @@ use chaos_tests::live::wait::{self, TIMEOUT};
 use chaos_tests::live::{Mesh, Node, http};
 use made_up::made_up;
 use serde_json::{Value, json};
-use zmesh_node::check::{Snapshot, notices};
+use zmesh_node::findings;
 use zmesh_node::report::current as report;
 
 const ESCAPE: &str = "\u{e00c}";
@@ -48,8 +48,7 @@ fn number(browser: &Browser, selector: &str) -> f64 {
 
 /// Shows this data, with the findings that a node would add.
 pub(crate) fn render(browser: &Browser, data: &report::Mesh) {
-    let (mesh, drains) = (data.clone(), Vec::new());
-    let findings = notices::with_findings(data, &Snapshot { mesh, drains });
+    let findings = findings::of_mesh(data);
     browser.run(
         "render(arguments[0])",
         &[json!({"mesh": data, "findings": findings})],

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::ValueEnum;
-use zmesh_node::check::{Finding, Level, Snapshot, findings};
-use zmesh_node::report::current::{Drain, Mesh};
+use zmesh_node::findings::catalogue::NODE_SILENT;
+use zmesh_node::findings::{self, Finding, Level};
+use zmesh_node::report::current::Mesh;
 
 use crate::address::Address;
 use crate::args::{Target, duration};
 use crate::exit::Outcome;
 use crate::http::Answer;
-use crate::output::printable;
 use crate::{http, output};
 
 const HELP: &str = "\
@@ -25,23 +25,13 @@ Examples:
                                                             for node_exporter's textfile collector
 
 It checks twice, --interval apart. It reports what it finds both times, and drops in between.
+`zmesh check --list` shows all findings and their levels.
 
-CRITICAL  the node does not respond, is not ready, or is alone although it has seeds; fewer members
-          than --members, or without this flag, a dead member; views differ; a member does not
-          respond to the node; a link is down; messages were lost between nodes during the check; a
-          drain has exceeded --drain-timeout; a disk fails, or a sync has taken 5 s; a member is on
-          standby because of its link port or its disk; data may be missing; a TLS certificate has
-          expired
-WARNING   more members than --members; a suspect member; a joining member; a subscriber whose queue
-          is full, or dropped messages within the last minute; messages dropped during the check
-          because of a client's fault or a queue's policy; tasks in a work queue without workers;
-          a work queue that is paused, or whose tasks all fail;
-          new dead letters during the check; a work queue without a complete replica for a minute;
-          a drain that has used half of --drain-timeout; [[topic]] rules, [[work-queue]] rules or
-          kept-size that differ between members; an endpoint that is down; a node without a data-dir
-          beside nodes with one; a disk that is almost full; a file that a node has set aside; a
-          relayed link; a member that is on standby because it flaps; an absent disk; a TLS
-          certificate that expires within a week
+CRITICAL  programs fail, or data is at risk: for example, the node does not respond, a member is
+          dead, a link is down, a disk fails, or all requests of a service fail
+WARNING   the mesh works, but needs attention: for example, clients are refused, a subscriber is
+          slow, or tasks wait in a queue without workers
+OK        there are no findings, or only minor ones, such as dead letters or a full queue
 UNKNOWN   the address is not that of a zmesh node of this version, the arguments are invalid, or a
           key file cannot be read
 
@@ -66,6 +56,9 @@ pub(crate) struct CheckArgs {
     /// Short for --format json
     #[arg(long, conflicts_with = "format")]
     json: bool,
+    /// List all findings that exist, with their levels and alerts, and ask no node
+    #[arg(long, conflicts_with_all = ["members", "interval", "format"])]
+    list: bool,
 }
 
 fn interval(text: &str) -> Result<Duration, String> {
@@ -87,11 +80,13 @@ enum Format {
     Json,
 }
 
+/// Two snapshots, or why there are none.
+type Seen = Result<(Mesh, Mesh), Box<Finding>>;
+
 /// The result of the checks.
 struct Checked {
     target: String,
     level: Level,
-    /// The problems found.
     findings: Vec<Finding>,
     /// The second snapshot, if the node responded.
     mesh: Option<Mesh>,
@@ -100,6 +95,10 @@ struct Checked {
 }
 
 pub(crate) fn run(args: &CheckArgs) -> Result<Outcome> {
+    if args.list {
+        output::print(&format::catalogue(args.json)?)?;
+        return Ok(Outcome::Done);
+    }
     let node = args.target.node();
     let seen = snapshot(node).and_then(|first| {
         thread::sleep(args.interval);
@@ -110,11 +109,10 @@ pub(crate) fn run(args: &CheckArgs) -> Result<Outcome> {
 
 /// Reports an error that prevents the check.
 pub(crate) fn unknown(args: &CheckArgs, error: &anyhow::Error) -> Result<Outcome> {
-    let text = format!("{error:#}");
-    report(args, Err(Finding::new("node", Level::Unknown, "", text)))
+    report(args, Err(unanswered(Level::Unknown, format!("{error:#}"))))
 }
 
-fn report(args: &CheckArgs, seen: Result<(Snapshot, Snapshot), Finding>) -> Result<Outcome> {
+fn report(args: &CheckArgs, seen: Seen) -> Result<Outcome> {
     let checked = check(args, seen);
     let format = if args.json { Format::Json } else { args.format };
     output::print(&match format {
@@ -125,13 +123,13 @@ fn report(args: &CheckArgs, seen: Result<(Snapshot, Snapshot), Finding>) -> Resu
     Ok(Outcome::Level(checked.level.code()))
 }
 
-fn check(args: &CheckArgs, seen: Result<(Snapshot, Snapshot), Finding>) -> Checked {
+fn check(args: &CheckArgs, seen: Seen) -> Checked {
     let (findings, mesh, dropped) = match seen {
-        Err(finding) => (vec![finding], None, 0),
+        Err(finding) => (vec![*finding], None, 0),
         Ok((first, second)) => {
-            let found = findings::both(&first, &second, args.members);
-            let dropped = findings::dropped_between(&first.mesh, &second.mesh);
-            (found, Some(second.mesh), dropped.values().sum())
+            let found = findings::lasting(&first, &second, args.members);
+            let dropped = findings::dropped_between(&first, &second);
+            (found, Some(second), dropped.values().sum())
         }
     };
     let worst = |level| findings.iter().any(|finding| finding.level == level);
@@ -140,7 +138,7 @@ fn check(args: &CheckArgs, seen: Result<(Snapshot, Snapshot), Finding>) -> Check
     let level = levels.into_iter().find(|level| worst(*level));
     Checked {
         target: args.target.node().to_string(),
-        level: level.unwrap_or(Level::Ok),
+        level: level.unwrap_or(Level::Minor),
         findings,
         mesh,
         dropped,
@@ -148,12 +146,14 @@ fn check(args: &CheckArgs, seen: Result<(Snapshot, Snapshot), Finding>) -> Check
 }
 
 /// Takes a snapshot of the mesh. The error is the finding that explains the failure.
-fn snapshot(node: &Address) -> Result<Snapshot, Finding> {
+fn snapshot(node: &Address) -> Result<Mesh, Box<Finding>> {
     let body = match http::get(node, "mesh", &[]) {
         Ok(Answer::Yes(body)) => body,
         Ok(Answer::No(reason)) => {
-            let text = format!("{node} has no answer: {}", printable(&reason));
-            return Err(Finding::new("node", Level::Critical, "", text));
+            return Err(unanswered(
+                Level::Critical,
+                format!("{node} has no answer: {reason}"),
+            ));
         }
         Err(error) => {
             // If a program listens there, it is not a zmesh node of this version. Otherwise the
@@ -162,22 +162,19 @@ fn snapshot(node: &Address) -> Result<Snapshot, Finding> {
                 true => Level::Unknown,
                 false => Level::Critical,
             };
-            return Err(Finding::new("node", level, "", format!("{error:#}")));
+            return Err(unanswered(level, format!("{error:#}")));
         }
     };
-    let unknown = |error| Finding::new("node", Level::Unknown, "", format!("{error:#}"));
-    let mesh: Mesh = http::read(node, &body).map_err(unknown)?;
-    let leaving = mesh.nodes.iter().filter_map(|it| it.overview.as_ref());
-    let leaving = leaving.filter(|it| it.node.state == "leaving");
-    let drains = leaving.filter_map(|it| drain(&it.node.client)).collect();
-    Ok(Snapshot { mesh, drains })
+    http::read(node, &body).map_err(|error| unanswered(Level::Unknown, format!("{error:#}")))
 }
 
-/// The progress of a node's drain, from the node itself.
-fn drain(client: &str) -> Option<Drain> {
-    let address: Address = client.parse().ok()?;
-    match http::get(&address, "drain", &[]) {
-        Ok(Answer::Yes(body)) => serde_json::from_str(&body).ok(),
-        _ => None,
-    }
+/// The node that was asked gives no snapshot. The text of such an error has its remedy.
+fn unanswered(level: Level, text: String) -> Box<Finding> {
+    Box::new(Finding {
+        level,
+        status: level.status().into(),
+        check: "node".into(),
+        remedy: String::new(),
+        ..NODE_SILENT.found("", text)
+    })
 }

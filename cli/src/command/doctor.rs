@@ -1,14 +1,15 @@
-//! `zmesh doctor`: tests whether all members can reach each other, and suggests fixes.
+//! `zmesh doctor`: the findings of the mesh, and tests of whether its members reach each other.
 
 mod endpoints;
-mod findings;
+mod members;
 mod survey;
 mod ways;
 
 use anyhow::Result;
 use serde::Serialize;
 use serde_json::json;
-use zmesh_node::check::edges;
+use zmesh_node::findings::words::uplink_state;
+use zmesh_node::findings::{self, Level};
 
 use super::ask::AskArgs;
 use crate::access;
@@ -24,11 +25,13 @@ Examples:
   zmesh doctor 10.0.0.9:5555                  and this one, which should be in the same mesh
   zmesh doctor --json | jq -r .problems[].text
 
-Every member tests the client, gossip and link addresses of every other member. The command also
-tests them from here, compares views, versions, settings and clocks, and examines the endpoints. The
-members do not know a node that cannot join: add its client address to include it. With --key or
---server-key, the command first tests the keys, and reports which one is wrong.
-Exit code 0: no problems, but perhaps notes. 1: there are problems. 2: the node does not respond.";
+It shows the findings of `zmesh check`, and adds probes. Every member tests the client, gossip and
+link addresses of every other member. The command also tests them from here, and compares versions,
+settings, clocks and endpoints. The members do not know a node that cannot join: add its client
+address to include it. With --key or --server-key, the command first tests the keys, and reports
+which one is wrong.
+Exit code 0: no problems, but perhaps notes, such as minor findings. 1: there are problems. 2: the
+node does not respond.";
 
 /// `zmesh doctor`
 #[derive(Debug, clap::Args)]
@@ -43,6 +46,9 @@ pub(crate) struct DoctorArgs {
 /// A problem or a note.
 #[derive(Debug, Serialize)]
 struct Finding {
+    /// Its name in the catalogue. The results of probes have none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
     /// The description.
     text: String,
     /// The suggested fix.
@@ -52,6 +58,7 @@ struct Finding {
 impl Finding {
     fn new(text: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self {
+            name: None,
             text: text.into(),
             remedy: remedy.into(),
         }
@@ -81,9 +88,10 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<Outcome> {
     let survey = Survey::take(args.ask.target.node(), &args.others)?;
     let mut diagnosis = Diagnosis::default();
     ways::judge(&survey, &mut diagnosis);
-    findings::judge(&survey, &mut diagnosis);
+    add_findings(&survey, &mut diagnosis);
+    members::judge(&survey, &mut diagnosis);
     endpoints::judge(&survey.mesh, &mut diagnosis);
-    judge_edges(&survey, &mut diagnosis);
+    note_uplink(&survey, &mut diagnosis);
     let well = diagnosis.problems.is_empty();
     let text = if args.ask.json {
         serde_json::to_string(&json!({
@@ -104,11 +112,24 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<Outcome> {
     })
 }
 
-fn judge_edges(survey: &Survey, diagnosis: &mut Diagnosis) {
-    let problems = edges::problems(&survey.mesh).into_iter();
-    diagnosis
-        .problems
-        .extend(problems.map(|(_, text, remedy)| Finding::new(text, remedy)));
+fn add_findings(survey: &Survey, diagnosis: &mut Diagnosis) {
+    for finding in findings::shown(&survey.mesh) {
+        let list = match finding.level {
+            Level::Minor => &mut diagnosis.notes,
+            _ => &mut diagnosis.problems,
+        };
+        list.push(Finding {
+            name: Some(finding.name),
+            ..Finding::new(finding.text, finding.remedy)
+        });
+    }
+    if let Some(why) = &survey.read_only {
+        let text = "the members have not tested each other's addresses";
+        diagnosis.notes.push(Finding::new(text, why));
+    }
+}
+
+fn note_uplink(survey: &Survey, diagnosis: &mut Diagnosis) {
     if let Some(uplink) = survey
         .mesh
         .edges
@@ -116,7 +137,7 @@ fn judge_edges(survey: &Survey, diagnosis: &mut Diagnosis) {
         .as_ref()
         .filter(|it| it.hub_node.is_some())
     {
-        let text = format!("the uplink is {}", edges::describe(uplink));
+        let text = format!("the uplink is {}", uplink_state(uplink));
         diagnosis.notes.push(Finding::new(
             text,
             "to examine the hub, run this command there",
@@ -142,6 +163,9 @@ fn summary(survey: &Survey, problems: usize) -> String {
     let members = survey.mesh.nodes.len();
     match (problems, members) {
         (0, 1) => format!("no problems: cluster {cluster} has one member, which is reachable"),
+        (0, _) if survey.read_only.is_some() => {
+            format!("no problems: the {members} members of cluster {cluster} have the same view")
+        }
         (0, _) => format!(
             "no problems: the {members} members of cluster {cluster} reach each other ({} \
              attempts) and have the same view",

@@ -40,10 +40,11 @@ Keys:
   n, p               links and clients of the next or previous node
   q, Esc or Ctrl-C   quit
 
+The worst findings are below the first line. PUB/s and DELIV/s are published and delivered messages.
 Rates are averages of the last second; those of topics, of about the last ten seconds. Topics are
 the 20 busiest of each node that routes them. P99 is the time from receiving a message until all
 subscribers' nodes have acked it. TASKS are tasks that wait for a worker, at the owner of their
-queue.";
+queue. BUFFER is what waits for subscribers.";
 
 /// `zmesh top`
 #[derive(Debug, clap::Args)]
@@ -78,6 +79,11 @@ pub(crate) fn run(args: &TopArgs) -> Result<Outcome> {
 /// All sections, one below the other.
 fn plain(history: &History) -> String {
     let mut parts = vec![output::printable(&sample::headline(history))];
+    let findings = Vec::from_iter(history.findings().iter().map(sample::line));
+    parts.push(match findings.is_empty() {
+        true => "Findings\nnone".into(),
+        false => format!("Findings\n{}", findings.join("\n")),
+    });
     for section in Section::ALL {
         let mut grid = Grid::of(section, history);
         let (column, reverse) = section.first_order();

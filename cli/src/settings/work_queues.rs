@@ -33,6 +33,7 @@ impl Named for WorkQueueRule {
         "retry-delay",
         "max-retry-delay",
         "outage",
+        "warn-after",
     ];
 
     fn of_file(given: &Given) -> Option<&Vec<Self>> {
@@ -71,6 +72,7 @@ impl Named for WorkQueueRule {
                 .duration(TIMES)
                 .map(|it| jobs.max_retry_delay = Some(it)),
             "outage" => given.duration(OUTAGES).map(|it| jobs.outage = Some(it)),
+            "warn-after" => given.duration(TIMES).map(|it| jobs.warn_after = Some(it)),
             _ => return None,
         })
     }
@@ -87,6 +89,7 @@ impl Named for WorkQueueRule {
             self.jobs.retry_delay.map(units::show_duration),
             self.jobs.max_retry_delay.map(units::show_duration),
             self.jobs.outage.map(units::show_duration),
+            self.jobs.warn_after.map(units::show_duration),
         ]
     }
 }

@@ -39,8 +39,8 @@ use bytes::Bytes;
 use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::frames;
 
-pub use self::asks::AskedStats;
 use self::asks::Asks;
+pub use self::asks::{AskedStats, Failing, Trouble};
 use self::client::Client;
 use self::context::Context;
 pub use self::context::Limits;

@@ -17,6 +17,7 @@ use super::socket_types::admit;
 use super::{http, session};
 use crate::driver::web::WebInfo;
 use crate::driver::{Crossing, EndpointState, Hub, Phase, frame_limits};
+use crate::findings::Refusal;
 use crate::keys::PublicKey;
 use crate::listen::Listener;
 use crate::metrics::DENIED;
@@ -143,6 +144,14 @@ pub(super) async fn await_ready(hub: &Hub) -> Result<(), CloseReason> {
     }
 }
 
+fn count_denial(hub: &Hub, peer: Peer, right: Right, name: &[u8]) {
+    hub.metrics.add(&DENIED, &[right.name()], 1);
+    let refusal = Refusal::denied(right, &zmesh_core::text::of(name), peer);
+    hub.events
+        .refusals()
+        .note(refusal, std::time::Instant::now());
+}
+
 fn note_refusal(hub: &Hub, endpoint: Option<&Rc<EndpointState>>, peer: Peer, why: String) {
     if let Some(endpoint) = endpoint {
         endpoint.note_error(format!("{peer} was refused: {why}"), hub.now());
@@ -151,6 +160,7 @@ fn note_refusal(hub: &Hub, endpoint: Option<&Rc<EndpointState>>, peer: Peer, why
 
 pub(super) fn closed(hub: &Hub, peer: Peer, reason: CloseReason) {
     hub.metrics.connection_closed(reason);
+    hub.events.refusals().note_closed(reason, peer);
     let (name, remedy) = (reason.name(), reason.remedy());
     let is_news = || hub.should_log_refusal(peer.ip(), reason) | hub.should_log(name);
     if reason.is_ordinary() || !is_news() {
@@ -205,7 +215,7 @@ async fn shake_hands(
         let pending = Pending::receive(&mut stream, &policy).await?;
         let rule = guard.rule_at(pending.key(), endpoint.map(|it| &it.config));
         if let Some((right, name)) = rule.and_then(|rule| denied(&rule, &pending)) {
-            hub.metrics.add(&DENIED, &[right.name()], 1);
+            count_denial(hub, peer, right, &name);
             let reason = right.denial(&name);
             pending.refuse(&mut stream, &reason).await?;
             return Err(HandshakeError::Denied(reason));
@@ -360,7 +370,7 @@ pub(super) fn work_of(kind: &ClientKind) -> Option<(Right, &Bytes)> {
 /// the reason.
 async fn refuse_worker(hub: &Hub, peer: Peer, right: Right, name: &Bytes) {
     let reason = CloseReason::Denied;
-    hub.metrics.add(&DENIED, &[right.name()], 1);
+    count_denial(hub, peer, right, name);
     if hub.should_log_refusal(peer.ip(), reason) {
         let (why, reason, remedy) = (right.denial(name), reason.name(), reason.remedy());
         tracing::warn!(%peer, reason, why, remedy, "a worker may not do this");

@@ -33,7 +33,7 @@ use super::summary::summary;
 use super::token::require_password;
 use super::trace::{hops, trace};
 use super::values::{delete_values, values, values_here};
-use super::{Shared, backup, console, missing, runbook, web};
+use super::{Shared, backup, console, findings, missing, runbook, web};
 use crate::driver::Phase;
 use crate::gossip::view::View;
 use crate::report::current as report;
@@ -54,6 +54,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/metrics", get(metrics))
         .route("/api/v1/mesh", get(mesh))
         .route("/api/v1/summary", get(summary))
+        .route("/api/v1/findings", get(findings::catalogue))
         .route("/api/v1/tail", get(web::tail))
         .route("/api/v1/stream", get(stream))
         .route("/api/v1/explain", get(explain))

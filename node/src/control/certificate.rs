@@ -6,14 +6,15 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::auth::Guard;
-use crate::check::certificates::{NOTICE, REMEDY};
 use crate::clock;
+use crate::findings::CERTIFICATE_NOTICE;
+use crate::findings::catalogue::CERTIFICATE_EXPIRED;
 
 const REPEAT_EVERY: Duration = Duration::from_secs(6 * 3600);
 
 /// Checks at the start, after each reload, and several times a day.
 pub(super) async fn watch_expiry(mut guards: watch::Receiver<Arc<Guard>>) {
-    let remedy = REMEDY;
+    let remedy = CERTIFICATE_EXPIRED.remedy;
     loop {
         let end = guards
             .borrow_and_update()
@@ -21,7 +22,7 @@ pub(super) async fn watch_expiry(mut guards: watch::Receiver<Arc<Guard>>) {
             .and_then(|it| it.expires_at());
         match end.map(|it| it.saturating_sub(clock::wall())) {
             Some(Duration::ZERO) => tracing::warn!(remedy, "the TLS certificate has expired"),
-            Some(left) if left < NOTICE => {
+            Some(left) if left < CERTIFICATE_NOTICE => {
                 let hours = left.as_secs() / 3600;
                 tracing::warn!(hours, remedy, "the TLS certificate expires soon");
             }

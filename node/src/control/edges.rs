@@ -13,7 +13,9 @@ use zmesh_core::text;
 
 use super::api::{Answer, Asked, Stopping};
 use crate::driver::Hub;
-use crate::metrics::{EDGE_BACKLOG, EDGE_SILENCE, EDGES, EDGES_OTHER_VERSION, Metrics};
+use crate::metrics::{
+    EDGE_BACKLOG, EDGE_INFO, EDGE_SILENCE, EDGES, EDGES_OTHER_VERSION, Metrics, UPLINK_UP,
+};
 use crate::report::Edges;
 
 /// How long a request waits for the values of the hub.
@@ -80,8 +82,17 @@ pub(super) fn copy_metrics(metrics: &Metrics, report: &Edges) {
         away,
         backlog,
         edges,
-        ..
+        uplink,
     } = report;
+    metrics.clear(&EDGE_INFO);
+    if let Some(uplink) = uplink {
+        metrics.set(&EDGE_INFO, &[&uplink.name], 1.0);
+        metrics.set(
+            &UPLINK_UP,
+            &[],
+            f64::from(u8::from(uplink.hub_node.is_some())),
+        );
+    }
     for (state, count) in [
         ("online", *online),
         ("offline", offline - away),

@@ -21,10 +21,11 @@ use super::Shared;
 use super::api::{Answer, Asked, Stopping, describe_node, list_members};
 use super::connections::slow_connections;
 use super::elsewhere::ask_all;
+use super::findings::Sources;
 use super::work::{MeshWork, WorkSnapshot, latency};
-use crate::check::{self, Finding, notices};
 use crate::driver::Hub;
 use crate::events::wall_clock_ms;
+use crate::findings::{self, Finding};
 use crate::report::current as report;
 use crate::{clock, metrics};
 
@@ -60,6 +61,7 @@ pub(super) struct Gathered {
     at: Instant,
     json: Bytes,
     pub(super) mesh: report::Mesh,
+    /// Those of `mesh`, and the losses of the last seconds.
     pub(super) findings: Vec<Finding>,
 }
 
@@ -96,6 +98,7 @@ struct Snapshot {
     absent_disks: Vec<String>,
     endpoints: Vec<report::Endpoint>,
     uplink: Option<report::Uplink>,
+    sources: Sources,
 }
 
 impl Snapshot {
@@ -107,6 +110,7 @@ impl Snapshot {
             connections: hub.clients.borrow().len(),
             is_full: hub.is_full(),
             slow_peers: slow_peers(hub, &peers),
+            sources: Sources::at(hub, &peers),
             peers,
             relayed: hub.relayed_links(),
             slow: slow_connections(hub),
@@ -149,7 +153,7 @@ pub(super) async fn events(State(shared): Asked) -> Json<report::Events> {
     })
 }
 
-async fn own_overview(shared: &Shared) -> Option<report::Overview> {
+pub(super) async fn own_overview(shared: &Shared) -> Option<report::Overview> {
     let snapshot = shared.data.ask(Snapshot::at).await?;
     let view = Arc::clone(&shared.view.borrow());
     let names = view.names();
@@ -194,6 +198,10 @@ async fn own_overview(shared: &Shared) -> Option<report::Overview> {
         ..report::Overview::default()
     };
     snapshot.work.put_into(&mut overview, &shared.name, &view);
+    let found = snapshot
+        .sources
+        .findings(shared, &view, &snapshot.peers, &overview);
+    overview.findings = Some(found.await);
     Some(overview)
 }
 
@@ -229,28 +237,16 @@ pub(super) async fn latest(shared: &Shared) -> Option<Arc<Gathered>> {
     }
     recent.retain(|it| it.at.elapsed() < LOOK_BACK);
     let mesh = gather(shared).await?;
-    let drains = drains(shared, &mesh).await;
-    let snapshot = check::Snapshot { mesh, drains };
-    let earlier = recent.front().map_or(&snapshot.mesh, |it| &it.mesh);
-    let findings = notices::with_findings(earlier, &snapshot);
+    let earlier = recent.front().map_or(&mesh, |it| &it.mesh);
+    let mut found = [findings::shown(&mesh), findings::between(earlier, &mesh)].concat();
+    findings::sort(&mut found);
     recent.push_back(Arc::new(Gathered {
         at: Instant::now(),
-        json: serde_json::to_vec(&snapshot.mesh).ok()?.into(),
-        mesh: snapshot.mesh,
-        findings,
+        json: serde_json::to_vec(&mesh).ok()?.into(),
+        mesh,
+        findings: found,
     }));
     recent.back().cloned()
-}
-
-/// The drains of other nodes. This node is a finding as soon as it leaves.
-async fn drains(shared: &Shared, mesh: &report::Mesh) -> Vec<report::Drain> {
-    let mut leaving = shared.living_others();
-    leaving.retain(|other| {
-        let mut nodes = check::findings::overviews(mesh).map(|it| &it.node);
-        nodes.any(|it| it.state == "leaving" && it.name == other.name)
-    });
-    let answers = ask_all(leaving, Method::GET, "/api/v1/drain".into()).await;
-    answers.into_iter().filter_map(|it| it.1.ok()).collect()
 }
 
 async fn gather(shared: &Shared) -> Option<report::Mesh> {
@@ -288,7 +284,7 @@ async fn gather(shared: &Shared) -> Option<report::Mesh> {
     let view = Arc::clone(&shared.view.borrow());
     let ask = |hub: &Hub| hub.read(|core| core.rules().differences(hub.now()));
     let differences = shared.data.ask(ask).await?;
-    Some(report::Mesh {
+    let mut mesh = report::Mesh {
         node: shared.name.clone(),
         cluster: shared.cluster.clone(),
         at_ms: wall_clock_ms(),
@@ -299,7 +295,13 @@ async fn gather(shared: &Shared) -> Option<report::Mesh> {
         events,
         differences,
         edges: shared.data.ask(|hub| hub.edges_report(MESH_EDGES)).await?,
-    })
+        findings: None,
+    };
+    mesh.findings = Some(findings::of_mesh(&mesh));
+    for overview in mesh.nodes.iter_mut().flat_map(|it| &mut it.overview) {
+        overview.findings = None;
+    }
+    Some(mesh)
 }
 
 /// A stream of answers about the whole mesh, as server-sent events (WHATWG HTML, section 9.2).

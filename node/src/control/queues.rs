@@ -112,6 +112,7 @@ pub(super) fn describe(
         })
         .collect();
     let uncopied = queue.unreplicated_since;
+    let oldest = queue.oldest_since.map(|at| now.saturating_sub(at));
     report::Queue {
         name: text::of(&queue.name),
         owner: owner.into(),
@@ -120,6 +121,9 @@ pub(super) fn describe(
         uncopied_for_seconds: uncopied.map(|at| now.saturating_sub(at).as_secs_f64()),
         disks: queue.disks,
         paused: queue.is_paused,
+        full: queue.is_full,
+        oldest_seconds: oldest.map(|it| it.as_secs_f64()),
+        behind: oldest > Some(queue.warn_after),
         outage_for_seconds: queue
             .outage_since
             .map(|at| now.saturating_sub(at).as_secs_f64()),

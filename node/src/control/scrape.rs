@@ -1,6 +1,8 @@
 //! `/metrics`: copies the counters of the core, of gossip and of the control thread into the
 //! metrics.
 
+mod members;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
@@ -13,11 +15,11 @@ use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::pubsub::{DropReason, PeerStats, Stats, TopicStats};
 use zmesh_core::stats::Times;
 use zmesh_core::{queues, services, text, values, wire};
-use zmesh_gossip::{Kind, Standby};
-use zmesh_partition::PARTITIONS;
 
+use self::members::{copy_gossip, copy_view};
 use super::Shared;
-use super::api::{Answer, Asked, Stopping, state_name};
+use super::api::{Answer, Asked, Stopping};
+use super::mesh::own_overview;
 use super::token::Unauthenticated;
 use crate::driver::{Hub, Phase};
 use crate::gossip::view::View;
@@ -44,6 +46,7 @@ struct Snapshot {
     asked: Vec<services::AskedStats>,
     tasks: Vec<queues::QueueStats>,
     usage: Vec<(bytes::Bytes, f64)>,
+    ages: Vec<(bytes::Bytes, Time)>,
     peers: Vec<PeerStats>,
     topics: Vec<TopicStats>,
     connections: BTreeMap<String, usize>,
@@ -74,6 +77,7 @@ impl Snapshot {
             asked: core.services().asked(NAMED, hub.now()),
             tasks: core.queues().busiest(NAMED),
             usage: core.queues().fullest(NAMED),
+            ages: core.queues().oldest(NAMED, hub.now()),
             peers: core.router().peer_stats().collect(),
             topics: core.router().topics(),
             connections,
@@ -96,10 +100,17 @@ pub(super) async fn metrics(
     State(shared): Asked,
     stranger: Option<Extension<Unauthenticated>>,
 ) -> Answer {
+    let overview = own_overview(&shared).await.ok_or(Stopping)?;
     let snapshot = shared.data.ask(Snapshot::at).await.ok_or(Stopping)?;
     let view = Arc::clone(&shared.view.borrow());
     let metrics = &shared.metrics;
     copy_node(&shared, metrics);
+    let found = overview.findings.as_deref().unwrap_or_default();
+    super::findings::copy_metric(metrics, found, stranger.is_none());
+    metrics.clear(&catalogue::CERTIFICATE_VALID);
+    if let Some(seconds) = overview.certificate_valid_seconds {
+        metrics.set(&catalogue::CERTIFICATE_VALID, &[], seconds as f64);
+    }
     copy_view(metrics, &view, &shared);
     copy_gossip(metrics, &view.membership.stats);
     copy_messages(metrics, &snapshot.stats);
@@ -158,75 +169,6 @@ fn copy_node(shared: &Shared, metrics: &Metrics) {
         &[],
         upper_bits(shared.config_hash.load(Ordering::Relaxed)),
     );
-}
-
-fn copy_view(metrics: &Metrics, view: &View, shared: &Shared) {
-    metrics.set(
-        &catalogue::VIEW_HASH,
-        &[],
-        upper_bits(view.membership.view_hash),
-    );
-    let members = view.membership.view.len() as f64;
-    metrics.set(&catalogue::VIEW_MEMBERS, &[], members);
-    let owned = f64::from(view.ring.table().partitions_of(shared.id.0));
-    metrics.set(&catalogue::PARTITIONS_OWNED, &[], owned);
-    let share = owned / f64::from(PARTITIONS);
-    metrics.set(&catalogue::RING_SHARE, &[], share);
-    let reason = view.member(shared.id.0).and_then(|it| it.role().reason);
-    for it in Standby::ALL {
-        metrics.set(&catalogue::STANDBY, &[it.name()], flag(reason == Some(*it)));
-    }
-    for state in ["alive", "suspect", "dead", "left"] {
-        let members = view.membership.members.iter();
-        let those = members.filter(|it| state_name(it.member.state) == state);
-        metrics.set(&catalogue::MEMBERS, &[state], those.count() as f64);
-    }
-}
-
-fn copy_gossip(metrics: &Metrics, gossip: &zmesh_gossip::Stats) {
-    let raise = |metric, count: u64| metrics.raise(metric, &[], count as f64);
-    raise(&catalogue::SUSPICIONS, gossip.suspicions);
-    raise(&catalogue::REFUTATIONS, gossip.refutations);
-    raise(&catalogue::DEATHS, gossip.deaths);
-    raise(&catalogue::LEAVES, gossip.leaves);
-    raise(&catalogue::JOINS, gossip.joins);
-    raise(&catalogue::FLAPS, gossip.flaps);
-    raise(&catalogue::STALLS, gossip.stalls);
-    raise(&catalogue::SYNCS, gossip.syncs);
-    metrics.set(&catalogue::HEALTH, &[], gossip.health as f64);
-    metrics.copy(&catalogue::PROBE_RTT, &gossip.rtt_counts, gossip.rtt_sum);
-    let probes = |stage, count: u64| metrics.raise(&catalogue::PROBES, &[stage], count as f64);
-    probes("started", gossip.probes);
-    probes("indirect", gossip.probes_indirect);
-    probes("failed", gossip.probes_failed);
-    probes("spared", gossip.probes_spared);
-    probes("wrong_target", gossip.wrong_targets);
-    probes("refused", gossip.refused_connections);
-    probes("reset", gossip.reset_connections);
-    for (kind, name) in Kind::ALL {
-        let packets = |direction, count: u64| {
-            metrics.raise(&catalogue::GOSSIP_PACKETS, &[name, direction], count as f64);
-        };
-        packets("sent", gossip.sent_of(kind));
-        packets("received", gossip.received_of(kind));
-        let bytes = |direction, count: u64| {
-            metrics.raise(&catalogue::GOSSIP_BYTES, &[name, direction], count as f64);
-        };
-        bytes("sent", gossip.sent_bytes_by[kind as usize]);
-        bytes("received", gossip.received_bytes_by[kind as usize]);
-    }
-    let read: u64 = gossip.received_bytes_by.iter().sum();
-    let unreadable = gossip.received_bytes.saturating_sub(read) as f64;
-    metrics.raise(
-        &catalogue::GOSSIP_BYTES,
-        &["unreadable", "received"],
-        unreadable,
-    );
-    let rejected = |reason, count: u64| {
-        metrics.raise(&catalogue::GOSSIP_REJECTED, &[reason], count as f64);
-    };
-    rejected("malformed", gossip.malformed);
-    rejected("foreign", gossip.foreign);
 }
 
 fn copy_messages(metrics: &Metrics, stats: &Stats) {
@@ -330,6 +272,8 @@ fn copy_queues(metrics: &Metrics, stats: &queues::Stats) {
     set(&catalogue::QUEUES_STOPPED, &["paused"], stats.paused);
     set(&catalogue::QUEUES_STOPPED, &["outage"], stats.outages);
     set(&catalogue::TASK_BYTES, &[], stats.bytes);
+    set(&catalogue::TASK_OPEN_BYTES, &[], stats.open_bytes);
+    set(&catalogue::TASK_BUDGET, &[], stats.limit_bytes);
     set(
         &catalogue::QUEUES,
         &["complete"],
@@ -449,6 +393,18 @@ fn copy_named(metrics: &Metrics, snapshot: &Snapshot) {
     for (name, usage) in &snapshot.usage {
         metrics.set(&catalogue::QUEUE_USAGE, &[&text::of(name)], *usage);
     }
+    let usage = snapshot.usage.first().map_or(0.0, |it| it.1);
+    metrics.set(&catalogue::QUEUES_USAGE, &[], usage);
+    metrics.clear(&catalogue::QUEUE_OLDEST);
+    for (name, age) in &snapshot.ages {
+        metrics.set(
+            &catalogue::QUEUE_OLDEST,
+            &[&text::of(name)],
+            age.as_secs_f64(),
+        );
+    }
+    let age = snapshot.ages.first().map_or(0.0, |it| it.1.as_secs_f64());
+    metrics.set(&catalogue::TASKS_OLDEST, &[], age);
     metrics.clear(&catalogue::QUEUE_TASKS);
     for queue in &snapshot.tasks {
         let name = text::of(&queue.name);

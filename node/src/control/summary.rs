@@ -1,7 +1,7 @@
 //! `/api/v1/summary`: the findings and a short form of the mesh, which the console polls.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use axum::extract::{Query, State};
 use axum::response::IntoResponse;
@@ -12,13 +12,13 @@ use super::api::{Answer, Asked, Stopping};
 use super::mesh::latest;
 use super::search::Listed;
 use super::token::ReadOnly;
-use crate::check::Finding;
+use crate::findings::{Finding, Level};
 use crate::report::current as report;
 
 /// How many queues, and how many services, it lists.
 const LISTED: usize = 12;
 
-/// How many findings of one check it lists. More would push the others out of sight.
+/// How many findings of one name it lists. More would push the others out of sight.
 const FINDINGS_LISTED: usize = 4;
 
 #[derive(Deserialize)]
@@ -30,7 +30,7 @@ pub(super) struct SummaryQuery {
 #[derive(Serialize)]
 struct Summary<'a> {
     mesh: report::Mesh,
-    findings: Vec<&'a Finding>,
+    findings: Vec<Finding>,
     /// The checks with further findings.
     truncated: Vec<&'a str>,
     events_hash: String,
@@ -44,6 +44,7 @@ pub(super) async fn summary(
 ) -> Answer {
     let gathered = latest(&shared).await.ok_or(Stopping)?;
     let mut mesh = gathered.mesh.clone();
+    mesh.findings = None;
     shorten(&mut mesh.queues);
     shorten(&mut mesh.services);
     let events = serde_json::to_vec(&mesh.events).unwrap_or_default();
@@ -51,17 +52,19 @@ pub(super) async fn summary(
     if query.events_hash.as_ref() == Some(&events_hash) {
         mesh.events.clear();
     }
-    let (mut findings, mut counts) = (Vec::new(), BTreeMap::new());
-    for finding in &gathered.findings {
-        let count = counts.entry(finding.check).or_insert(0);
-        *count += 1;
-        findings.extend((*count <= FINDINGS_LISTED).then_some(finding));
+    let (mut findings, mut truncated) = (Vec::new(), BTreeSet::new());
+    for cases in gathered.findings.chunk_by(|a, b| a.name == b.name) {
+        findings.extend(cases.iter().take(FINDINGS_LISTED).cloned());
+        truncated.extend(cases.get(FINDINGS_LISTED).map(|it| &*it.check));
     }
-    counts.retain(|_, count| *count > FINDINGS_LISTED);
+    // Here, the status has no exit code to keep, and tells whether the console is green.
+    for minor in findings.iter_mut().filter(|it| it.level == Level::Minor) {
+        minor.status = Level::Warning.status().into();
+    }
     let summary = Summary {
         mesh,
         findings,
-        truncated: counts.into_keys().collect(),
+        truncated: truncated.into_iter().collect(),
         events_hash,
         read_only: read_only.is_some(),
     };

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+use std::time::Instant;
 
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
@@ -16,6 +17,7 @@ use super::connection::Connection;
 use super::web::{is_for_messages, parameters};
 use crate::auth::{Credential, Guard, NEEDS_PASSWORD};
 use crate::driver::Hub;
+use crate::findings::Refusal;
 use crate::zmtp::CloseReason;
 
 /// Paths for load balancers and Prometheus, which need no password. Without it, their answers
@@ -59,6 +61,10 @@ pub(super) async fn require_password(
         return next.run(request).await;
     }
     if OPEN.contains(&request.uri().path()) {
+        if credential != Credential::None && request.uri().path() == "/metrics" {
+            let refusal = Refusal::Scrape(peer.to_canonical().to_string());
+            shared.events.refusals().note(refusal, Instant::now());
+        }
         request.extensions_mut().insert(Unauthenticated);
         return next.run(request).await;
     }
@@ -91,6 +97,8 @@ async fn unauthorized(
     if *credential != Credential::None {
         let reason = CloseReason::Denied;
         shared.metrics.connection_closed(reason);
+        let refusal = Refusal::Password(peer.to_canonical().to_string());
+        shared.events.refusals().note(refusal, Instant::now());
         let is_new = move |hub: &Hub| hub.should_log_refusal(peer, reason);
         if shared.data.ask(is_new).await == Some(true) {
             tracing::warn!(%peer, ?credential, why, "HTTP request refused");

@@ -29,6 +29,10 @@ const ERASE_EVERY: Duration = Duration::from_millis(200);
 /// How often the free space is read.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
+/// How many syncs tell whether a disk is slow, and for how long.
+const COMPARED_SYNCS: usize = 5;
+const COMPARED_FOR: Duration = Duration::from_secs(60);
+
 /// How long a stopping node waits until the database is closed. An open one is recovered later.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
@@ -53,6 +57,18 @@ struct Status {
     report: report::Disk,
     /// When the current batch was passed to the thread.
     writing_since: Option<Instant>,
+    /// When the last syncs ended, and how long they took; the latest first.
+    syncs: VecDeque<(Instant, Duration)>,
+}
+
+impl Status {
+    /// The median, in which missing syncs count as fast.
+    fn usual_sync(&self) -> Option<Duration> {
+        let recent = self.syncs.iter().filter(|it| it.0.elapsed() < COMPARED_FOR);
+        let mut times = Vec::from_iter(recent.map(|it| it.1));
+        times.sort_unstable();
+        times.into_iter().nth_back(COMPARED_SYNCS / 2)
+    }
 }
 
 /// A handle to the disk thread, which ends with it.
@@ -125,6 +141,7 @@ impl Writer {
         let waited = status.writing_since.map(|it| it.elapsed());
         report::Disk {
             syncing_for_seconds: waited.unwrap_or_default().as_secs_f64(),
+            usual_sync_seconds: status.usual_sync().map(|it| it.as_secs_f64()),
             ..status.report.clone()
         }
     }
@@ -286,6 +303,8 @@ impl DiskThread {
         self.refused_at = None;
         self.metrics.observe(&DISK_SYNC, start.elapsed());
         let mut status = lock(&self.status);
+        status.syncs.push_front((Instant::now(), start.elapsed()));
+        status.syncs.truncate(COMPARED_SYNCS);
         (status.writing_since, status.report.file_bytes) = (None, self.folder.file_bytes());
         if status.report.error.take().is_some() {
             tracing::info!("the disk works again");

@@ -44,4 +44,7 @@ pub(crate) struct Denied {
     pub(crate) count: u64,
     /// The first distinct names, as text: at most `MOST_DENIED`.
     pub(crate) names: Vec<String>,
+    /// When it was last noted for a finding, and the rule of that time.
+    pub(crate) noted_at: Option<Time>,
+    pub(crate) rule: Option<Arc<ClientRule>>,
 }

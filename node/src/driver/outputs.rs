@@ -1,5 +1,7 @@
 //! Executes the core's outputs, and logs the events among them.
 
+use std::time::Instant;
+
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::output::{Output, Slow};
 use zmesh_core::settings::Right;
@@ -9,6 +11,7 @@ use zmesh_core::wire::services::{Code, RequestId};
 use zmesh_gossip::Member;
 
 use super::{Hub, Side, disk};
+use crate::findings::Refusal;
 use crate::metrics::{DENIED, SUBSCRIPTION_READY};
 use crate::report::EventKind;
 use crate::settings::SHOWN_BYTES;
@@ -16,6 +19,8 @@ use crate::zmtp::CloseReason;
 
 /// How many refused names are kept for each client and permission.
 const MOST_DENIED: usize = 5;
+
+const NOTE_DENIAL_EVERY: Time = Time::from_secs(1);
 
 const EVICTING: &str = "the last values exceed kept-size, so new ones evict the topics that have \
                         been silent longest: raise kept-size, or set keep-for or when-full";
@@ -112,6 +117,15 @@ impl Hub {
             if !denied.names.contains(&name) {
                 denied.names.push(name);
             }
+        }
+        // A publisher can be denied a million times a second.
+        if denied
+            .noted_at
+            .is_none_or(|at| self.now() >= at + NOTE_DENIAL_EVERY)
+        {
+            (denied.noted_at, denied.rule) = (Some(self.now()), client.rule.clone());
+            let refusal = Refusal::denied(right, &denied.names[0], client.peer);
+            self.events.refusals().note(refusal, Instant::now());
         }
         if denied.count == 1 {
             let guard = self.guards.borrow();

@@ -4,7 +4,6 @@ use std::future::pending;
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tokio::net::TcpStream;
@@ -17,6 +16,7 @@ use zmesh_core::wire::{self, Carried, Head, Hello, MARGIN_BYTES};
 use super::compressor::{Compressor, Filled};
 use super::error::LinkError;
 use super::pieces::{PIECE_BYTES, Packer, Unpacker, block_of};
+use super::pings::Pings;
 use super::timing::{PING_EVERY, REPLY_DELAY, SILENCE};
 use crate::auth::Secured;
 use crate::driver::{Handle, Hub, ReadTurn, Side, after_woken_tasks};
@@ -48,10 +48,8 @@ pub(super) struct Link<'a> {
     received_at: Instant,
     /// Bytes received since the last reply.
     unreplied: usize,
-    /// When the unanswered ping was sent.
-    pinged: Option<Instant>,
-    /// How long the last ping took to be answered.
-    ponged: Option<Duration>,
+    received_bytes: u64,
+    pings: Pings,
     /// Set if this node has dialed.
     compressor: Option<Compressor>,
     unpacker: Unpacker,
@@ -75,8 +73,8 @@ impl<'a> Link<'a> {
             scanned: Scanned::default(),
             received_at: Instant::now(),
             unreplied: 0,
-            pinged: None,
-            ponged: None,
+            received_bytes: 0,
+            pings: Pings::default(),
             compressor: None,
             unpacker: Unpacker::default(),
         }
@@ -278,10 +276,12 @@ impl<'a> Link<'a> {
                 Read::Data(data) => {
                     self.note_received(peer, side, handle);
                     self.unreplied += data.len();
+                    self.received_bytes += data.len() as u64;
                     if self.scan(data)? && side == Side::Dialed {
                         self.hub.note_answer(peer, handle.received_at.get());
                     }
-                    handle.rtt.set(self.ponged);
+                    handle.rtt.set(self.pings.last());
+                    handle.late_pings.set(self.pings.late());
                     self.hand_over(peer, side)?;
                 }
             }
@@ -312,8 +312,7 @@ impl<'a> Link<'a> {
             pipe,
             scanned,
             limits,
-            pinged,
-            ponged,
+            pings,
             compressor,
             hub,
             ..
@@ -326,7 +325,7 @@ impl<'a> Link<'a> {
             }
             match command_parts(body) {
                 Some((b"PING", data)) => pongs.extend_from_slice(&heartbeat::pong(data)),
-                Some((b"PONG", _)) => *ponged = pinged.take().map(|at| at.elapsed()).or(*ponged),
+                Some((b"PONG", _)) => pings.note_pong(Instant::now()),
                 _ => {}
             }
             ControlFlow::Continue(())
@@ -368,7 +367,8 @@ impl<'a> Link<'a> {
         }
         if self.pipe.has_room() {
             self.pipe.queue(Bytes::from(heartbeat::ping(SILENCE)));
-            self.pinged.get_or_insert_with(Instant::now);
+            let carried = self.pipe.written() + self.received_bytes;
+            self.pings.note_ping(carried, Instant::now());
         }
         Ok(())
     }

@@ -5,6 +5,7 @@
 
 mod disk;
 mod edges;
+mod findings;
 mod gossip;
 mod kept;
 mod process;
@@ -17,6 +18,7 @@ use zmesh_core::stats::Times;
 
 pub(crate) use self::disk::*;
 pub(crate) use self::edges::*;
+pub(crate) use self::findings::*;
 pub(crate) use self::gossip::*;
 pub(crate) use self::kept::*;
 pub(crate) use self::process::*;
@@ -28,6 +30,7 @@ use super::metric::{Metric, counter, gauge, histogram};
 
 /// Every metric of a node, except those of its process (`process_*`).
 pub const METRICS: &[Metric] = &[
+    FINDING,
     BUILD_INFO,
     READY,
     STATE,
@@ -36,6 +39,7 @@ pub const METRICS: &[Metric] = &[
     DRAIN_TIMEOUT,
     CONFIG_HASH,
     CONFIG_RELOADS,
+    CERTIFICATE_VALID,
     LOG_LINES_DROPPED,
     SHORTAGES,
     KEPT_TOPICS,
@@ -96,6 +100,8 @@ pub const METRICS: &[Metric] = &[
     EDGES_OTHER_VERSION,
     EDGE_SILENCE,
     EDGE_BACKLOG,
+    EDGE_INFO,
+    UPLINK_UP,
     SUBSCRIPTIONS,
     SUBSCRIPTION_READY,
     QUEUED_BYTES,
@@ -127,11 +133,16 @@ pub const METRICS: &[Metric] = &[
     TASKS,
     QUEUE_TASKS,
     QUEUE_USAGE,
+    QUEUES_USAGE,
+    QUEUE_OLDEST,
+    TASKS_OLDEST,
     GROUP_MESSAGES,
     TASKS_UNATTENDED,
     JOBS_EXPIRED,
     QUEUES_STOPPED,
     TASK_BYTES,
+    TASK_OPEN_BYTES,
+    TASK_BUDGET,
     QUEUES,
     STRAY_QUEUES,
     QUEUE_WORKERS,

@@ -89,6 +89,13 @@ pub(crate) async fn follow(
     endpoints: watch::Sender<Vec<Wanted>>,
 ) {
     while let Some(Asked { update, done }) = reloads.recv().await {
+        *shared
+            .refused_reload
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = match &update {
+            Update::Refused(why) => Some(why.clone()),
+            Update::Changed(..) | Update::Unchanged => None,
+        };
         let result = match update {
             Update::Changed(config, changes) => {
                 let wanted = wanted(&config);

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use super::findings::{Finding, Level};
 pub use super::jobs::{
     DeadTask, DeadTaskPart, DeadTasks, Paused, Queue, Queues, RunningTask, RunningTasks,
 };
@@ -41,6 +42,9 @@ pub struct Mesh {
     /// Its edges; at most 50 are listed.
     #[serde(default)]
     pub edges: Edges,
+    /// The findings of the whole mesh, the worst first. Older nodes report none.
+    #[serde(default)]
+    pub findings: Option<Vec<Finding>>,
 }
 
 /// The overview of one node.
@@ -147,6 +151,10 @@ pub struct Overview {
     /// Set if it is part of an edge.
     #[serde(default)]
     pub uplink: Option<Uplink>,
+    /// Its own findings, the worst first; at most 50 of each name. They are left out by older nodes,
+    /// and in `/api/v1/mesh`, which has their union.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub findings: Option<Vec<Finding>>,
 }
 
 /// `GET /api/v1/members`: all members that the answering node knows.

@@ -12,6 +12,9 @@ pub struct Disk {
     pub free_bytes: Option<u64>,
     /// How long the current write has taken so far. Acks wait for it.
     pub syncing_for_seconds: f64,
+    /// The median time of its last five syncs, if three of them were within a minute.
+    #[serde(default)]
+    pub usual_sync_seconds: Option<f64>,
     /// Why the last write has failed, with the remedy. It is repeated every second.
     pub error: Option<String>,
     /// Failed writes since start.

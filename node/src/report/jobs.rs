@@ -65,6 +65,15 @@ pub struct Queue {
     /// For how many seconds it has delivered only probes, because all its tasks fail.
     #[serde(default)]
     pub outage_for_seconds: Option<f64>,
+    /// Whether it takes no more tasks.
+    #[serde(default)]
+    pub full: bool,
+    /// For how many seconds its oldest task has waited for a worker, at this owner.
+    #[serde(default)]
+    pub oldest_seconds: Option<f64>,
+    /// Whether that exceeds its `warn-after`.
+    #[serde(default)]
+    pub behind: bool,
 }
 
 /// `GET /api/v1/dead-tasks?queue=NAME`: the dead letters of a queue.

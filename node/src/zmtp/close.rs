@@ -94,6 +94,7 @@ impl CloseReason {
             Self::TooManyConnections => {
                 "raise --max-connections; a client with a [[client]] rule gets half of them at most"
             }
+            Self::MessageTooLarge => "send smaller messages, or raise --max-message",
             Self::TooManySubscriptions => "raise --max-subscriptions, or subscribe to less",
             Self::PrefixTooLong => "subscribe to a shorter prefix",
             Self::SlowSubscriber => {
@@ -117,6 +118,25 @@ impl CloseReason {
             Self::Tls => "HTTPS needs --tls-cert and --tls-key, and a client that trusts them",
             _ => "",
         }
+    }
+
+    /// Describes the clients that are refused for this reason, if it shows that a program cannot
+    /// work. Scanners and health checks cause the other reasons, too.
+    pub(crate) fn refusal(self) -> Option<&'static str> {
+        Some(match self {
+            Self::OldZmtp => "whose ZeroMQ is too old",
+            Self::Mechanism => "that use another security mechanism",
+            Self::Encryption => "that do not encrypt",
+            Self::ServerKey => "with a wrong key of the mesh",
+            Self::UnknownKey => "whose key it does not know",
+            Self::UnsupportedSocketType => "of an unsupported socket type",
+            Self::MessageTooLarge => "whose messages exceed max-message",
+            Self::TooManyConnections => "that have too many connections",
+            Self::TooManySubscriptions => "with too many subscriptions",
+            Self::PrefixTooLong => "whose prefix is too long",
+            Self::Replaced => "that share a name",
+            _ => return None,
+        })
     }
 
     /// Every reason on the client address.

@@ -1,7 +1,7 @@
 //! `zmesh edges`: the edges of a hub.
 
 use anyhow::Result;
-use zmesh_node::check::edges::describe;
+use zmesh_node::findings::words::uplink_state;
 use zmesh_node::report::Edges;
 
 use super::{AskArgs, answer};
@@ -44,7 +44,7 @@ fn table(report: &Edges) -> String {
         return printable(&format!(
             "this is the edge {}: {}",
             uplink.name,
-            describe(uplink)
+            uplink_state(uplink)
         ));
     }
     if report.edges.is_empty() {

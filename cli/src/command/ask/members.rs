@@ -1,7 +1,7 @@
 //! `zmesh members`: who is in the mesh, as one node sees it.
 
 use anyhow::Result;
-use zmesh_node::check::standby::{self, Severity};
+use zmesh_node::findings::standby;
 use zmesh_node::report::current::Members;
 
 use super::{AskArgs, answer};
@@ -55,8 +55,8 @@ fn table(report: &Members) -> String {
     );
     for it in report.members.iter().filter_map(standby::explain) {
         text += &format!("\n{}", printable(&it.text));
-        if it.severity != Severity::Intended {
-            text += &format!(" ({})", it.remedy);
+        if let Some(kind) = it.kind {
+            text += &format!(" ({})", kind.remedy);
         }
     }
     text

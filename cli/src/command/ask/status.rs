@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use zmesh_node::check::edges::describe;
+use zmesh_node::findings::words::uplink_state;
 use zmesh_node::report::current::{Edges, Node};
 
 use super::{AskArgs, answer};
@@ -26,7 +26,7 @@ fn uplink(args: &AskArgs) -> Option<String> {
     Some(format!(
         "\n{:<11} {}",
         "uplink",
-        printable(&describe(&uplink))
+        printable(&uplink_state(&uplink))
     ))
 }
 

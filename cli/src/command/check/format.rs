@@ -1,15 +1,17 @@
 //! The output formats of `zmesh check`.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use anyhow::Result;
 use serde_json::json;
-use zmesh_node::check::findings::{CHECKS, by_view, living, overviews};
-use zmesh_node::check::{Finding, Level};
+use zmesh_node::findings::catalogue::{CHECKS, KINDS};
+use zmesh_node::findings::{Finding, Level, by_view, living, overviews};
 use zmesh_node::report::current::{Mesh, Overview};
 
 use super::Checked;
-use crate::output::printable;
+use crate::output::Align::Left;
+use crate::output::{Table, printable};
 
 /// Maximum number of findings in the Nagios line.
 const MAX_FINDINGS: usize = 8;
@@ -84,13 +86,13 @@ fn of_messages(checked: &Checked) -> Vec<Measure> {
             "undone_bytes",
             sum(|it| it.node.undone_bytes),
             "B",
-            "Bytes that were taken and are not done.",
+            "Published bytes that some node has not acked.",
         ),
         measure(
             "taken",
             sum(|it| it.node.taken_messages),
             "c",
-            "Messages taken by nodes that answer.",
+            "Messages published at nodes that answer.",
         ),
         measure(
             "delivered",
@@ -136,7 +138,10 @@ fn of_work(mesh: &Mesh) -> [Measure; 4] {
 pub(super) fn nagios(checked: &Checked) -> String {
     let summary = match &checked.mesh {
         Some(mesh) if checked.findings.is_empty() => well(mesh),
-        _ => problems(&checked.findings),
+        Some(mesh) if checked.level == Level::Minor => {
+            format!("{}; minor: {}", well(mesh), line(&checked.findings))
+        }
+        _ => line(&checked.findings),
     };
     let performance: Vec<String> = measures(checked)
         .iter()
@@ -144,7 +149,7 @@ pub(super) fn nagios(checked: &Checked) -> String {
         .collect();
     // A `|` in a name would start the performance data.
     let summary = printable(&summary).replace('|', "/");
-    let line = format!("ZMESH {} - {summary}", checked.level.name());
+    let line = format!("ZMESH {} - {summary}", checked.level.status());
     match performance.is_empty() {
         true => line,
         false => format!("{line} | {}", performance.join(" ")),
@@ -157,14 +162,16 @@ fn well(mesh: &Mesh) -> String {
     format!("{number} {nodes} of cluster {} in one view", mesh.cluster)
 }
 
-fn problems(findings: &[Finding]) -> String {
-    // The worst come first, because monitoring programs may cut the line.
-    let mut sorted: Vec<&Finding> = findings.iter().collect();
-    sorted.sort_by_key(|finding| std::cmp::Reverse(finding.level.code()));
-    let texts = sorted
+/// The worst are first, because monitoring programs may cut the line. Each remedy is named once.
+fn line(findings: &[Finding]) -> String {
+    let mut remedies = BTreeSet::from([""]);
+    let texts = findings
         .iter()
         .take(MAX_FINDINGS)
-        .map(|finding| finding.text.clone());
+        .map(|it| match remedies.insert(&it.remedy) {
+            true => format!("{} ({})", it.text, it.remedy),
+            false => it.text.clone(),
+        });
     let more = findings.len().saturating_sub(MAX_FINDINGS);
     let more = (more > 0).then(|| format!("and {more} more"));
     texts.chain(more).collect::<Vec<_>>().join("; ")
@@ -211,7 +218,7 @@ fn level_of(checked: &Checked, check: &str) -> Level {
     let findings = checked.findings.iter().filter(|it| it.check == check);
     let worst = findings.map(|it| it.level).max_by_key(|level| level.code());
     worst.unwrap_or(match checked.mesh {
-        Some(_) => Level::Ok,
+        Some(_) => Level::Minor,
         None => Level::Unknown,
     })
 }
@@ -231,10 +238,10 @@ pub(super) fn json(checked: &Checked) -> Result<String> {
         .collect();
     let checks: serde_json::Map<String, serde_json::Value> = CHECKS
         .iter()
-        .map(|check| ((*check).into(), level_of(checked, check).name().into()))
+        .map(|check| ((*check).into(), level_of(checked, check).status().into()))
         .collect();
     Ok(serde_json::to_string(&json!({
-        "status": checked.level,
+        "status": checked.level.status(),
         "code": checked.level.code(),
         "target": checked.target,
         "cluster": checked.mesh.as_ref().map(|mesh| &mesh.cluster),
@@ -244,9 +251,23 @@ pub(super) fn json(checked: &Checked) -> Result<String> {
     }))?)
 }
 
+/// All findings that exist.
+pub(super) fn catalogue(is_json: bool) -> Result<String> {
+    if is_json {
+        let entries = Vec::from_iter(KINDS.iter().map(|it| it.entry()));
+        return Ok(serde_json::to_string(&json!({ "findings": entries }))?);
+    }
+    let mut table = Table::new(&["FINDING", "LEVEL", "ALERT", "MEANING"].map(|it| (it, Left)));
+    for it in KINDS {
+        table.row([it.name, it.level.name(), it.alert.name, it.title].map(String::from));
+    }
+    Ok(table.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use zmesh_node::findings::catalogue::{MEMBER_DEAD, SUBSCRIBER_SLOW};
 
     fn checked(level: Level, findings: Vec<Finding>, mesh: Option<Mesh>) -> Checked {
         Checked {
@@ -259,21 +280,24 @@ mod tests {
     }
 
     #[test]
-    fn nagios_gets_one_line_with_the_worst_first_and_one_bar() {
+    fn nagios_gets_one_line_with_each_remedy_once_and_one_bar() {
         let findings = vec![
-            Finding::new("slow", Level::Warning, "", "slow"),
-            Finding::new("members", Level::Critical, "", "a|b\nis dead"),
+            MEMBER_DEAD.found("", "a|b\nis dead"),
+            MEMBER_DEAD.found("", "so is c"),
         ];
         let line = nagios(&checked(Level::Critical, findings, Some(Mesh::default())));
-        let expected = "ZMESH CRITICAL - a/b\\nis dead; slow | members=0;;;0 ";
-        assert!(line.starts_with(expected), "{line}");
+        let expected = format!(
+            "ZMESH CRITICAL - a/b\\nis dead ({}); so is c | members=0;;;0 ",
+            MEMBER_DEAD.remedy
+        );
+        assert!(line.starts_with(&expected), "{line}");
         assert!(line.contains(" dropped_now=3;;;0 "), "{line}");
         assert_eq!((line.lines().count(), line.matches('|').count()), (1, 1));
     }
 
     #[test]
     fn there_are_no_measurements_if_no_node_answers() {
-        let findings = vec![Finding::new("node", Level::Critical, "", "nobody")];
+        let findings = vec![*super::super::unanswered(Level::Critical, "nobody".into())];
         let gone = checked(Level::Critical, findings, None);
         assert_eq!(nagios(&gone), "ZMESH CRITICAL - nobody");
         let text = prometheus(&gone);
@@ -284,7 +308,7 @@ mod tests {
 
     #[test]
     fn json_has_the_verdict_of_each_check() {
-        let findings = vec![Finding::new("slow", Level::Warning, "a", "slow")];
+        let findings = vec![SUBSCRIBER_SLOW.found("a", "slow")];
         let text = json(&checked(Level::Warning, findings, Some(Mesh::default())));
         let json: serde_json::Value = serde_json::from_str(&text.expect("JSON")).expect("JSON");
         assert_eq!(json["status"], "WARNING");

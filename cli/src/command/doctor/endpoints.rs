@@ -1,54 +1,19 @@
-//! Finds endpoints that are down, that double messages, or that are missing.
+//! Finds endpoints of several nodes that double the messages of one publisher.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zmesh_node::report::current::{Endpoint, Mesh, Node, Overview};
+use zmesh_node::findings::overviews;
+use zmesh_node::report::current::{Endpoint, Mesh, Node};
 use zmesh_node::settings::EndpointAddress;
 
 use super::{Diagnosis, Finding};
-use crate::output::{age, thousands};
-
-/// From this number of stray queues on, a program probably creates one with each message.
-const MANY_STRAY_QUEUES: u64 = 100;
 
 pub(super) fn judge(mesh: &Mesh, diagnosis: &mut Diagnosis) {
-    let all_down = endpoints(mesh).filter(|(_, endpoint)| endpoint.is_down());
-    let problems = all_down.map(|(node, endpoint)| down(node, endpoint));
-    diagnosis.problems.extend(problems);
     diagnosis.notes.extend(shared_publishers(mesh));
-    diagnosis.notes.extend(stray_queues(mesh));
-}
-
-fn overviews(mesh: &Mesh) -> impl Iterator<Item = &Overview> {
-    mesh.nodes.iter().filter_map(|node| node.overview.as_ref())
 }
 
 fn endpoints(mesh: &Mesh) -> impl Iterator<Item = (&Node, &Endpoint)> {
     overviews(mesh).flat_map(|it| it.endpoints.iter().map(|endpoint| (&it.node, endpoint)))
-}
-
-fn down(node: &Node, endpoint: &Endpoint) -> Finding {
-    let (name, role, address) = (&node.name, &endpoint.role, &endpoint.address);
-    let since = age(endpoint.state_seconds);
-    let error = endpoint.last_error.as_deref().unwrap_or("no error yet");
-    let remedy = match role.as_str() {
-        _ if endpoint.tunnel().is_some() => {
-            "a tunnel needs a running server, `connect` at its node, and `bind` with the same name \
-             and a free address at each client's node"
-        }
-        "bind" => "free this address on the node's host, or give the endpoint another one",
-        _ => {
-            "check that the program runs and binds this address, that the node can reach it, and \
-             that `socket` and `server-key` match the program; the node keeps trying"
-        }
-    };
-    let kind = endpoint
-        .tunnel()
-        .map_or("endpoint".into(), |it| format!("tunnel {it}:"));
-    Finding::new(
-        format!("{kind} {role} {address} of {name} has been down for {since}: {error}"),
-        remedy,
-    )
 }
 
 /// A program that binds a PUB or XPUB socket.
@@ -136,24 +101,10 @@ fn overlap(one: &Endpoint, other: &Endpoint) -> bool {
     one.is_empty() || other.is_empty() || one.iter().any(is_shared)
 }
 
-fn stray_queues(mesh: &Mesh) -> Option<Finding> {
-    let count: u64 = overviews(mesh).map(|it| it.tasks.stray_queues).sum();
-    (count >= MANY_STRAY_QUEUES).then(|| {
-        Finding::new(
-            format!(
-                "{} queues have only got tasks of one frame, and never a worker: a PUSH socket \
-                 probably sends no queue name",
-                thousands(count)
-            ),
-            "add an [[endpoint]] with socket = \"PUSH\" and a queue, and connect the program to it",
-        )
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use zmesh_node::report::current::MeshNode;
+    use zmesh_node::report::current::{MeshNode, Overview};
 
     const FEED: &str = "tcp://feed:1";
 
@@ -208,20 +159,6 @@ mod tests {
     }
 
     #[test]
-    fn only_an_endpoint_that_is_down_is_a_problem() {
-        let endpoints = Endpoint::STATES.map(|state| Endpoint {
-            state: state.into(),
-            state_seconds: 65.0,
-            last_error: Some("refused".into()),
-            ..publisher(FEED)
-        });
-        let problems = diagnose([overview("a", "h", endpoints.into())]).problems;
-        let texts: Vec<&str> = problems.iter().map(|it| &*it.text).collect();
-        let text = "endpoint connect tcp://feed:1 of a has been down for 1m 5s: refused";
-        assert_eq!(texts, [text]);
-    }
-
-    #[test]
     fn nodes_that_take_the_same_messages_of_a_publisher_are_a_note() {
         let check = |is_noted: bool, change: fn(&mut Endpoint, &mut Endpoint)| {
             let (mut a, mut b) = (publisher(FEED), publisher(FEED));
@@ -262,18 +199,5 @@ mod tests {
             assert_eq!(count(["10.0.0.1", "10.0.0.1"]), 1, "{address}");
             assert_eq!(count(["127.0.0.2", "[::1]"]), 1, "{address}");
         }
-    }
-
-    #[test]
-    fn a_hundred_stray_queues_in_the_mesh_suggest_an_endpoint() {
-        let with = |count| {
-            let mut overview = Overview::default();
-            overview.tasks.stray_queues = count;
-            overview
-        };
-        assert!(diagnose([with(50), with(49)]).notes.is_empty());
-        let notes = diagnose([with(50), with(50)]).notes;
-        assert!(notes[0].text.starts_with("100 queues"), "{notes:?}");
-        assert!(notes[0].remedy.contains("socket = \"PUSH\""), "{notes:?}");
     }
 }

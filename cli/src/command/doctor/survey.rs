@@ -9,7 +9,7 @@ use anyhow::{Result, bail};
 use zmesh_node::report::current::{Endpoints, Members, Mesh, Node, Reach};
 
 use crate::address::Address;
-use crate::http::{Answer, Unauthorized};
+use crate::http::{Answer, Forbidden, Unauthorized};
 use crate::output::printable;
 use crate::{access, date, http};
 
@@ -27,6 +27,8 @@ pub(super) struct Survey {
     pub(super) seen: Vec<Seen>,
     /// The other nodes on the command line, or why they did not answer.
     pub(super) other_nodes: Vec<(Address, Result<OtherNode, Failure>)>,
+    /// Why the members may not be asked to reach each other.
+    pub(super) read_only: Option<String>,
 }
 
 /// A member as seen from this machine.
@@ -93,7 +95,14 @@ impl Survey {
             let seen = seen(name, advertised);
             ((name.clone(), reach(node, advertised, &seen)), seen)
         });
-        let (reaches, seen) = members.into_iter().unzip();
+        let (mut reaches, seen): (Vec<_>, _) = members.into_iter().unzip();
+        let is_forbidden =
+            |it: &mut (_, Result<Reach>)| it.1.as_ref().is_err_and(|it| it.is::<Forbidden>());
+        let forbidden = reaches.extract_if(.., is_forbidden).last();
+        let read_only = forbidden.and_then(|it| Some(it.1.err()?.to_string()));
+        let describe =
+            |(name, reach): (_, Result<_>)| (name, reach.map_err(|it| format!("{it:#}")));
+        let reaches = reaches.into_iter().map(describe).collect();
         let other_nodes = each(others, |address| {
             (address.clone(), other_node(node, address))
         });
@@ -102,6 +111,7 @@ impl Survey {
             reaches,
             seen,
             other_nodes,
+            read_only,
         })
     }
 
@@ -145,7 +155,7 @@ fn of_member(mesh: &Mesh, node: &zmesh_node::report::current::MeshNode) -> (Stri
 
 /// Lets a member try to reach the others. The request goes through the given node, or else
 /// directly if the member responds to this machine.
-fn reach(node: &Address, advertised: &Node, seen: &Seen) -> Result<Reach, String> {
+fn reach(node: &Address, advertised: &Node, seen: &Seen) -> Result<Reach> {
     let through = read_reach(node, &[("node", &seen.name)]);
     through.or_else(|error| {
         let client = advertised.client.parse().ok();
@@ -155,11 +165,10 @@ fn reach(node: &Address, advertised: &Node, seen: &Seen) -> Result<Reach, String
     })
 }
 
-fn read_reach(node: &Address, query: &[(&str, &str)]) -> Result<Reach, String> {
-    match http::post(node, "reach", query) {
-        Ok(Answer::Yes(body)) => http::read(node, &body).map_err(|error| format!("{error:#}")),
-        Ok(Answer::No(reason)) => Err(reason),
-        Err(error) => Err(format!("{error:#}")),
+fn read_reach(node: &Address, query: &[(&str, &str)]) -> Result<Reach> {
+    match http::post(node, "reach", query)? {
+        Answer::Yes(body) => http::read(node, &body),
+        Answer::No(reason) => bail!(reason),
     }
 }
 

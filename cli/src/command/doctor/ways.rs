@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zmesh_node::check::findings::overviews;
+use zmesh_node::findings::overviews;
 
 use super::survey::{Advertised, Failure, OtherNode, Survey};
 use super::{Diagnosis, Finding};
@@ -306,6 +306,7 @@ mod tests {
             reaches: reaches.collect(),
             seen: Vec::new(),
             other_nodes: Vec::new(),
+            read_only: None,
         }
     }
 

@@ -5,6 +5,7 @@ use ratatui::layout::{Alignment, Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span, Text};
 use ratatui::widgets::{Cell, Paragraph, Row, Table, TableState};
+use zmesh_node::findings::Level;
 
 use super::app::App;
 use super::grid::{Grid, Section};
@@ -17,13 +18,14 @@ const KEYS: &str = "1-6/Tab section  \u{2190}\u{2192} sort  r reverse  \u{2191}\
 /// Maximum width of a text column while other columns would be cut.
 const WIDEST: usize = 40;
 
-/// From this part of their memory on, last values may soon be removed.
-const KEPT_FULL: f64 = 0.9;
+/// How many lines the findings take at most.
+const FINDING_LINES: usize = 4;
 
 pub(super) fn draw(frame: &mut Frame, app: &App) {
+    let lines = trouble(app);
     let rows = Layout::vertical([
         Constraint::Length(1),
-        Constraint::Length(1),
+        Constraint::Length(lines.len().max(1) as u16),
         Constraint::Length(1),
         Constraint::Min(1),
         Constraint::Length(1),
@@ -34,7 +36,7 @@ pub(super) fn draw(frame: &mut Frame, app: &App) {
         frame.render_widget(bold(headline), head);
         frame.render_widget(self::tabs(app), tabs);
     }
-    frame.render_widget(self::trouble(app), trouble);
+    frame.render_widget(Paragraph::new(lines), trouble);
     if let Some(grid) = app.grid() {
         table(frame, app, &grid, body);
     }
@@ -49,23 +51,28 @@ fn dim() -> Style {
     Style::new().add_modifier(Modifier::DIM)
 }
 
-/// A warning if the data on the screen is old or incomplete, or last values are removed.
-fn trouble(app: &App) -> Paragraph<'static> {
-    let missing = app.history.as_ref();
-    let missing = missing.and_then(|history| history.now.missing.as_ref());
-    let text = match (&app.failure, missing) {
-        (Some(error), _) => format!("OLD, no answer: {error}"),
-        (None, Some(reason)) => reason.clone(),
-        (None, None) => evicting(app).unwrap_or_default(),
+/// The worst findings, after a warning if the data on the screen is old or incomplete.
+fn trouble(app: &App) -> Vec<Line<'static>> {
+    let red = |text: &str| Line::styled(printable(text), Color::Red);
+    if let Some(error) = &app.failure {
+        return vec![red(&format!("OLD, no answer: {error}"))];
+    }
+    let Some(history) = &app.history else {
+        return Vec::new();
     };
-    Paragraph::new(printable(&text)).style(Style::new().fg(Color::Red))
-}
-
-/// A warning if a node removes last values, or will soon.
-fn evicting(app: &App) -> Option<String> {
-    let (node, part) = sample::fullest(&app.history.as_ref()?.now)?;
-    let text = "last values fill their memory, and the oldest are removed: raise `kept-size`";
-    (part >= KEPT_FULL).then(|| format!("{node}: {text}"))
+    let mut lines = Vec::from_iter(history.now.missing.as_deref().map(red));
+    lines.extend(history.findings().iter().map(|it| match it.level {
+        Level::Minor | Level::Warning => Line::styled(sample::line(it), Color::Yellow),
+        _ => red(&sample::line(it)),
+    }));
+    if lines.len() > FINDING_LINES {
+        let more = lines.split_off(FINDING_LINES - 1).len();
+        lines.push(format!("and {more} more findings: `zmesh doctor` lists them").into());
+    }
+    if lines.is_empty() {
+        lines.push(Line::styled("no findings", dim()));
+    }
+    lines
 }
 
 fn tabs(app: &App) -> Line<'static> {
@@ -236,7 +243,10 @@ mod tests {
     fn a_warning_names_the_node_whose_last_values_fill_their_memory() {
         let mut app = app(3);
         let mut sample = app.history.take().expect("a sample").now;
-        for (bytes, warning) in [(50, ""), (95, "node1: last values fill")] {
+        for (bytes, warning) in [
+            (50, "no findings"),
+            (95, "minor: last values take 95 % of their memory at node1"),
+        ] {
             let overview = sample.mesh.nodes[1].overview.as_mut();
             overview.expect("it answers").kept = Kept {
                 topics: 1,

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, bail};
 use serde::de::DeserializeOwned;
+use zmesh_node::findings::{self, Finding};
 use zmesh_node::report::current::{Connections, Links, Mesh, Overview};
 
 use crate::address::Address;
@@ -123,6 +124,15 @@ impl History {
         Some(risen as f64 / self.seconds()?)
     }
 
+    /// The findings of the last snapshot, and the losses since the earlier one.
+    pub(super) fn findings(&self) -> Vec<Finding> {
+        let (before, mesh) = (self.before.iter(), &self.now.mesh);
+        let mut found = findings::shown(mesh);
+        found.extend(before.flat_map(|it| findings::between(&it.mesh, mesh)));
+        findings::sort(&mut found);
+        found
+    }
+
     /// The rate of a counter of a node.
     pub(super) fn node_rate(&self, name: &str, counter: fn(&Overview) -> u64) -> Option<f64> {
         let before = self.before.as_ref()?.overview(name).map(counter);
@@ -151,13 +161,19 @@ pub(super) fn requests(overview: &Overview) -> u64 {
 
 /// The node whose last values take most of their memory, and how much of it. `None` if there are no
 /// last values.
-pub(super) fn fullest(sample: &Sample) -> Option<(&str, f64)> {
+fn fullest(sample: &Sample) -> Option<(&str, f64)> {
     let with_values = sample.overviews().filter(|it| it.kept.topics > 0);
     let used = with_values.map(|it| {
         let part = it.kept.bytes as f64 / it.kept.limit_bytes.max(1) as f64;
         (&*it.node.name, part)
     });
     used.max_by(|(_, one), (_, other)| one.total_cmp(other))
+}
+
+/// A finding on one line.
+pub(super) fn line(finding: &Finding) -> String {
+    let level = finding.level.name();
+    printable(&format!("{level}: {} ({})", finding.text, finding.remedy))
 }
 
 /// A one-line summary of the mesh.
@@ -187,8 +203,8 @@ pub(super) fn headline(history: &History) -> String {
         format!("last values fill {:.0}% at {node}; ", part * 100.0)
     });
     format!(
-        "{}: {}, {views}; {}/s in, {}/s out, {}/s dropped; {} requests/s; {} tasks wait; {kept}\
-         by {}",
+        "{}: {}, {views}; {}/s published, {}/s delivered, {}/s dropped; {} requests/s; {} tasks \
+         wait; {kept}by {}",
         mesh.cluster,
         states.join(", "),
         sum(|it| it.node.taken_messages),

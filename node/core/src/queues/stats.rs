@@ -97,6 +97,12 @@ pub struct QueueStats {
     pub disks: u8,
     /// Whether an operator has paused it.
     pub is_paused: bool,
+    /// Whether it takes no more tasks.
+    pub is_full: bool,
+    /// Since when its oldest ready task has been waiting at this owner.
+    pub oldest_since: Option<Time>,
+    /// The `warn-after` of its rule.
+    pub warn_after: Time,
     /// Since when it delivers only probes, because all tasks fail.
     pub outage_since: Option<Time>,
     /// Node and client of each worker, its credit, and the number of its tasks.
@@ -133,6 +139,11 @@ impl Queues {
     /// The `max` fullest queues, each with its usage from 0 to 1. At 1, its pushers wait.
     pub fn fullest(&self, max: usize) -> Vec<(Bytes, f64)> {
         self.owner.fullest(&self.context, max)
+    }
+
+    /// The `max` queues whose oldest ready tasks have waited longest, with these times.
+    pub fn oldest(&self, max: usize, now: Time) -> Vec<(Bytes, Time)> {
+        self.owner.oldest(max, now)
     }
 
     /// One queue.

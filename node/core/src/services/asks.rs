@@ -3,6 +3,7 @@
 mod all;
 mod asked;
 mod breaker;
+mod failing;
 mod lost;
 mod patient;
 mod retries;
@@ -20,6 +21,7 @@ use self::all::Surveys;
 use self::asked::Asked;
 pub use self::asked::AskedStats;
 use self::breaker::{Breakers, Verdict};
+pub use self::failing::{Failing, Trouble};
 use self::patient::{ENDLESS, Parked, Patient};
 use self::retries::Retries;
 use self::routes::Routes;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{AskedStats, Services};
+use super::{AskedStats, Failing, Services};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::stats::Times;
 use crate::wire::services::{Code, RequestId};
@@ -84,6 +84,12 @@ impl Services {
     /// The outcomes of this node's requests, for the `most` services with the most requests.
     pub fn asked(&self, most: usize, now: Time) -> Vec<AskedStats> {
         self.asks.by_service.list(most, now)
+    }
+
+    /// The services whose requests from this node fail, sorted by name.
+    pub fn failing(&self, now: Time) -> Vec<Failing> {
+        let has_rule = |name: &[u8]| self.context.rule(name).name.as_bytes() == name;
+        self.asks.by_service.failing(has_rule, now)
     }
 
     /// Counters and sizes.

@@ -17,6 +17,9 @@ pub const MAX_TASK_TIME: Duration = Duration::from_secs(24 * 3600);
 /// The default of `attempts`.
 const ATTEMPTS: u8 = 5;
 
+/// The default of `warn-after`.
+const WARN_AFTER: Duration = Duration::from_secs(15 * 60);
+
 /// The default of `outage`: enough for somebody to react to the alert.
 const OUTAGE: Duration = Duration::from_secs(3600);
 
@@ -137,6 +140,8 @@ pub struct JobRule {
     pub max_retry_delay: Option<Duration>,
     /// For how long failures do not count while all tasks fail.
     pub outage: Option<Duration>,
+    /// A task that has waited this long for a free worker is a finding.
+    pub warn_after: Option<Duration>,
     /// Whether the rule sets `attempts`, if only to the default.
     pub has_attempts: bool,
 }
@@ -165,9 +170,10 @@ impl JobRule {
             self.retry_delay,
             self.max_retry_delay,
             self.outage,
+            self.warn_after,
         ];
         if times.into_iter().flatten().any(|it| it > MAX_TASK_TIME) {
-            Some("time-limit, retry-delay, max-retry-delay and outage are at most 24h")
+            Some("time-limit, retry-delay, max-retry-delay, outage and warn-after are at most 24h")
         } else if self.time_limit == Some(Duration::ZERO) {
             Some("a time-limit is longer than 0")
         } else if self.max_retry_delay.is_some() && self.max_retry_delay < self.retry_delay {
@@ -202,6 +208,10 @@ impl WorkQueueRule {
     pub(crate) fn max_outage(&self) -> Duration {
         let default = self.own_attempts().map_or(OUTAGE, |_| Duration::ZERO);
         self.jobs.outage.unwrap_or(default)
+    }
+
+    pub(crate) fn warn_after(&self) -> Duration {
+        self.jobs.warn_after.unwrap_or(WARN_AFTER)
     }
 
     /// Why the rule is not valid, if it is not.

@@ -22,3 +22,13 @@ pub(crate) const EDGE_BACKLOG: Metric = gauge(
     &["kind"],
     "What all edges had not moved to the hub at their last contact: tasks, values, or refused.",
 );
+pub(crate) const EDGE_INFO: Metric = gauge(
+    "zmesh_edge_info",
+    &["edge"],
+    "1, with the name of the edge that the node belongs to. Other nodes lack it.",
+);
+pub(crate) const UPLINK_UP: Metric = gauge(
+    "zmesh_uplink_up",
+    &[],
+    "1 if the node's edge is connected to its hub. Other nodes lack it.",
+);

@@ -88,3 +88,30 @@ pub(crate) const QUEUE_WORKERS: Metric = gauge(
     &[],
     "Clients of this node that work for a queue.",
 );
+pub(crate) const QUEUES_USAGE: Metric = gauge(
+    "zmesh_work_queues_usage_ratio",
+    &[],
+    "How full the node's fullest work queue is. It needs no password.",
+);
+pub(crate) const QUEUE_OLDEST: Metric = gauge(
+    "zmesh_work_queue_oldest_task_seconds",
+    &["queue"],
+    "How long the oldest task of a queue has waited for a worker at this owner, for the twenty \
+     queues with the longest times. A delay does not count.",
+);
+pub(crate) const TASKS_OLDEST: Metric = gauge(
+    "zmesh_tasks_oldest_seconds",
+    &[],
+    "The longest of these times at this node, or 0. It needs no password.",
+);
+pub(crate) const TASK_OPEN_BYTES: Metric = gauge(
+    "zmesh_tasks_open_bytes",
+    &[],
+    "Bytes of the tasks that count against `tasks-budget`: the committed ones, without \
+     dead letters.",
+);
+pub(crate) const TASK_BUDGET: Metric = gauge(
+    "zmesh_tasks_budget_bytes",
+    &[],
+    "The node's `tasks-budget`.",
+);

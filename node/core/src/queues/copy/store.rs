@@ -7,13 +7,11 @@ use bytes::Bytes;
 use super::buckets::Buckets;
 use super::notes::Notes;
 use super::table::{Positions, Table};
+use super::task::PUSHED;
 use super::{Order, State, Task};
 use crate::memory::compact;
 use crate::mesh::{Time, WorkerId};
 use crate::wire::queues::{AGAIN, Entry, FailureKind, Note, TaskId};
-
-/// The bit in the [`Order`] of a task that was pushed here, and not merged from another copy.
-const PUSHED: Order = 1 << 63;
 
 /// How many workers of a task are remembered.
 const MAX_TRIED: usize = 8;
@@ -79,11 +77,37 @@ impl Store {
     pub(in crate::queues) fn end_pauses(&mut self, now: Time) {
         while let Some((_, id)) = self.later.first().copied().filter(|(at, _)| *at <= now) {
             self.set(id, State::Ready);
+            self.note_due(id, now);
         }
         while let Some((_, id)) = self.delayed.first().copied().filter(|(at, _)| *at <= now) {
             self.notes.add(id, &Note::Delay(0), now);
             self.set(id, State::Ready);
+            self.note_due(id, now);
         }
+    }
+
+    /// The time for which a ready task waits begins now.
+    pub(in crate::queues) fn note_due(&mut self, id: TaskId, now: Time) {
+        if let Some(task) = self.tasks.get_mut(id) {
+            task.set_due_since(now);
+        }
+    }
+
+    pub(in crate::queues) fn last_position(&self) -> u64 {
+        self.last
+    }
+
+    /// The position of the first task that has yet to be delivered for the first time.
+    pub(in crate::queues) fn front_position(&self) -> u64 {
+        let uncommitted = (self.last + 1).saturating_sub(self.uncommitted as u64);
+        self.first_fresh().map_or(uncommitted, |it| it.1.position())
+    }
+
+    /// The first ready tasks that no worker has had, and the first of the others; `max` of each.
+    pub(in crate::queues) fn first_ready(&self, max: usize) -> impl Iterator<Item = &Task> {
+        let (fresh, again) = (self.fresh.iter(), self.redelivered.iter());
+        self.at(fresh.take(max).chain(again.take(max)))
+            .map(|it| it.1)
     }
 
     pub(in crate::queues) fn delayed(&self) -> usize {

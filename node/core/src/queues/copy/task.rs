@@ -6,6 +6,9 @@ use super::Bucket;
 use crate::mesh::{Time, WorkerId};
 use crate::wire::queues::{Carried, Entry, FailureKind, Standing, TaskId};
 
+/// The bit in the [`Order`] of a task that was pushed here, and not merged from another copy.
+pub(super) const PUSHED: Order = 1 << 63;
+
 /// Memory that a task takes in addition to its bytes.
 pub(in crate::queues) const OVERHEAD_BYTES: usize = 128;
 
@@ -49,7 +52,8 @@ pub(in crate::queues) struct Task {
     earlier: u32,
     pub(in crate::queues) attempt: u8,
     is_ready: bool,
-    /// Its state, unless it is ready or uncommitted, and [`Task::given_at`].
+    /// Its state with [`Task::given_at`] or [`Task::due_since`]. Most ready and uncommitted tasks
+    /// have none.
     state: Option<Box<(State, Option<Time>)>>,
     /// The workers that had it and have not done it, if any.
     pub(in crate::queues) tried: Option<Box<Tried>>,
@@ -99,7 +103,23 @@ impl Task {
 
     /// Since when it is in flight. Reports do not restart this time.
     pub(in crate::queues) fn given_at(&self) -> Option<Time> {
-        self.state.as_ref()?.1
+        self.state.as_ref().filter(|_| !self.is_ready)?.1
+    }
+
+    /// Since when it is ready, if it was delayed, failed or dead before.
+    pub(in crate::queues) fn due_since(&self) -> Option<Time> {
+        self.state.as_ref().filter(|_| self.is_ready)?.1
+    }
+
+    pub(super) fn set_due_since(&mut self, time: Time) {
+        if self.is_ready {
+            self.state = Some(Box::new((State::Ready, Some(time))));
+        }
+    }
+
+    /// Rises with each task that arrives or moves.
+    pub(in crate::queues) fn position(&self) -> u64 {
+        self.order & !PUSHED
     }
 
     /// Workers that had it and have not done it.

@@ -108,7 +108,7 @@ impl QueueOwner {
     /// The queues that this node owns, sorted by name, `max` at most.
     pub(in crate::queues) fn list(&self, context: &Context, max: usize) -> Vec<QueueStats> {
         let queues = self.queues.active().take(max);
-        queues.map(|it| it.stats(context)).collect()
+        queues.map(|it| self.stats_of(context, it)).collect()
     }
 
     /// At most `max` queues: first those that are stopped or lack workers or a replica, then those
@@ -119,7 +119,7 @@ impl QueueOwner {
         queues
             .into_iter()
             .take(max)
-            .map(|it| it.stats(context))
+            .map(|it| self.stats_of(context, it))
             .collect()
     }
 
@@ -137,9 +137,26 @@ impl QueueOwner {
         queues
     }
 
+    /// The `max` queues whose oldest ready tasks have waited longest, with these times.
+    pub(in crate::queues) fn oldest(&self, max: usize, now: Time) -> Vec<(Bytes, Time)> {
+        let age =
+            |it: &OwnedQueue| Some((it.name().clone(), now.saturating_sub(it.oldest_since()?)));
+        let mut queues = Vec::from_iter(self.queues.active().filter_map(age));
+        queues.sort_by_key(|it| Reverse(it.1));
+        queues.truncate(max);
+        queues
+    }
+
     /// One queue.
     pub(in crate::queues) fn queue(&self, context: &Context, name: &[u8]) -> Option<QueueStats> {
-        self.queues.get_active(name).map(|it| it.stats(context))
+        Some(self.stats_of(context, self.queues.get_active(name)?))
+    }
+
+    fn stats_of(&self, context: &Context, owned: &OwnedQueue) -> QueueStats {
+        let capacity = self
+            .admission
+            .capacity_of(context, &self.queues, owned.name());
+        owned.stats(context, capacity.is_full(owned.store()))
     }
 
     /// The counters and sizes of its queues.

@@ -5,6 +5,7 @@
 //! and a `merge`, and goes with a `handoff`.
 
 mod activity;
+mod ages;
 mod arrival;
 mod claims;
 mod commits;
@@ -27,6 +28,7 @@ mod worker_pool;
 use bytes::Bytes;
 
 use self::activity::Activity;
+use self::ages::Ages;
 use self::arrival::Arrival;
 pub(super) use self::arrival::is_arriving;
 use self::commits::Commits;
@@ -60,6 +62,7 @@ pub(super) struct OwnedQueue {
     arrival: Arrival,
     handoff: Handoff,
     activity: Activity,
+    ages: Ages,
     /// Without those of dead letters.
     counts: Counts,
 }
@@ -74,6 +77,7 @@ impl OwnedQueue {
             arrival: Arrival::default(),
             handoff: Handoff::default(),
             activity: Activity::new(now),
+            ages: Ages::new(now),
             counts: Counts::default(),
         }
     }
@@ -170,6 +174,7 @@ impl OwnedQueue {
 
     /// Acks what the replica has, as far as there is room, and gives tasks to workers.
     pub(super) fn advance(&mut self, context: &mut Context, capacity: &mut Capacity) {
+        self.ages.note(self.copy.store(), context.now);
         let acked = self.feeds().acked_change(context);
         self.commits
             .commit(context, &mut self.copy, acked, capacity);

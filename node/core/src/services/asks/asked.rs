@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use foldhash::HashMap;
 
+use super::failing::{Failing, Streak, Trouble};
 use crate::command;
 use crate::memory::compact;
 use crate::mesh::Time;
@@ -15,8 +16,14 @@ const REMEMBERED: usize = 1000;
 /// When a service without requests is no longer listed.
 const LISTED_FOR: Time = Time::from_secs(600);
 
-/// The time over which a rate is measured.
-const WINDOW: Time = Time::from_secs(5);
+/// The seconds over which rates are measured, and those over which failures are judged.
+const WINDOW: u64 = 5;
+const LONG_WINDOW: u64 = 15;
+
+/// The parts of a service's requests that may go without a reply, and that may fail in all. Workers
+/// also fail requests because of their content.
+const TOLERATED_WITHOUT_REPLY: f64 = 0.01;
+const TOLERATED_FAILING: f64 = 0.25;
 
 /// The outcomes of one service's requests.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -37,35 +44,70 @@ pub struct AskedStats {
 struct Counts {
     answered: u64,
     failed: [u64; Code::ALL.len()],
-    all: Rate,
-    failing: Rate,
+    all: Rate<WINDOW>,
+    failing: Rate<WINDOW>,
+    lately: Lately,
     last: Time,
+    last_code: Option<Code>,
+    streak: Option<Streak>,
+}
+
+#[derive(Debug, Default)]
+struct Lately {
+    all: Rate<LONG_WINDOW>,
+    failing: Rate<LONG_WINDOW>,
+    without_reply: Rate<LONG_WINDOW>,
 }
 
 impl Counts {
     fn add(&mut self, failed: Option<Code>, now: Time) {
         self.last = now;
         self.all.count(now);
-        match failed {
-            None => self.answered += 1,
-            Some(code) => {
-                self.failed[code as usize] += 1;
-                self.failing.count(now);
+        self.lately.all.count(now);
+        let Some(code) = failed else {
+            self.answered += 1;
+            self.streak = None;
+            return;
+        };
+        self.failed[code as usize] += 1;
+        self.last_code = Some(code);
+        self.failing.count(now);
+        self.lately.failing.count(now);
+        match code {
+            Code::NoWorker | Code::Timeout | Code::WorkerLost | Code::Busy => {
+                self.lately.without_reply.count(now);
+                self.streak = Some(Streak::extend(self.streak, now));
             }
+            Code::Failed => self.streak = None,
+            Code::BadRequest | Code::Denied => {}
         }
+    }
+
+    fn trouble(&self, has_rule: bool, now: Time) -> Option<Trouble> {
+        let signs = [Code::Timeout, Code::WorkerLost, Code::Failed];
+        let had_worker = self.answered > 0 || signs.iter().any(|it| self.failed[*it as usize] > 0);
+        let part = |rate: Rate<LONG_WINDOW>| rate.per_second(now) / self.lately.all.per_second(now);
+        let failing = part(self.lately.failing);
+        let is_failing = failing > TOLERATED_FAILING
+            || part(self.lately.without_reply) > TOLERATED_WITHOUT_REPLY;
+        let exists = has_rule || had_worker;
+        let lasting = self.streak.and_then(|it| it.trouble(exists, now));
+        lasting.or((exists && is_failing).then_some(Trouble::Partly(failing)))
     }
 }
 
 /// A rate in a sliding window, so that it is 0 soon after the last event.
 #[derive(Clone, Copy, Debug, Default)]
-struct Rate {
+struct Rate<const SECONDS: u64> {
     /// When the window began, its count so far, and the count of the previous window.
     since: Time,
     count: u32,
     before: u32,
 }
 
-impl Rate {
+impl<const SECONDS: u64> Rate<SECONDS> {
+    const WINDOW: Time = Time::from_secs(SECONDS);
+
     fn count(&mut self, now: Time) {
         self.slide(now);
         self.count += 1;
@@ -73,18 +115,22 @@ impl Rate {
 
     fn slide(&mut self, now: Time) {
         let passed = now.saturating_sub(self.since);
-        if passed < WINDOW {
+        if passed < Self::WINDOW {
             return;
         }
-        let is_next = passed < 2 * WINDOW;
+        let is_next = passed < 2 * Self::WINDOW;
         self.before = if is_next { self.count } else { 0 };
-        self.since = if is_next { self.since + WINDOW } else { now };
+        self.since = if is_next {
+            self.since + Self::WINDOW
+        } else {
+            now
+        };
         self.count = 0;
     }
 
     fn per_second(mut self, now: Time) -> f64 {
         self.slide(now);
-        let window = WINDOW.as_secs_f64();
+        let window = Self::WINDOW.as_secs_f64();
         let passed = now.saturating_sub(self.since).as_secs_f64();
         let before = f64::from(self.before) * (1.0 - passed / window);
         (before + f64::from(self.count)) / window
@@ -122,6 +168,23 @@ impl Asked {
         }
     }
 
+    /// The services whose requests fail, sorted by name. A rule shows that a service exists.
+    pub(in crate::services) fn failing(
+        &self,
+        has_rule: impl Fn(&[u8]) -> bool,
+        now: Time,
+    ) -> Vec<Failing> {
+        let mut all = Vec::from_iter(self.services.iter().filter_map(|(name, counts)| {
+            Some(Failing {
+                code: counts.last_code?,
+                trouble: counts.trouble(has_rule(name), now)?,
+                name: name.clone(),
+            })
+        }));
+        all.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        all
+    }
+
     /// The services with the most requests, `most` at most.
     pub(in crate::services) fn list(&self, most: usize, now: Time) -> Vec<AskedStats> {
         let all = self.services.iter();
@@ -146,6 +209,49 @@ impl Asked {
 mod tests {
     use super::*;
 
+    /// The trouble at a time, after requests with these outcomes, one every `gap` seconds.
+    fn trouble(outcomes: &[Option<Code>], gap: u64, has_rule: bool, at: u64) -> Option<Trouble> {
+        let mut asked = Asked::default();
+        for (number, outcome) in (0..).zip(outcomes) {
+            asked.count(&"risk".into(), *outcome, Time::from_secs(number * gap));
+        }
+        let failing = asked.failing(|_| has_rule, Time::from_secs(at));
+        failing.first().map(|it| it.trouble)
+    }
+
+    const GONE: Option<Code> = Some(Code::NoWorker);
+
+    #[test]
+    fn a_service_is_down_only_if_it_exists_and_its_failures_last() {
+        let down = |seconds| Some(Trouble::Down(Time::from_secs(seconds)));
+        assert_eq!(trouble(&[None, GONE, GONE, GONE], 3, false, 9), down(6));
+        assert_eq!(trouble(&[GONE; 3], 3, true, 6), down(6));
+        assert_eq!(trouble(&[Some(Code::Timeout); 3], 3, false, 6), down(6));
+        assert_eq!(trouble(&[GONE; 3], 3, false, 6), Some(Trouble::Unknown));
+        let partly = Some(Trouble::Partly(0.75));
+        assert_eq!(trouble(&[None, GONE, GONE, GONE], 1, false, 3), partly);
+        assert_eq!(trouble(&[GONE, GONE, GONE, None], 3, false, 9), partly);
+    }
+
+    #[test]
+    fn a_rarely_used_service_stays_down_between_its_requests() {
+        let outcomes = [None, GONE, GONE, GONE];
+        assert!(matches!(
+            trouble(&outcomes, 120, false, 480),
+            Some(Trouble::Down(_))
+        ));
+        assert_eq!(trouble(&outcomes, 3, false, 45), None);
+    }
+
+    #[test]
+    fn a_worker_may_fail_more_requests_than_the_mesh() {
+        let one_in_ten = |code| [[Some(code)].as_slice(), &[None; 9]].concat();
+        assert_eq!(trouble(&one_in_ten(Code::Failed), 1, false, 9), None);
+        assert!(trouble(&one_in_ten(Code::Timeout), 1, false, 9).is_some());
+        let broken = trouble(&[Some(Code::Failed); 9], 1, false, 9);
+        assert_eq!(broken, Some(Trouble::Partly(1.0)));
+    }
+
     #[test]
     fn names_without_workers_do_not_evict_frequently_requested_services() {
         let mut asked = Asked::default();
@@ -169,7 +275,7 @@ mod tests {
         let all = asked.list(REMEMBERED, now);
         let last = all.iter().find(|it| it.name == "typo2999");
         assert!(last.is_some_and(|it| it.failed_per_second > 0.0));
-        let stats = asked.list(1, now + 2 * WINDOW);
+        let stats = asked.list(1, now + 2 * Time::from_secs(WINDOW));
         assert_eq!(stats[0].requests_per_second, 0.0, "it is over");
         assert_eq!(asked.list(9, now + 2 * LISTED_FOR), []);
     }

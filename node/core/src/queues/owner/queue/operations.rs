@@ -83,6 +83,7 @@ fn revive(context: &mut Context, copy: &mut ReplicatedCopy, dead: &[TaskId]) {
         copy.note_delay(context, *id, None);
         let (id, attempt, dead) = (*id, 1, false);
         copy.change(context, Change::Attempt { id, attempt, dead });
+        copy.states().note_due(id, context.now);
         let notes = copy.store().notes().of(id);
         copy.note(context, id, Note::Retries(notes.retries.saturating_add(1)));
         if notes.free_mark > 0 {

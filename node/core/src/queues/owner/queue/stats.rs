@@ -23,6 +23,10 @@ impl OwnedQueue {
             .filter(|_| !self.is_paused())
     }
 
+    pub(in crate::queues::owner) fn oldest_since(&self) -> Option<Time> {
+        self.ages.oldest(self.store())
+    }
+
     /// Greater for queues that need attention sooner.
     pub(in crate::queues::owner) fn urgency(&self) -> (bool, usize, bool, usize) {
         let is_stopped = self.is_paused() || self.outage_since().is_some();
@@ -52,7 +56,7 @@ impl OwnedQueue {
         stats.counts.add(self.redelivery.add_to(self.counts));
     }
 
-    pub(in crate::queues::owner) fn stats(&self, context: &Context) -> QueueStats {
+    pub(in crate::queues::owner) fn stats(&self, context: &Context, is_full: bool) -> QueueStats {
         let holders = self.feeds().replica().into_iter().chain([context.me]);
         let workers = self.workers().iter();
         let workers = workers.map(|((node, client), it)| (*node, *client, it.credit, it.busy()));
@@ -70,6 +74,9 @@ impl OwnedQueue {
                 .map(|to| (to, self.feeds().is_complete())),
             unreplicated_since: self.feeds().missing_since(),
             is_paused: self.is_paused(),
+            is_full,
+            oldest_since: self.oldest_since(),
+            warn_after: context.rule(self.name()).warn_after(),
             outage_since: self.outage_since(),
             disks: holders.filter(|it| context.mesh.has_disk(*it)).count() as u8,
             workers: workers.collect(),

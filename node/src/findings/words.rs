@@ -1,5 +1,7 @@
 //! Numbers and names in the sentences of findings and commands.
 
+use crate::report::current::Uplink;
+
 /// A whole number with thousands separators.
 pub fn thousands(number: u64) -> String {
     let digits = number.to_string();
@@ -54,5 +56,47 @@ pub fn missing_data(members: &str) -> String {
     format!(
         "data may be missing without {members} (bring them back with their disks, or restore a \
          backup and run `zmesh accept-loss`)"
+    )
+}
+
+/// A number of tasks with a verb: `1 task waits`, `2 tasks wait`.
+pub(super) fn tasks(count: u64, one: &str, more: &str) -> String {
+    format!(
+        "{} {}",
+        counted(count, "task"),
+        if count == 1 { one } else { more }
+    )
+}
+
+/// A time in whole seconds, minutes or hours.
+pub(super) fn duration(seconds: f64) -> String {
+    match seconds as u64 {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7200 => format!("{} minutes", seconds / 60),
+        seconds => format!("{} hours", seconds / 3600),
+    }
+}
+
+/// A list of names, shortened to fit on a line.
+pub(super) fn some_of(names: &[impl AsRef<str>]) -> String {
+    const SHOWN: usize = 5;
+    let shown = Vec::from_iter(names.iter().take(SHOWN).map(AsRef::as_ref)).join(" ");
+    match names.len().saturating_sub(SHOWN) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}
+
+/// The state of an uplink in one line.
+pub fn uplink_state(uplink: &Uplink) -> String {
+    let online = uplink.hub_node.as_ref().map(|it| format!("online at {it}"));
+    let error = uplink.last_error.as_ref().map(|it| format!(" ({it})"));
+    format!(
+        "{} for {:.0} s, {} and {} wait{}",
+        online.as_deref().unwrap_or("offline"),
+        uplink.state_seconds,
+        counted(uplink.backlog.tasks, "task"),
+        counted(uplink.backlog.values, "value"),
+        error.unwrap_or_default()
     )
 }

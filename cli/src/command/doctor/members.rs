@@ -1,10 +1,8 @@
-//! Compares the members: views, links, versions, settings, clocks.
+//! Compares the members: roles, versions, settings, clocks. These differences may be intended.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
-use zmesh_node::check::standby::{self, Severity};
-use zmesh_node::report::current::Difference;
+use zmesh_node::findings::standby;
 
 use super::survey::Survey;
 use super::{Diagnosis, Finding};
@@ -13,32 +11,13 @@ use super::{Diagnosis, Finding};
 const APART: i64 = 3;
 
 pub(super) fn judge(survey: &Survey, diagnosis: &mut Diagnosis) {
-    for node in &survey.mesh.nodes {
-        let Some(error) = &node.error else { continue };
-        diagnosis.problems.push(Finding::new(
-            format!(
-                "{} does not respond to {}: {error}",
-                node.name, survey.mesh.node
-            ),
-            "check that its process runs and is not paused, and that this port is open",
-        ));
+    diagnosis.notes.extend(wrong_mesh(survey));
+    let explained = survey.mesh.members.iter().filter_map(standby::explain);
+    for it in explained.filter(|it| it.kind.is_none()) {
+        let remedy = "if it should own data, start it with a higher --weight";
+        diagnosis.notes.push(Finding::new(it.text, remedy));
     }
-    nodes(survey).for_each(|node| judge_seeds(survey, node, diagnosis));
-    diagnosis.problems.extend(views(survey));
-    diagnosis.problems.extend(links(survey));
-    diagnosis.problems.extend(relayed(survey));
-    for it in survey.mesh.members.iter().filter_map(standby::explain) {
-        let list = match it.severity {
-            Severity::Intended => &mut diagnosis.notes,
-            Severity::Passing | Severity::Failure => &mut diagnosis.problems,
-        };
-        list.push(Finding::new(it.text, it.remedy));
-    }
-    diagnosis.notes.extend(members(survey));
     diagnosis.notes.extend(versions(survey));
-    for difference in &survey.mesh.differences {
-        judge_difference(difference, diagnosis);
-    }
     // The hashes of the settings only add something if no named difference explains them.
     let mut differences = survey.mesh.differences.iter();
     if differences.all(|it| it.ends_in_seconds.is_some()) {
@@ -67,94 +46,15 @@ fn nodes(survey: &Survey) -> impl Iterator<Item = &zmesh_node::report::current::
 }
 
 /// Other members may have found a node whose own seeds are silent.
-fn judge_seeds(
-    survey: &Survey,
-    node: &zmesh_node::report::current::Node,
-    diagnosis: &mut Diagnosis,
-) {
-    if node.silent_seeds.is_empty() {
-        return;
-    }
-    let (name, seeds) = (&node.name, node.silent_seeds.join(" "));
-    let (list, state) = match standby::is_alone(&survey.mesh, node) {
-        true => (&mut diagnosis.problems, "is alone"),
-        false => (&mut diagnosis.notes, "may be in the wrong mesh"),
-    };
-    let is_local = |address: &String| {
-        address.starts_with("localhost:")
-            || address
-                .parse()
-                .is_ok_and(|it: SocketAddr| it.ip().is_loopback())
-    };
-    let remedy = match is_local(&node.gossip) && !node.silent_seeds.iter().all(is_local) {
-        true => format!("{name} listens only on its own host: start it with --bind 0.0.0.0"),
-        false => format!(
-            "a --seed is the gossip address of a running node, by default its client port + 1. \
-             That node must reach {}, and have the same --key and --cluster: check its --bind, \
-             firewalls, port mappings and --advertise. The log of {name} may name the cause",
-            node.gossip
-        ),
-    };
-    let text = format!("{name} {state}: no seed has let it in ({seeds})");
-    list.push(Finding::new(text, remedy));
-}
-
-fn views(survey: &Survey) -> Option<Finding> {
-    let views = nodes(survey).map(|node| (&*node.name, node.view_hash.clone()));
-    Some(Finding::new(
-        format!("views differ: {}", differ(views)?),
-        "this is normal for a second after a change; if it remains, gossip packets between the \
-         members are lost: check the firewalls for the gossip ports",
-    ))
-}
-
-fn links(survey: &Survey) -> Vec<Finding> {
-    let overviews = survey.mesh.nodes.iter();
-    let overviews = overviews.filter_map(|node| node.overview.as_ref());
-    let down = overviews.filter(|overview| !overview.links_down.is_empty());
-    let findings = down.map(|overview| {
-        let (name, peers) = (&overview.node.name, overview.links_down.join(" "));
+fn wrong_mesh(survey: &Survey) -> impl Iterator<Item = Finding> {
+    let found = nodes(survey).filter(|it| !standby::is_alone(&survey.mesh.members, it));
+    found.filter(|it| !it.silent_seeds.is_empty()).map(|node| {
+        let (name, seeds) = (&node.name, node.silent_seeds.join(" "));
         Finding::new(
-            format!("link from {name} to {peers} is down"),
-            "if its link address can be reached, the logs of both nodes name the cause",
+            format!("{name} may be in the wrong mesh: no seed has let it in ({seeds})"),
+            "a --seed is the gossip address of a running node, by default its client port + 1",
         )
-    });
-    findings.collect()
-}
-
-fn relayed(survey: &Survey) -> impl Iterator<Item = Finding> {
-    let overviews = survey
-        .mesh
-        .nodes
-        .iter()
-        .filter_map(|it| it.overview.as_ref());
-    overviews
-        .filter(|it| !it.links_relayed.is_empty())
-        .map(|overview| {
-            let links = overview.links_relayed.iter();
-            let links = Vec::from_iter(links.map(|(to, by)| format!("to {to} is relayed by {by}")));
-            Finding::new(
-                format!("link from {} {}", overview.node.name, links.join(", ")),
-                "nothing is lost; repair the firewall or route between them, and the direct link \
-                 returns by itself",
-            )
-        })
-}
-
-fn members(survey: &Survey) -> Vec<Finding> {
-    let gone = survey.mesh.members.iter();
-    let gone = gone.filter(|member| ["dead", "suspect"].contains(&member.state.as_str()));
-    let findings = gone.map(|member| {
-        Finding::new(
-            format!(
-                "{} (client {}, gossip {}) is {}, according to {}",
-                member.name, member.client, member.gossip, member.state, survey.mesh.node
-            ),
-            "if it runs, call `zmesh doctor` with its client address; if it never returns, it is \
-             removed from the list after a day",
-        )
-    });
-    findings.collect()
+    })
 }
 
 fn versions(survey: &Survey) -> Option<Finding> {
@@ -163,26 +63,6 @@ fn versions(survey: &Survey) -> Option<Finding> {
         format!("versions differ: {}", differ(versions)?),
         "this is normal during an upgrade; upgrade the remaining nodes",
     ))
-}
-
-fn judge_difference(difference: &Difference, diagnosis: &mut Diagnosis) {
-    let (list, remedy) = match (&difference.applies, difference.ends_in_seconds) {
-        (Some(_), None) => (
-            &mut diagnosis.problems,
-            "give all nodes the same [[topic]] rules, and reload them: a rule ends an hour after \
-             the last node that has it is gone",
-        ),
-        (Some(_), Some(_)) => (
-            &mut diagnosis.notes,
-            "if the rule should stay, add it to the other nodes before then, and reload them",
-        ),
-        (None, _) => (
-            &mut diagnosis.notes,
-            "each node applies its own value to what it stores: give all nodes the same one, and \
-             reload them",
-        ),
-    };
-    list.push(Finding::new(&difference.text, remedy));
 }
 
 /// Settings that the nodes do not tell each other, and those of earlier versions.
@@ -279,7 +159,6 @@ mod tests {
         let nodes = views.iter().map(|(name, view)| {
             let node = Node {
                 name: (*name).into(),
-                view_hash: (*view).into(),
                 version: (*view).into(),
                 ..Node::default()
             };
@@ -301,6 +180,7 @@ mod tests {
             reaches: Vec::new(),
             seen,
             other_nodes: Vec::new(),
+            read_only: None,
         }
     }
 
@@ -312,9 +192,9 @@ mod tests {
     }
 
     #[test]
-    fn views_that_differ_are_a_problem_and_versions_a_note() {
+    fn versions_that_differ_are_a_note() {
         let (problems, notes) = texts(&survey(Vec::new(), &[("a", "x"), ("b", "y"), ("c", "y")]));
-        assert_eq!(problems, ["views differ: a: x / b c: y"]);
+        assert!(problems.is_empty());
         assert_eq!(notes, ["versions differ: a: x / b c: y"]);
         let (problems, notes) = texts(&survey(Vec::new(), &[("a", "x"), ("b", "x")]));
         assert!(problems.is_empty() && notes.is_empty());

@@ -1,0 +1,124 @@
+//! Collects what a node knows by itself, and exports its findings as a metric.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::PoisonError;
+use std::time::Instant;
+
+use axum::Json;
+use zmesh_core::mesh::Instance;
+use zmesh_core::pubsub::PeerStats;
+use zmesh_core::queues::QueueStats;
+use zmesh_core::services::Failing;
+
+use super::Shared;
+use super::api::list_members;
+use super::queues::describe;
+use crate::driver::Hub;
+use crate::findings::catalogue::KINDS;
+use crate::findings::{self, Entry, Facts, Finding, Local, Refusal, Signal, Source};
+use crate::gossip::view::View;
+use crate::metrics::{FINDING, Metrics};
+use crate::report::current as report;
+
+/// How many subjects of one finding have a series of their own.
+const SUBJECTS: usize = 20;
+
+/// What the data thread knows beyond the overview.
+pub(super) struct Sources {
+    /// All of them, because the overview lists only some.
+    queues: Vec<QueueStats>,
+    failing: Vec<Failing>,
+    denials: Vec<Refusal>,
+    late_pings: HashMap<Instance, u32>,
+    has_peer_with_disk: bool,
+    differences: Vec<report::Difference>,
+    edges: report::Edges,
+    now: zmesh_core::mesh::Time,
+}
+
+impl Sources {
+    pub(super) fn at(hub: &Hub, peers: &[PeerStats]) -> Self {
+        let (now, edges) = (hub.now(), hub.edges_report(0));
+        let (denials, late_pings) = (hub.lasting_denials(), hub.late_pings());
+        hub.read(|core| Self {
+            queues: core.queues().list(usize::MAX),
+            failing: core.services().failing(now),
+            denials,
+            late_pings,
+            has_peer_with_disk: peers.iter().any(|it| core.mesh().has_disk(it.instance)),
+            differences: core.rules().differences(now),
+            edges,
+            now,
+        })
+    }
+
+    /// The findings of this node.
+    pub(super) async fn findings(
+        mut self,
+        shared: &Shared,
+        view: &View,
+        peers: &[PeerStats],
+        overview: &report::Overview,
+    ) -> Vec<Finding> {
+        let names = view.names();
+        // The largest come first, because only some are reported.
+        self.queues
+            .sort_by_key(|it| std::cmp::Reverse(it.ready + it.dead));
+        let queues = self.queues.into_iter();
+        let queues = Vec::from_iter(queues.map(|it| describe(it, &shared.name, &names, self.now)));
+        let links = peers.iter().filter_map(|it| {
+            Some(Signal {
+                peer: (*names.get(&it.instance.0).filter(|_| it.up)?).into(),
+                pending_bytes: it.pending_bytes as u64,
+                late_pings: self.late_pings.get(&it.instance).copied().unwrap_or(0),
+            })
+        });
+        let drain = match overview.node.state.as_str() {
+            "leaving" => shared.drain.report("leaving").await,
+            _ => None,
+        };
+        let mut refusals = shared.events.refusals().current(Instant::now());
+        self.denials
+            .retain(|lasting| !refusals.iter().any(|it| it.has_right_of(lasting)));
+        refusals.extend(self.denials);
+        let reload = shared.refused_reload.lock();
+        let local = Local {
+            refusals,
+            failing: self.failing,
+            links: links.collect(),
+            drain,
+            refused_reload: reload.unwrap_or_else(PoisonError::into_inner).clone(),
+            has_peer_with_disk: self.has_peer_with_disk,
+        };
+        findings::of_node(Facts {
+            overview,
+            members: &list_members(shared, view),
+            differences: &self.differences,
+            edges: &self.edges,
+            queues: &queues,
+            local: &local,
+        })
+    }
+}
+
+/// `GET /api/v1/findings`: the catalogue.
+pub(super) async fn catalogue() -> Json<BTreeMap<&'static str, Vec<Entry>>> {
+    Json([("findings", KINDS.iter().map(|it| it.entry()).collect())].into())
+}
+
+/// Each finding always has a series without a subject, so that 0 differs from no data.
+pub(super) fn copy_metric(metrics: &Metrics, found: &[Finding], shows_chosen: bool) {
+    metrics.clear(&FINDING);
+    for kind in KINDS.iter().filter(|it| it.source == Source::Node) {
+        let is_named = kind.about.is_label() && (shows_chosen || !kind.about.is_chosen());
+        let mut counts = BTreeMap::from([("", 0.0)]);
+        for finding in found.iter().filter(|it| it.name == kind.name) {
+            let is_named = is_named && counts.len() <= SUBJECTS;
+            let subject = if is_named { &finding.subject } else { "" };
+            *counts.entry(subject).or_default() += 1.0;
+        }
+        for (subject, count) in counts {
+            metrics.set(&FINDING, &[kind.name, kind.level.name(), subject], count);
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! The one definition of health: the catalogue of findings, and the rules that raise them.
+//!
+//! A node computes its own findings ([`of_node`]) and exports them as a metric. Any node or tool
+//! unites them, and adds those that need several nodes ([`of_mesh`]) or two snapshots ([`between`]).
+
+pub mod catalogue;
+mod changes;
+mod facts;
+mod kind;
+mod mesh;
+mod node;
+mod refusals;
+pub mod standby;
+#[cfg(test)]
+mod tests;
+pub mod words;
+
+pub use self::changes::{between, dropped_between, lasting};
+pub(crate) use self::facts::{Facts, Local, Refusal, Signal};
+pub use self::kind::{About, Alert, Entry, Kind, Severity, Source};
+pub use self::mesh::{by_view, living, of_mesh, overviews, shown, sort};
+pub(crate) use self::node::{CERTIFICATE_NOTICE, of_node};
+pub(crate) use self::refusals::Refusals;
+pub use crate::report::current::{Finding, Level};

@@ -1,0 +1,110 @@
+//! Defines every finding: its name, level, remedy and alert.
+//!
+//! `chaos-tests alerts` generates the alerts from it. Each alert needs a section in docs/runbook.md.
+
+#![allow(missing_docs, reason = "the title of each finding documents it")]
+
+mod data;
+mod edges;
+mod members;
+mod programs;
+mod queues;
+mod settings;
+
+pub use self::data::*;
+pub use self::edges::*;
+pub use self::members::*;
+pub use self::programs::*;
+pub use self::queues::*;
+pub use self::settings::*;
+use super::Kind;
+
+/// The parts of `zmesh check`, in the order of its output. Only minor findings have others.
+pub const CHECKS: [&str; 16] = [
+    "node",
+    "members",
+    "views",
+    "answers",
+    "links",
+    "slow",
+    "drops",
+    "disks",
+    "workers",
+    "copies",
+    "dead_tasks",
+    "drains",
+    "settings",
+    "endpoints",
+    "certificates",
+    "edges",
+];
+
+/// Every finding. Among those of one level, causes come before their effects.
+pub const KINDS: &[Kind] = &[
+    MEMBER_DEAD,
+    NODE_SILENT,
+    NODE_NOT_READY,
+    NODE_JOINING,
+    NODE_ALONE,
+    MEMBER_SUSPECT,
+    MEMBERS_TOO_FEW,
+    MEMBERS_TOO_MANY,
+    MEMBER_UNREACHABLE,
+    MEMBER_DISK_FAILING,
+    MEMBER_FLAPPING,
+    VIEWS_DIFFER,
+    DRAIN_SLOW,
+    LINK_DOWN,
+    LINK_RELAYED,
+    LINK_BACKLOG,
+    LINK_LOSSY,
+    VALUES_NEARLY_FULL,
+    VALUES_OVER_LIMIT,
+    VALUES_LACK_MEMORY,
+    NO_ROOM_AFTER_LOSS,
+    DATA_MISSING,
+    DATA_AT_RISK,
+    DISK_FAILING,
+    DISK_SLOW,
+    DISK_NEARLY_FULL,
+    FILE_SET_ASIDE,
+    NO_DATA_DIR,
+    MAX_CONNECTIONS,
+    CLIENTS_REFUSED,
+    WRONG_SERVER_KEY,
+    CLIENTS_DENIED,
+    SUBSCRIBER_SLOW,
+    PUBLISHERS_THROTTLED,
+    MESSAGES_LOST,
+    MESSAGES_DROPPED,
+    SERVICE_DOWN,
+    SERVICE_UNKNOWN,
+    REQUESTS_FAIL,
+    ENDPOINT_DOWN,
+    QUEUE_PAUSED,
+    QUEUE_OUTAGE,
+    QUEUE_WITHOUT_WORKERS,
+    QUEUE_WITHOUT_REPLICA,
+    QUEUE_FULL,
+    QUEUE_BEHIND,
+    STRAY_QUEUES,
+    DEAD_LETTERS,
+    TASKS_DIED,
+    TASKS_OVER_BUDGET,
+    SETTINGS_DIFFER,
+    RULE_ENDING,
+    RELOAD_REFUSED,
+    SCRAPE_PASSWORD,
+    CERTIFICATE_EXPIRING,
+    CERTIFICATE_EXPIRED,
+    EDGE_AWAY,
+    UPLINK_OFFLINE,
+    UPLINK_DENIED,
+    UPLINK_REFUSED,
+    UPLINK_MISSING,
+];
+
+/// The finding of this name, unless it comes from a later version.
+pub fn named(name: &str) -> Option<&'static Kind> {
+    KINDS.iter().find(|it| it.name == name)
+}

@@ -1,0 +1,76 @@
+//! The findings about last values, disks and missing data.
+
+use crate::findings::Level::{Critical, Minor, Warning};
+use crate::findings::{About, Kind};
+
+pub const VALUES_NEARLY_FULL: Kind = Kind::new("values_nearly_full", Minor, "values")
+    .says(
+        "Last values almost fill their memory",
+        "raise kept-size, or set keep-for",
+    )
+    .ticket("ZmeshValuesFillingUp", 600);
+pub const VALUES_OVER_LIMIT: Kind = Kind::new("values_over_limit", Warning, "copies")
+    .says(
+        "Last values exceed their memory",
+        "raise kept-size, or add a node",
+    )
+    .ticket("ZmeshValuesFillingUp", 600);
+pub const VALUES_LACK_MEMORY: Kind = Kind::new("values_lack_memory", Critical, "copies")
+    .says(
+        "A node lacks the memory for last values that it should have",
+        "give it more memory, or add a node",
+    )
+    .pages("ZmeshValuesLackMemory", 60);
+pub const NO_ROOM_AFTER_LOSS: Kind = Kind::new("no_room_after_loss", Warning, "copies")
+    .about(About::Member)
+    .says(
+        "Tasks or last values would not fit after the loss of a node",
+        "raise tasks-budget or kept-size, or add a node",
+    )
+    .in_promql("ZmeshNoRoomAfterLoss");
+pub const DATA_MISSING: Kind = Kind::new("data_missing", Critical, "copies")
+    .about(About::Mesh)
+    .says(
+        "Tasks or last values may be missing",
+        "bring the members back with their disks, or restore a backup and run `zmesh accept-loss`",
+    )
+    .pages("ZmeshDataMissing", 60)
+    // The smaller side of each network partition lacks data. ZmeshViewsDisagree pages for that.
+    .unless("on (cluster, edge) zmesh:views > 1");
+pub const DATA_AT_RISK: Kind = Kind::new("data_at_risk", Warning, "copies")
+    .about(About::Mesh)
+    .says(
+        "Absent disks may have data that the mesh lacks",
+        "bring the members back with their disks, or run `zmesh accept-loss`",
+    )
+    .ticket("ZmeshDataAtRisk", 300);
+pub const DISK_FAILING: Kind = Kind::new("disk_failing", Critical, "disks")
+    .says(
+        "A disk fails or hangs",
+        "free some space or repair the disk, or stop the node",
+    )
+    .pages("ZmeshDiskFails", 0);
+pub const DISK_SLOW: Kind = Kind::new("disk_slow", Warning, "disks")
+    .says(
+        "A slow disk delays the acks of the whole mesh",
+        "give the node a faster disk, or drain it",
+    )
+    .ticket("ZmeshDiskSlow", 120);
+pub const DISK_NEARLY_FULL: Kind = Kind::new("disk_nearly_full", Warning, "disks")
+    .says(
+        "A disk is almost full",
+        "free some space, or finish or purge tasks",
+    )
+    .ticket("ZmeshDiskFillingUp", 600);
+pub const FILE_SET_ASIDE: Kind = Kind::new("file_set_aside", Warning, "disks")
+    .says(
+        "A data folder has damaged or stale files",
+        "the log says why they were set aside; then remove them",
+    )
+    .ticket("ZmeshFileSetAside", 0);
+pub const NO_DATA_DIR: Kind = Kind::new("no_data_dir", Warning, "disks")
+    .says(
+        "A node has no disk, although others have one",
+        "give it a data-dir",
+    )
+    .ticket("ZmeshNoDataDir", 900);

@@ -1,0 +1,40 @@
+//! The findings about edges and their uplinks.
+
+use crate::findings::Level::Warning;
+use crate::findings::{About, Kind};
+
+pub const EDGE_AWAY: Kind = Kind::new("edge_away", Warning, "edges")
+    .about(About::Mesh)
+    .says(
+        "Edges have had no contact for 15 minutes",
+        "`zmesh edges` lists them, and --forget removes one that is gone for good",
+    )
+    .ticket("ZmeshEdgeAway", 60);
+pub const UPLINK_OFFLINE: Kind = Kind::new("uplink_offline", Warning, "edges")
+    .about(About::Edge)
+    .says(
+        "An edge cannot reach its hub",
+        "check its uplink, its key and the network; it keeps trying, and its backlog waits",
+    )
+    .ticket("ZmeshUplinkOffline", 300);
+pub const UPLINK_DENIED: Kind = Kind::new("uplink_denied", Warning, "edges")
+    .about(About::Edge)
+    .says(
+        "An edge lacks a permission at its hub",
+        "extend its [[client]] rule at the hub, or add the names to local",
+    )
+    .ticket("ZmeshUplinkRefused", 300);
+pub const UPLINK_REFUSED: Kind = Kind::new("uplink_refused", Warning, "edges")
+    .about(About::Edge)
+    .says(
+        "A hub does not take tasks or values of an edge",
+        "they wait at the edge for a permission or rule, or as dead letters: `zmesh queues`",
+    )
+    .ticket("ZmeshUplinkRefused", 300);
+pub const UPLINK_MISSING: Kind = Kind::new("uplink_missing", Warning, "edges")
+    .about(About::Mesh)
+    .says(
+        "Only some nodes of an edge have an uplink",
+        "give all nodes of an edge the same uplink, and keep them out of the hub's mesh",
+    )
+    .in_promql("ZmeshUplinkOffline");

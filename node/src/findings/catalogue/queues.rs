@@ -1,0 +1,71 @@
+//! The findings about work queues and groups.
+
+use crate::findings::Level::{Minor, Warning};
+use crate::findings::{About, Kind};
+
+pub const QUEUE_PAUSED: Kind = Kind::new("queue_paused", Warning, "workers")
+    .about(About::Queue)
+    .says("A work queue is paused", "`zmesh queue resume` ends that")
+    .ticket("ZmeshQueuePaused", 3600);
+pub const QUEUE_OUTAGE: Kind = Kind::new("queue_outage", Warning, "workers")
+    .about(About::Queue)
+    .says(
+        "All tasks of a work queue fail",
+        "repair its workers before its `outage` ends, or pause the queue",
+    )
+    .pages("ZmeshQueueOutage", 60);
+pub const QUEUE_WITHOUT_WORKERS: Kind = Kind::new("queue_without_workers", Warning, "workers")
+    .about(About::Queue)
+    .says(
+        "Tasks wait in a work queue without workers",
+        "start its workers, or correct the queue's name",
+    )
+    .ticket("ZmeshTasksUnattended", 60);
+pub const QUEUE_WITHOUT_REPLICA: Kind = Kind::new("queue_without_replica", Warning, "copies")
+    .about(About::Queue)
+    .says(
+        "A work queue has no complete replica",
+        "check the link to the replica's node, and stop the owner only with a drain",
+    )
+    .ticket("ZmeshQueueWithoutCopy", 0);
+pub const QUEUE_FULL: Kind = Kind::new("queue_full", Minor, "workers")
+    .about(About::Queue)
+    .says(
+        "A work queue is full",
+        "start more workers, or raise its `tasks` and `size`, or tasks-budget",
+    )
+    .ticket("ZmeshQueueFillingUp", 300);
+pub const QUEUE_BEHIND: Kind = Kind::new("queue_behind", Minor, "workers")
+    .about(About::Queue)
+    .says(
+        "Tasks wait too long for a free worker",
+        "start more workers, or raise `warn-after` of the queue",
+    )
+    .ticket("ZmeshQueueBehind", 60);
+pub const STRAY_QUEUES: Kind = Kind::new("stray_queues", Minor, "workers")
+    .about(About::Mesh)
+    .says(
+        "A PUSH socket probably sends no queue name",
+        "add an [[endpoint]] with socket = \"PUSH\" and a queue, and connect the program to it",
+    )
+    .ticket("ZmeshStrayQueues", 300);
+pub const DEAD_LETTERS: Kind = Kind::new("dead_letters", Minor, "dead_letters")
+    .about(About::Queue)
+    .says(
+        "A work queue has dead letters",
+        "read them with `zmesh queue dead`, and retry or discard them",
+    )
+    .ticket("ZmeshDeadLetters", 3600);
+pub const TASKS_DIED: Kind = Kind::new("tasks_died", Warning, "dead_tasks")
+    .about(About::Mesh)
+    .says(
+        "Tasks have become dead letters",
+        "`zmesh queue dead` shows why they failed",
+    )
+    .in_promql("ZmeshTasksDead");
+pub const TASKS_OVER_BUDGET: Kind = Kind::new("tasks_over_budget", Warning, "copies")
+    .says(
+        "The tasks of a node exceed their budget",
+        "raise tasks-budget, or add workers or a node",
+    )
+    .ticket("ZmeshTasksOverBudget", 300);

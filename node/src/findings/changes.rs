@@ -1,0 +1,92 @@
+//! The findings that need two snapshots of the mesh.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::catalogue::*;
+use super::words::{counted, tasks};
+use super::{Finding, living, overviews, shown, sort};
+use crate::report::current::Mesh;
+
+/// Drop reasons that neither a client nor a queue's policy causes.
+const LOST: [&str; 3] = ["unreachable", "passed_over", "interest_unknown"];
+
+/// The drop reason of messages queued for a client that disconnected, which is normal.
+const ORDINARY: &str = "subscriber_gone";
+
+/// The findings of both snapshots, as the second describes them, and the losses between them. With
+/// an expected number of members, that number counts instead of the dead ones.
+pub fn lasting(first: &Mesh, second: &Mesh, members: Option<u32>) -> Vec<Finding> {
+    let [before, mut found] = [first, second].map(|mesh| {
+        let mut found = shown(mesh);
+        found.retain(|it| members.is_none() || it.name != MEMBER_DEAD.name);
+        found.extend(members.and_then(|it| count(mesh, it.into())));
+        found
+    });
+    // One finding can follow another with the same cause, as a dead member follows a suspect one.
+    let before = BTreeSet::from_iter(before.iter().map(|it| (&it.check, &it.subject)));
+    found.retain(|it| before.contains(&(&it.check, &it.subject)));
+    found.extend(between(first, second));
+    sort(&mut found);
+    found
+}
+
+fn count(mesh: &Mesh, wanted: u64) -> Option<Finding> {
+    let living = living(mesh);
+    let kind = [MEMBERS_TOO_MANY, MEMBERS_TOO_FEW][usize::from(living < wanted)];
+    let dead = mesh.members.iter().filter(|it| it.state == "dead");
+    let dead = Vec::from_iter(dead.map(|it| &*it.name));
+    let mut text = format!("{} instead of {wanted}", counted(living, "member"));
+    if !dead.is_empty() {
+        text += &format!(" (dead: {})", dead.join(" "));
+    }
+    (living != wanted).then(|| reported(mesh, kind.found("", text)))
+}
+
+/// The messages that were dropped between two snapshots, and the new dead letters.
+pub fn between(first: &Mesh, second: &Mesh) -> Vec<Finding> {
+    let dropped = dropped_between(first, second);
+    let dropped = dropped.iter().filter(|it| it.0 != ORDINARY);
+    let dropped = dropped.map(|(reason, count)| {
+        let kind = [MESSAGES_DROPPED, MESSAGES_LOST][usize::from(LOST.contains(&&**reason))];
+        let messages = counted(*count, "message");
+        kind.found(reason, format!("{messages} dropped now ({reason})"))
+    });
+    let died = overviews(second).filter_map(|now| {
+        let before = overviews(first).find(|it| it.node.name == now.node.name)?;
+        Some(risen(before.tasks.dead_total, now.tasks.dead_total))
+    });
+    let died = Some(died.sum()).filter(|it| *it > 0).map(|count| {
+        let tasks = tasks(count, "has", "have");
+        TASKS_DIED.found("", format!("{tasks} become dead letters"))
+    });
+    dropped.chain(died).map(|it| reported(second, it)).collect()
+}
+
+/// Messages dropped between two snapshots, by reason.
+pub fn dropped_between(first: &Mesh, second: &Mesh) -> BTreeMap<String, u64> {
+    let mut dropped = BTreeMap::new();
+    for now in overviews(second).map(|it| &it.node) {
+        // A node that did not answer the first time has counted since its start, so its drops may
+        // be old.
+        let Some(before) = overviews(first).find(|it| it.node.name == now.name) else {
+            continue;
+        };
+        for (reason, count) in &now.dropped_messages {
+            let earlier = before.node.dropped_messages.get(reason).unwrap_or(&0);
+            if let more @ 1.. = risen(*earlier, *count) {
+                *dropped.entry(reason.clone()).or_insert(0) += more;
+            }
+        }
+    }
+    dropped
+}
+
+/// A counter that fell belongs to a new process.
+fn risen(before: u64, now: u64) -> u64 {
+    now.checked_sub(before).unwrap_or(now)
+}
+
+fn reported(mesh: &Mesh, finding: Finding) -> Finding {
+    let node = mesh.node.clone();
+    Finding { node, ..finding }
+}

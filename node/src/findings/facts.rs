@@ -1,0 +1,79 @@
+//! What a node knows by itself, as the input of its findings.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use zmesh_core::services::Failing;
+use zmesh_core::settings::Right;
+
+use crate::report::current::{Difference, Drain, Edges, Member, Overview, Queue};
+use crate::zmtp::CloseReason;
+
+/// The state of one node.
+#[derive(Clone, Copy)]
+pub(crate) struct Facts<'a> {
+    pub(crate) overview: &'a Overview,
+    pub(crate) members: &'a [Member],
+    pub(crate) differences: &'a [Difference],
+    pub(crate) edges: &'a Edges,
+    /// The queues that it owns.
+    pub(crate) queues: &'a [Queue],
+    pub(crate) local: &'a Local,
+}
+
+/// What is in no report. For a node of the previous release, it is empty.
+#[derive(Debug, Default)]
+pub(crate) struct Local {
+    pub(crate) refusals: Vec<Refusal>,
+    pub(crate) failing: Vec<Failing>,
+    pub(crate) links: Vec<Signal>,
+    /// Set while it is leaving.
+    pub(crate) drain: Option<Drain>,
+    /// Why its last reload was refused.
+    pub(crate) refused_reload: Option<String>,
+    pub(crate) has_peer_with_disk: bool,
+}
+
+/// Clients that a node refuses now, with an example.
+#[derive(Clone, Debug)]
+pub(crate) enum Refusal {
+    /// It closes their connections. The text is an address.
+    Closed(CloseReason, String),
+    /// They lack a permission. The text names a client and what it asked for.
+    Denied(Right, String),
+    /// Their HTTP requests have a wrong password or token. The text is an address.
+    Password(String),
+    /// The same, for scrapes.
+    Scrape(String),
+}
+
+impl Refusal {
+    pub(crate) fn denied(right: Right, name: &str, address: impl Display) -> Self {
+        Self::Denied(right, format!("{name} for {address}"))
+    }
+
+    /// Whether both lack the same permission.
+    pub(crate) fn has_right_of(&self, other: &Self) -> bool {
+        matches!((self, other), (Self::Denied(one, _), Self::Denied(other, _)) if one == other)
+    }
+}
+
+/// The state of the link to a peer.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Signal {
+    pub(crate) peer: String,
+    pub(crate) pending_bytes: u64,
+    /// How many of the recent pings took [`Signal::LATE`] longer than the fastest one.
+    pub(crate) late_pings: u32,
+}
+
+impl Signal {
+    /// TCP waits at least this long before it resends a single lost packet.
+    pub(crate) const LATE: Duration = Duration::from_millis(200);
+}
+
+impl Facts<'_> {
+    pub(super) fn name(&self) -> &str {
+        &self.overview.node.name
+    }
+}

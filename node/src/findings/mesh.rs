@@ -1,0 +1,196 @@
+//! The findings of a whole mesh: those of its nodes, and those that need several of them.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::catalogue::{self, *};
+use super::words::{bytes, some_of};
+use super::{Facts, Finding, Local, of_node};
+use crate::report::current::{Mesh, Overview};
+
+/// The findings that the answering node has united, or for one of the previous release, would have.
+pub fn shown(mesh: &Mesh) -> Vec<Finding> {
+    mesh.findings.clone().unwrap_or_else(|| of_mesh(mesh))
+}
+
+/// The union of the nodes' findings, and those that need several nodes. The worst come first.
+pub fn of_mesh(mesh: &Mesh) -> Vec<Finding> {
+    let mut found = silent(mesh);
+    found.extend(not_ready(mesh));
+    found.extend(views(mesh));
+    found.extend(no_room(mesh));
+    found.extend(missing_uplink(mesh));
+    found.iter_mut().for_each(|it| it.node = mesh.node.clone());
+    // Of equal findings, the first stays. Only the node that dials knows why an uplink fails.
+    let mut nodes = Vec::from_iter(overviews(mesh));
+    let has_error = |it: &Overview| it.uplink.as_ref().is_some_and(|it| it.last_error.is_some());
+    nodes.sort_by_key(|it| (!has_error(it), it.node.name != mesh.node));
+    for overview in nodes {
+        found.extend(match &overview.findings {
+            Some(own) => own.clone(),
+            None => of_released_node(mesh, overview),
+        });
+    }
+    sort(&mut found);
+    let mut seen = BTreeSet::new();
+    found.retain(|it| seen.insert(identity(it)));
+    found
+}
+
+/// Sorts the worst to the front, and otherwise as the catalogue does.
+pub fn sort(findings: &mut [Finding]) {
+    let position = |name: &str| KINDS.iter().position(|it| it.name == name);
+    findings.sort_by_cached_key(|it| (Reverse(it.level), position(&it.name)));
+}
+
+/// What equal findings of several nodes share. A milder form of a finding counts as equal.
+fn identity(finding: &Finding) -> (String, String, String) {
+    let is = |kinds: &[super::Kind]| kinds.iter().any(|it| it.name == finding.name);
+    let name = match () {
+        () if is(&[SERVICE_UNKNOWN, REQUESTS_FAIL]) => SERVICE_DOWN.name,
+        () if is(&[DATA_AT_RISK]) => DATA_MISSING.name,
+        () if is(&[NODE_JOINING]) => NODE_NOT_READY.name,
+        () => &finding.name,
+    };
+    let is_of_one_node = catalogue::named(name).is_none_or(|it| it.about.is_of_one_node());
+    let node = if is_of_one_node { &finding.node } else { "" };
+    (name.into(), finding.subject.clone(), node.into())
+}
+
+/// A node of the previous release reports no findings, but most of their facts.
+fn of_released_node(mesh: &Mesh, overview: &Overview) -> Vec<Finding> {
+    let own = mesh
+        .queues
+        .iter()
+        .filter(|it| it.owner == overview.node.name);
+    let local = Local {
+        has_peer_with_disk: overviews(mesh).any(|it| it.disk.is_some()),
+        ..Local::default()
+    };
+    of_node(Facts {
+        overview,
+        members: &mesh.members,
+        differences: &mesh.differences,
+        edges: &mesh.edges,
+        queues: &Vec::from_iter(own.cloned()),
+        local: &local,
+    })
+}
+
+/// The overviews of the nodes that have answered.
+pub fn overviews(mesh: &Mesh) -> impl Iterator<Item = &Overview> {
+    mesh.nodes.iter().filter_map(|node| node.overview.as_ref())
+}
+
+/// Number of living members, including suspect ones.
+pub fn living(mesh: &Mesh) -> u64 {
+    let states = mesh.members.iter().map(|member| member.state.as_str());
+    states
+        .filter(|it| ["alive", "suspect"].contains(it))
+        .count() as u64
+}
+
+/// Nodes by their view. A leaving node still has a view, although no view contains it.
+pub fn by_view(mesh: &Mesh) -> BTreeMap<&str, Vec<&str>> {
+    let mut views: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for Overview { node, .. } in overviews(mesh) {
+        views.entry(&node.view_hash).or_default().push(&node.name);
+    }
+    views
+}
+
+fn silent(mesh: &Mesh) -> Vec<Finding> {
+    let asker = &mesh.node;
+    let mut found = Vec::from_iter(mesh.nodes.iter().filter_map(|it| {
+        let text = format!(
+            "{} does not answer {asker}: {}",
+            it.name,
+            it.error.as_ref()?
+        );
+        Some(NODE_SILENT.found(&it.name, text))
+    }));
+    // One fault at the asking node is more likely than one at each of the others.
+    if found.len() > 1 && found.len() + 1 == mesh.nodes.len() {
+        let finding = NODE_SILENT.found(asker, format!("no member answers {asker}"));
+        found.insert(0, finding.advise("check its own network and load first"));
+    }
+    found
+}
+
+fn not_ready(mesh: &Mesh) -> Option<Finding> {
+    let node = &overviews(mesh).find(|it| it.node.name == mesh.node)?.node;
+    let text = format!("{} is {}", node.name, node.state);
+    (node.state != "ready").then(|| NODE_NOT_READY.found(&node.name, text))
+}
+
+fn views(mesh: &Mesh) -> Option<Finding> {
+    let sides = Vec::from_iter(by_view(mesh).values().map(|names| some_of(names)));
+    (sides.len() > 1)
+        .then(|| VIEWS_DIFFER.found("", format!("views differ: {}", sides.join(" / "))))
+}
+
+fn missing_uplink(mesh: &Mesh) -> Option<Finding> {
+    let has = BTreeSet::from_iter(overviews(mesh).map(|it| it.uplink.is_some()));
+    (has.len() > 1).then(|| UPLINK_MISSING.found("settings", "only some nodes have an uplink"))
+}
+
+/// The owners whose tasks or values fit now, but would not after the loss of another one.
+fn no_room(mesh: &Mesh) -> Vec<Finding> {
+    let is_owner = |name: &str| mesh.members.iter().any(|it| it.in_view && it.name == name);
+    let owners = Vec::from_iter(overviews(mesh).filter(|it| is_owner(&it.node.name)));
+    let tasks = Vec::from_iter(owners.iter().map(|it| it.tasks_bytes));
+    let values = Vec::from_iter(owners.iter().map(|it| it.kept.bytes));
+    let found = owners.iter().enumerate().filter_map(|(index, it)| {
+        let name = &it.node.name;
+        let warn = |now: u64, later: u64, limit: u64, what: &str, setting: &str| {
+            let size = bytes(later);
+            let text =
+                format!("after the loss of a node, {name} would have about {size} of {what}");
+            let remedy = format!("raise {setting} ({}), or add a node", bytes(limit));
+            (now <= limit && later > limit)
+                .then(|| NO_ROOM_AFTER_LOSS.found(name, text).advise(remedy))
+        };
+        let (later, limit) = (tasks_after_a_loss(&tasks, index), it.tasks_limit_bytes);
+        let tasks =
+            limit.and_then(|limit| warn(tasks[index], later, limit, "tasks", "tasks-budget"));
+        let (later, limit) = (values_after_a_loss(&values, index), it.kept.limit_bytes);
+        tasks.or_else(|| warn(values[index], later, limit, "last values", "kept-size"))
+    });
+    found.collect()
+}
+
+fn fullest_other(sizes: &[u64], index: usize) -> u64 {
+    let others = sizes.iter().enumerate().filter(|it| it.0 != index);
+    others.map(|it| *it.1).max().unwrap_or(0)
+}
+
+/// Assumes that the tasks of the fullest other owner would spread evenly. Replicas use no budget.
+fn tasks_after_a_loss(sizes: &[u64], index: usize) -> u64 {
+    sizes[index].saturating_add(fullest_other(sizes, index) / (sizes.len() as u64 - 1).max(1))
+}
+
+/// Replicas count. So of two owners, each has everything already.
+fn values_after_a_loss(sizes: &[u64], index: usize) -> u64 {
+    let lost = fullest_other(sizes, index) * u64::from(sizes.len() > 2);
+    let all: u64 = sizes.iter().sum();
+    (sizes[index] as f64 * (all as f64 / (all - lost).max(1) as f64)) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_data_of_the_fullest_other_owner_is_shared_by_the_rest() {
+        for sizes in [&[100][..], &[50; 2], &[60; 3], &[80; 6]] {
+            assert!(tasks_after_a_loss(sizes, 0) <= 100, "{sizes:?}");
+        }
+        for sizes in [&[60; 2][..], &[0, 101], &[80; 3]] {
+            assert!(tasks_after_a_loss(sizes, 0) > 100, "{sizes:?}");
+        }
+        for sizes in [&[0; 3][..], &[60; 3], &[100; 2], &[80; 6]] {
+            assert!(values_after_a_loss(sizes, 0) <= 100, "{sizes:?}");
+        }
+        assert!(values_after_a_loss(&[80; 3], 0) > 100);
+    }
+}

@@ -1,0 +1,37 @@
+//! The findings that a node can know by itself.
+
+mod data;
+mod edges;
+mod links;
+mod members;
+mod programs;
+mod queues;
+mod settings;
+
+pub(crate) use self::settings::CERTIFICATE_NOTICE;
+use super::{Facts, Finding, sort};
+
+/// How many cases of one finding a node reports. Queues and services have no such limit.
+const MAX_CASES: usize = 50;
+
+/// The findings of a node, the worst first.
+pub(crate) fn of_node(facts: Facts) -> Vec<Finding> {
+    let parts = [
+        members::findings,
+        links::findings,
+        data::findings,
+        programs::findings,
+        queues::findings,
+        settings::findings,
+        edges::findings,
+    ];
+    let mut found = Vec::from_iter(parts.iter().flat_map(|it| it(facts)));
+    sort(&mut found);
+    let kinds = found.chunk_by(|a, b| a.name == b.name);
+    let reported = |it: &Finding| Finding {
+        node: facts.name().into(),
+        ..it.clone()
+    };
+    let cases = kinds.flat_map(|it| it.iter().take(MAX_CASES));
+    cases.map(reported).collect()
+}

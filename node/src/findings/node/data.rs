@@ -1,0 +1,129 @@
+//! The findings about last values, disks, and members that are away with data.
+
+use crate::findings::catalogue::*;
+use crate::findings::words::{bytes, counted, some_of};
+use crate::findings::{Facts, Finding};
+use crate::report::current::{Disk, Overview};
+
+/// From this percentage of their memory on, last values may soon be evicted.
+const NEARLY_FULL_PERCENT: u64 = 90;
+
+/// Pushers time out if a sync takes this long.
+const STALLED_SECONDS: f64 = 5.0;
+
+/// An ack waits for up to four syncs, and a healthy disk needs milliseconds for each.
+const SLOW_SECONDS: f64 = 0.5;
+
+/// The database may double its size at once, and needs this much in any case.
+const MIN_FREE_BYTES: u64 = 64 << 20;
+
+/// The subject of all findings about missing data, so that one can follow another in a check.
+const ABSENT: &str = "absent members";
+
+pub(super) fn findings(facts: Facts) -> Vec<Finding> {
+    let (name, overview) = (facts.name(), facts.overview);
+    let mut found = Vec::from_iter(absences(facts).into_iter().chain(values(overview)));
+    match &overview.disk {
+        Some(disk) => found.extend(of_disk(name, disk)),
+        None if facts.local.has_peer_with_disk => {
+            let queues = counted(overview.tasks.queues, "queue");
+            let topics = counted(overview.kept.topics, "topic");
+            let text =
+                format!("{name} has no data-dir: its {queues} and {topics} are not on its disk");
+            found.push(NO_DATA_DIR.found(name, text));
+        }
+        None => {}
+    }
+    found
+}
+
+fn values(overview: &Overview) -> Option<Finding> {
+    let (name, kept) = (&overview.node.name, &overview.kept);
+    let percent = kept.bytes.saturating_mul(100) / kept.limit_bytes.max(1);
+    Some(if overview.kept_skipped_bytes > 0 {
+        let text = format!(
+            "{name} lacks the memory for {} of last values, which have no replica or cannot be read",
+            bytes(overview.kept_skipped_bytes)
+        );
+        VALUES_LACK_MEMORY.found(name, text)
+    } else if kept.bytes > kept.limit_bytes {
+        let (size, limit) = (bytes(kept.bytes), bytes(kept.limit_bytes));
+        let text = format!("{name} has {size} of last values, and a kept-size of {limit}");
+        VALUES_OVER_LIMIT.found(name, text)
+    } else if percent >= NEARLY_FULL_PERCENT {
+        let text = format!("last values take {percent} % of their memory at {name}");
+        VALUES_NEARLY_FULL.found(name, text)
+    } else {
+        return None;
+    })
+}
+
+fn of_disk(name: &str, disk: &Disk) -> Vec<Finding> {
+    let (mut found, waited) = (Vec::new(), disk.syncing_for_seconds);
+    if let Some(error) = &disk.error {
+        let (error, remedy) = error
+            .rsplit_once("; ")
+            .unwrap_or((error, DISK_FAILING.remedy));
+        let text = format!("{name} cannot write to its disk: {error}");
+        found.push(DISK_FAILING.found(name, text).advise(remedy));
+    } else if waited >= STALLED_SECONDS {
+        let text = format!("{name} has waited for its disk for {waited:.0} s");
+        found.push(DISK_FAILING.found(name, text));
+    }
+    if let Some(seconds) = disk.usual_sync_seconds.filter(|it| *it >= SLOW_SECONDS) {
+        let text = format!("the disk of {name} takes {seconds:.1} s for a sync, and acks wait");
+        found.push(DISK_SLOW.found(name, text));
+    }
+    let is_low = |free: &u64| *free < disk.file_bytes.max(MIN_FREE_BYTES);
+    if let Some(free) = disk.free_bytes.filter(is_low) {
+        let text = format!("the disk of {name} has only {} free", bytes(free));
+        found.push(DISK_NEARLY_FULL.found(name, text));
+    }
+    if disk.set_aside_files > 0 {
+        let files = counted(disk.set_aside_files, "damaged or stale file");
+        found.push(FILE_SET_ASIDE.found(name, format!("{name} has {files} in its data-dir")));
+    }
+    found
+}
+
+fn absences(facts: Facts) -> Option<Finding> {
+    let Overview {
+        node,
+        missing,
+        absent_disks,
+        ..
+    } = facts.overview;
+    let is_running = |name: &&String| {
+        let mut members = facts.members.iter();
+        members.any(|it| it.state == "alive" && it.name == **name)
+    };
+    let lost = Vec::from_iter(absent_disks.iter().filter(is_running));
+    let awaited = Vec::from_iter(missing.iter().filter(|it| !lost.contains(it)));
+    let away = Vec::from_iter(absent_disks.iter().filter(|it| !lost.contains(it)));
+    let says = |names: &[&String], before: &str, after: &str| {
+        (!names.is_empty()).then(|| format!("{before}{}{after}", some_of(names)))
+    };
+    let texts = [
+        says(&awaited, "data may be missing without ", ""),
+        says(
+            &lost,
+            "",
+            " returned without data that may have no other copy",
+        ),
+        says(&away, "the disks of ", " may have data that the mesh lacks")
+            .filter(|_| awaited.is_empty()),
+    ];
+    let text = Vec::from_iter(texts.into_iter().flatten()).join(", and ");
+    let kind = [DATA_MISSING, DATA_AT_RISK][usize::from(missing.is_empty())];
+    Some(match (awaited.is_empty(), lost.is_empty()) {
+        _ if text.is_empty() => return None,
+        // A node that has met nobody cannot know whether its mesh has data.
+        (false, _) if awaited.iter().all(|it| node.silent_seeds.contains(it)) => kind
+            .found(ABSENT, format!("{text}, unless the mesh is new"))
+            .advise("start these seeds, or run `zmesh doctor`"),
+        (true, false) => kind
+            .found(ABSENT, text)
+            .advise("restore a backup, and run `zmesh accept-loss`"),
+        _ => kind.found(ABSENT, text),
+    })
+}

@@ -1,0 +1,33 @@
+//! The findings about uplinks, at an edge and at a hub. Each side works without the other.
+
+use crate::findings::catalogue::*;
+use crate::findings::words::{counted, thousands, uplink_state};
+use crate::findings::{Facts, Finding};
+
+pub(super) fn findings(facts: Facts) -> Vec<Finding> {
+    let (mut found, uplink) = (Vec::new(), facts.overview.uplink.as_ref());
+    if facts.edges.away > 0 {
+        let edges = counted(facts.edges.away, "edge");
+        found.push(EDGE_AWAY.found("away", format!("no contact with {edges} for 15 minutes")));
+    }
+    let edge = uplink.map_or("", |it| &it.name);
+    if let Some(uplink) = uplink.filter(|it| it.hub_node.is_none()) {
+        found.push(UPLINK_OFFLINE.found(edge, format!("the uplink is {}", uplink_state(uplink))));
+    }
+    if let Some(uplink) = uplink.filter(|it| !it.denied.is_empty()) {
+        let text = format!(
+            "the hub does not let this edge {}",
+            uplink.denied.join(", ")
+        );
+        found.push(UPLINK_DENIED.found(edge, text));
+    }
+    if let refused @ 1.. = uplink
+        .map_or(&facts.edges.backlog, |it| &it.backlog)
+        .refused
+    {
+        let count = thousands(refused);
+        let text = format!("tasks and values that the hub does not take: {count}");
+        found.push(UPLINK_REFUSED.found(edge, text));
+    }
+    found
+}

@@ -1,0 +1,74 @@
+//! The findings about the links of a node.
+
+use crate::findings::catalogue::*;
+use crate::findings::words::{bytes, some_of};
+use crate::findings::{Facts, Finding, Signal};
+
+/// A healthy link sends this much in a fraction of a second.
+const BACKLOG_BYTES: u64 = 8_000_000;
+
+/// Of about 60 pings, this many are late if 4 % of the packets are lost. One stall delays two.
+const LOSSY_PINGS: u32 = 5;
+const SUSPICIOUS_PINGS: u32 = 2;
+
+pub(super) fn findings(facts: Facts) -> Vec<Finding> {
+    let (name, overview, links) = (facts.name(), facts.overview, &facts.local.links);
+    let mut found = lossy(name, links);
+    if !overview.links_down.is_empty() {
+        let peers = some_of(&overview.links_down);
+        found.push(LINK_DOWN.found(name, format!("link from {name} to {peers} is down")));
+    }
+    let relayed = overview.links_relayed.iter();
+    let relayed = Vec::from_iter(relayed.map(|(to, by)| format!("to {to} is relayed by {by}")));
+    if !relayed.is_empty() {
+        let text = format!(
+            "link from {name} {}",
+            some_of(&relayed).replace(" to ", ", to ")
+        );
+        found.push(LINK_RELAYED.found(name, text));
+    }
+    for link in links.iter().filter(|it| it.pending_bytes > BACKLOG_BYTES) {
+        let (size, peer) = (bytes(link.pending_bytes), &link.peer);
+        let text = format!("{size} wait for the link from {name} to {peer}");
+        found.push(LINK_BACKLOG.found(peer, text));
+    }
+    found
+}
+
+/// If most of its links are late, the node itself is the cause. Otherwise their other ends are.
+fn lossy(name: &str, links: &[Signal]) -> Vec<Finding> {
+    let with = |pings| links.iter().filter(move |it| it.late_pings >= pings);
+    let suspicious = with(SUSPICIOUS_PINGS).count();
+    if with(LOSSY_PINGS).count() > 0 && suspicious > 1 && 2 * suspicious > links.len() {
+        let text = format!("the links of {name} lose packets or stall");
+        return vec![LINK_LOSSY.found(name, text)];
+    }
+    let found = with(LOSSY_PINGS).map(|Signal { peer, .. }| {
+        let text = format!("the link from {name} to {peer} loses packets or stalls");
+        LINK_LOSSY.found(peer, text)
+    });
+    found.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_node_that_most_late_links_share_is_blamed() {
+        let blamed = |pings: &[u32]| {
+            let links = (0..).zip(pings).map(|(number, pings)| Signal {
+                peer: format!("p{number}"),
+                late_pings: *pings,
+                ..Signal::default()
+            });
+            let found = lossy("me", &Vec::from_iter(links));
+            Vec::from_iter(found.into_iter().map(|it| it.subject)).join(" ")
+        };
+        assert_eq!(blamed(&[4, 4]), "");
+        assert_eq!(blamed(&[9]), "p0");
+        assert_eq!(blamed(&[1, 9]), "p1");
+        assert_eq!(blamed(&[3, 9]), "me");
+        assert_eq!(blamed(&[0, 0, 9, 9]), "p2 p3");
+    }
+}

@@ -1,0 +1,64 @@
+//! The findings about the life of a node, and about the members that it knows.
+
+use std::net::SocketAddr;
+
+use crate::findings::catalogue::*;
+use crate::findings::words::some_of;
+use crate::findings::{Facts, Finding, standby};
+use crate::report::current::{Drain, Member};
+
+pub(super) fn findings(facts: Facts) -> Vec<Finding> {
+    let name = facts.name();
+    let mut found = Vec::from_iter(facts.members.iter().filter_map(of_member));
+    if facts.overview.node.state == "joining" {
+        found.push(NODE_JOINING.found(name, format!("{name} is joining")));
+    }
+    found.extend(alone(facts));
+    found.extend(facts.local.drain.as_ref().and_then(slow_drain));
+    found
+}
+
+fn of_member(member: &Member) -> Option<Finding> {
+    let name = &member.name;
+    Some(match member.state.as_str() {
+        "suspect" => MEMBER_SUSPECT.found(name, format!("{name} is suspect: it does not answer")),
+        "dead" => MEMBER_DEAD
+            .found(name, format!("{name} is dead"))
+            .advise(MEMBER_DEAD.remedy.replace("NAME", name)),
+        _ => {
+            let it = standby::explain(member)?;
+            it.kind?.found(name, it.text)
+        }
+    })
+}
+
+fn alone(facts: Facts) -> Option<Finding> {
+    let (node, name) = (&facts.overview.node, facts.name());
+    if node.silent_seeds.is_empty() || !standby::is_alone(facts.members, node) {
+        return None;
+    }
+    let is_local = |address: &String| {
+        let parsed = address.parse::<SocketAddr>();
+        address.starts_with("localhost:") || parsed.is_ok_and(|it| it.ip().is_loopback())
+    };
+    let remedy = match is_local(&node.gossip) && !node.silent_seeds.iter().all(is_local) {
+        true => format!("{name} listens only on its own host: start it with --bind 0.0.0.0"),
+        false => format!(
+            "a --seed is the gossip address of a running node, by default its client port + 1. \
+             That node must reach {}, and have the same --key and --cluster: check its --bind, \
+             firewalls, port mappings and --advertise. The log of {name} may name the cause",
+            node.gossip
+        ),
+    };
+    let seeds = some_of(&node.silent_seeds);
+    let text = format!("{name} is alone: no seed has let it in ({seeds})");
+    Some(NODE_ALONE.found(name, text).advise(remedy))
+}
+
+fn slow_drain(drain: &Drain) -> Option<Finding> {
+    let text = format!(
+        "{} has been leaving for {:.0} s of {:.0}: it waits for {}",
+        drain.node, drain.seconds, drain.timeout_seconds, drain.waits_for
+    );
+    (2.0 * drain.seconds >= drain.timeout_seconds).then(|| DRAIN_SLOW.found(&drain.node, text))
+}

@@ -1,0 +1,122 @@
+//! The findings about the clients of a node, their requests, and its endpoints.
+
+use zmesh_core::services::{Failing, Trouble};
+use zmesh_core::text;
+
+use crate::findings::catalogue::*;
+use crate::findings::words::{bytes, counted, duration, thousands};
+use crate::findings::{Facts, Finding, Refusal};
+use crate::report::current::{Endpoint, Overview};
+use crate::zmtp::CloseReason;
+
+pub(super) fn findings(facts: Facts) -> Vec<Finding> {
+    let (name, overview, local) = (facts.name(), facts.overview, facts.local);
+    let mut found = Vec::from_iter(local.refusals.iter().filter_map(|it| refused(overview, it)));
+    if overview.at_max_connections {
+        found.push(MAX_CONNECTIONS.found(name, format!("{name} refuses new clients")));
+    }
+    if overview.publishers_throttled > 0 {
+        let publishers = counted(overview.publishers_throttled.into(), "publisher");
+        found.push(PUBLISHERS_THROTTLED.found(name, format!("{publishers} throttled at {name}")));
+    }
+    found.extend(slow(overview));
+    found.extend(local.failing.iter().map(failing));
+    let endpoints = overview.endpoints.iter().filter(|it| it.is_down());
+    found.extend(endpoints.map(|it| down(name, it)));
+    found
+}
+
+fn refused(overview: &Overview, refusal: &Refusal) -> Option<Finding> {
+    let name = &overview.node.name;
+    Some(match refusal {
+        Refusal::Closed(CloseReason::TooManyConnections, _) if overview.at_max_connections => {
+            return None;
+        }
+        Refusal::Closed(CloseReason::ServerKey, address) => {
+            let text =
+                format!("{name} refuses clients with a wrong key of the mesh, such as {address}");
+            WRONG_SERVER_KEY.found(name, text)
+        }
+        Refusal::Closed(reason, address) => {
+            let text = format!(
+                "{name} refuses clients {}, such as {address}",
+                reason.refusal()?
+            );
+            CLIENTS_REFUSED
+                .found(reason.name(), text)
+                .advise(reason.remedy())
+        }
+        Refusal::Denied(right, example) => {
+            let right = right.name();
+            let text =
+                format!("{name} denies clients the permission to {right}, such as {example}");
+            CLIENTS_DENIED.found(right, text)
+        }
+        Refusal::Password(address) => {
+            let text = format!("{name} refuses wrong passwords or tokens, such as from {address}");
+            let remedy = "give the client a valid one; the log says what is wrong with it";
+            CLIENTS_DENIED.found("password", text).advise(remedy)
+        }
+        Refusal::Scrape(address) => {
+            let text = format!(
+                "{address} scrapes {name} with a wrong password, and gets no series of topics, \
+                 queues and services"
+            );
+            SCRAPE_PASSWORD.found(name, text)
+        }
+    })
+}
+
+fn slow(overview: &Overview) -> Option<Finding> {
+    let (worst, name) = (overview.slow.first()?, &overview.node.name);
+    let text = format!(
+        "{} at {name}, first {} ({} queued, {} dropped)",
+        counted(overview.slow.len() as u64, "slow subscriber"),
+        worst.peer,
+        bytes(worst.queue_bytes),
+        thousands(worst.dropped_messages)
+    );
+    Some(SUBSCRIBER_SLOW.found(name, text))
+}
+
+fn failing(service: &Failing) -> Finding {
+    let (name, code) = (text::of(&service.name), service.code.name());
+    match service.trouble {
+        Trouble::Down(time) => {
+            let time = duration(time.as_secs_f64());
+            let text = format!("all requests to {name} have failed for {time} ({code})");
+            SERVICE_DOWN.found(&name, text)
+        }
+        Trouble::Unknown => {
+            let text = format!("requests to {name} fail ({code}), and none was ever answered");
+            SERVICE_UNKNOWN.found(&name, text)
+        }
+        Trouble::Partly(part) => {
+            let percent = (100.0 * part).ceil();
+            let text = format!("{percent} % of the requests to {name} fail, the last with {code}");
+            REQUESTS_FAIL.found(&name, text)
+        }
+    }
+}
+
+fn down(name: &str, endpoint: &Endpoint) -> Finding {
+    let remedy = match endpoint.role.as_str() {
+        _ if endpoint.tunnel().is_some() => {
+            "a tunnel needs a running server, `connect` at its node, and `bind` with the same name \
+             and a free address at each client's node"
+        }
+        "bind" => "free this address on the node's host, or give the endpoint another one",
+        _ => {
+            "check that the program runs and binds this address, that the node can reach it, and \
+             that `socket` and `server-key` match the program; the node keeps trying"
+        }
+    };
+    let subject = format!("{} {} of {name}", endpoint.role, endpoint.address);
+    let tunnel = endpoint.tunnel().map(|it| format!("tunnel {it}:"));
+    let text = format!(
+        "{} {subject} is down: {}",
+        tunnel.as_deref().unwrap_or("endpoint"),
+        endpoint.last_error.as_deref().unwrap_or("no error yet")
+    );
+    ENDPOINT_DOWN.found(&subject, text).advise(remedy)
+}

@@ -1,0 +1,93 @@
+//! The findings about the work queues that a node owns.
+
+use crate::findings::catalogue::*;
+use crate::findings::words::{bytes, counted, duration, tasks, thousands};
+use crate::findings::{Facts, Finding};
+use crate::report::current::Queue;
+
+/// Time for a new replica to complete after a node has joined or left.
+const REPLICATION_SECONDS: f64 = 60.0;
+
+/// From this number of stray queues in the mesh on, a program probably creates one with each
+/// message. A node assumes that each owner has as many as itself.
+const MANY_STRAY_QUEUES: u64 = 100;
+
+pub(super) fn findings(facts: Facts) -> Vec<Finding> {
+    let (name, overview) = (facts.name(), facts.overview);
+    let mut found = Vec::new();
+    for queue in facts.queues {
+        found.extend(workers(queue, is_outbox(facts, queue)));
+        found.extend(of_content(queue));
+    }
+    let stray = overview.tasks.stray_queues;
+    if stray * u64::from(overview.node.view_size.clamp(1, 10)) >= MANY_STRAY_QUEUES {
+        let text = format!(
+            "{} queues at {name} have only got tasks of one frame, and never a worker: a PUSH \
+             socket probably sends no queue name",
+            thousands(stray)
+        );
+        found.push(STRAY_QUEUES.found("stray queues", text));
+    }
+    let size = overview.tasks_bytes;
+    if let Some(limit) = overview.tasks_limit_bytes.filter(|it| size > *it) {
+        let (size, limit) = (bytes(size), bytes(limit));
+        let text = format!("{name} has {size} of tasks, and a tasks-budget of {limit}");
+        found.push(TASKS_OVER_BUDGET.found(name, text));
+    }
+    found
+}
+
+/// Whether the tasks of a queue go to a hub.
+fn is_outbox(facts: Facts, queue: &Queue) -> bool {
+    let is_local = |prefix: &String| queue.name.starts_with(prefix);
+    let uplink = facts.overview.uplink.as_ref();
+    !queue.name.starts_with("$group.") && uplink.is_some_and(|it| !it.local.iter().any(is_local))
+}
+
+fn workers(queue: &Queue, is_outbox: bool) -> Option<Finding> {
+    let name = &queue.name;
+    Some(if queue.paused {
+        QUEUE_PAUSED.found(name, format!("queue {name} is paused"))
+    } else if is_outbox {
+        return None;
+    } else if let Some(seconds) = queue.outage_for_seconds {
+        let text = format!("all tasks of {name} have failed for {}", duration(seconds));
+        QUEUE_OUTAGE.found(name, text)
+    } else if queue.ready > 0 && queue.staff.workers == 0 {
+        let tasks = tasks(queue.ready, "waits", "wait");
+        QUEUE_WITHOUT_WORKERS.found(name, format!("{tasks} in {name}, which has no workers"))
+    } else {
+        let seconds = queue.oldest_seconds.filter(|_| queue.behind)?;
+        let text = format!(
+            "the oldest task in {name} has waited for {}, and {}",
+            duration(seconds),
+            tasks(queue.ready, "waits", "wait")
+        );
+        QUEUE_BEHIND.found(name, text)
+    })
+}
+
+fn of_content(queue: &Queue) -> impl Iterator<Item = Finding> {
+    let name = &queue.name;
+    let late = queue.uncopied_for_seconds;
+    let late = late.filter(|it| *it >= REPLICATION_SECONDS).map(|seconds| {
+        let text = format!(
+            "queue {name} has had no complete replica for {}: its tasks are only at {}",
+            duration(seconds),
+            queue.owner
+        );
+        QUEUE_WITHOUT_REPLICA.found(name, text)
+    });
+    let full = queue.full.then(|| {
+        let effect = match name.starts_with("$group.") {
+            true => "messages for it are dropped",
+            false => "its pushers wait",
+        };
+        QUEUE_FULL.found(name, format!("queue {name} is full, so {effect}"))
+    });
+    let dead = (queue.dead > 0).then(|| {
+        let letters = counted(queue.dead, "dead letter");
+        DEAD_LETTERS.found(name, format!("{letters} in {name}"))
+    });
+    [late, full, dead].into_iter().flatten()
+}

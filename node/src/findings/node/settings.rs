@@ -1,0 +1,48 @@
+//! The findings about the settings of a node and its certificate.
+
+use std::time::Duration;
+
+use crate::findings::catalogue::*;
+use crate::findings::words::counted;
+use crate::findings::{Facts, Finding};
+use crate::report::current::Difference;
+
+/// Automatic renewals happen earlier than this.
+pub(crate) const CERTIFICATE_NOTICE: Duration = Duration::from_secs(7 * 24 * 3600);
+
+pub(super) fn findings(facts: Facts) -> Vec<Finding> {
+    let name = facts.name();
+    let mut found = Vec::from_iter(facts.differences.iter().map(differing));
+    if let Some(why) = &facts.local.refused_reload {
+        let why = Vec::from_iter(why.split_whitespace()).join(" ");
+        let text = format!("{name} has refused its new settings: {why}");
+        found.push(RELOAD_REFUSED.found(name, text));
+    }
+    let certificate = format!("the TLS certificate of {name}");
+    match facts.overview.certificate_valid_seconds {
+        Some(0) => found.push(CERTIFICATE_EXPIRED.found(name, certificate + " has expired")),
+        Some(left) if left < CERTIFICATE_NOTICE.as_secs() => {
+            let hours = counted(left.div_ceil(3600), "hour");
+            let text = format!("{certificate} expires within {hours}");
+            found.push(CERTIFICATE_EXPIRING.found(name, text));
+        }
+        _ => {}
+    }
+    found
+}
+
+/// The rule of an absent member also remains for a while after a rolling update has removed it.
+fn differing(difference: &Difference) -> Finding {
+    let subject = match difference.prefix.as_ref().or(difference.queue.as_ref()) {
+        Some(name) => format!("{} of {name}", difference.setting),
+        None => difference.setting.clone(),
+    };
+    match (&difference.applies, difference.ends_in_seconds) {
+        (_, Some(_)) => RULE_ENDING.found(&subject, &difference.text),
+        (Some(_), None) => SETTINGS_DIFFER.found(&subject, &difference.text).advise(
+            "give all nodes the same [[topic]] rules, and reload them: a rule ends an hour after \
+             the last node that has it is gone",
+        ),
+        (None, None) => SETTINGS_DIFFER.found(&subject, &difference.text),
+    }
+}

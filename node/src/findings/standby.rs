@@ -1,0 +1,43 @@
+//! Explains why a member should own no data.
+
+use super::Kind;
+use super::catalogue::{MEMBER_DISK_FAILING, MEMBER_FLAPPING, MEMBER_UNREACHABLE};
+use crate::report::current::{Member, Node};
+
+/// A member's reason, for people.
+#[derive(Debug)]
+pub struct Explanation {
+    /// Its state and the reason.
+    pub text: String,
+    /// The finding, unless an operator wants this state.
+    pub kind: Option<&'static Kind>,
+}
+
+/// Returns `None` for a member without a reason.
+pub fn explain(member: &Member) -> Option<Explanation> {
+    let (kind, why) = match member.standby.as_deref()? {
+        "weight_0" => (None, "its weight is 0"),
+        "flapping" => (
+            Some(&MEMBER_FLAPPING),
+            "it has failed and returned several times",
+        ),
+        "disk_failing" => (Some(&MEMBER_DISK_FAILING), "its disk keeps failing"),
+        "unreachable" => (
+            Some(&MEMBER_UNREACHABLE),
+            "all its incoming or outgoing links fail",
+        ),
+        // The member has a later version, and reports its own finding.
+        newer => (None, newer),
+    };
+    let state = match member.in_view {
+        true => "owns data only because no other member can",
+        false => "is on standby",
+    };
+    let text = format!("{} {state}: {why}", member.name);
+    Some(Explanation { text, kind })
+}
+
+/// Whether a node knows no other member. Its view lacks those on standby.
+pub fn is_alone(members: &[Member], node: &Node) -> bool {
+    node.view_size <= 1 && members.iter().all(|it| it.in_view || it.standby.is_none())
+}
