@@ -11,14 +11,14 @@ groups:
     rules:
       # A member that the mesh reports as dead has ZmeshMemberDead instead. A target that has never responded has no
       # name, so it counts as a dead member whose address is unknown. DNS discovery takes up to 30 s to remove a node
-      # that an upgrade has replaced.
+      # that an upgrade has replaced. `edge` is not compared, because it can change after the node's last response.
       - alert: ZmeshNodeDown
         expr: |
           up{job=~"zmesh.*"} == 0
-          unless on (instance) (zmesh:node_last_seen and on (cluster, edge, node) zmesh:member_dead)
+          unless on (instance) (zmesh:node_last_seen and on (cluster, node) zmesh:member_dead)
           unless on (instance) (
             (up unless on (instance) zmesh:node_last_seen)
-            and on () (zmesh:member_dead unless on (cluster, edge, node) zmesh:node_last_seen)
+            and on () (zmesh:member_dead unless on (cluster, node) zmesh:node_last_seen)
           )
           and on () up{job=~"zmesh.*"} == 1
         for: 1m

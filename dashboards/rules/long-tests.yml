@@ -1,7 +1,7 @@
 # Like tests.yml, for scenarios that last long. Their rules run only once a minute, which saves most of the time.
 rule_files: [recording.yml, alerts.yml]
 evaluation_interval: 1m
-group_eval_order: [zmesh-recording, zmesh-silent-nodes, zmesh-membership, zmesh-traffic, zmesh-forecasts]
+group_eval_order: [zmesh-recording, zmesh-finding-info, zmesh-silent-nodes, zmesh-membership, zmesh-traffic, zmesh-forecasts, zmesh-findings]
 
 tests:
   - interval: 1m
@@ -288,8 +288,8 @@ tests:
         eval_time: 44m
         exp_samples:
           - { labels: '{alertname="ZmeshQueueFillingUp", severity="ticket", subject="jobs"}', value: 1 }
-          - { labels: '{alertname="ZmeshValuesFillingUp", severity="ticket"}', value: 1 }
-          - { labels: '{alertname="ZmeshDiskFillingUp", severity="ticket"}', value: 1 }
+          - { labels: '{alertname="ZmeshValuesFillingUp", severity="ticket", instance="a"}', value: 1 }
+          - { labels: '{alertname="ZmeshDiskFillingUp", severity="ticket", instance="a"}', value: 1 }
 
   - interval: 1m
     name: last values grow steadily, slowly, or once

@@ -2,7 +2,7 @@
 # `*now` lists all alerts that fire at a time, and `*ever` all that have fired, so a second alert for one cause fails.
 rule_files: [recording.yml, alerts.yml]
 evaluation_interval: 15s
-group_eval_order: [zmesh-recording, zmesh-silent-nodes, zmesh-membership, zmesh-traffic, zmesh-forecasts]
+group_eval_order: [zmesh-recording, zmesh-finding-info, zmesh-silent-nodes, zmesh-membership, zmesh-traffic, zmesh-forecasts, zmesh-findings]
 
 tests:
   - interval: 15s
