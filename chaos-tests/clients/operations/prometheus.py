@@ -59,7 +59,10 @@ class Prometheus:
             "scrape_configs": [job],
         }
         (self._lab.folder / "prometheus.yml").write_text(json.dumps(settings))
-        self._lab.start("prometheus", ["prometheus", f"--web.listen-address={self._address}"])
+        # Debian's defaults are the files of the system's own Prometheus.
+        files = ["--config.file=prometheus.yml", "--storage.tsdb.path=metrics"]
+        listen = f"--web.listen-address={self._address}"
+        self._lab.start("prometheus", ["prometheus", *files, listen])
 
     def wait_for(self, nodes: Sequence[Node]) -> None:
         """Waits until the rules have seen exactly these nodes, and their findings."""
