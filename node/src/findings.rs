@@ -19,6 +19,6 @@ pub use self::changes::{between, dropped_between, lasting};
 pub(crate) use self::facts::{Facts, Local, Refusal, Signal};
 pub use self::kind::{About, Alert, Entry, Kind, Severity, Source};
 pub use self::mesh::{by_view, living, of_mesh, overviews, shown, sort};
-pub(crate) use self::node::{CERTIFICATE_NOTICE, of_node};
+pub(crate) use self::node::{CERTIFICATE_NOTICE, edge_name, of_node};
 pub(crate) use self::refusals::Refusals;
 pub use crate::report::current::{Finding, Level};

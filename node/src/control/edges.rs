@@ -13,10 +13,11 @@ use zmesh_core::text;
 
 use super::api::{Answer, Asked, Stopping};
 use crate::driver::Hub;
+use crate::findings::edge_name;
 use crate::metrics::{
     EDGE_BACKLOG, EDGE_INFO, EDGE_SILENCE, EDGES, EDGES_OTHER_VERSION, Metrics, UPLINK_UP,
 };
-use crate::report::Edges;
+use crate::report::current::{Edges, Member};
 
 /// How long a request waits for the values of the hub.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(4);
@@ -75,7 +76,7 @@ pub(super) async fn fetch_values(State(shared): Asked, request: Request, next: N
     Ok(next.run(request).await)
 }
 
-pub(super) fn copy_metrics(metrics: &Metrics, report: &Edges) {
+pub(super) fn copy_metrics(metrics: &Metrics, report: &Edges, members: &[Member]) {
     let Edges {
         online,
         offline,
@@ -86,7 +87,7 @@ pub(super) fn copy_metrics(metrics: &Metrics, report: &Edges) {
     } = report;
     metrics.clear(&EDGE_INFO);
     if let Some(uplink) = uplink {
-        metrics.set(&EDGE_INFO, &[&uplink.name], 1.0);
+        metrics.set(&EDGE_INFO, &[edge_name(members)], 1.0);
         metrics.set(
             &UPLINK_UP,
             &[],

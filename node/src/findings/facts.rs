@@ -1,7 +1,6 @@
 //! What a node knows by itself, as the input of its findings.
 
 use std::fmt::Display;
-use std::time::Duration;
 
 use zmesh_core::services::Failing;
 use zmesh_core::settings::Right;
@@ -63,13 +62,8 @@ impl Refusal {
 pub(crate) struct Signal {
     pub(crate) peer: String,
     pub(crate) pending_bytes: u64,
-    /// How many of the recent pings took [`Signal::LATE`] longer than the fastest one.
+    /// How many of the recent pings a lost packet has delayed.
     pub(crate) late_pings: u32,
-}
-
-impl Signal {
-    /// TCP waits at least this long before it resends a single lost packet.
-    pub(crate) const LATE: Duration = Duration::from_millis(200);
 }
 
 impl Facts<'_> {

@@ -8,6 +8,7 @@ mod programs;
 mod queues;
 mod settings;
 
+pub(crate) use self::edges::edge_name;
 pub(crate) use self::settings::CERTIFICATE_NOTICE;
 use super::{Facts, Finding, sort};
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::findings::Signal;
+/// TCP waits at least this long before it resends a single lost packet.
+const LATE: Duration = Duration::from_millis(200);
 
 /// How many PINGs are remembered.
 const REMEMBERED: u32 = 30;
@@ -21,12 +22,22 @@ pub(super) struct Pings {
     carried: u64,
     last: Option<Duration>,
     fastest: Option<Duration>,
-    /// A bit for each of the last ones, set if it was late.
+    /// The packets that the system had resent at the last one.
+    resent: Option<u32>,
+    /// Whether the last answer was late.
+    was_late: bool,
+    /// A bit for each of the last ones, set if a lost packet has delayed it.
     late: u32,
 }
 
 impl Pings {
-    pub(super) fn note_ping(&mut self, carried: u64, now: Instant) {
+    /// A busy host also answers late, but then no packet is resent. Only Linux tells that.
+    pub(super) fn note_ping(&mut self, carried: u64, resent: Option<u32>, now: Instant) {
+        if self.waiting.is_none() {
+            let has_resent = std::mem::replace(&mut self.resent, resent) != resent;
+            let is_lost = self.was_late && (has_resent || resent.is_none());
+            self.late = (self.late << 1 | u32::from(is_lost)) & ((1 << REMEMBERED) - 1);
+        }
         let is_busy = carried - std::mem::replace(&mut self.carried, carried) > BUSY_BYTES;
         self.waiting.get_or_insert((now, is_busy));
     }
@@ -38,8 +49,7 @@ impl Pings {
         let took = now.saturating_duration_since(sent);
         let fastest = self.fastest.map_or(took, |it| it.min(took));
         (self.last, self.fastest) = (Some(took), Some(fastest));
-        let is_late = !was_busy && took >= fastest + Signal::LATE;
-        self.late = (self.late << 1 | u32::from(is_late)) & ((1 << REMEMBERED) - 1);
+        self.was_late = !was_busy && took >= fastest + LATE;
     }
 
     pub(super) fn last(&self) -> Option<Duration> {
@@ -56,19 +66,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_recent_delays_count_that_neither_distance_nor_traffic_explains() {
-        let (mut pings, start, mut carried) = (Pings::default(), Instant::now(), 0);
-        let mut late_after = |count, millis, bytes| {
+    fn only_recent_delays_count_that_no_distance_traffic_or_busy_host_explains() {
+        let (mut pings, start) = (Pings::default(), Instant::now());
+        let (mut carried, mut resent) = (0, 0);
+        pings.note_ping(0, Some(0), start);
+        let mut late_after = |count, millis, bytes, lost| {
             for _ in 0..count {
-                carried += bytes;
-                pings.note_ping(carried, start);
                 pings.note_pong(start + Duration::from_millis(millis));
+                (carried, resent) = (carried + bytes, resent + lost);
+                pings.note_ping(carried, Some(resent), start);
             }
             pings.late()
         };
-        assert_eq!(late_after(5, 300, 0), 0);
-        assert_eq!(late_after(5, 900, 1 << 20), 0);
-        assert_eq!(late_after(5, 510, 0), 5);
-        assert_eq!(late_after(30, 300, 0), 0);
+        assert_eq!(late_after(5, 300, 1 << 20, 1), 0);
+        assert_eq!(late_after(5, 900, 1 << 20, 1), 0);
+        assert_eq!(late_after(5, 900, 0, 0), 0);
+        assert_eq!(late_after(5, 510, 0, 1), 5);
+        assert_eq!(late_after(30, 300, 0, 0), 0);
     }
 }

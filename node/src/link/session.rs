@@ -368,7 +368,8 @@ impl<'a> Link<'a> {
         if self.pipe.has_room() {
             self.pipe.queue(Bytes::from(heartbeat::ping(SILENCE)));
             let carried = self.pipe.written() + self.received_bytes;
-            self.pings.note_ping(carried, Instant::now());
+            self.pings
+                .note_ping(carried, self.pipe.retransmissions(), Instant::now());
         }
         Ok(())
     }

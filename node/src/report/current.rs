@@ -43,7 +43,7 @@ pub struct Mesh {
     #[serde(default)]
     pub edges: Edges,
     /// The findings of the whole mesh, the worst first. Older nodes report none.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub findings: Option<Vec<Finding>>,
 }
 

@@ -18,6 +18,18 @@ pub(crate) fn silence(_stream: &TcpStream) -> Option<Duration> {
     None
 }
 
+/// How many packets the system has sent again since the connection was opened.
+#[cfg(target_os = "linux")]
+pub(crate) fn retransmissions(stream: &TcpStream) -> Option<u32> {
+    linux::retransmissions(stream)
+}
+
+/// Other systems are not asked.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn retransmissions(_stream: &TcpStream) -> Option<u32> {
+    None
+}
+
 /// What the remote host has acked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Acks {
@@ -76,6 +88,7 @@ mod linux {
     const RETRANSMITS: usize = 2;
     const PROBES: usize = 3;
     const LAST_ACK_RECEIVED: usize = 56;
+    const ALL_RETRANSMITS: usize = 100;
 
     /// The part that Linux has since version 4.6.
     const LATER_BYTES: usize = 148;
@@ -132,6 +145,14 @@ mod linux {
             is_all: is_zero(UNACKED) && is_zero(BYTES_NOT_SENT),
             bytes: acked.map_or(0, u64::from_ne_bytes),
         }
+    }
+
+    pub(super) fn retransmissions(stream: &TcpStream) -> Option<u32> {
+        let info = getsockopt(stream, TcpInfo).ok()?;
+        info[ALL_RETRANSMITS..]
+            .first_chunk()
+            .copied()
+            .map(u32::from_ne_bytes)
     }
 
     pub(super) fn silence(stream: &TcpStream) -> Option<Duration> {

@@ -134,6 +134,11 @@ impl Pipe {
         host::acks(self.stream.stream()?.as_tcp()?)
     }
 
+    /// How many packets the system has sent again, if it tells.
+    pub(crate) fn retransmissions(&self) -> Option<u32> {
+        host::retransmissions(self.stream.stream()?.as_tcp()?)
+    }
+
     /// Bytes that the system has taken since the connection was opened.
     pub(crate) fn sent(&self) -> u64 {
         self.sent

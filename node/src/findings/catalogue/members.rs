@@ -122,7 +122,7 @@ pub const LINK_BACKLOG: Kind = Kind::new("link_backlog", Minor, "links")
 pub const LINK_LOSSY: Kind = Kind::new("link_lossy", Minor, "links")
     .about(About::Member)
     .says(
-        "The links of a member lose packets or stall",
-        "look at its network interface, its route and the load of its host",
+        "The links of a member lose packets",
+        "look at its network interface, its cable and its route",
     )
     .ticket("ZmeshLinkLossy", 120);

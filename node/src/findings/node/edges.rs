@@ -3,6 +3,13 @@
 use crate::findings::catalogue::*;
 use crate::findings::words::{counted, thousands, uplink_state};
 use crate::findings::{Facts, Finding};
+use crate::report::current::Member;
+
+/// A name on which the nodes of an edge agree, also while it is offline or split, or one is dead.
+pub(crate) fn edge_name(members: &[Member]) -> &str {
+    let members = members.iter().filter(|it| it.state != "left");
+    members.map(|it| &*it.name).min().unwrap_or_default()
+}
 
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let (mut found, uplink) = (Vec::new(), facts.overview.uplink.as_ref());
@@ -10,7 +17,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         let edges = counted(facts.edges.away, "edge");
         found.push(EDGE_AWAY.found("away", format!("no contact with {edges} for 15 minutes")));
     }
-    let edge = uplink.map_or("", |it| &it.name);
+    let edge = uplink.map_or("", |_| edge_name(facts.members));
     if let Some(uplink) = uplink.filter(|it| it.hub_node.is_none()) {
         found.push(UPLINK_OFFLINE.found(edge, format!("the uplink is {}", uplink_state(uplink))));
     }

@@ -7,7 +7,7 @@ use crate::findings::{Facts, Finding, Signal};
 /// A healthy link sends this much in a fraction of a second.
 const BACKLOG_BYTES: u64 = 8_000_000;
 
-/// Of about 60 pings, this many are late if 4 % of the packets are lost. One stall delays two.
+/// Of about 60 pings, this many are late if 4 % of the packets are lost.
 const LOSSY_PINGS: u32 = 5;
 const SUSPICIOUS_PINGS: u32 = 2;
 
@@ -40,11 +40,11 @@ fn lossy(name: &str, links: &[Signal]) -> Vec<Finding> {
     let with = |pings| links.iter().filter(move |it| it.late_pings >= pings);
     let suspicious = with(SUSPICIOUS_PINGS).count();
     if with(LOSSY_PINGS).count() > 0 && suspicious > 1 && 2 * suspicious > links.len() {
-        let text = format!("the links of {name} lose packets or stall");
+        let text = format!("the links of {name} lose packets");
         return vec![LINK_LOSSY.found(name, text)];
     }
     let found = with(LOSSY_PINGS).map(|Signal { peer, .. }| {
-        let text = format!("the link from {name} to {peer} loses packets or stalls");
+        let text = format!("the link from {name} to {peer} loses packets");
         LINK_LOSSY.found(peer, text)
     });
     found.collect()

@@ -25,7 +25,7 @@ pub(crate) const EDGE_BACKLOG: Metric = gauge(
 pub(crate) const EDGE_INFO: Metric = gauge(
     "zmesh_edge_info",
     &["edge"],
-    "1, with the name of the edge that the node belongs to. Other nodes lack it.",
+    "1 at the nodes of an edge, with the first of their names. Other nodes lack it.",
 );
 pub(crate) const UPLINK_UP: Metric = gauge(
     "zmesh_uplink_up",
