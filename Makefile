@@ -11,7 +11,7 @@ export PROPTEST_RNG_SEED = $(TEST_SEED)
 
 .PHONY: help setup build fmt lint lint-python lint-js lint-boards lint-shell lint-windows check test \
 	test-long test-nightly live chaos soak test-memory test-power sim detect fuzz console performance \
-	deb test-deb test-chart test-image test-operations test-upgrade windows wheels dist test-dist \
+	deb test-deb test-chart test-findings test-image test-operations test-upgrade windows wheels dist test-dist \
 	test-gunicorn python-performance test-three-hosts test-go test-csharp \
 	test-edges test-many-edges sim-edges edge-performance
 
@@ -48,6 +48,9 @@ test-operations: ROUNDS = 10
 test-operations: setup ## Run applications while an operator restarts and deploys, ROUNDS=10 times
 	$(BUILD_LAB)
 	$(LAB) operations $(RELEASE) --rounds $(ROUNDS)
+
+test-findings: build setup ## Cause every finding on real nodes, also those that take 15 minutes
+	$(LAB) findings --zmesh target/release/zmesh --long
 
 RATE ?= 20000
 PREVIOUS = 62f4f209

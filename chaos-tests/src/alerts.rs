@@ -23,7 +23,7 @@ const RUNBOOK: &str = "{{ with query `up{job=~\"zmesh.*\"} == 1` | sortByLabel `
                        http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md\
                        {{ end }}";
 
-/// The path of each file of rules and of its copy in the chart, with the text that it should have.
+/// The path of each file of rules, with the text that it should have.
 pub fn files(root: &Path) -> Result<Vec<(String, String)>> {
     let mut files = Vec::new();
     for (name, generated) in [("alerts.yml", alerts()), ("recording.yml", descriptions())] {
@@ -31,7 +31,6 @@ pub fn files(root: &Path) -> Result<Vec<(String, String)>> {
         let text = fs::read_to_string(root.join(&path)).context(path.clone())?;
         let by_hand = text.split(MARKER).next().unwrap_or_default().trim_end();
         let text = format!("{by_hand}\n\n{HEAD}{generated}");
-        files.push((format!("packaging/helm/zmesh/files/{name}"), text.clone()));
         files.push((path, text));
     }
     Ok(files)

@@ -51,7 +51,7 @@ enum Verb {
     Growth(chaos_tests::growth::GrowthArgs),
     /// Print docs/metrics.md: all metrics, and the boards that show them
     Metrics,
-    /// Rewrite the generated rules in dashboards/rules and in the chart, from the findings
+    /// Rewrite the generated rules in dashboards/rules, from the findings
     Alerts,
 }
 

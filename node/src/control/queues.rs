@@ -122,6 +122,7 @@ pub(super) fn describe(
         disks: queue.disks,
         paused: queue.is_paused,
         full: queue.is_full,
+        stray: queue.is_stray,
         oldest_seconds: oldest.map(|it| it.as_secs_f64()),
         behind: oldest > Some(queue.warn_after),
         outage_for_seconds: queue

@@ -42,6 +42,7 @@ pub const CHECKS: [&str; 16] = [
 /// Every finding. Among those of one level, causes come before their effects.
 pub const KINDS: &[Kind] = &[
     MEMBER_DEAD,
+    DISK_FAILING,
     NODE_SILENT,
     NODE_NOT_READY,
     NODE_JOINING,
@@ -64,7 +65,6 @@ pub const KINDS: &[Kind] = &[
     NO_ROOM_AFTER_LOSS,
     DATA_MISSING,
     DATA_AT_RISK,
-    DISK_FAILING,
     DISK_SLOW,
     DISK_NEARLY_FULL,
     FILE_SET_ASIDE,
@@ -83,11 +83,11 @@ pub const KINDS: &[Kind] = &[
     ENDPOINT_DOWN,
     QUEUE_PAUSED,
     QUEUE_OUTAGE,
+    STRAY_QUEUES,
     QUEUE_WITHOUT_WORKERS,
     QUEUE_WITHOUT_REPLICA,
     QUEUE_FULL,
     QUEUE_BEHIND,
-    STRAY_QUEUES,
     DEAD_LETTERS,
     TASKS_DIED,
     TASKS_OVER_BUDGET,

@@ -50,6 +50,7 @@ fn identity(finding: &Finding) -> (String, String, String) {
         () if is(&[SERVICE_UNKNOWN, REQUESTS_FAIL]) => SERVICE_DOWN.name,
         () if is(&[DATA_AT_RISK]) => DATA_MISSING.name,
         () if is(&[NODE_JOINING]) => NODE_NOT_READY.name,
+        () if is(&[DISK_FAILING]) => MEMBER_DISK_FAILING.name,
         () => &finding.name,
     };
     let is_of_one_node = catalogue::named(name).is_none_or(|it| it.about.is_of_one_node());

@@ -68,6 +68,9 @@ pub struct Queue {
     /// Whether it takes no more tasks.
     #[serde(default)]
     pub full: bool,
+    /// Whether it has only got tasks of one frame, and never a worker.
+    #[serde(default)]
+    pub stray: bool,
     /// For how many seconds its oldest task has waited for a worker, at this owner.
     #[serde(default)]
     pub oldest_seconds: Option<f64>,

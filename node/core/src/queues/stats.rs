@@ -99,6 +99,8 @@ pub struct QueueStats {
     pub is_paused: bool,
     /// Whether it takes no more tasks.
     pub is_full: bool,
+    /// Whether it has only got tasks of one frame, and never a worker.
+    pub is_stray: bool,
     /// Since when its oldest ready task has been waiting at this owner.
     pub oldest_since: Option<Time>,
     /// The `warn-after` of its rule.

@@ -7,6 +7,13 @@ use crate::findings::{About, Kind};
 const SCRAPED: &str = "on (cluster, edge, subject) label_replace(zmesh:node_info and on (cluster, \
     node, instance) zmesh_ready == 1, \"subject\", \"$1\", \"node\", \"(.+)\")";
 
+/// If Prometheus also scrapes the rest of the mesh, ZmeshViewsDisagree pages.
+const SPLIT: &str = "on (cluster) zmesh:views > 1";
+
+/// ZmeshDiskFails pages for the node itself.
+const FAILING_DISK: &str = "on (cluster, subject) label_replace(\
+    zmesh_finding{finding=\"disk_failing\"} > 0, \"subject\", \"$1\", \"node\", \"(.+)\")";
+
 pub const NODE_SILENT: Kind = Kind::new("node_silent", Critical, "answers")
     .about(About::Member)
     .says(
@@ -32,7 +39,8 @@ pub const NODE_ALONE: Kind = Kind::new("node_alone", Critical, "node")
         "No seed has let a node in",
         "start its seeds or correct them; `zmesh doctor` tests the addresses",
     )
-    .ticket("ZmeshNodeAlone", 60);
+    .pages("ZmeshNodeAlone", 120)
+    .unless(SPLIT);
 pub const MEMBER_SUSPECT: Kind = Kind::new("member_suspect", Warning, "members")
     .about(About::Member)
     .says(
@@ -77,7 +85,8 @@ pub const MEMBER_DISK_FAILING: Kind = Kind::new("member_disk_failing", Critical,
         "free some space, or repair the disk",
     )
     .ticket("ZmeshStandby", 60)
-    .reason("disk_failing");
+    .reason("disk_failing")
+    .unless(FAILING_DISK);
 pub const MEMBER_FLAPPING: Kind = Kind::new("member_flapping", Warning, "members")
     .about(About::Member)
     .says(

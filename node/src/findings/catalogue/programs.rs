@@ -3,6 +3,9 @@
 use crate::findings::Level::{Critical, Minor, Warning};
 use crate::findings::{About, Kind};
 
+/// Another node may know more about the same service.
+const DOWN: &str = "on (cluster, subject) zmesh_finding{finding=\"service_down\"} > 0";
+
 pub const MAX_CONNECTIONS: Kind = Kind::new("max_connections", Warning, "node")
     .says(
         "A node has all the clients that it may have",
@@ -65,14 +68,16 @@ pub const SERVICE_UNKNOWN: Kind = Kind::new("service_unknown", Minor, "requests"
         "Requests name a service that has never had a worker",
         "correct the name, or start its workers",
     )
-    .ticket("ZmeshServiceUnknown", 300);
+    .ticket("ZmeshServiceUnknown", 300)
+    .unless(DOWN);
 pub const REQUESTS_FAIL: Kind = Kind::new("requests_fail", Minor, "requests")
     .about(About::Service)
     .says(
         "Some requests of a service fail",
         "read the logs of its workers, start more, or raise its deadline",
     )
-    .ticket("ZmeshRequestsFail", 120);
+    .ticket("ZmeshRequestsFail", 120)
+    .unless(DOWN);
 pub const ENDPOINT_DOWN: Kind = Kind::new("endpoint_down", Warning, "endpoints")
     .about(About::Endpoint)
     .says(

@@ -42,13 +42,13 @@ pub const QUEUE_BEHIND: Kind = Kind::new("queue_behind", Minor, "workers")
         "start more workers, or raise `warn-after` of the queue",
     )
     .ticket("ZmeshQueueBehind", 60);
-pub const STRAY_QUEUES: Kind = Kind::new("stray_queues", Minor, "workers")
+pub const STRAY_QUEUES: Kind = Kind::new("stray_queues", Warning, "workers")
     .about(About::Mesh)
     .says(
         "A PUSH socket probably sends no queue name",
         "add an [[endpoint]] with socket = \"PUSH\" and a queue, and connect the program to it",
     )
-    .ticket("ZmeshStrayQueues", 300);
+    .ticket("ZmeshStrayQueues", 60);
 pub const DEAD_LETTERS: Kind = Kind::new("dead_letters", Minor, "dead_letters")
     .about(About::Queue)
     .says(

@@ -2,7 +2,7 @@
 
 use crate::findings::catalogue::*;
 use crate::findings::words::{bytes, counted, some_of};
-use crate::findings::{Facts, Finding};
+use crate::findings::{Facts, Finding, standby};
 use crate::report::current::{Disk, Overview};
 
 /// From this percentage of their memory on, last values may soon be evicted.
@@ -69,8 +69,7 @@ fn of_disk(name: &str, disk: &Disk) -> Vec<Finding> {
     } else if waited >= STALLED_SECONDS {
         let text = format!("{name} has waited for its disk for {waited:.0} s");
         found.push(DISK_FAILING.found(name, text));
-    }
-    if let Some(seconds) = disk.usual_sync_seconds.filter(|it| *it >= SLOW_SECONDS) {
+    } else if let Some(seconds) = disk.usual_sync_seconds.filter(|it| *it >= SLOW_SECONDS) {
         let text = format!("the disk of {name} takes {seconds:.1} s for a sync, and acks wait");
         found.push(DISK_SLOW.found(name, text));
     }
@@ -114,11 +113,14 @@ fn absences(facts: Facts) -> Option<Finding> {
             .filter(|_| awaited.is_empty()),
     ];
     let text = Vec::from_iter(texts.into_iter().flatten()).join(", and ");
+    // A node that has met nobody cannot know whether its mesh has data. That is `node_alone`.
+    let awaits_seeds =
+        !awaited.is_empty() && awaited.iter().all(|it| node.silent_seeds.contains(it));
     let kind = [DATA_MISSING, DATA_AT_RISK][usize::from(missing.is_empty())];
     Some(match (awaited.is_empty(), lost.is_empty()) {
         _ if text.is_empty() => return None,
-        // A node that has met nobody cannot know whether its mesh has data.
-        (false, _) if awaited.iter().all(|it| node.silent_seeds.contains(it)) => kind
+        _ if awaits_seeds && standby::is_alone(facts.members, node) => return None,
+        _ if awaits_seeds => kind
             .found(ABSENT, format!("{text}, unless the mesh is new"))
             .advise("start these seeds, or run `zmesh doctor`"),
         (true, false) => kind

@@ -14,8 +14,14 @@ const SUSPICIOUS_PINGS: u32 = 2;
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let (name, overview, links) = (facts.name(), facts.overview, &facts.local.links);
     let mut found = lossy(name, links);
-    if !overview.links_down.is_empty() {
-        let peers = some_of(&overview.links_down);
+    // An unreachable member is the finding, and not each link from or to it.
+    let is_unreachable = |name: &str| {
+        let mut members = facts.members.iter();
+        members.any(|it| it.name == name && it.standby.as_deref() == Some("unreachable"))
+    };
+    let down = Vec::from_iter(overview.links_down.iter().filter(|it| !is_unreachable(it)));
+    if !down.is_empty() && !is_unreachable(name) {
+        let peers = some_of(&down);
         found.push(LINK_DOWN.found(name, format!("link from {name} to {peers} is down")));
     }
     let relayed = overview.links_relayed.iter();

@@ -15,14 +15,16 @@ const MANY_STRAY_QUEUES: u64 = 100;
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let (name, overview) = (facts.name(), facts.overview);
     let mut found = Vec::new();
-    for queue in facts.queues {
+    let stray = overview.tasks.stray_queues;
+    let has_many = stray * u64::from(overview.node.view_size.clamp(1, 10)) >= MANY_STRAY_QUEUES;
+    // Their names are payloads, and would hide the other findings.
+    for queue in facts.queues.iter().filter(|it| !(has_many && it.stray)) {
         found.extend(workers(queue, is_outbox(facts, queue)));
         found.extend(of_content(queue));
     }
-    let stray = overview.tasks.stray_queues;
-    if stray * u64::from(overview.node.view_size.clamp(1, 10)) >= MANY_STRAY_QUEUES {
+    if has_many {
         let text = format!(
-            "{} queues at {name} have only got tasks of one frame, and never a worker: a PUSH \
+            "{} queues have only got tasks of one frame at {name}, and never a worker: a PUSH \
              socket probably sends no queue name",
             thousands(stray)
         );

@@ -57,6 +57,10 @@ impl Admission {
         self.strays.len()
     }
 
+    pub(super) fn is_stray(&self, queue: &Bytes) -> bool {
+        self.strays.contains(queue)
+    }
+
     /// Replaces the names of restricted clients. Their queues are counted at the next check.
     pub(super) fn set_shares(&mut self, context: &mut Context, shares: Shares) {
         self.shared = vec![0; shares.len()];

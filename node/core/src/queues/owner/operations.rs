@@ -156,7 +156,11 @@ impl QueueOwner {
         let capacity = self
             .admission
             .capacity_of(context, &self.queues, owned.name());
-        owned.stats(context, capacity.is_full(owned.store()))
+        QueueStats {
+            is_full: capacity.is_full(owned.store()),
+            is_stray: self.admission.is_stray(owned.name()),
+            ..owned.stats(context)
+        }
     }
 
     /// The counters and sizes of its queues.

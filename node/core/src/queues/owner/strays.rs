@@ -29,6 +29,10 @@ impl Strays {
         self.names.len()
     }
 
+    pub(super) fn contains(&self, queue: &Bytes) -> bool {
+        self.names.contains(queue)
+    }
+
     fn free(&self, context: &Context) -> usize {
         (context.limits.queues / 2).saturating_sub(self.names.len())
     }

@@ -56,7 +56,8 @@ impl OwnedQueue {
         stats.counts.add(self.redelivery.add_to(self.counts));
     }
 
-    pub(in crate::queues::owner) fn stats(&self, context: &Context, is_full: bool) -> QueueStats {
+    /// Only the owner knows whether it is full or stray.
+    pub(in crate::queues::owner) fn stats(&self, context: &Context) -> QueueStats {
         let holders = self.feeds().replica().into_iter().chain([context.me]);
         let workers = self.workers().iter();
         let workers = workers.map(|((node, client), it)| (*node, *client, it.credit, it.busy()));
@@ -74,7 +75,8 @@ impl OwnedQueue {
                 .map(|to| (to, self.feeds().is_complete())),
             unreplicated_since: self.feeds().missing_since(),
             is_paused: self.is_paused(),
-            is_full,
+            is_full: false,
+            is_stray: false,
             oldest_since: self.oldest_since(),
             warn_after: context.rule(self.name()).warn_after(),
             outage_since: self.outage_since(),
