@@ -109,7 +109,14 @@ pub(crate) fn run(args: &CheckArgs) -> Result<Outcome> {
 
 /// Reports an error that prevents the check.
 pub(crate) fn unknown(args: &CheckArgs, error: &anyhow::Error) -> Result<Outcome> {
-    report(args, Err(unanswered(Level::Unknown, format!("{error:#}"))))
+    report(
+        args,
+        Err(unanswered(
+            args.target.node(),
+            Level::Unknown,
+            format!("{error:#}"),
+        )),
+    )
 }
 
 fn report(args: &CheckArgs, seen: Seen) -> Result<Outcome> {
@@ -151,6 +158,7 @@ fn snapshot(node: &Address) -> Result<Mesh, Box<Finding>> {
         Ok(Answer::Yes(body)) => body,
         Ok(Answer::No(reason)) => {
             return Err(unanswered(
+                node,
                 Level::Critical,
                 format!("{node} has no answer: {reason}"),
             ));
@@ -162,19 +170,23 @@ fn snapshot(node: &Address) -> Result<Mesh, Box<Finding>> {
                 true => Level::Unknown,
                 false => Level::Critical,
             };
-            return Err(unanswered(level, format!("{error:#}")));
+            return Err(unanswered(node, level, format!("{error:#}")));
         }
     };
-    http::read(node, &body).map_err(|error| unanswered(Level::Unknown, format!("{error:#}")))
+    http::read(node, &body).map_err(|error| unanswered(node, Level::Unknown, format!("{error:#}")))
 }
 
-/// The node that was asked gives no snapshot. The text of such an error has its remedy.
-fn unanswered(level: Level, text: String) -> Box<Finding> {
+/// The node that was asked gives no snapshot.
+fn unanswered(node: &Address, level: Level, text: String) -> Box<Finding> {
+    let remedy = match level {
+        Level::Unknown => "correct the arguments of this command",
+        _ => NODE_SILENT.remedy,
+    };
     Box::new(Finding {
         level,
         status: level.status().into(),
         check: "node".into(),
-        remedy: String::new(),
-        ..NODE_SILENT.found("", text)
+        remedy: remedy.into(),
+        ..NODE_SILENT.found(&node.to_string(), text)
     })
 }

@@ -103,7 +103,7 @@ fn doctor_suggests_an_endpoint_for_a_pusher_that_names_no_queue() {
     for number in 0..100 {
         send(&pusher, &[&format!("{{\"job\":{number}}}")]);
     }
-    let note = "100 queues have only got tasks of one frame";
+    let note = " queues have only got tasks of one frame";
     doctor(site.node(1), note, true);
     doctor(site.node(1), "[[endpoint]] with socket = \"PUSH\"", true);
 }

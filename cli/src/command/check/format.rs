@@ -141,7 +141,9 @@ pub(super) fn nagios(checked: &Checked) -> String {
         Some(mesh) if checked.level == Level::Minor => {
             format!("{}; minor: {}", well(mesh), line(&checked.findings))
         }
-        _ => line(&checked.findings),
+        Some(_) => line(&checked.findings),
+        // Such an error names its own remedy.
+        None => String::from_iter(checked.findings.iter().map(|it| &*it.text)),
     };
     let performance: Vec<String> = measures(checked)
         .iter()
@@ -164,7 +166,7 @@ fn well(mesh: &Mesh) -> String {
 
 /// The worst are first, because monitoring programs may cut the line. Each remedy is named once.
 fn line(findings: &[Finding]) -> String {
-    let mut remedies = BTreeSet::from([""]);
+    let mut remedies = BTreeSet::new();
     let texts = findings
         .iter()
         .take(MAX_FINDINGS)
@@ -297,7 +299,11 @@ mod tests {
 
     #[test]
     fn there_are_no_measurements_if_no_node_answers() {
-        let findings = vec![*super::super::unanswered(Level::Critical, "nobody".into())];
+        let findings = vec![*super::super::unanswered(
+            &"127.0.0.1:1".parse().expect("an address"),
+            Level::Critical,
+            "nobody".into(),
+        )];
         let gone = checked(Level::Critical, findings, None);
         assert_eq!(nagios(&gone), "ZMESH CRITICAL - nobody");
         let text = prometheus(&gone);

@@ -2,6 +2,7 @@
 //! whole cores.
 
 mod absences;
+mod ages;
 mod backlogs;
 mod control;
 mod crashes;
