@@ -114,7 +114,7 @@ fn versioned(bytes: &[u8]) -> Result<(u8, &[u8]), DecodeError> {
         .ok_or(DecodeError::Empty)
 }
 
-fn append(bytes: &mut Vec<u8>, value: &impl bincode::Encode) {
+pub(crate) fn append(bytes: &mut Vec<u8>, value: &impl bincode::Encode) {
     bincode::encode_into_writer(value, Behind(bytes), bincode::config::standard())
         .expect("plain fields always encode into memory");
 }
@@ -129,7 +129,7 @@ impl bincode::enc::write::Writer for Behind<'_> {
     }
 }
 
-fn take<T: bincode::Decode<()>>(rest: &mut &[u8]) -> Result<T, DecodeError> {
+pub(crate) fn take<T: bincode::Decode<()>>(rest: &mut &[u8]) -> Result<T, DecodeError> {
     let config = bincode::config::standard().with_limit::<DECODE_LIMIT>();
     let (value, used) =
         bincode::decode_from_slice(rest, config).map_err(|_| DecodeError::Malformed)?;

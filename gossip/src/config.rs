@@ -94,7 +94,7 @@ pub struct Config {
     /// How long records of dead and departed members (tombstones) are kept, so that old reports
     /// about them are recognized.
     pub tombstone_keep: Duration,
-    /// How long tombstones are sent to others. The difference to the time above tolerates clocks
+    /// How long tombstones take part in syncs. The difference to the time above tolerates clocks
     /// that differ.
     pub tombstone_spread: Duration,
     /// The maximum number of records. If the table is full, the oldest tombstone is removed.

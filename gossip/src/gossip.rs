@@ -12,8 +12,10 @@ mod join;
 mod learn;
 mod leave;
 mod links;
+mod marks;
 mod name_conflict;
 mod probe;
+mod recall;
 mod receive;
 mod reconnect;
 mod rules;
@@ -42,6 +44,7 @@ use self::join::Join;
 use self::leave::Leave;
 use self::name_conflict::NameConflict;
 use self::probe::Probes;
+use self::recall::Recall;
 use self::reconnect::Reconnects;
 use self::strangers::Strangers;
 use self::sync::AntiEntropy;
@@ -140,6 +143,7 @@ pub struct Gossip {
     unconfirmed: UnconfirmedDeaths,
     reconnects: Reconnects,
     invitations: Invitations,
+    recall: Recall,
     dissemination: Dissemination,
     sync: AntiEntropy,
     leave: Option<Leave>,
@@ -174,6 +178,7 @@ impl Gossip {
             unconfirmed: UnconfirmedDeaths::default(),
             reconnects: Reconnects::default(),
             invitations: Invitations::default(),
+            recall: Recall::default(),
             dissemination: Dissemination::default(),
             sync: AntiEntropy::default(),
             leave: None,
@@ -210,6 +215,7 @@ impl Gossip {
         let context = &mut self.context;
         self.reconnects.due(context);
         self.invitations.due(context);
+        self.recall.due(context);
         self.dissemination.due(context, &self.probes.targets.recent);
         view::due(context);
         self.housekeeping_due();
@@ -331,14 +337,17 @@ impl Gossip {
         self.context.me()
     }
 
-    /// Every known record, including that of this node, sorted by id.
+    /// Every known record, including that of this node, sorted by id. Forgotten ones are left out.
     pub fn members(&self) -> impl Iterator<Item = Known<'_>> {
-        self.context.table.entries().map(|entry| Known {
-            member: &entry.member,
-            rtt: entry.rtt.smoothed(),
-            view_hash: entry.view,
-            lag: entry.lag,
-        })
+        let entries = self.context.table.entries();
+        entries
+            .filter(|it| !it.member.is_forgotten())
+            .map(|entry| Known {
+                member: &entry.member,
+                rtt: entry.rtt.smoothed(),
+                view_hash: entry.view,
+                lag: entry.lag,
+            })
     }
 
     /// The record of one node.
@@ -349,6 +358,11 @@ impl Gossip {
     /// The seeds, if none of them has ever let this node in. Its own address does not count.
     pub fn silent_seeds(&self) -> Vec<String> {
         self.join.silent_seeds()
+    }
+
+    /// The seeds, if none of them is another live member. Its own address does not count.
+    pub fn gone_seeds(&self) -> Vec<String> {
+        self.join.gone_seeds(&self.context)
     }
 
     /// The hash of the view as it was last published, 0 before the first.
@@ -401,6 +415,7 @@ impl Gossip {
             self.unconfirmed.deadline(),
             self.reconnects.deadline(context),
             self.invitations.deadline(context),
+            self.recall.deadline(),
             self.dissemination.deadline(context),
             context.view.deadline(&context.config),
             self.next_housekeeping,

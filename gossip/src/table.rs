@@ -64,6 +64,8 @@ pub(crate) struct Before {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Merge {
     Nothing,
+    /// The table has a later tombstone, which no sync would bring to the sender.
+    Outdated,
     Full,
     /// The previous values, unless the record is new.
     Changed(Option<Before>),
@@ -174,8 +176,14 @@ impl Table {
             .map(move |entry| entry.aged(now))
     }
 
-    /// Merges a record. Tombstones that are too old to be sent are not added again. Otherwise,
-    /// members would keep them for ever by sending them to each other.
+    /// The records of dead members that are no longer in the digests, with their ages.
+    pub(crate) fn old_deaths(&self, now: Duration) -> impl Iterator<Item = Member> {
+        let dead = self.dead.iter().filter_map(|id| self.entries.get(id));
+        dead.filter(|it| !it.counted).map(move |it| it.aged(now))
+    }
+
+    /// Merges a record. Tombstones that have expired are not added again. Otherwise, members would
+    /// keep them for ever by sending them to each other.
     pub(crate) fn merge(&mut self, record: &Member, now: Duration, config: &Config) -> Merge {
         let id = record.id;
         let Some(entry) = self.entries.get_mut(&id) else {
@@ -187,7 +195,10 @@ impl Table {
         entry.stamped = now;
         let has_moved = entry.member.gossip != record.gossip;
         if !entry.member.merge(record) {
-            return Merge::Nothing;
+            return match entry.counted || entry.member.has_same_content(record) {
+                true => Merge::Nothing,
+                false => Merge::Outdated,
+            };
         }
         if has_moved {
             (entry.path, entry.refuses) = (Path::default(), false);
@@ -237,15 +248,18 @@ impl Table {
     }
 
     fn insert(&mut self, record: &Member, now: Duration, config: &Config) -> Merge {
-        if !record.is_live() && record.age >= config.tombstone_spread {
+        if !record.is_live() && record.age >= config.tombstone_keep {
             return Merge::Nothing;
         }
         if self.entries.len() >= config.max_members && !self.drop_oldest_tombstone(now) {
             return Merge::Full;
         }
-        self.entries
-            .insert(record.id, Entry::new(record.clone(), now));
-        self.toggle(record.id, hash(record));
+        let mut entry = Entry::new(record.clone(), now);
+        entry.counted = record.is_live() || record.age < config.tombstone_spread;
+        if entry.counted {
+            self.toggle(record.id, entry.hash);
+        }
+        self.entries.insert(record.id, entry);
         self.sort_in(record.id);
         Merge::Changed(None)
     }
@@ -376,6 +390,9 @@ fn hash(member: &Member) -> u64 {
         member.state as u64,
     ] {
         hasher.update(&number.to_le_bytes());
+    }
+    if member.is_forgotten() {
+        hasher.update(&[1]);
     }
     first_eight(&hasher)
 }

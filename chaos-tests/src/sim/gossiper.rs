@@ -11,7 +11,7 @@ use foldhash::fast::FixedState;
 use zmesh_core::mesh::Instance;
 use zmesh_gossip::{Event, Gossip, NodeId, Output};
 use zmesh_node::auth::{Guard, Sealing};
-use zmesh_node::gossip::view::{Known, Membership};
+use zmesh_node::gossip::view::Membership;
 use zmesh_node::zmtp::frames::{FrameLimits, command_parts};
 use zmesh_node::zmtp::heartbeat;
 
@@ -385,19 +385,8 @@ impl Gossiper {
     fn publish(&mut self, now: Time) {
         self.published_at = now;
         self.publish_at = now + PUBLISH;
-        let members = self.machine.members().map(|known| Known {
-            member: known.member.clone(),
-            rtt: known.rtt,
-            lag: known.lag,
-        });
-        self.membership = Some(Arc::new(Membership {
-            members: members.collect(),
-            view: self.view.clone(),
-            view_hash: self.machine.view_hash(),
-            joined: self.joined,
-            stats: self.machine.stats(),
-            silent_seeds: self.machine.silent_seeds(),
-        }));
+        let membership = Membership::of(&self.machine, self.view.clone(), self.joined);
+        self.membership = Some(Arc::new(membership));
     }
 }
 

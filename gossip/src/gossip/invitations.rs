@@ -91,5 +91,5 @@ fn invitation(context: &Context, id: NodeId) -> Option<(&Member, NodeId)> {
     let entry = context.table.get(id)?;
     let ticket = entry.member.fields.get(&FIELD)?[..].try_into().ok()?;
     let is_invited = entry.member.state == State::Left && entry.age(context.now) < INVITED_FOR;
-    is_invited.then_some((&entry.member, NodeId(ticket)))
+    (is_invited && !entry.member.is_forgotten()).then_some((&entry.member, NodeId(ticket)))
 }

@@ -16,7 +16,7 @@ use crate::output::Output;
 use crate::packet::{Body, Header, Refusal};
 
 /// Time between two requests to a seed while the node has not joined.
-const JOIN_RETRY: Duration = Duration::from_millis(500);
+pub(super) const JOIN_RETRY: Duration = Duration::from_millis(500);
 /// How long a node waits for the first look-up of its seeds' names. If a DNS server is down, each
 /// look-up can take 5 s.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -264,6 +264,15 @@ impl Join {
         silent.map(|seed| seed.address.clone()).collect()
     }
 
+    /// The given seeds except this node, unless another live member is behind one of them.
+    pub(super) fn gone_seeds(&self, context: &Context) -> Vec<String> {
+        let given = &self.seeds[..self.given];
+        let is_joined = matches!(self.phase, Phase::Joined);
+        let are_gone = is_joined && !given.iter().any(|seed| seed.is_member(context));
+        let gone = given.iter().filter(|seed| are_gone && !seed.has_me);
+        gone.map(|seed| seed.address.clone()).collect()
+    }
+
     /// Another node has contacted this one. Until a seed has answered, it is asked like a seed,
     /// because the seeds may be down.
     pub(super) fn contacted(&mut self, context: &Context, address: &str) {
@@ -391,6 +400,16 @@ impl Seed {
     fn has_host(&self, context: &Context) -> bool {
         let host = self.host.as_ref();
         host.is_some_and(|&(host, _)| context.table.is_live(host))
+    }
+
+    /// Whether another live member has this address, or has answered through it.
+    fn is_member(&self, context: &Context) -> bool {
+        let is_at = |address: &str| !context.table.at_address(address).is_empty();
+        // A member that has answered at its own address may have moved since.
+        let is_alias = self.host.as_ref().is_some_and(|it| it.1 != self.address);
+        is_at(&self.address)
+            || self.resolved.iter().any(|it| is_at(&it.to_string()))
+            || is_alias && self.has_host(context)
     }
 
     fn due(&mut self, context: &mut Context, joined: bool) {

@@ -32,6 +32,9 @@ impl Gossip {
             self.reconnects.plan(context, id);
         }
         self.invitations.plan(context, id);
+        if change.is_new_process {
+            context.send_old_deaths(&record.gossip);
+        }
         if change.joined {
             self.probes.targets.include(id, &mut context.rng);
         }

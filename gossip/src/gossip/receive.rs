@@ -100,7 +100,10 @@ impl Gossip {
             }
             self.strangers.introduce(context, header.nonce);
         }
-        if self.strangers.admit(context, &packet, &self.join) {
+        if self
+            .strangers
+            .admit(context, &packet, &self.join, &self.recall)
+        {
             return self.receive_member(&packet.header, packet.body, packet.records);
         }
         // A stranger learns nothing and teaches nothing, except that a member is no longer there.

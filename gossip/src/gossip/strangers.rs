@@ -5,6 +5,7 @@ use alloc::collections::BTreeSet;
 
 use super::context::Context;
 use super::join::Join;
+use super::recall::Recall;
 use crate::packet::{Body, Packet};
 
 /// The processes without a record that have shown that they mean this node.
@@ -26,7 +27,13 @@ impl Strangers {
     /// Whether a packet comes from this node's mesh. Names do not show this, because two meshes can
     /// have the same ones. Only a node that has found no mesh through seeds accepts the mesh of an
     /// earlier process with its name.
-    pub(super) fn admit(&mut self, context: &Context, packet: &Packet, join: &Join) -> bool {
+    pub(super) fn admit(
+        &mut self,
+        context: &Context,
+        packet: &Packet,
+        join: &Join,
+        recall: &Recall,
+    ) -> bool {
         let header = &packet.header;
         let known = context.table.get(header.from).map(|entry| &entry.member);
         if known.is_some_and(|it| it.nonce == header.nonce) {
@@ -37,10 +44,13 @@ impl Strangers {
             Body::Ping { target, nonce, .. } if target == context.id => {
                 nonce == context.nonce || is_alone || !join.has_seeds()
             }
-            Body::Ping { target, .. } => is_alone && join.ticket(context) == Some(target),
+            Body::Ping { target, .. } => {
+                is_alone && join.ticket(context) == Some(target) || recall.is_meant(context, target)
+            }
             // A restarted member has accepted this node's ping.
             Body::WrongTarget { .. } => {
-                known.is_some_and(|it| it.gossip == header.address) && !packet.records.is_empty()
+                let is_known = known.is_some_and(|it| it.gossip == header.address);
+                (is_known || recall.is_sought(header)) && !packet.records.is_empty()
             }
             _ => false,
         };

@@ -37,7 +37,7 @@ fn records_of_dead_members_keep_their_age_when_they_are_sent() {
     net.run(secs(30));
     net.start(4, &["10.0.0.1:1"]);
     net.run(secs(10));
-    assert_eq!(net.node(4).state_of("n2"), None, "too old to be sent");
+    assert_eq!(net.node(4).state_of("n2"), Some(State::Dead), "not expired");
     net.run(secs(110));
     assert!(
         net.nodes.values().all(|node| node.state_of("n2").is_none()),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use zmesh_core::mesh::{Instance, Peer, Ring, Topology};
 use zmesh_core::wire::{OLDEST, PROTOCOL};
-use zmesh_gossip::{Member, NodeId, State, Stats};
+use zmesh_gossip::{Gossip, Member, NodeId, State, Stats};
 use zmesh_partition::Table;
 
 /// A member as this node knows it.
@@ -36,6 +36,34 @@ pub struct Membership {
     pub stats: Stats,
     /// The seeds, if none of them has ever let this node in.
     pub silent_seeds: Vec<String>,
+    /// The seeds, if none of them is another live member.
+    pub gone_seeds: Vec<String>,
+    /// The names that an operator has removed from `members`.
+    pub forgotten: Vec<String>,
+    /// What the data folder must have to find the members after a restart.
+    pub stored: Option<Vec<u8>>,
+}
+
+impl Membership {
+    /// The state of a machine, with the view that it has last put out.
+    pub fn of(machine: &Gossip, view: Vec<NodeId>, joined: bool) -> Self {
+        let members = machine.members().map(|known| Known {
+            member: known.member.clone(),
+            rtt: known.rtt,
+            lag: known.lag,
+        });
+        Self {
+            members: members.collect(),
+            view,
+            view_hash: machine.view_hash(),
+            joined,
+            stats: machine.stats(),
+            silent_seeds: machine.silent_seeds(),
+            gone_seeds: machine.gone_seeds(),
+            forgotten: machine.forgotten().map(|it| it.name.clone()).collect(),
+            stored: machine.to_stored(),
+        }
+    }
 }
 
 /// A snapshot of the membership and the ring.
@@ -124,6 +152,13 @@ impl View {
             left: instances(left),
             ring: Arc::clone(&self.ring),
         }
+    }
+
+    /// The dead processes that no node has marked as replaced.
+    pub fn unreplaced(&self) -> impl Iterator<Item = Instance> {
+        let members = self.membership.members.iter().map(|known| &known.member);
+        let dead = members.filter(|it| it.state == State::Dead && !it.is_replaced());
+        dead.map(|it| Instance(it.nonce))
     }
 
     /// Names of members by the nonce of their process.

@@ -14,6 +14,8 @@ pub(crate) struct Change {
     /// The member is alive, and was unknown, dead or gone.
     pub(crate) joined: bool,
     pub(crate) died: bool,
+    /// The member is alive, and this process was unknown.
+    pub(crate) is_new_process: bool,
     /// When the member was first probed in vain, if it was suspect and has refuted.
     pub(crate) refuted: Option<Duration>,
 }
@@ -29,7 +31,11 @@ impl Context {
     /// Merges a report about another member into the table, and spreads it if it is new.
     pub(crate) fn merge(&mut self, record: &Member) -> Option<Change> {
         let before = match self.table.merge(record, self.now, &self.config) {
-            Merge::Nothing => return None,
+            Merge::Outdated if self.announced => {
+                self.rumors.add(record.id);
+                return None;
+            }
+            Merge::Nothing | Merge::Outdated => return None,
             Merge::Full => {
                 self.stats.records_rejected += 1;
                 if !core::mem::replace(&mut self.full_is_reported, true) {
@@ -45,6 +51,7 @@ impl Context {
         Some(Change {
             joined: member.is_live() && before.is_none_or(|before| before.state > State::Suspect),
             died: member.state == State::Dead,
+            is_new_process: member.is_live() && before.is_none_or(|it| it.nonce != member.nonce),
             refuted: before.and_then(|before| before.refuted),
         })
     }

@@ -65,6 +65,14 @@ impl Context {
         }
     }
 
+    /// Sends the deaths that no sync carries any more. A node that has not joined through a seed
+    /// would never learn of them.
+    pub(crate) fn send_old_deaths(&mut self, to: &str) {
+        if self.announced {
+            self.emit_parts(to, self.table.old_deaths(self.now).collect());
+        }
+    }
+
     /// Sends exactly these records.
     pub(crate) fn emit(&mut self, to: &str, body: Body, records: Vec<Member>) {
         self.emit_as(self.header(), to, body, records);

@@ -1,0 +1,171 @@
+//! Finds the members of an earlier process again, because its seeds may be gone by now.
+//!
+//! The driver stores what this node knows. A copy of that must not lead another host into the mesh,
+//! so it counts only with the same address and seeds. A remembered address can belong to another
+//! mesh by now, so it gets no join, but a ping that only the remembered node can recognize.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use bincode::{Decode, Encode};
+
+use super::Gossip;
+use super::context::Context;
+use super::join::JOIN_RETRY;
+use crate::codec::{append, take};
+use crate::id::NodeId;
+use crate::member::{State, is_address};
+use crate::packet::{Body, Header};
+
+/// Others remember one of the last processes of this node. One that has met nobody does not count.
+const MAX_PROCESSES: usize = 16;
+
+/// What the driver stores.
+#[derive(Debug, Encode, Decode)]
+struct Stored {
+    node: Identity,
+    /// The nonces of this node, the latest one first.
+    processes: Vec<u64>,
+    members: Vec<(NodeId, Sought)>,
+}
+
+#[derive(Debug, PartialEq, Eq, Encode, Decode)]
+struct Identity {
+    id: NodeId,
+    address: String,
+    /// It stands for the seeds.
+    ticket: Option<NodeId>,
+}
+
+#[derive(Clone, Debug, Encode, Decode)]
+struct Sought {
+    nonce: u64,
+    address: String,
+}
+
+/// Invariant: a member is sought until this node has any record of it, and for a day at most.
+#[derive(Debug, Default)]
+pub(super) struct Recall {
+    /// The nonces of this node's earlier processes.
+    earlier: Vec<u64>,
+    sought: BTreeMap<NodeId, Sought>,
+    next: Duration,
+}
+
+impl Recall {
+    pub(super) fn deadline(&self) -> Duration {
+        match self.sought.is_empty() {
+            true => Duration::MAX,
+            false => self.next,
+        }
+    }
+
+    pub(super) fn due(&mut self, context: &mut Context) {
+        if context.now < self.deadline() {
+            return;
+        }
+        let is_over = context.now >= context.started_at + context.config.tombstone_keep;
+        self.sought
+            .retain(|id, _| !is_over && context.table.get(*id).is_none());
+        self.next = match context.announced {
+            true => context.now + context.config.seed_retry,
+            false => context.now + JOIN_RETRY,
+        };
+        for (id, it) in &self.sought {
+            // The nonce is the proof, so a stranger must not learn it.
+            let (seq, target, nonce) = (context.next_seq(), proof(*id, it.nonce), 0);
+            context.emit(&it.address, Body::Ping { seq, target, nonce }, Vec::new());
+        }
+    }
+
+    pub(super) fn forget(&mut self, id: NodeId) {
+        self.sought.remove(&id);
+    }
+
+    /// Whether the sender of a ping with this target has been in a mesh with this node.
+    pub(super) fn is_meant(&self, context: &Context, target: NodeId) -> bool {
+        let mut own = self.earlier.iter().chain([&context.nonce]);
+        own.any(|it| proof(context.id, *it) == target)
+    }
+
+    /// Whether a packet comes from a sought member, at its address.
+    pub(super) fn is_sought(&self, header: &Header) -> bool {
+        let sought = self.sought.get(&header.from);
+        sought.is_some_and(|it| it.address == header.address)
+    }
+
+    /// Live members come first, and among them those after this node on the ring of ids. So the
+    /// nodes of a large mesh remember different ones.
+    fn members(&self, context: &Context) -> Vec<(NodeId, Sought)> {
+        let known = context.table.entries().map(|entry| &entry.member);
+        let known = known.filter(|it| it.id != context.id && it.state != State::Left);
+        let mut known = Vec::from_iter(known.filter(|it| !it.is_forgotten()));
+        known.sort_by_key(|it| (!it.is_live(), it.id < context.id));
+        let known = known.into_iter().map(|it| {
+            let (nonce, address) = (it.nonce, it.gossip.clone());
+            (it.id, Sought { nonce, address })
+        });
+        let unmet = self.sought.iter().map(|(id, it)| (*id, it.clone()));
+        let unmet = unmet.filter(|it| context.table.get(it.0).is_none());
+        known.chain(unmet).take(context.config.max_seeds).collect()
+    }
+}
+
+impl Gossip {
+    /// What the next process of this node needs to find the members without its seeds. `None`
+    /// says that this process knows nothing that should replace the stored bytes.
+    pub fn to_stored(&self) -> Option<Vec<u8>> {
+        let (context, recall) = (&self.context, &self.recall);
+        let has_met = context.table.entries().any(|it| it.member.id != context.id);
+        let processes = has_met.then_some(&context.nonce).into_iter();
+        let processes = processes.chain(&recall.earlier).take(MAX_PROCESSES);
+        let stored = Stored {
+            node: self.identity(),
+            processes: processes.copied().collect(),
+            members: recall.members(context),
+        };
+        let mut bytes = Vec::new();
+        append(&mut bytes, &stored);
+        (!stored.processes.is_empty()).then_some(bytes)
+    }
+
+    /// Takes the result of [`Gossip::to_stored`] from an earlier process, before any other input.
+    /// It is ignored if it is damaged, or if the address or the seeds have changed.
+    pub fn restore(&mut self, mut bytes: &[u8], now: Duration) {
+        self.enter(now);
+        let stored = take::<Stored>(&mut bytes).ok();
+        let Some(mut stored) = stored.filter(|it| it.node == self.identity()) else {
+            return;
+        };
+        stored.processes.truncate(MAX_PROCESSES);
+        // A node without seeds may be meant to run alone.
+        let has_seeds = self.join.has_seeds();
+        let members = stored.members.into_iter();
+        let members = members.filter(|it| has_seeds && is_address(&it.1.address));
+        self.recall = Recall {
+            earlier: stored.processes,
+            sought: members.take(self.context.config.max_seeds).collect(),
+            // Usually a seed has answered by then.
+            next: self.context.now + JOIN_RETRY,
+        };
+    }
+
+    fn identity(&self) -> Identity {
+        Identity {
+            id: self.context.id,
+            address: self.me().gossip.clone(),
+            ticket: self.join.ticket(&self.context),
+        }
+    }
+}
+
+/// It takes the place of the id in a ping.
+fn proof(id: NodeId, nonce: u64) -> NodeId {
+    let mut hasher = blake3::Hasher::new_derive_key("zmesh v1 recall");
+    hasher.update(&id.0).update(&nonce.to_le_bytes());
+    let mut bytes = [0; 16];
+    hasher.finalize_xof().fill(&mut bytes);
+    NodeId(bytes)
+}
