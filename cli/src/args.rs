@@ -6,8 +6,8 @@ use clap::{Parser, Subcommand};
 
 use crate::command::{
     accept_loss, ask, backup, bench, check, completions, delete, dev, doctor, drain, events,
-    explain, get, init, key, man, node, publish, pull, push, reply, request, subscribe, token, top,
-    trace,
+    explain, forget, get, init, key, man, node, publish, pull, push, reply, request, subscribe,
+    token, top, trace,
 };
 use crate::settings::units;
 pub(crate) use crate::target::Target;
@@ -93,6 +93,8 @@ pub(crate) enum Verb {
     Restore(backup::RestoreArgs),
     /// Continue without the data of members that are gone for good
     AcceptLoss(accept_loss::AcceptLossArgs),
+    /// Remove a dead member that will not return
+    Forget(forget::ForgetArgs),
     /// Show the path of messages on a topic
     Explain(explain::ExplainArgs),
     /// Send one marked message, or look up a request, and show each step

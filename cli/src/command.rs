@@ -12,6 +12,7 @@ pub(crate) mod doctor;
 pub(crate) mod drain;
 pub(crate) mod events;
 pub(crate) mod explain;
+pub(crate) mod forget;
 pub(crate) mod get;
 pub(crate) mod init;
 pub(crate) mod key;
@@ -67,6 +68,7 @@ pub(crate) fn run(cli: Cli, access: Result<()>) -> Result<Outcome> {
         Verb::Backup(args) => backup::backup(&args),
         Verb::Restore(args) => backup::restore(&args),
         Verb::AcceptLoss(args) => accept_loss::run(&args),
+        Verb::Forget(args) => forget::run(&args),
         Verb::Explain(args) => explain::run(&args),
         Verb::Trace(args) => trace::run(&args),
         Verb::Events(args) => events::run(&args),

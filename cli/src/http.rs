@@ -178,7 +178,7 @@ fn answer(node: &Address, called: Called, may_be_missing: bool) -> Result<Answer
     match status.as_u16() {
         200 => Ok(Answer::Yes(body)),
         503 if !Missing::of(&body).is_empty() => Ok(Answer::Yes(body)),
-        502 | 503 => Ok(Answer::No(first_line(&body))),
+        409 | 502 | 503 => Ok(Answer::No(first_line(&body))),
         401 => Err(Unauthorized(format!("{node} {}", access::refused_by_http(node))).into()),
         400 => bail!(refusal()),
         403 => Err(Forbidden(refusal()).into()),

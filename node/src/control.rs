@@ -1,5 +1,6 @@
 //! The control thread: serves HTTP, computes the ring from the membership, and stops the node.
 
+mod absent;
 mod api;
 mod backup;
 mod certificate;
@@ -13,6 +14,7 @@ mod elsewhere;
 mod explain;
 mod findings;
 mod foreign;
+mod forget;
 mod half_close;
 mod http;
 mod link_totals;

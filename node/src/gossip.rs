@@ -51,6 +51,8 @@ pub(crate) struct Settings {
     /// Gossip addresses to join through, and how long to wait for them.
     pub(crate) seeds: Vec<String>,
     pub(crate) join_timeout: Duration,
+    /// [`Membership::stored`] of an earlier process, or nothing.
+    pub(crate) stored: Vec<u8>,
     /// Its weight on the ring.
     pub(crate) weight: u8,
     /// A label for where the node runs.
@@ -146,7 +148,8 @@ pub(crate) fn start(settings: Settings) -> Result<Gossip, StartError> {
         join_patience: settings.join_timeout,
         ..Config::local()
     };
-    let machine = Machine::new(config, me, settings.seeds, rand::random(), Duration::ZERO)?;
+    let mut machine = Machine::new(config, me, settings.seeds, rand::random(), Duration::ZERO)?;
+    machine.restore(&settings.stored, Duration::ZERO);
     let context = zmq::Context::new();
     let (wake_in, wake_out) = socket::wake_pair(&context)?;
     let (commands, received) = GossipCommands::new(wake_in);

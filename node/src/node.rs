@@ -32,7 +32,7 @@ pub use self::reload::{Reload, ReloadHandle};
 use crate::auth::Guard;
 use crate::config::Config;
 use crate::control::{MeshCache, Shared, Web};
-use crate::disk::{Folder, FolderError};
+use crate::disk::{Folder, FolderError, stored_members};
 use crate::drain::{Drain, StopHandle};
 use crate::driver::{Handles, HttpReceiver, HttpSender, Me, Phase};
 use crate::events::Events;
@@ -136,6 +136,7 @@ impl Node {
             advertised_port: ports.map(|it| it[1]),
             seeds: config.seeds.clone(),
             join_timeout: config.join_timeout,
+            stored: Vec::from_iter(config.data_dir.iter().flat_map(|it| stored_members(it))),
             zone: config.zone.clone(),
             weight: config.weight,
             client: client.clone(),

@@ -42,6 +42,7 @@ mod last_values;
 mod local_requests;
 mod majordomo;
 mod manual;
+mod members;
 mod mistakes;
 mod multihomed;
 mod named_subscriber;

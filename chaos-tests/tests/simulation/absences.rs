@@ -1,5 +1,7 @@
 //! What clients and operators see while data may be missing, and that they see it only then.
 
+#[path = "absences/copies.rs"]
+mod copies;
 #[path = "absences/losses.rs"]
 mod losses;
 #[path = "absences/witnesses.rs"]

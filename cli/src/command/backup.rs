@@ -122,7 +122,8 @@ impl Saved {
             let names = Vec::from_iter(self.missing.iter().cloned()).join(", ");
             let names = printable(&names);
             text += &format!(
-                "\nIt may be incomplete. Run `zmesh check` to see what is wrong with {names}"
+                "\nIt may be incomplete. Run `zmesh check` to see what is wrong with {names}\n\
+                 For members that are gone for good, run `zmesh accept-loss` and `zmesh forget`"
             );
         }
         text

@@ -21,7 +21,7 @@ use zmesh_gossip::{Member, Standby};
 use zmesh_partition::{Partition, Table};
 
 pub(crate) use self::absences::Holdings;
-pub use self::absences::{Absences, Coverage, Doubts, Exposure, History, Stored};
+pub use self::absences::{Absences, Copies, Coverage, Doubts, Exposure, History, Stored};
 use self::contact::{Contact, SILENT_AFTER};
 pub(crate) use self::ids::WorkerId;
 pub use self::ids::{ClientId, Instance, Time};

@@ -33,7 +33,7 @@ use super::summary::summary;
 use super::token::require_password;
 use super::trace::{hops, trace};
 use super::values::{delete_values, values, values_here};
-use super::{Shared, backup, console, findings, missing, runbook, web};
+use super::{Shared, backup, console, findings, forget, missing, runbook, web};
 use crate::driver::Phase;
 use crate::gossip::view::View;
 use crate::report::current as report;
@@ -67,6 +67,9 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/openapi.json", get(openapi))
         .route("/api/v1/accept-loss", post(missing::accept_loss))
         .route("/api/v1/accept-loss-here", post(missing::accept_loss_here))
+        .route("/api/v1/forget", post(forget::forget))
+        .route("/api/v1/forget-here", get(forget::knowledge_here))
+        .route("/api/v1/forget-here", post(forget::forget_here))
         .route("/api/v1/trace", get(hops).post(trace))
         .route("/api/v1/drain", get(drain).post(begin_drain))
         .route("/api/v1/backup", get(backup::plan))
@@ -80,8 +83,8 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .method_not_allowed_fallback(|| async {
             let text = "wrong method: use GET to read, POST for actions (publish, push, request, \
                         trace, reach, drain, pause, resume, dead-tasks, dead-task, restore, \
-                        accept-loss), and DELETE for queues, tasks, dead-task, values, edges and \
-                        connections\n";
+                        accept-loss, forget), and DELETE for queues, tasks, dead-task, values, \
+                        edges and connections\n";
             (StatusCode::METHOD_NOT_ALLOWED, text)
         })
         .fallback(|| async {

@@ -16,9 +16,9 @@ use foldhash::fast::FixedState;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use zmesh_core::disk::{Restored, Rows};
-use zmesh_gossip::{Member, Standby};
 
 use super::Shared;
+use super::absent::{Absent, is_unreachable};
 use super::api::{Answer, Asked, Stopping, hash_text};
 use super::elsewhere::{ask_all, with_query};
 use super::missing::awaited;
@@ -87,7 +87,18 @@ pub(super) async fn plan(State(shared): Asked, Query(query): Query<PlanQuery>) -
             Err(error) => return Ok(unavailable(format!("no answer from {name}: {error}"))),
         }
     }
+    if !query.partial && is_doubt_ending(&plan) {
+        return Ok(unavailable("the nodes still differ about dead members"));
+    }
     Ok(Json(plan).into_response())
+}
+
+/// Whether only some nodes have learned that the dead members are replaced.
+fn is_doubt_ending(plan: &report::BackupPlan) -> bool {
+    let nodes = || plan.nodes.iter();
+    nodes().all(|it| it.not_returned.is_empty())
+        && nodes().any(|it| it.missing.is_empty())
+        && nodes().any(|it| it.missing.len() > 1)
 }
 
 pub(super) async fn plan_here(State(shared): Asked, Query(query): Query<PlanQuery>) -> Answer {
@@ -97,11 +108,6 @@ pub(super) async fn plan_here(State(shared): Asked, Query(query): Query<PlanQuer
 async fn own_plan(shared: &Shared, partial: bool) -> Result<Option<report::BackupNode>, Stopping> {
     let view = Arc::clone(&shared.view.borrow());
     let members = view.membership.members.iter().map(|it| &it.member);
-    let is_unreachable = |it: &Member| it.is_live() && it.standby() == Some(Standby::Unreachable);
-    let dead = members
-        .clone()
-        .filter(|it| it.state == zmesh_gossip::State::Dead || is_unreachable(it));
-    let mut missing = Vec::from_iter(dead.map(|it| it.name.clone()));
     let live = members.filter(|it| it.is_live() && !is_unreachable(it));
     let is_steady = live
         .clone()
@@ -109,14 +115,17 @@ async fn own_plan(shared: &Shared, partial: bool) -> Result<Option<report::Backu
     // A member that was found dead in between has a new incarnation.
     let mut live = Vec::from_iter(live.map(|it| (it.nonce, it.incarnation, it.in_view())));
     live.sort_unstable();
-    let ask = |hub: &Hub| {
+    let ask = move |hub: &Hub| {
         hub.input(|core, now| {
-            let mut absent = core.absences().disks().clone();
-            absent.extend(awaited(core));
-            (core.backup_size(now), Vec::from_iter(absent))
+            let absent = Absent::judge(&view, core);
+            let mut last = core.absences().disks().clone();
+            last.extend(awaited(core).into_iter().chain(absent.with_last_copies));
+            let waits = absent.is_undecided && last.is_empty() && !partial;
+            let size = core.backup_size(now).filter(|_| !waits);
+            (size, absent.doubted, Vec::from_iter(last))
         })
     };
-    let (mut size, mut not_returned) = shared.data.ask(ask).await.ok_or(Stopping)?;
+    let (mut size, mut missing, mut not_returned) = shared.data.ask(ask).await.ok_or(Stopping)?;
     if partial && size.is_none() {
         size = Some(0);
         not_returned.push(shared.name.clone());

@@ -192,6 +192,7 @@ pub(super) async fn own_overview(shared: &Shared) -> Option<report::Overview> {
         missing: snapshot.missing,
         uplink: snapshot.uplink,
         absent_disks: snapshot.absent_disks,
+        gone_seeds: view.membership.gone_seeds.clone(),
         endpoints,
         unlisted_endpoints,
         events: shared.events.latest(NODE_EVENTS),

@@ -15,7 +15,9 @@ use zmesh_core::disk::Rows;
 
 use super::file::FileError;
 use super::folder::Folder;
+use super::members::MembersFile;
 use super::upkeep::Upkeep;
+use crate::gossip::view::View;
 use crate::metrics::{DISK_SYNC, Metrics};
 use crate::report::current as report;
 
@@ -82,9 +84,14 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    pub(crate) fn start(folder: Folder, metrics: Metrics) -> io::Result<Self> {
+    pub(crate) fn start(
+        folder: Folder,
+        views: watch::Receiver<Arc<View>>,
+        metrics: Metrics,
+    ) -> io::Result<Self> {
         let ((jobs, received), (end, ended)) = (mpsc::channel(), mpsc::channel());
         let mut thread = DiskThread {
+            members: MembersFile::new(folder.path(), views),
             folder,
             jobs: received,
             is_lost: watch::Sender::new(false),
@@ -161,6 +168,7 @@ fn lock(status: &Mutex<Status>) -> MutexGuard<'_, Status> {
 
 struct DiskThread {
     folder: Folder,
+    members: MembersFile,
     jobs: mpsc::Receiver<Command>,
     is_lost: watch::Sender<bool>,
     status: Arc<Mutex<Status>>,
@@ -179,6 +187,7 @@ struct DiskThread {
 impl DiskThread {
     fn run(mut self) {
         loop {
+            self.members.update();
             let pause = match self.upkeep.step(&mut self.folder) {
                 true => Duration::ZERO,
                 false => LOOK_EVERY,
@@ -188,6 +197,7 @@ impl DiskThread {
                 _ => self.look_if_due(),
             }
         }
+        self.members.update();
         self.verify();
     }
 

@@ -47,6 +47,7 @@ pub const KINDS: &[Kind] = &[
     NODE_NOT_READY,
     NODE_JOINING,
     NODE_ALONE,
+    SEEDS_GONE,
     MEMBER_SUSPECT,
     MEMBERS_TOO_FEW,
     MEMBERS_TOO_MANY,

@@ -19,6 +19,8 @@ pub(super) enum Command {
     Refused(String),
     Reset(String),
     Record(Box<Member>),
+    Replaced(u64),
+    Forget(String),
     Resolved(String, Vec<SocketAddr>),
     Checked {
         address: String,
@@ -138,6 +140,16 @@ impl GossipCommands {
     /// A link has delivered a member's record.
     pub(crate) fn record(&self, member: Member) {
         self.send(Command::Record(Box::new(member)));
+    }
+
+    /// The mesh lacks no data of the dead process with this nonce.
+    pub(crate) fn mark_replaced(&self, nonce: u64) {
+        self.send(Command::Replaced(nonce));
+    }
+
+    /// An operator removes a member that has gone.
+    pub(crate) fn forget(&self, name: String) {
+        self.send(Command::Forget(name));
     }
 
     /// Reports the lag of the data thread. This costs one store, so it may be called often.

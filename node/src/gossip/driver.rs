@@ -17,7 +17,7 @@ use super::inbox::Inbox;
 use super::log::{emit_event, log_refused, log_refused_other};
 use super::lookup::Lookup;
 use super::peers::Peers;
-use super::view::{Known, Membership};
+use super::view::Membership;
 use crate::auth::{Guards, Sealing};
 use crate::clock::uptime;
 use crate::events::Events;
@@ -233,6 +233,8 @@ impl Driver {
             Command::Refused(address) => self.machine.handle_refused(&address, now),
             Command::Reset(address) => self.machine.handle_reset(&address, now),
             Command::Record(member) => self.machine.handle_record(*member, now),
+            Command::Replaced(nonce) => self.machine.mark_replaced(nonce, now),
+            Command::Forget(name) => self.machine.forget(&name, now),
             Command::Resolved(name, addresses) => {
                 self.peers.resolved(&name, &addresses, now);
                 self.machine.handle_resolved(&name, &addresses, now);
@@ -384,19 +386,7 @@ impl Driver {
     fn publish_now(&mut self, now: Duration) {
         self.published_at = now;
         self.next_publish = now + PUBLISH;
-        let members = self.machine.members().map(|known| Known {
-            member: known.member.clone(),
-            rtt: known.rtt,
-            lag: known.lag,
-        });
-        let membership = Membership {
-            members: members.collect(),
-            view: self.view.clone(),
-            view_hash: self.machine.view_hash(),
-            joined: self.joined,
-            stats: self.machine.stats(),
-            silent_seeds: self.machine.silent_seeds(),
-        };
+        let membership = Membership::of(&self.machine, self.view.clone(), self.joined);
         self.publish.send_replace(Arc::new(membership));
     }
 }

@@ -25,6 +25,7 @@ fn settings(name: &str, seeds: &[&str]) -> Settings {
         advertised_port: None,
         is_host_automatic: false,
         join_timeout: Duration::from_secs(2),
+        stored: Vec::new(),
         weight: 1,
         versions: (1, 1),
         zone: String::new(),

@@ -13,6 +13,7 @@ use tokio::task::{LocalSet, spawn_local};
 use tokio::time::Instant;
 use zmesh_core::core::Input;
 use zmesh_core::disk::Rows;
+use zmesh_core::mesh::Copies;
 use zmesh_gossip::NodeId;
 
 use crate::disk::{Folder, Writer};
@@ -112,7 +113,7 @@ async fn run(
     mut stopped: oneshot::Receiver<()>,
 ) -> io::Result<()> {
     let (folder, rows) = settings.disk.unzip();
-    let writer = folder.map(|it| Writer::start(it, handles.metrics.clone()));
+    let writer = folder.map(|it| Writer::start(it, settings.view.clone(), handles.metrics.clone()));
     let storage = writer.transpose()?.map(Storage::new);
     let hub = Rc::new(Hub::new(&settings.config, handles, storage));
     rows.into_iter().for_each(|rows| hub.open_disk(rows));
@@ -157,6 +158,14 @@ async fn follow_view(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
         let topology = view.topology(NodeId(hub.me.id));
         hub.input(|core, now| core.handle_silent_seeds(&view.membership.silent_seeds, now));
         hub.handle_topology(topology);
+        for name in &view.membership.forgotten {
+            hub.input(|core, now| core.forget_member(name, now));
+        }
+        for process in view.unreplaced() {
+            if hub.read(|core| core.copies_of(process)) == Copies::Replaced {
+                hub.gossip.mark_replaced(process.0);
+            }
+        }
         hub.dial_members(&view);
         if views.changed().await.is_err() {
             return;

@@ -109,6 +109,9 @@ pub struct Overview {
     /// The absent members whose disks may have last copies, also if they are no longer awaited.
     #[serde(default)]
     pub absent_disks: Vec<String>,
+    /// Its seeds, if none of them is another live member.
+    #[serde(default)]
+    pub gone_seeds: Vec<String>,
     /// Its endpoints, those that are down first; at most 100.
     #[serde(default)]
     pub endpoints: Vec<Endpoint>,
@@ -212,6 +215,16 @@ pub struct Member {
 pub struct AcceptedLoss {
     /// The members that were awaited until now.
     pub members: Vec<String>,
+    /// The nodes that have not confirmed it.
+    pub silent: Vec<String>,
+}
+
+/// `POST /api/v1/forget`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Forgotten {
+    /// The member that is removed.
+    pub name: String,
     /// The nodes that have not confirmed it.
     pub silent: Vec<String>,
 }

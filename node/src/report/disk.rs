@@ -41,7 +41,8 @@ pub struct BackupNode {
     pub size: u64,
     /// Changes whenever its members do. Then the backup must begin again.
     pub members_hash: String,
-    /// The members that are dead, or have not returned since the whole mesh restarted.
+    /// The members that have not returned, and the dead ones, unless the data of all of these is
+    /// known to be replaced.
     pub missing: Vec<String>,
     /// Those of them that may have the last copy of something, even if they are the only one.
     #[serde(default)]

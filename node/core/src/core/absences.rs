@@ -1,7 +1,7 @@
 //! Feeds the [`Absences`], and tells the peers who is awaited.
 
 use super::Core;
-use crate::mesh::{Absences, Doubts, Holdings, Instance, Time};
+use crate::mesh::{Absences, Copies, Doubts, Holdings, Instance, Time};
 use crate::output::Output;
 use crate::wire::Carried;
 use crate::wire::pubsub::Message;
@@ -21,10 +21,39 @@ impl Core {
     /// the same, their copies are merged.
     pub fn accept_loss(&mut self, now: Time) -> Vec<String> {
         self.enter(now);
-        let names = self.absences.give_up(now);
+        let names = self.absences.give_up(&self.context.mesh, now);
         self.patterns.kept.accept_loss();
         self.review_absences();
         names
+    }
+
+    /// Judges the copies of a process that is dead or unreachable.
+    pub fn copies_of(&self, node: Instance) -> Copies {
+        self.absences.copies_of(self.mesh(), node)
+    }
+
+    /// Whether data may be missing without this member, and no operator has accepted that.
+    pub fn is_loss_open(&self, name: &str) -> bool {
+        self.absences.is_loss_open(self.mesh(), name)
+    }
+
+    /// Whether this node names a member as absent, or would wait for it at its next start.
+    pub fn remembers(&self, name: &str) -> bool {
+        self.absences.disks().contains(name) || self.disk.remembers(name)
+    }
+
+    /// An operator has removed a member that has gone. This may be repeated.
+    pub fn forget_member(&mut self, name: &str, now: Time) {
+        self.enter(now);
+        self.disk.forget_member(name, now);
+        if self.absences.forget_member(name) {
+            self.review_absences();
+        }
+    }
+
+    /// Whether the disk may still have a forgotten member.
+    pub fn is_forgetting(&self) -> bool {
+        self.disk.is_forgetting()
     }
 
     pub(super) fn take_not_returned(&mut self, names: &[String]) {

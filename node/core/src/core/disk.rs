@@ -182,6 +182,20 @@ impl Disk {
         }
     }
 
+    pub(super) fn remembers(&self, name: &str) -> bool {
+        (self.storage.as_ref()).is_some_and(|it| it.members().contains(name))
+    }
+
+    pub(super) fn is_forgetting(&self) -> bool {
+        (self.storage.as_ref()).is_some_and(|it| it.members().is_forgetting())
+    }
+
+    pub(super) fn forget_member(&mut self, name: &str, now: Time) {
+        if let Some(storage) = &mut self.storage {
+            storage.forget_member(name, now);
+        }
+    }
+
     pub(super) fn note_pause(&mut self, length: Time) {
         self.horizon.note_pause(length);
         if let Some(storage) = &mut self.storage {

@@ -1,6 +1,7 @@
 //! The one place that knows whether tasks or values may be missing: because the nodes that can have
 //! all copies are away, are silent or have lost them, or because this node has not met its mesh.
 
+mod copies;
 mod exposure;
 mod history;
 mod losses;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 
 use zmesh_gossip::{Member, Standby};
 
+pub use self::copies::Copies;
 pub use self::exposure::Exposure;
 pub(crate) use self::exposure::Holdings;
 use self::exposure::OwnExposure;
@@ -73,6 +75,8 @@ pub struct Absences {
     processes: BTreeMap<Instance, Process>,
     /// Members that have left, or that only this node's disk has named.
     unmet: BTreeMap<String, Unmet>,
+    /// The dead and unreachable processes of the last view when an operator accepted a loss.
+    accepted: BTreeSet<Instance>,
     reports: Reports,
     /// The silent seeds of a node that has met nobody, and until when it waits for them.
     seeds: Option<(Vec<String>, Time)>,
@@ -122,6 +126,8 @@ struct Process {
     successor: Option<Stored>,
     /// An operator has accepted the loss of its data.
     is_given_up: bool,
+    /// An operator has removed its node.
+    is_forgotten: bool,
 }
 
 /// How a process has entered the ring.
@@ -287,7 +293,8 @@ impl Absences {
     }
 
     /// Stops waiting for the members that are away, and accepts the losses. Returns their names.
-    pub(crate) fn give_up(&mut self, now: Time) -> Vec<String> {
+    pub(crate) fn give_up(&mut self, mesh: &Mesh, now: Time) -> Vec<String> {
+        self.accepted = mesh.current().filter(|it| !mesh.is_live(*it)).collect();
         let mut names = std::mem::take(&mut self.awaited);
         self.absent.clear();
         self.overdue.give_up();
@@ -342,31 +349,6 @@ impl Absences {
         (self.disks, self.review_at) = (disks, now + REVIEW_EVERY);
     }
 
-    /// The processes that went without replicas, or together with one that can have these, and
-    /// whose copies still exist: on a disk, or in the memory of a node that is only cut off.
-    fn with_last_copies(&self, mesh: &Mesh) -> Vec<&Process> {
-        let gone = Vec::from_iter(self.processes.iter().filter(|it| it.1.gone_at.is_some()));
-        let has_last_copies = |node: Instance, one: &Process| {
-            let may_return =
-                one.may_have_disk(mesh) && !one.is_succeeded || mesh.is_cut_off_from(node);
-            let mut others = gone
-                .iter()
-                .filter(|it| *it.0 != node && one.went_with(it.1));
-            let has_replicas = |peer: Option<Instance>| {
-                let process = peer.and_then(|it| self.processes.get(&it));
-                let entry = process.map_or(&self.own_entry, |it| &it.entry);
-                entry.is_settled(one.presence.last())
-                    && !one.witnesses.is_missed_by(peer)
-                    && !one.witnesses.was_on_standby(peer)
-            };
-            let may_share =
-                |other: &Process| mesh.sites.may_share(&one.site, &other.site, has_replicas);
-            may_return && (others.any(|it| may_share(it.1)) || self.had_only_copy(node, one))
-        };
-        let found = gone.iter().filter(|it| has_last_copies(*it.0, it.1));
-        found.map(|it| it.1).collect()
-    }
-
     fn observe(&mut self, mesh: &Mesh, now: Time) {
         let mut gone = Vec::new();
         for (node, it) in &mut self.processes {
@@ -386,6 +368,7 @@ impl Absences {
             it.gone_at = (!mesh.is_live(*node)).then(|| it.gone_at.unwrap_or(now));
             it.is_missing |= it.gone_at.is_some() && self.absent.contains_key(&it.name);
             it.is_given_up &= it.gone_at.is_some();
+            it.is_forgotten &= it.gone_at.is_some();
         }
         gone.into_iter().for_each(|it| self.note_gone(mesh, it));
         self.sources.observe(&self.processes, mesh);

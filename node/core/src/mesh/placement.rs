@@ -52,6 +52,10 @@ pub(super) struct Site {
 }
 
 impl Site {
+    pub(super) fn is_empty(&self) -> bool {
+        self.is_empty
+    }
+
     fn of(member: &Member, ring: &Ring) -> Self {
         let (zone, host) = (member.zone.clone(), host(&member.link).into());
         let is_weightless = member.standby() == Some(Standby::Weightless);

@@ -41,6 +41,12 @@ pub const NODE_ALONE: Kind = Kind::new("node_alone", Critical, "node")
     )
     .pages("ZmeshNodeAlone", 120)
     .unless(SPLIT);
+pub const SEEDS_GONE: Kind = Kind::new("seeds_gone", Minor, "node")
+    .says(
+        "No seed of a node is a live member",
+        "put the gossip addresses of live members into `seed`, and reload",
+    )
+    .ticket("ZmeshSeedsGone", 900);
 pub const MEMBER_SUSPECT: Kind = Kind::new("member_suspect", Warning, "members")
     .about(About::Member)
     .says(

@@ -13,7 +13,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     if facts.overview.node.state == "joining" {
         found.push(NODE_JOINING.found(name, format!("{name} is joining")));
     }
-    found.extend(alone(facts));
+    found.extend(alone(facts).or_else(|| seeds_gone(facts)));
     found.extend(facts.local.drain.as_ref().and_then(slow_drain));
     found
 }
@@ -53,6 +53,12 @@ fn alone(facts: Facts) -> Option<Finding> {
     let seeds = some_of(&node.silent_seeds);
     let text = format!("{name} is alone: no seed has let it in ({seeds})");
     Some(NODE_ALONE.found(name, text).advise(remedy))
+}
+
+fn seeds_gone(facts: Facts) -> Option<Finding> {
+    let (seeds, name) = (&facts.overview.gone_seeds, facts.name());
+    let text = || format!("no seed of {name} is a live member ({})", some_of(seeds));
+    (!seeds.is_empty()).then(|| SEEDS_GONE.found(name, text()))
 }
 
 fn slow_drain(drain: &Drain) -> Option<Finding> {

@@ -26,6 +26,15 @@ pub(super) struct Members {
     with_disks: BTreeSet<String>,
     /// Those that have just drained, each with the running time at which it counts as retired.
     left: BTreeMap<String, u64>,
+    erasure: Erasure,
+}
+
+/// How far the removal of a forgotten member from the disk has come.
+#[derive(Debug, PartialEq, Eq)]
+enum Erasure {
+    Due,
+    InBatch,
+    Synced,
 }
 
 impl Members {
@@ -41,11 +50,41 @@ impl Members {
             with_disks: disks.cloned().collect(),
             live: BTreeMap::new(),
             left: BTreeMap::new(),
+            erasure: Erasure::Synced,
         }
     }
 
     pub(super) fn is_live(&self, name: &str) -> bool {
         self.live.contains_key(name)
+    }
+
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.remembered.contains_key(name)
+    }
+
+    /// Forgets a member that has gone. Returns whether it was remembered.
+    pub(super) fn forget(&mut self, name: &str) -> bool {
+        let is_forgotten = !self.is_live(name) && self.remembered.remove(name).is_some();
+        if is_forgotten {
+            self.erasure = Erasure::Due;
+        }
+        is_forgotten
+    }
+
+    pub(super) fn is_forgetting(&self) -> bool {
+        self.erasure != Erasure::Synced
+    }
+
+    pub(super) fn note_batch(&mut self) {
+        if self.erasure == Erasure::Due {
+            self.erasure = Erasure::InBatch;
+        }
+    }
+
+    pub(super) fn handle_synced(&mut self) {
+        if self.erasure == Erasure::InBatch {
+            self.erasure = Erasure::Synced;
+        }
     }
 
     /// Returns whether the live members have changed.

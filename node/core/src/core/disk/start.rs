@@ -89,6 +89,11 @@ impl Start {
         self.check_at = Some(now);
     }
 
+    pub(super) fn forget_member(&mut self, name: &str, now: Time) {
+        self.rows.header.members.remove(name);
+        self.check_at = Some(now);
+    }
+
     /// The members that have ended their own wait.
     fn running<'a>(&'a self, mesh: &'a Mesh) -> impl Iterator<Item = Instance> {
         let live = mesh.live().iter().copied();

@@ -173,6 +173,7 @@ impl Storage {
             return None;
         }
         let (batch, now) = (self.take_changes(context, patterns, horizon), context.now);
+        self.members.note_batch();
         patterns.queues.note_batch();
         patterns.kept.note_batch();
         self.phase = Phase::Writing(now);
@@ -265,6 +266,7 @@ impl Storage {
             if self.lacks_room() {
                 self.header_at = self.header_at.min(now + SHORTAGE_EVERY);
             }
+            self.members.handle_synced();
             patterns.queues.handle_synced(now);
             patterns.kept.handle_synced(now);
         }
@@ -276,6 +278,19 @@ impl Storage {
         }
         if let Phase::Starting(start) = &mut self.phase {
             start.note_members(now);
+        }
+    }
+
+    pub(super) fn members(&self) -> &Members {
+        &self.members
+    }
+
+    pub(super) fn forget_member(&mut self, name: &str, now: Time) {
+        if self.members.forget(name) {
+            self.header_at = now;
+            if let Phase::Starting(start) = &mut self.phase {
+                start.forget_member(name, now);
+            }
         }
     }
 

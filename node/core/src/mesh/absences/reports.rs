@@ -32,6 +32,13 @@ impl Reports {
             .retain(|(name, _), it| now < it.until && present_at(name) <= Some(it.received_at));
     }
 
+    /// Returns whether a peer has awaited this member.
+    pub(super) fn remove(&mut self, name: &str) -> bool {
+        let count = self.0.len();
+        self.0.retain(|(member, _), _| member != name);
+        self.0.len() < count
+    }
+
     /// Each member, a peer that awaits it, and until when.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&str, Instance, Time)> {
         self.0

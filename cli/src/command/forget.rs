@@ -1,0 +1,51 @@
+//! `zmesh forget NAME`: removes a member that is gone for good.
+
+use anyhow::Result;
+use zmesh_node::report::current::Forgotten;
+
+use super::ask::AskArgs;
+use crate::exit::Outcome;
+use crate::http::{self, Answer};
+use crate::output::{self, printable};
+
+const HELP: &str = "\
+Examples:
+  zmesh members                        lists the dead members
+  zmesh forget node3                   removes one of them
+
+Afterwards, no node lists the member, and no disk waits for it. It can still join again, and its
+data is merged then. If data may be missing without it, run `zmesh accept-loss` first.
+
+Exit code 1 means that the mesh has refused, or that some nodes have not confirmed it.";
+
+/// `zmesh forget`
+#[derive(Debug, clap::Args)]
+#[command(after_help = HELP)]
+pub(crate) struct ForgetArgs {
+    #[command(flatten)]
+    ask: AskArgs,
+    /// The name of a dead member
+    name: String,
+}
+
+pub(crate) fn run(args: &ForgetArgs) -> Result<Outcome> {
+    let node = args.ask.target.node();
+    let body = match http::post(node, "forget", &[("name", &args.name)])? {
+        Answer::Yes(body) => body,
+        Answer::No(reason) => {
+            eprintln!("{}", printable(&reason));
+            return Ok(Outcome::Negative);
+        }
+    };
+    let Forgotten { name, silent, .. } = http::read(node, &body)?;
+    output::print(&match args.ask.json {
+        true => body,
+        false => format!("{} is forgotten", printable(&name)),
+    })?;
+    if silent.is_empty() {
+        return Ok(Outcome::Done);
+    }
+    let silent = printable(&silent.join(", "));
+    eprintln!("not confirmed by {silent}: run `zmesh check`, and try again");
+    Ok(Outcome::Negative)
+}

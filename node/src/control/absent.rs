@@ -1,0 +1,50 @@
+//! The members that are listed but take no part, and whether the mesh can lack their data.
+
+use zmesh_core::core::Core;
+use zmesh_core::mesh::{Copies, Instance};
+use zmesh_gossip::{Member, Standby, State};
+
+use crate::gossip::view::View;
+
+/// What one node knows about the dead and the unreachable members.
+#[derive(Debug, Default)]
+pub(super) struct Absent {
+    /// Those that may have had last copies.
+    pub(super) with_last_copies: Vec<String>,
+    /// All of them, unless the copies of each are known to be replaced. The replicas have
+    /// everything of one member, so it takes two to raise a doubt.
+    pub(super) doubted: Vec<String>,
+    /// There are two or more, and no operator has accepted the loss of their data.
+    pub(super) is_open: bool,
+    /// That doubt may end within seconds.
+    pub(super) is_undecided: bool,
+}
+
+impl Absent {
+    pub(super) fn judge(view: &View, core: &Core) -> Self {
+        let members = view.membership.members.iter().map(|it| &it.member);
+        let members = members.filter(|it| it.state == State::Dead || is_unreachable(it));
+        let (mut absent, mut is_doubted) = (Self::default(), false);
+        for member in members {
+            let copies = core.copies_of(Instance(member.nonce));
+            // The mark of a dead member reaches the nodes that cannot judge it.
+            if !(member.is_replaced() || member.is_live() && copies == Copies::Replaced) {
+                is_doubted = true;
+                absent.is_open |= copies != Copies::Missing || core.is_loss_open(&member.name);
+                absent.is_undecided |= matches!(copies, Copies::Undecided | Copies::Replaced);
+            }
+            if copies == Copies::Missing {
+                absent.with_last_copies.push(member.name.clone());
+            }
+            absent.doubted.push(member.name.clone());
+        }
+        absent.doubted.retain(|_| is_doubted);
+        absent.is_open &= absent.doubted.len() > 1;
+        absent.is_undecided &= absent.is_open && absent.with_last_copies.is_empty();
+        absent
+    }
+}
+
+pub(super) fn is_unreachable(member: &Member) -> bool {
+    member.is_live() && member.standby() == Some(Standby::Unreachable)
+}

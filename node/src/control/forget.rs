@@ -1,0 +1,181 @@
+//! The routes of `zmesh forget`. All nodes must agree before any of them forgets a member.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::Json;
+use axum::extract::{Query, State};
+use axum::http::{Method, StatusCode};
+use axum::response::IntoResponse;
+use serde::{Deserialize, Serialize};
+
+use super::Shared;
+use super::absent::Absent;
+use super::api::{Answer, Asked, Stopping};
+use super::elsewhere::{ask_all, with_query};
+use crate::driver::Hub;
+use crate::report::current as report;
+
+/// How long the nodes may take to find that the copies of a dead member are replaced.
+const JUDGEMENT_TIMEOUT: Duration = Duration::from_secs(7);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long a node waits for its gossip and its disk. It is shorter than the timeout between nodes.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(1500);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How many names an error lists.
+const MAX_LISTED: usize = 10;
+
+#[derive(Deserialize)]
+pub(super) struct NameQuery {
+    name: String,
+}
+
+/// What one node knows about a name.
+#[derive(Default, Deserialize, Serialize)]
+struct Knowledge {
+    is_known: bool,
+    is_live: bool,
+    /// Data may be missing without that member, and no operator has accepted that.
+    is_needed: bool,
+    /// The same for the absent members together, until a node has judged them.
+    is_doubted: bool,
+    /// The members that are dead, or that the disks await.
+    gone: BTreeSet<String>,
+}
+
+/// Why a member stays.
+type Refusal = (StatusCode, String);
+
+/// Makes all nodes forget a member that has gone.
+pub(super) async fn forget(State(shared): Asked, Query(query): Query<NameQuery>) -> Answer {
+    let (name, start) = (query.name, Instant::now());
+    let path = with_query("/api/v1/forget-here", &[("name", &name)]);
+    loop {
+        let others = ask_all::<Knowledge>(shared.others(), Method::GET, path.clone());
+        let (own, others) = tokio::join!(knowledge_at(&shared, &name), others);
+        let (mut all, mut silent) = (own?, None);
+        for (node, answer) in others {
+            match answer {
+                Ok(knowledge) => all.add(knowledge),
+                Err(_) => silent = silent.or(Some(node)),
+            }
+        }
+        let may_change = all.is_known && !all.is_live && !all.is_needed && all.is_doubted;
+        match all.refusal(&name, silent) {
+            None => break,
+            Some(_) if may_change && start.elapsed() < JUDGEMENT_TIMEOUT => {
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+            Some(refusal) => return Ok(refusal.into_response()),
+        }
+    }
+    let others = ask_all::<bool>(shared.others(), Method::POST, path);
+    let (own, mut all) = tokio::join!(forget_at(&shared, &name), others);
+    all.push((shared.name.clone(), Ok(own?)));
+    let silent = all.into_iter().filter(|it| it.1 != Ok(true));
+    let silent = silent.map(|it| it.0).collect();
+    Ok(Json(report::Forgotten { name, silent }).into_response())
+}
+
+pub(super) async fn knowledge_here(State(shared): Asked, Query(query): Query<NameQuery>) -> Answer {
+    Ok(Json(knowledge_at(&shared, &query.name).await?).into_response())
+}
+
+pub(super) async fn forget_here(State(shared): Asked, Query(query): Query<NameQuery>) -> Answer {
+    Ok(Json(forget_at(&shared, &query.name).await?).into_response())
+}
+
+async fn knowledge_at(shared: &Shared, name: &str) -> Result<Knowledge, Stopping> {
+    let (view, name) = (Arc::clone(&shared.view.borrow()), name.to_string());
+    let ask = move |hub: &Hub| {
+        hub.read(|core| {
+            let members = view.membership.members.iter().map(|it| &it.member);
+            let member = members.clone().find(|it| it.name == name);
+            let mut gone = core.absences().disks().clone();
+            for it in members {
+                match it.state == zmesh_gossip::State::Dead {
+                    true => gone.insert(it.name.clone()),
+                    false => it.is_live() && gone.remove(&it.name),
+                };
+            }
+            let is_dead = member.is_some_and(|it| it.state == zmesh_gossip::State::Dead);
+            let is_forgotten = view.membership.forgotten.contains(&name);
+            Knowledge {
+                is_known: member.is_some() || is_forgotten || core.remembers(&name),
+                is_live: member.is_some_and(|it| it.is_live()),
+                is_needed: core.is_loss_open(&name),
+                is_doubted: is_dead && Absent::judge(&view, core).is_open,
+                gone,
+            }
+        })
+    };
+    shared.data.ask(ask).await.ok_or(Stopping)
+}
+
+/// Returns whether this node no longer lists the member, and its disk no longer has it.
+async fn forget_at(shared: &Shared, name: &str) -> Result<bool, Stopping> {
+    let knowledge = knowledge_at(shared, name).await?;
+    if knowledge.is_live || knowledge.is_needed {
+        return Ok(false);
+    }
+    let member = name.to_string();
+    let forget = move |hub: &Hub| {
+        hub.input(|core, now| core.forget_member(&member, now));
+        hub.gossip.forget(member);
+    };
+    shared.data.ask(forget).await.ok_or(Stopping)?;
+    tracing::info!(member = name, "an operator has forgotten a member");
+    let start = Instant::now();
+    while start.elapsed() < CONFIRM_TIMEOUT {
+        let view = Arc::clone(&shared.view.borrow());
+        let is_listed = (view.membership.members.iter()).any(|it| it.member.name == name);
+        let is_syncing = |hub: &Hub| hub.read(|core| core.is_forgetting());
+        if !is_listed && !shared.data.ask(is_syncing).await.ok_or(Stopping)? {
+            return Ok(true);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(false)
+}
+
+impl Knowledge {
+    fn add(&mut self, other: Self) {
+        self.is_known |= other.is_known;
+        self.is_live |= other.is_live;
+        self.is_needed |= other.is_needed;
+        self.is_doubted |= other.is_doubted;
+        self.gone.extend(other.gone);
+    }
+
+    /// `silent` is a node that has not said what it knows.
+    fn refusal(&self, name: &str, silent: Option<String>) -> Option<Refusal> {
+        let (status, text) = if self.is_live {
+            let text = format!("{name} is not dead: to remove a running node, use `zmesh drain`");
+            (StatusCode::CONFLICT, text)
+        } else if !self.is_known {
+            let gone = Vec::from_iter(self.gone.iter().take(MAX_LISTED).map(String::as_str));
+            let text = match gone.join(", ") {
+                gone if gone.is_empty() => "no member has this name, and none is dead".into(),
+                gone => format!("no member has this name. These are dead: {gone}"),
+            };
+            (StatusCode::NOT_FOUND, text)
+        } else if self.is_needed || self.is_doubted {
+            let text = format!(
+                "data may be missing without {name}: bring it back, or run `zmesh accept-loss` \
+                 first"
+            );
+            (StatusCode::CONFLICT, text)
+        } else {
+            let text = format!(
+                "{} has not confirmed that no data is missing: try again, or upgrade it if it \
+                 runs an older release",
+                silent?
+            );
+            (StatusCode::SERVICE_UNAVAILABLE, text)
+        };
+        Some((status, text + "\n"))
+    }
+}
