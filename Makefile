@@ -97,8 +97,8 @@ lint-python: setup ## Check Python with ruff and mypy
 lint-js: setup ## Check JavaScript with eslint
 	node_modules/.bin/eslint
 
-lint-boards: setup ## Check the Grafana boards against the types of @grafana/schema
-	node chaos-tests/tests/board_types.mjs
+lint-boards: setup ## Check the Grafana boards: their types, and the table of findings
+	node --test chaos-tests/tests/board_*.mjs
 
 lint-shell: setup ## Check shell scripts with shellcheck
 	grep -rlIE '^#(!.*sh$$| shellcheck shell=)' .ci packaging cli/src chaos-tests/fuzz/run | xargs shellcheck -x
