@@ -58,6 +58,7 @@ pub(crate) fn made_up(count: u32) -> report::Mesh {
         ..report::Queue::default()
     });
     report::Mesh {
+        findings: None,
         node: name(0),
         cluster: "large".into(),
         at_ms: 1_700_000_000_000,
