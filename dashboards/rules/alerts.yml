@@ -313,6 +313,13 @@ groups:
           summary: 'cluster {{ $labels.cluster }}: A member is dead{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: start it again, or run `zmesh forget {{ $labels.subject }}` if it is gone for good.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshmemberdead'
+      - alert: ZmeshDiskFails
+        expr: zmesh_finding{finding="disk_failing"} > 0
+        labels: { severity: page, finding: disk_failing }
+        annotations:
+          summary: '{{ $labels.node }}: A disk fails or hangs{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: free some space or repair the disk, or stop the node.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdiskfails'
       - alert: ZmeshNotReady
         expr: zmesh_finding{finding="node_joining"} > 0
         for: 2m
@@ -322,9 +329,9 @@ groups:
           description: 'To do: if this lasts, look at its log and at the load of its host.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshnotready'
       - alert: ZmeshNodeAlone
-        expr: zmesh_finding{finding="node_alone"} > 0
-        for: 1m
-        labels: { severity: ticket, finding: node_alone }
+        expr: zmesh_finding{finding="node_alone"} > 0 unless on (cluster) zmesh:views > 1
+        for: 2m
+        labels: { severity: page, finding: node_alone }
         annotations:
           summary: '{{ $labels.node }}: No seed has let a node in{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: start its seeds or correct them; `zmesh doctor` tests the addresses.'
@@ -346,7 +353,7 @@ groups:
           description: 'To do: open the link ports in the firewall, and check its --bind, --advertise and MTU.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshstandby'
       - alert: ZmeshStandby
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="member_disk_failing"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="member_disk_failing"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info) unless on (cluster, subject) label_replace(zmesh_finding{finding="disk_failing"} > 0, "subject", "$1", "node", "(.+)")
         for: 1m
         labels: { severity: ticket, finding: member_disk_failing, node: '{{ $labels.subject }}', reason: disk_failing }
         annotations:
@@ -398,8 +405,8 @@ groups:
         for: 2m
         labels: { severity: ticket, finding: link_lossy, node: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: The links of a member lose packets or stall{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: look at its network interface, its route and the load of its host.'
+          summary: 'cluster {{ $labels.cluster }}: The links of a member lose packets{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: look at its network interface, its cable and its route.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshlinklossy'
       - alert: ZmeshValuesFillingUp
         expr: zmesh_finding{finding="values_nearly_full"} > 0
@@ -441,13 +448,6 @@ groups:
           summary: 'cluster {{ $labels.cluster }}: Absent disks may have data that the mesh lacks{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: bring the members back with their disks, or run `zmesh accept-loss`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdataatrisk'
-      - alert: ZmeshDiskFails
-        expr: zmesh_finding{finding="disk_failing"} > 0
-        labels: { severity: page, finding: disk_failing }
-        annotations:
-          summary: '{{ $labels.node }}: A disk fails or hangs{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: free some space or repair the disk, or stop the node.'
-          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdiskfails'
       - alert: ZmeshDiskSlow
         expr: zmesh_finding{finding="disk_slow"} > 0
         for: 2m
@@ -536,7 +536,7 @@ groups:
           description: 'To do: start its workers, or repair them; `zmesh services` lists them.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshservicedown'
       - alert: ZmeshServiceUnknown
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="service_unknown"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="service_unknown"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info) unless on (cluster, subject) zmesh_finding{finding="service_down"} > 0
         for: 5m
         labels: { severity: ticket, finding: service_unknown, service: '{{ $labels.subject }}' }
         annotations:
@@ -544,7 +544,7 @@ groups:
           description: 'To do: correct the name, or start its workers.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshserviceunknown'
       - alert: ZmeshRequestsFail
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="requests_fail"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="requests_fail"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info) unless on (cluster, subject) zmesh_finding{finding="service_down"} > 0
         for: 2m
         labels: { severity: ticket, finding: requests_fail, service: '{{ $labels.subject }}' }
         annotations:
@@ -575,6 +575,14 @@ groups:
           summary: 'cluster {{ $labels.cluster }}: All tasks of a work queue fail{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: repair its workers before its `outage` ends, or pause the queue.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshqueueoutage'
+      - alert: ZmeshStrayQueues
+        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="stray_queues"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        for: 1m
+        labels: { severity: ticket, finding: stray_queues }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}: A PUSH socket probably sends no queue name{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: add an [[endpoint]] with socket = "PUSH" and a queue, and connect the program to it.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshstrayqueues'
       - alert: ZmeshTasksUnattended
         expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="queue_without_workers"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m
@@ -606,14 +614,6 @@ groups:
           summary: 'cluster {{ $labels.cluster }}: Tasks wait too long for a free worker{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: start more workers, or raise `warn-after` of the queue.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshqueuebehind'
-      - alert: ZmeshStrayQueues
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="stray_queues"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
-        for: 5m
-        labels: { severity: ticket, finding: stray_queues }
-        annotations:
-          summary: 'cluster {{ $labels.cluster }}: A PUSH socket probably sends no queue name{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: add an [[endpoint]] with socket = "PUSH" and a queue, and connect the program to it.'
-          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshstrayqueues'
       - alert: ZmeshDeadLetters
         expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="dead_letters"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1h

@@ -148,6 +148,9 @@ groups:
         labels: { finding: member_dead, runbook: zmeshmemberdead, title: 'A member is dead', remedy: 'start it again, or run `zmesh forget NAME` if it is gone for good' }
       - record: zmesh:finding_info
         expr: vector(1)
+        labels: { finding: disk_failing, runbook: zmeshdiskfails, title: 'A disk fails or hangs', remedy: 'free some space or repair the disk, or stop the node' }
+      - record: zmesh:finding_info
+        expr: vector(1)
         labels: { finding: node_silent, runbook: zmeshnodedown, title: 'A node does not answer', remedy: 'check that its process runs and is not paused, and that its client port is open' }
       - record: zmesh:finding_info
         expr: vector(1)
@@ -193,7 +196,7 @@ groups:
         labels: { finding: link_backlog, runbook: zmeshlinkbacklog, title: 'Data waits for a link', remedy: 'look at the host of the other node, and at the bandwidth between them' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: link_lossy, runbook: zmeshlinklossy, title: 'The links of a member lose packets or stall', remedy: 'look at its network interface, its route and the load of its host' }
+        labels: { finding: link_lossy, runbook: zmeshlinklossy, title: 'The links of a member lose packets', remedy: 'look at its network interface, its cable and its route' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: values_nearly_full, runbook: zmeshvaluesfillingup, title: 'Last values almost fill their memory', remedy: 'raise kept-size, or set keep-for' }
@@ -212,9 +215,6 @@ groups:
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: data_at_risk, runbook: zmeshdataatrisk, title: 'Absent disks may have data that the mesh lacks', remedy: 'bring the members back with their disks, or run `zmesh accept-loss`' }
-      - record: zmesh:finding_info
-        expr: vector(1)
-        labels: { finding: disk_failing, runbook: zmeshdiskfails, title: 'A disk fails or hangs', remedy: 'free some space or repair the disk, or stop the node' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: disk_slow, runbook: zmeshdiskslow, title: 'A slow disk delays the acks of the whole mesh', remedy: 'give the node a faster disk, or drain it' }
@@ -271,6 +271,9 @@ groups:
         labels: { finding: queue_outage, runbook: zmeshqueueoutage, title: 'All tasks of a work queue fail', remedy: 'repair its workers before its `outage` ends, or pause the queue' }
       - record: zmesh:finding_info
         expr: vector(1)
+        labels: { finding: stray_queues, runbook: zmeshstrayqueues, title: 'A PUSH socket probably sends no queue name', remedy: 'add an [[endpoint]] with socket = "PUSH" and a queue, and connect the program to it' }
+      - record: zmesh:finding_info
+        expr: vector(1)
         labels: { finding: queue_without_workers, runbook: zmeshtasksunattended, title: 'Tasks wait in a work queue without workers', remedy: 'start its workers, or correct the queue''s name' }
       - record: zmesh:finding_info
         expr: vector(1)
@@ -281,9 +284,6 @@ groups:
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: queue_behind, runbook: zmeshqueuebehind, title: 'Tasks wait too long for a free worker', remedy: 'start more workers, or raise `warn-after` of the queue' }
-      - record: zmesh:finding_info
-        expr: vector(1)
-        labels: { finding: stray_queues, runbook: zmeshstrayqueues, title: 'A PUSH socket probably sends no queue name', remedy: 'add an [[endpoint]] with socket = "PUSH" and a queue, and connect the program to it' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: dead_letters, runbook: zmeshdeadletters, title: 'A work queue has dead letters', remedy: 'read them with `zmesh queue dead`, and retry or discard them' }
