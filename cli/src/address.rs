@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 
 use crate::settings::given::split_address;
-use crate::{access, http};
+use crate::{access, http, stderr};
 
 /// The client port of a node that sets none.
 const DEFAULT_PORT: u16 = 5555;
@@ -105,7 +105,7 @@ impl Address {
                 return Err(self.unreachable_error(&error));
             }
             if waited >= TIMEOUT && !is_reported {
-                eprintln!("waiting for a node at {self} ({error})");
+                stderr::print(&format!("waiting for a node at {self} ({error})"));
                 is_reported = true;
             }
             std::thread::sleep(RETRY_PAUSE);

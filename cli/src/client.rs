@@ -14,6 +14,7 @@ use zmesh_client::{Client, Error, ErrorKind, Event, Message, Options, Subscripti
 use crate::access;
 use crate::address::Address;
 use crate::output::printable;
+use crate::stderr;
 use crate::target::Target;
 
 /// Pause of a command while its keys are refused.
@@ -59,13 +60,13 @@ pub(crate) fn reporter(target: &Target) -> impl Fn(Event) + Send + Sync + use<> 
     move |event| match event {
         Event::Lost(_) => is_lost.store(has_several, Ordering::Relaxed),
         Event::Connected(node) if is_lost.load(Ordering::Relaxed) => {
-            eprintln!("now connected to {node}");
+            stderr::print(&format!("now connected to {node}"));
             if let Ok(mut moved) = MOVED_TO.lock() {
                 *moved = Some(node);
             }
         }
-        Event::Refused(error) => eprintln!("{}", refusal(error)),
-        Event::Joined => eprintln!("subscribed: every node knows"),
+        Event::Refused(error) => stderr::print(&refusal(error).to_string()),
+        Event::Joined => stderr::print("subscribed: every node knows"),
         _ => {}
     }
 }

@@ -1,8 +1,10 @@
 //! The question before a command removes data.
 
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+
+use crate::stderr;
 
 /// The flag that skips the question.
 #[derive(Debug, clap::Args)]
@@ -18,12 +20,12 @@ impl Confirm {
         if self.yes || !io::stdin().is_terminal() {
             return Ok(true);
         }
-        eprint!("{question} [y/N] ");
+        write!(io::stderr(), "{question} [y/N] ").context("cannot ask on stderr: use --yes")?;
         let mut answer = String::new();
         io::stdin().read_line(&mut answer)?;
         let agrees = matches!(&*answer.trim().to_lowercase(), "y" | "yes");
         if !agrees {
-            eprintln!("nothing was removed");
+            stderr::print("nothing was removed");
         }
         Ok(agrees)
     }

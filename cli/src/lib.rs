@@ -2,6 +2,12 @@
 //!
 //! It is a library so that fuzz tests can call its parsers. The program itself is [`main`].
 
+#![deny(
+    clippy::print_stderr,
+    clippy::print_stdout,
+    reason = "these macros panic when the reader has gone: use `stderr` and `output`"
+)]
+
 mod access;
 mod address;
 mod args;

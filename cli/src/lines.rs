@@ -5,6 +5,8 @@ use std::io::{self, BufRead, IsTerminal, Read};
 
 use anyhow::{Context, Result, ensure};
 
+use crate::stderr;
+
 /// Maximum length of a line.
 const MAX_LINE_BYTES: usize = 64 << 20;
 
@@ -35,7 +37,7 @@ impl Lines {
     /// Opens stdin. If it is a terminal, a message on stderr explains the input.
     pub(crate) fn stdin() -> Self {
         if io::stdin().is_terminal() {
-            eprintln!("one message a line; Ctrl-D ends");
+            stderr::print("one message a line; Ctrl-D ends");
         }
         Self::new(io::stdin().lock())
     }
@@ -90,10 +92,10 @@ impl<R: Read> Lines<R> {
             && let Some(doubt) = doubt(line)
         {
             self.has_warned = true;
-            eprintln!(
+            stderr::print(&format!(
                 "warning: line {} {doubt}, and is sent as it is: {REMEDY}",
                 self.number
-            );
+            ));
         }
         Ok(Some(line))
     }

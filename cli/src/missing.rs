@@ -7,6 +7,7 @@ use zmesh_node::findings::words::missing_data;
 
 use crate::exit::Outcome;
 use crate::output::printable;
+use crate::stderr;
 
 /// The members that a command's answers have named in `missing`.
 #[derive(Debug, Default, Deserialize)]
@@ -32,10 +33,10 @@ impl Missing {
         if self.is_empty() {
             return Outcome::Done;
         }
-        eprintln!(
+        stderr::print(&format!(
             "{}",
             missing_data(&printable(&Vec::from_iter(self.missing).join(", ")))
-        );
+        ));
         Outcome::Negative
     }
 }

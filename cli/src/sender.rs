@@ -8,6 +8,7 @@ use zmesh_client::{Body, Error, ErrorKind};
 
 use crate::client;
 use crate::lines::Lines;
+use crate::stderr;
 use crate::target::Target;
 
 /// How long to wait for the node, unless the user has set a time.
@@ -69,7 +70,7 @@ impl Sender {
             match (error.kind(), self.sender.is_connected()) {
                 (ErrorKind::BadRequest, _) => {
                     self.refused += 1;
-                    eprintln!("not sent: {}", error.text());
+                    stderr::print(&format!("not sent: {}", error.text()));
                     return Ok(());
                 }
                 (ErrorKind::Timeout, true) if self.is_patient => connected_at = Instant::now(),

@@ -1,4 +1,4 @@
-//! The stderr of a long-running program, written by a separate thread.
+//! All output to stderr. A long-running program writes it in a separate thread.
 //!
 //! A pipe that nobody reads is full after 64 KiB, and then blocks every writer. So lines wait in a
 //! queue. When the queue is full, new lines are dropped and counted.
@@ -93,7 +93,7 @@ pub(crate) fn start() {
     QUEUE.get_or_init(Queue::start);
 }
 
-/// Writes a message for the user, at any log level.
+/// Writes a message for the user, at any log level. It is dropped if stderr is closed or fails.
 pub(crate) fn print(text: &str) {
     #[cfg(windows)]
     crate::windows::log::report(text);

@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use crate::access::AccessArgs;
 use crate::address::Address;
 use crate::http;
+use crate::stderr;
 
 /// The node to which a command connects.
 #[derive(Clone, Debug, clap::Args)]
@@ -53,7 +54,7 @@ impl Target {
                 .iter()
                 .position(http::is_ready)
                 .unwrap_or_else(|| {
-                    eprintln!("none of the {} nodes is ready", self.nodes.len());
+                    stderr::print(&format!("none of the {} nodes is ready", self.nodes.len()));
                     self.nodes.iter().position(Address::is_there).unwrap_or(0)
                 })
         })

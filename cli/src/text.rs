@@ -6,6 +6,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
+use crate::stderr;
+
 /// The text of a file.
 pub(crate) fn read(path: &Path) -> Result<String> {
     let name = path.display();
@@ -62,7 +64,7 @@ fn line_after(text: &[u8]) -> usize {
 /// Prints a hint if a prefix looks like a pattern.
 pub(crate) fn hint_at_wildcard(prefix: &str) {
     if let Some(hint) = zmesh_core::text::wildcard_hint(prefix.as_bytes()) {
-        eprintln!("{hint}");
+        stderr::print(&hint);
     }
 }
 

@@ -9,7 +9,7 @@ use zmesh_client::{Ack, Client, ErrorKind, Task, Worker};
 
 use crate::args::Target;
 use crate::exit::Outcome;
-use crate::{client, shell, signals};
+use crate::{client, shell, signals, stderr};
 
 /// Timeout of the connection to the node.
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -107,7 +107,7 @@ pub(crate) fn run(
         Ok(Outcome::Done) => {
             client::wait(worker.sent());
             if let Err(error) = client::wait(worker.close()) {
-                eprintln!("warning: the last ack may be lost: {error}");
+                stderr::print(&format!("warning: the last ack may be lost: {error}"));
             }
         }
         _ => drop(client::within(Some(LINGER), worker.close())),

@@ -8,6 +8,7 @@ use crate::confirm::Confirm;
 use crate::exit::Outcome;
 use crate::http::{self, Answer};
 use crate::output::{self, printable};
+use crate::stderr;
 
 const HELP: &str = "\
 Examples:
@@ -54,6 +55,8 @@ pub(crate) fn run(args: &AcceptLossArgs) -> Result<Outcome> {
         return Ok(Outcome::Done);
     }
     let silent = printable(&silent.join(", "));
-    eprintln!("not confirmed by {silent}: try again, or upgrade them if they run an older release");
+    stderr::print(&format!(
+        "not confirmed by {silent}: try again, or upgrade them if they run an older release"
+    ));
     Ok(Outcome::Negative)
 }

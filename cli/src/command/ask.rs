@@ -17,6 +17,7 @@ use crate::exit::Outcome;
 use crate::http::{self, Answer};
 use crate::missing::Missing;
 use crate::output;
+use crate::stderr;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -63,7 +64,7 @@ pub(super) fn answer<T: DeserializeOwned>(
     let body = match http::get(node, path, query)? {
         Answer::Yes(body) => body,
         Answer::No(reason) => {
-            eprintln!("{node}: {}", output::printable(&reason));
+            stderr::print(&format!("{node}: {}", output::printable(&reason)));
             return Ok(Outcome::Negative);
         }
     };

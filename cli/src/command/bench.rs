@@ -27,7 +27,7 @@ use clap::ValueEnum;
 use crate::address::Address;
 use crate::args::{Target, duration, size};
 use crate::exit::Outcome;
-use crate::{access, output};
+use crate::{access, output, stderr};
 use plan::{Path, Plan};
 use report::Report;
 use started::{Layout, Started};
@@ -194,7 +194,7 @@ pub(crate) fn run(args: &BenchArgs) -> Result<Outcome> {
     let plans = Vec::from_iter(direct.into_iter().chain(paths).map(plan));
     limits::check(&plans)?;
     for route in plans.iter().filter_map(route::describe) {
-        eprintln!("route: {route}");
+        stderr::print(&format!("route: {route}"));
     }
     let report = measure(args, &plans)?;
     output::print(&if args.json {
@@ -206,7 +206,9 @@ pub(crate) fn run(args: &BenchArgs) -> Result<Outcome> {
         0 => Ok(Outcome::Done),
         lost => {
             let lost = output::counted(lost, "message");
-            eprintln!("lost: {lost}; `zmesh status` and `zmesh connections` show where");
+            stderr::print(&format!(
+                "lost: {lost}; `zmesh status` and `zmesh connections` show where"
+            ));
             Ok(Outcome::Negative)
         }
     }
@@ -361,7 +363,10 @@ fn measure(args: &BenchArgs, plans: &[Plan]) -> Result<Report> {
             for (plan, results) in plans.iter().zip(&mut report.throughput) {
                 let result = throughput::run(plan, args.count())?;
                 let speed = output::thousands(result.messages_per_second() as u64);
-                eprintln!("throughput {run}/{runs} {}: {speed} messages/s", plan.path);
+                stderr::print(&format!(
+                    "throughput {run}/{runs} {}: {speed} messages/s",
+                    plan.path
+                ));
                 results.runs.push(result);
             }
         }
@@ -370,10 +375,10 @@ fn measure(args: &BenchArgs, plans: &[Plan]) -> Result<Report> {
         for run in 1..=runs {
             for (plan, results) in plans.iter().zip(&mut report.latency) {
                 let result = latency::run(plan, args.rate, args.seconds)?;
-                eprintln!(
+                stderr::print(&format!(
                     "latency {run}/{runs} {}: p50 {:.1} µs",
                     plan.path, result.p50_us
-                );
+                ));
                 results.runs.push(result);
             }
         }

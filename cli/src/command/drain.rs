@@ -11,7 +11,7 @@ use crate::address::Address;
 use crate::exit::Outcome;
 use crate::http::Answer;
 use crate::output::{bytes, counted, printable, thousands};
-use crate::{http, output};
+use crate::{http, output, stderr};
 
 /// Seconds for which the node delays its answer if nothing has changed.
 const HOLD_BACK: &str = "2";
@@ -44,7 +44,7 @@ pub(crate) fn run(args: &DrainArgs) -> Result<Outcome> {
     }
     let node = args.ask.target.node();
     let (mut body, mut report) = read(node, http::post(node, "drain", &[])?)?;
-    eprintln!("{} is leaving", printable(&report.node));
+    stderr::print(&format!("{} is leaving", printable(&report.node)));
     while !is_over(&report) {
         let answer = http::get(node, "drain", &[("wait", HOLD_BACK)]);
         let answer = answer.with_context(|| {
@@ -52,7 +52,7 @@ pub(crate) fn run(args: &DrainArgs) -> Result<Outcome> {
         })?;
         (body, report) = read(node, answer)?;
         if !is_over(&report) {
-            eprintln!("{}", progress(&report));
+            stderr::print(&progress(&report));
         }
     }
     wait_for_end(node);

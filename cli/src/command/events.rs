@@ -10,6 +10,7 @@ use crate::args::Target;
 use crate::date;
 use crate::exit::Outcome;
 use crate::output::{Output, printable, printable_bytes};
+use crate::stderr;
 
 /// The prefix of the topics of all events.
 const TOPIC: &str = "$zmesh.event.";
@@ -47,7 +48,7 @@ pub(crate) struct EventsArgs {
 
 pub(crate) fn run(args: &EventsArgs) -> Result<Outcome> {
     let mut following = Following::start(args.target.node(), &topics(&args.prefix), args.mesh)?;
-    eprintln!("{}", waiting(args));
+    stderr::print(&waiting(args));
     let mut output = Output::stdout();
     let mut left = args.count.unwrap_or(u64::MAX);
     while left > 0 {

@@ -11,7 +11,7 @@ use crate::exit::Outcome;
 use crate::http::Answer;
 use crate::missing::Missing;
 use crate::values::ValueReader;
-use crate::{access, http, output};
+use crate::{access, http, output, stderr};
 
 /// Timeout of the node's answers.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,7 +50,7 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
         let body = match http::get(node, "values", &query)? {
             Answer::Yes(body) => body,
             Answer::No(reason) => {
-                eprintln!("{node}: {}", output::printable(&reason));
+                stderr::print(&format!("{node}: {}", output::printable(&reason)));
                 return Ok(Outcome::Negative);
             }
         };
@@ -75,7 +75,9 @@ pub(crate) fn run(args: &GetArgs) -> Result<Outcome> {
         return Ok(missing.report());
     }
     let silent = output::printable(&all.silent.join(", "));
-    eprintln!("some topics are missing, because these nodes did not answer: {silent}; try again");
+    stderr::print(&format!(
+        "some topics are missing, because these nodes did not answer: {silent}; try again"
+    ));
     Ok(Outcome::Negative)
 }
 

@@ -12,6 +12,7 @@ use crate::args::{Target, concurrency, duration};
 use crate::exit::Outcome;
 use crate::frames::{Frame, as_text};
 use crate::output::{Output, printable, printable_bytes};
+use crate::stderr;
 use crate::worker::{self, Jobs};
 
 const EXAMPLES: &str = "\
@@ -79,7 +80,7 @@ pub(crate) fn run(args: &PullArgs) -> Result<Outcome> {
     let worker = worker::connect(&args.target, jobs, args.timeout, async |it| {
         it.worker(&args.queue, args.concurrency()).await
     })?;
-    eprintln!("waiting for tasks of {}", printable(&args.queue));
+    stderr::print(&format!("waiting for tasks of {}", printable(&args.queue)));
     match &args.command {
         Some(command) => worker::run(worker, |it| command::run(args, command, it)),
         // A pipe that nobody reads must not keep its task.

@@ -13,7 +13,7 @@ use crate::frames::Frame;
 use crate::output::{self, printable, printable_bytes};
 use crate::shell::Running;
 use crate::worker::Jobs;
-use crate::{client, worker};
+use crate::{client, stderr, worker};
 
 /// Credit of a worker that only echoes.
 const ECHO_CREDIT: usize = 100;
@@ -69,13 +69,13 @@ pub(crate) fn run(args: &ReplyArgs) -> Result<Outcome> {
     let server = worker::connect(&args.target, jobs, None, async |it| {
         it.server(&args.service, credit).await
     })?;
-    eprintln!("serving {}", printable(&args.service));
+    stderr::print(&format!("serving {}", printable(&args.service)));
     if let Err(error) = serve(args, &server, credit) {
         drop(client::within(Some(worker::LINGER), server.close()));
         return Err(error);
     }
     if let Err(error) = client::wait(server.close()) {
-        eprintln!("warning: the last reply may be lost: {error}");
+        stderr::print(&format!("warning: the last reply may be lost: {error}"));
     }
     Ok(Outcome::Done)
 }
@@ -97,7 +97,7 @@ fn answer(args: &ReplyArgs, request: &Frames, reply: Reply) -> Result<()> {
     };
     let error = (!status.success()).then(|| format!("the command has ended with {status}"));
     if let Some(reason) = &error {
-        eprintln!("request {id}: {reason}");
+        stderr::print(&format!("request {id}: {reason}"));
         reply.fail(reason);
     } else {
         reply.send(&answer);

@@ -13,7 +13,7 @@ use crate::exit::Outcome;
 use crate::frames::{Frame, as_text};
 use crate::lines::Lines;
 use crate::output::{Output, printable};
-use crate::{client, payload};
+use crate::{client, payload, stderr};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -135,7 +135,7 @@ impl Asking<'_> {
         };
         self.failed |= asked == 0;
         if !self.args.json {
-            eprintln!("{replied} of {asked} workers have replied");
+            stderr::print(&format!("{replied} of {asked} workers have replied"));
             return Ok(());
         }
         self.output
@@ -155,8 +155,8 @@ impl Asking<'_> {
                 let (error, text, id) = (error.code(), error.text(), error.id().unwrap_or(""));
                 if !self.args.json {
                     match id {
-                        "" => eprintln!("{error}: {}", printable(text)),
-                        _ => eprintln!("{error}: {} (request {id})", printable(text)),
+                        "" => stderr::print(&format!("{error}: {}", printable(text))),
+                        _ => stderr::print(&format!("{error}: {} (request {id})", printable(text))),
                     }
                     return Ok(());
                 }

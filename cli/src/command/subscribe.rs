@@ -17,6 +17,7 @@ use crate::client;
 use crate::exit::Outcome;
 use crate::frames::{Frame, as_text};
 use crate::output::{Output, printable_bytes};
+use crate::stderr;
 
 /// Timeout of the connection to the node.
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -138,7 +139,9 @@ fn subscribe(args: &SubArgs) -> Result<Subscription> {
             Event::Connected(_) if open.fetch_add(1, Ordering::Relaxed) > 0 => return,
             Event::Lost(_) if open.fetch_sub(1, Ordering::Relaxed) > 1 => return,
             Event::Lost(node) if has_several => {
-                eprintln!("the connection to {node} is lost: messages may be missing");
+                stderr::print(&format!(
+                    "the connection to {node} is lost: messages may be missing"
+                ));
             }
             _ => {}
         }
@@ -181,7 +184,9 @@ fn is_drop_notice(args: &SubArgs, frames: &[Vec<u8>]) -> bool {
         "1" => "message is",
         _ => "messages are",
     };
-    eprintln!("{count} {what} missing here ({reason}), {total} in all: read faster");
+    stderr::print(&format!(
+        "{count} {what} missing here ({reason}), {total} in all: read faster"
+    ));
     true
 }
 
@@ -216,7 +221,7 @@ impl Readiness {
 
     fn report_when_complete(&mut self) {
         if self.wanted.is_subset(&self.ready) {
-            eprintln!("subscribed: every node knows");
+            stderr::print("subscribed: every node knows");
             self.ready.clear();
         }
     }
@@ -235,7 +240,7 @@ impl Readiness {
             self.wanted.extend(allowed.iter().cloned());
             let refusal = refusal(prefix, allowed);
             ensure!(!self.wanted.is_empty(), refusal);
-            eprintln!("warning: {refusal}");
+            stderr::print(&format!("warning: {refusal}"));
             self.report_when_complete();
         }
         Ok(true)

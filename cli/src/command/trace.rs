@@ -10,7 +10,7 @@ use crate::exit::Outcome;
 use crate::http::Answer;
 use crate::output::Align::*;
 use crate::output::{Table, printable, thousands};
-use crate::{http, output};
+use crate::{http, output, stderr};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -50,7 +50,7 @@ pub(crate) fn run(args: &TraceArgs) -> Result<Outcome> {
     let body = match http::post(node, "trace", &[("topic", topic)])? {
         Answer::Yes(body) => body,
         Answer::No(reason) => {
-            eprintln!("{node}: {}", printable(&reason));
+            stderr::print(&format!("{node}: {}", printable(&reason)));
             return Ok(Outcome::Negative);
         }
     };

@@ -8,6 +8,8 @@ use std::sync::LazyLock;
 
 use win32job::{ExtendedLimitInfo, Job, JobError};
 
+use crate::stderr;
+
 /// Ctrl-C does not reach a process with this flag, so it can finish its task.
 const CREATE_NEW_PROCESS_GROUP: u32 = 0x200;
 
@@ -45,10 +47,10 @@ impl Group {
     pub(super) fn end(self) {
         let arguments = ["/T", "/F", "/PID", &self.id.to_string()];
         if let Err(error) = Command::new("taskkill").args(arguments).output() {
-            eprintln!(
+            stderr::print(&format!(
                 "cannot run taskkill ({error}): end process {} yourself",
                 self.id
-            );
+            ));
         }
     }
 

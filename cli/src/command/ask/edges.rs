@@ -9,6 +9,7 @@ use crate::exit::Outcome;
 use crate::http::{self, Answer};
 use crate::output::Align::*;
 use crate::output::{Table, age, printable, thousands};
+use crate::stderr;
 
 const COLUMNS: &str = "\
 RULE           the [[client]] rule with its permissions
@@ -33,7 +34,7 @@ pub(crate) fn run(args: &EdgesArgs) -> Result<Outcome> {
     if let Some(name) = &args.forget
         && let Answer::No(reason) = http::delete(node, "edges", &[("name", name)])?
     {
-        eprintln!("{node}: {}", printable(&reason));
+        stderr::print(&format!("{node}: {}", printable(&reason)));
         return Ok(Outcome::Negative);
     }
     answer(&args.ask, "edges", &[], table)

@@ -20,7 +20,7 @@ use crate::http::Answer;
 use crate::missing::Missing;
 use crate::output::Align::*;
 use crate::output::{Table, printable, thousands};
-use crate::{http, output};
+use crate::{http, output, stderr};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -99,7 +99,7 @@ fn list<T: DeserializeOwned>(
     let body = match http::get(node, path, query)? {
         Answer::Yes(body) => body,
         Answer::No(reason) => {
-            eprintln!("{node}: {}", printable(&reason));
+            stderr::print(&format!("{node}: {}", printable(&reason)));
             return Ok(Outcome::Negative);
         }
     };
@@ -109,7 +109,9 @@ fn list<T: DeserializeOwned>(
     output::print(&if args.json { body } else { table(&report) })?;
     if absent.is_empty() && !silent.is_empty() {
         let silent = printable(&silent.join(", "));
-        eprintln!("the list is incomplete without {silent}: try again");
+        stderr::print(&format!(
+            "the list is incomplete without {silent}: try again"
+        ));
         return Ok(Outcome::Negative);
     }
     Ok(absent.report())
@@ -162,7 +164,7 @@ fn try_again(args: &AskArgs, name: &str) -> Result<Outcome> {
     })?;
     if absent.is_empty() && !silent.is_empty() {
         let silent = printable(&silent.join(", "));
-        eprintln!("not confirmed by {silent}: try again");
+        stderr::print(&format!("not confirmed by {silent}: try again"));
         return Ok(Outcome::Negative);
     }
     Ok(absent.report())
@@ -181,19 +183,21 @@ fn find(args: &AskArgs, name: &str) -> Result<Option<(Queues, Missing)>> {
     if report.queues.is_empty() {
         let name = printable(name);
         match name.strip_prefix("$group.").filter(|it| !it.contains(' ')) {
-            Some(group) => eprintln!(
+            Some(group) => stderr::print(&format!(
                 "the queue of a group has its prefix behind a space: '$group.{group} PREFIX', or \
                  '$group.{group} ' if it has all topics"
-            ),
+            )),
             None if !absent.is_empty() => _ = absent.report(),
             None if !report.silent.is_empty() => {
                 let silent = printable(&report.silent.join(", "));
                 bail!("no answer from {silent}, which may have the queue {name}: ask again");
             }
-            None if ACTIONS.contains(&&*name) => eprintln!(
+            None if ACTIONS.contains(&&*name) => stderr::print(&format!(
                 "name the queue: `zmesh queue {name} QUEUE` (there is none that is called {name})"
-            ),
-            None => eprintln!("there is no queue {name}: it has no tasks and no workers"),
+            )),
+            None => stderr::print(&format!(
+                "there is no queue {name}: it has no tasks and no workers"
+            )),
         }
         return Ok(None);
     }

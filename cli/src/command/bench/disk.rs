@@ -16,6 +16,7 @@ use super::started::Started;
 use super::systems::Systems;
 use crate::http;
 use crate::output::thousands;
+use crate::stderr;
 
 /// How long an ack may take.
 const TIMEOUT_MS: i32 = 30_000;
@@ -116,11 +117,11 @@ fn measure(plan: &Plan, folder: &Path) -> Result<(Systems, Vec<(&'static str, Sp
                 "JetStream" => one(plan, JetStream::connect(*address, queue)?)?,
                 _ => one(plan, MeshPusher::connect(*address, queue)?)?,
             };
-            eprintln!(
+            stderr::print(&format!(
                 "{name} {run}/{} {} tasks/s",
                 plan.runs,
                 thousands(rate as u64)
-            );
+            ));
             rates.push(rate);
         }
     }

@@ -14,6 +14,7 @@ use super::spread::Spread;
 use super::systems::Systems;
 use super::throughput::joined;
 use crate::output::thousands;
+use crate::stderr;
 
 /// The worker's credit.
 const CREDIT: usize = 10_000;
@@ -41,11 +42,11 @@ pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
         for (is_acked, name, rates) in kinds.into_iter().filter(|it| plan.with_acks || !it.0) {
             let (seconds, marked) = one(plan, is_acked)?;
             let rate = plan.count as f64 / seconds;
-            eprintln!(
+            stderr::print(&format!(
                 "{name} {run}/{} {} tasks/s",
                 plan.runs,
                 thousands(rate as u64)
-            );
+            ));
             rates.push(rate);
             again += marked;
         }

@@ -15,6 +15,7 @@ use super::report::COMPARED;
 use super::spread::Spread;
 use super::systems::Systems;
 use crate::output::thousands;
+use crate::stderr;
 
 const NO_ANSWER: &str = "no answer in time: --timeout waits longer";
 
@@ -106,7 +107,11 @@ fn measure(plan: &Plan) -> Result<Results> {
             rates.push(format!("{name} {}/s", thousands(run.rate() as u64)));
             runs.push(run);
         }
-        eprintln!("request {number}/{} {}", plan.runs, rates.join(", "));
+        stderr::print(&format!(
+            "request {number}/{} {}",
+            plan.runs,
+            rates.join(", ")
+        ));
     }
     Ok(Results(results))
 }

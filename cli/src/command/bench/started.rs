@@ -17,6 +17,7 @@ use super::plan;
 use crate::command::dev::{Ready, node_command};
 use crate::http;
 use crate::http::Answer;
+use crate::stderr;
 
 /// Timeout until the nodes have found each other.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -199,8 +200,8 @@ impl Started {
 /// The result of starting NATS, or `None` if it is not installed.
 fn if_installed<T>(started: Result<T>) -> Result<Option<T>> {
     if started.as_ref().is_err_and(is_missing) {
-        eprintln!(
-            "NATS is left out: nats-server is not installed (Debian: apt install nats-server)"
+        stderr::print(
+            "NATS is left out: nats-server is not installed (Debian: apt install nats-server)",
         );
         return Ok(None);
     }

@@ -11,7 +11,7 @@ use zmesh_node::report::current::{Endpoints, Members, Mesh, Node, Reach};
 use crate::address::Address;
 use crate::http::{Answer, Forbidden, Unauthorized};
 use crate::output::printable;
-use crate::{access, date, http};
+use crate::{access, date, http, stderr};
 
 /// Maximum number of concurrent queries.
 const AT_A_TIME: usize = 16;
@@ -89,7 +89,7 @@ impl Survey {
         add_unlisted_endpoints(node, &mut mesh);
         let nodes: Vec<(String, Node)> = mesh.nodes.iter().map(|it| of_member(&mesh, it)).collect();
         if std::io::stderr().is_terminal() && nodes.len() > MANY {
-            eprintln!("asking {} members", nodes.len());
+            stderr::print(&format!("asking {} members", nodes.len()));
         }
         let members = each(&nodes, |(name, advertised)| {
             let seen = seen(name, advertised);

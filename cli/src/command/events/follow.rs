@@ -13,7 +13,7 @@ use zmesh_node::report::current::Members;
 
 use crate::address::Address;
 use crate::http::Answer;
-use crate::{access, client, http};
+use crate::{access, client, http, stderr};
 
 /// Timeout of the first connection.
 const NODE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -81,8 +81,11 @@ impl MemberPoller {
         if members.is_none() != self.missed {
             self.missed = !self.missed;
             match self.missed {
-                true => eprintln!("no node answers at {}: waiting for it", self.first),
-                false => eprintln!("{} answers again", self.first),
+                true => stderr::print(&format!(
+                    "no node answers at {}: waiting for it",
+                    self.first
+                )),
+                false => stderr::print(&format!("{} answers again", self.first)),
             }
         }
         if self.mesh

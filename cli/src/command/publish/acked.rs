@@ -9,6 +9,7 @@ use super::PubArgs;
 use crate::client;
 use crate::output::Output;
 use crate::sender::NODE_TIMEOUT;
+use crate::stderr;
 
 /// Slightly longer than the mesh itself tries.
 const TIMEOUT: Duration = Duration::from_secs(32);
@@ -62,7 +63,7 @@ impl<'a> Acked<'a> {
                 self.failed = true;
                 let (code, reason) = (error.code(), error.text());
                 if !self.args.json {
-                    eprintln!("{code}: {reason} (message {id})");
+                    stderr::print(&format!("{code}: {reason} (message {id})"));
                     return Ok(());
                 }
                 serde_json::json!({ "id": id, "error": code, "text": reason }).to_string()

@@ -12,7 +12,7 @@ use super::PullArgs;
 use crate::exit::Outcome;
 use crate::output::printable_bytes;
 use crate::shell::Running;
-use crate::{client, worker};
+use crate::{client, stderr, worker};
 
 /// The exit code that rejects a task: `EX_DATAERR` of sysexits.h.
 const REJECT: i32 = 65;
@@ -83,5 +83,5 @@ fn report(status: Option<ExitStatus>, ack: Ack) {
         Some(REJECT) => ack.fail(Failure::reject(&reason)),
         _ => ack.fail(&reason),
     }
-    eprintln!("task {id}: {reason}");
+    stderr::print(&format!("task {id}: {reason}"));
 }

@@ -12,6 +12,7 @@ use crate::client;
 use crate::lines::Lines;
 use crate::output::{counted, printable};
 use crate::sender::NODE_TIMEOUT;
+use crate::stderr;
 
 /// How many tasks, and how many bytes, may be unacked.
 const WINDOW_TASKS: usize = 500;
@@ -110,7 +111,7 @@ impl<'a> Pusher<'a> {
                     Err(error) => {
                         self.refused += 1;
                         let text = format!("{error} (task {})", id(self.args, &task));
-                        eprintln!("{}", printable(&text));
+                        stderr::print(&printable(&text));
                     }
                     Ok(()) => {}
                 }

@@ -8,23 +8,23 @@ use crate::exit::Outcome;
 use crate::http::Answer;
 use crate::output::Align::*;
 use crate::output::{Table, printable, thousands};
-use crate::{http, output};
+use crate::{http, output, stderr};
 
 pub(super) fn run(args: &TraceArgs, id: &str) -> Result<Outcome> {
     let node = args.ask.target.node();
     let body = match http::get(node, "request", &[("id", id)])? {
         Answer::Yes(body) => body,
         Answer::No(reason) => {
-            eprintln!("{node}: {}", printable(&reason));
+            stderr::print(&format!("{node}: {}", printable(&reason)));
             return Ok(Outcome::Negative);
         }
     };
     let report: RequestTrace = http::read(node, &body)?;
     if report.steps.is_empty() {
-        eprintln!(
+        stderr::print(&format!(
             "no node remembers {}: each knows its last 16,384 steps",
             printable(id)
-        );
+        ));
     }
     let is_known = !report.steps.is_empty() || !report.errors.is_empty();
     if args.ask.json {

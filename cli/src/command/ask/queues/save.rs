@@ -12,6 +12,7 @@ use crate::frames::Frame;
 use crate::http::{self, Answer};
 use crate::missing::Missing;
 use crate::output::{Output, printable};
+use crate::stderr;
 
 /// Writes all dead letters of a queue. It only succeeds if none is left out.
 pub(super) fn all(args: &QueueArgs, name: &str) -> Result<Outcome> {
@@ -32,7 +33,9 @@ pub(super) fn all(args: &QueueArgs, name: &str) -> Result<Outcome> {
     }
     if !list.silent.is_empty() {
         let silent = printable(&list.silent.join(", "));
-        eprintln!("no response from {silent}, which may have more dead letters: try again");
+        stderr::print(&format!(
+            "no response from {silent}, which may have more dead letters: try again"
+        ));
         outcome = Outcome::Negative;
     }
     Ok(outcome)
@@ -47,7 +50,11 @@ pub(super) fn one(args: &QueueArgs, name: &str, id: &str) -> Result<Outcome> {
         let part: DeadTaskPart = match http::get(node, "dead-task", &query)? {
             Answer::Yes(body) => http::read(node, &body)?,
             Answer::No(reason) => {
-                eprintln!("{} is not saved: {}", printable(id), printable(&reason));
+                stderr::print(&format!(
+                    "{} is not saved: {}",
+                    printable(id),
+                    printable(&reason)
+                ));
                 return Ok(Outcome::Negative);
             }
         };
