@@ -17,6 +17,7 @@ use crate::output;
 const EXAMPLES: &str = "\
 Examples:
   zmesh init 10.0.0.5 10.0.0.6 10.0.0.7
+  zmesh init --plain-clients loopback 10.0.0.5 10.0.0.6 10.0.0.7
   zmesh init --out staging --port 6000 mq1.example.com mq2.example.com
 
 It writes only to a new folder, and does not connect to the hosts.";
@@ -43,6 +44,18 @@ pub(crate) struct InitArgs {
     /// Folder for tasks and last values on each host
     #[arg(long, value_name = "FOLDER", default_value = "/var/lib/zmesh")]
     data_dir: String,
+    /// Which programs may connect without a key
+    #[arg(long, value_name = "WHICH", value_enum, default_value_t = PlainClients::Refuse)]
+    plain_clients: PlainClients,
+}
+
+/// The choices of the setting that keep a mesh closed to other hosts.
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum PlainClients {
+    /// None: every program needs the public key of the mesh
+    Refuse,
+    /// Unchanged programs on the host of a node, at 127.0.0.1
+    Loopback,
 }
 
 pub(crate) fn run(args: &InitArgs) -> Result<Outcome> {
@@ -122,6 +135,10 @@ fn settings(args: &InitArgs, host: &str) -> String {
     // A name can have addresses of either kind, and `::` accepts both.
     let is_ipv4 = host.parse::<Ipv4Addr>().is_ok();
     let bind = if is_ipv4 { "0.0.0.0" } else { "::" };
+    let plain_clients = match args.plain_clients {
+        PlainClients::Refuse => "refuse",
+        PlainClients::Loopback => "loopback",
+    };
     let data_dir = Value::from(args.data_dir.as_str());
     format!(
         r#"# The zmesh node on {host}. `zmesh node --help` lists all settings.
@@ -130,6 +147,8 @@ port = {port}
 advertise = "{host}"
 seed = {seeds}
 key = ["{SECRET}"]
+# With "loopback", programs on this host need no key. With "refuse", all do.
+plain-clients = "{plain_clients}"
 data-dir = {data_dir}
 "#
     )
@@ -163,12 +182,25 @@ fn quoted(path: &Path) -> String {
 fn next_steps(args: &InitArgs) -> String {
     let (out, port, count) = (quoted(&args.out), args.port, args.hosts.len());
     let (last_port, first) = (port + 2, address(&args.hosts[0], port));
+    let programs = match args.plain_clients {
+        PlainClients::Refuse => format!(
+            "Programs need {out}/mesh.key: one without it is refused, even on the host of a node.
+To accept unchanged programs there, set plain-clients = \"loopback\" in each HOST.toml,
+as `zmesh init --plain-clients loopback` does."
+        ),
+        PlainClients::Loopback => format!(
+            "Programs on the host of a node need no key at tcp://127.0.0.1:{port}, whichever user
+runs them (plain-clients = \"loopback\"). Programs on other hosts need {out}/mesh.key."
+        ),
+    };
     format!(
         "{out}/HOST.toml            the settings of each host
 {out}/{SECRET}      the secret key, for nodes and operators
 {out}/mesh.key             the public key, for clients
 {out}/{INSTALLER}        installs a node as a systemd service
 {out}/prometheus.yml       the scrape configuration, which uses read-only-password
+
+{programs}
 
 1. On each host, open the TCP ports {port} to {last_port}. Copy the package, the script,
    its settings and the secret key there, and run:

@@ -9,7 +9,14 @@ fn nodes_accept_the_settings_and_a_second_run_keeps_the_key() {
     let folder = tempfile::tempdir().unwrap();
     let out = format!("{}/my mesh", folder.path().display());
     let hosts = ["192.0.2.1", "b.example", "2001:db8::3"];
-    let init = || run(&[&["init", "--out", &out, "--port", "6000"], &hosts[..]].concat());
+    let data = format!("--data-dir={out}/data");
+    let init = || {
+        run(&[
+            &["init", "--out", &out, "--port", "6000", &data],
+            &hosts[..],
+        ]
+        .concat())
+    };
     let first = init();
     assert_eq!(first.code, Some(0), "{}", first.stderr);
     for host in hosts {
@@ -27,6 +34,21 @@ fn nodes_accept_the_settings_and_a_second_run_keeps_the_key() {
     assert!(second.code == Some(2) && second.stderr.contains("--out"));
     let key = format!("{out}/mesh.key_secret");
     assert_eq!(run(&["key", "--read-only-password", &key]).stdout, password);
+}
+
+#[test]
+fn the_choice_for_programs_without_a_key_is_written_and_printed() {
+    for (flags, choice, printed) in [
+        (&[][..], "refuse", "one without it is refused"),
+        (&["--plain-clients", "loopback"], "loopback", "need no key"),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        let out = format!("{}/mesh", folder.path().display());
+        let done = run(&[&["init", "--out", &out, "a.example"], flags].concat());
+        assert!(done.stdout.contains(printed), "{}", done.stdout);
+        let settings = fs::read_to_string(format!("{out}/a.example.toml")).unwrap();
+        assert!(settings.contains(&format!("\nplain-clients = \"{choice}\"\n")));
+    }
 }
 
 #[test]
