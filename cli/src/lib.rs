@@ -18,6 +18,7 @@ mod date;
 mod descriptors;
 mod exit;
 mod frames;
+mod help;
 mod http;
 mod lines;
 mod local_token;
@@ -43,26 +44,34 @@ mod windows;
 mod worker;
 
 use std::ffi::OsString;
+use std::sync::OnceLock;
 
 use clap::{Arg, CommandFactory, FromArgMatches};
 
 #[cfg(windows)]
 use crate::windows::service as service_manager;
 
+static VERSION: OnceLock<String> = OnceLock::new();
+
 /// Runs the command on the command line.
 pub fn main() -> std::process::ExitCode {
-    run(args::Cli::command())
+    run(args::Cli::command().version(version()))
 }
 
 /// Like [`main`], with a commit that `--version` shows.
 #[doc(hidden)]
 pub fn main_with_commit(commit: &str) -> std::process::ExitCode {
-    let version = format!("{} ({commit})", env!("CARGO_PKG_VERSION"));
-    run(args::Cli::command().version(&*version.leak()))
+    VERSION.get_or_init(|| format!("{} ({commit})", env!("CARGO_PKG_VERSION")));
+    main()
+}
+
+/// The version, with the commit if it is known.
+fn version() -> &'static str {
+    VERSION.get().map_or(env!("CARGO_PKG_VERSION"), |it| it)
 }
 
 fn run(command: clap::Command) -> std::process::ExitCode {
-    let command = command.mut_subcommands(|verb| verb.mut_args(without_empty));
+    let command = help::grouped(command).mut_subcommands(|verb| verb.mut_args(without_empty));
     let matches = command.try_get_matches_from(arguments());
     let parsed = matches.and_then(|matches| {
         let access = access::AccessArgs::of_verb(&matches)?;
