@@ -67,7 +67,7 @@ pub(crate) fn start(settings: &Settings) -> Result<Filter> {
     Ok(Filter(handle))
 }
 
-fn parse(filter: &str) -> Result<EnvFilter> {
+pub(crate) fn parse(filter: &str) -> Result<EnvFilter> {
     let rename = |filter: String, (old, new): &(&str, &str)| {
         filter.replace(&format!("zmesh_node::{old}"), &format!("zmesh_node::{new}"))
     };

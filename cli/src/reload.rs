@@ -91,7 +91,8 @@ impl Reloader {
             self.node.reload(Reload::Unchanged);
             return Ok(());
         }
-        new.node.check().map_err(|error| error.to_string())?;
+        new.check(Some(settings))
+            .map_err(|error| error.to_string())?;
         self.filter.set(&new.log).map_err(|it| format!("{it:#}"))?;
         *settings = new;
         self.token.update(&settings.node.security);

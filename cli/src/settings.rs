@@ -29,6 +29,7 @@ use catalogue::{DATA_DIR, SETTINGS, Setting};
 use endpoints::EndpointSetting;
 use given::Given;
 use security::KeyFiles;
+use zmesh_node::Node;
 pub(crate) use zmesh_node::settings::units;
 use zmesh_node::settings::{ANY_CLIENT, Endpoint, NodeConfig};
 
@@ -92,6 +93,12 @@ impl Sources {
     pub(crate) fn in_this_process(self) -> Self {
         let memory = memory::limit();
         Self { memory, ..self }
+    }
+
+    /// The file of settings, from the flag or the variable.
+    pub(crate) fn config(&self) -> Option<PathBuf> {
+        let variable = || environment::read(&self.variables).ok()?.config;
+        self.file.clone().or_else(variable)
     }
 
     /// A warning about variables that look like settings but are not.
@@ -178,6 +185,13 @@ impl Settings {
             .chain(&self.overridden)
             .for_each(|text| crate::logging::warn(text));
         Ok(())
+    }
+
+    /// Fails if a node would not start with these settings, or could not change to them from those
+    /// that are running.
+    pub(crate) fn check(&self, running: Option<&Self>) -> Result<()> {
+        crate::logging::parse(&self.log)?;
+        Ok(Node::check(&self.node, running.map(|it| &it.node))?)
     }
 
     /// The settings from a file with this text, on a host with this name.

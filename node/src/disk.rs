@@ -9,6 +9,7 @@ mod folder;
 mod guard;
 mod members;
 mod memory;
+mod overlay;
 mod reserve;
 mod table;
 mod upkeep;

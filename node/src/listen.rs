@@ -6,21 +6,23 @@ mod listener;
 mod pending;
 
 use std::io;
-use std::io::ErrorKind::{ConnectionAborted, ConnectionReset};
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::io::ErrorKind::{AddrInUse, ConnectionAborted, ConnectionReset};
+use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
 use tokio::net::TcpStream;
 
 #[cfg(unix)]
-pub(crate) use self::ipc::system_path;
+pub(crate) use self::ipc::{check_writable, system_path};
 pub(crate) use self::listener::{Bound, Listener};
 pub(crate) use self::pending::Pending;
 use crate::metrics::{Metrics, shortage};
 
 /// How many connections the kernel holds until they are accepted.
 const BACKLOG: i32 = 1024;
+
+const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
 /// The pause after an accept that failed because no file descriptor was free. Trying again at once
 /// would be useless.
@@ -42,6 +44,24 @@ pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     Ok(socket.into())
 }
 
+/// Fails as [`listen`] would if the port were free. UDP has the same rules for addresses and for
+/// privileged ports, and takes no port from a node.
+pub(crate) fn probe(mut address: SocketAddr) -> io::Result<()> {
+    if address.port() >= FIRST_UNPRIVILEGED_PORT {
+        address.set_port(0);
+    }
+    match UdpSocket::bind(address) {
+        Err(error) if error.kind() != AddrInUse => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// A socket that listens on `::` sees IPv4 peers as `::ffff:10.0.0.8`, which nobody searches for.
+pub(crate) fn canonical(mut peer: SocketAddr) -> SocketAddr {
+    peer.set_ip(peer.ip().to_canonical());
+    peer
+}
+
 /// Accepts the next connection. `port` is one of [`shortage::WANTED_FOR`]. While no file descriptor
 /// is free, connections wait in the kernel.
 pub(crate) async fn accept(
@@ -51,7 +71,7 @@ pub(crate) async fn accept(
 ) -> (TcpStream, SocketAddr) {
     loop {
         match listener.accept().await {
-            Ok(accepted) => return accepted,
+            Ok((stream, peer)) => return (stream, canonical(peer)),
             Err(error) => recover(&error, port, metrics).await,
         }
     }

@@ -5,6 +5,7 @@ mod data;
 mod latch;
 mod memory;
 mod ports;
+mod preflight;
 mod reload;
 mod trim;
 

@@ -26,7 +26,7 @@ pub use zmesh_core::settings::{
 };
 
 pub(crate) use self::checks::bracketed;
-use self::checks::{NAME_RULE, check_table, is_host_and_port, is_name, require};
+use self::checks::{NAME_RULE, check_table, is_advertisable, is_host_and_port, is_name, require};
 use self::endpoints::check_endpoints;
 pub use self::endpoints::{
     Endpoint, EndpointAddress, MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS, Password, Role, SocketType,
@@ -214,10 +214,7 @@ impl NodeConfig {
             seeds.is_ok(),
             "at most 64 addresses, each as HOST:PORT",
         )?;
-        let advertise = self
-            .advertise
-            .as_deref()
-            .is_none_or(|host| !host.is_empty());
+        let advertise = self.advertise.as_deref().is_none_or(is_advertisable);
         require(
             "advertise",
             advertise,

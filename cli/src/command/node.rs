@@ -31,6 +31,7 @@ Examples:
   zmesh node --tunnel name=locust,connect=tcp://127.0.0.1:6000
                                                     offers a server to nodes that bind this name
   zmesh node --print-config > zmesh.toml            writes all settings to a file
+  zmesh node --config zmesh.toml --print-config     checks a file, also while its node runs
 
 Every flag is also a key of the file and a variable: --queue-size, queue-size, ZMESH_QUEUE_SIZE.
 Flags override variables, and variables override the file. After a SIGHUP, the node reloads seed,
@@ -60,7 +61,9 @@ impl clap::Args for NodeArgs {
         let print_config = Arg::new("print-config")
             .long("print-config")
             .action(ArgAction::SetTrue)
-            .help("Print the current settings as a TOML file, and exit");
+            .help(
+                "Print the settings as a TOML file, and fail if a node would not start with them",
+            );
         // `zmesh dev` stops its nodes this way. It also works if `zmesh dev` is killed, and on
         // every platform.
         let stop_with_stdin = Arg::new("stop-with-stdin")
@@ -160,31 +163,22 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     #[cfg(unix)]
     signals::survive_file_limit()?;
     stderr::start();
-    let mut sources = args.sources(std::env::vars_os().collect());
-    if !args.print_config {
-        // A printed file may be used on another host.
-        sources = sources.in_this_process();
-    }
-    let mut settings = Settings::without_files(&sources)?;
-    let warning = sources.warning();
+    let sources = args.sources(std::env::vars_os().collect());
     if args.print_config {
-        settings.read_files()?;
-        // Other settings may be incomplete: a printed file can get its key elsewhere.
-        if !settings.node.endpoints.is_empty() {
-            settings.node.check()?;
-        }
-        warning.iter().for_each(|text| stderr::print(text));
-        output::print(&settings.to_toml())?;
-        return Ok(Outcome::Done);
+        return print_config(sources);
     }
+    let sources = sources.in_this_process();
+    let mut settings = Settings::without_files(&sources)?;
     let filter = logging::start(&settings)?;
     end_at_panic();
     descriptors::raise_limit();
-    if let Some(text) = warning {
+    if let Some(text) = sources.warning() {
         tracing::warn!("{text}");
     }
     // This warns about files that other users can read, so it comes after the start of the log.
     settings.read_files()?;
+    let config = sources.config().map(|it| it.display().to_string());
+    tracing::info!(version = crate::version(), config, "starting");
     let node = Node::start(settings.node.clone(), stderr::dropped)?;
     stop_on_request(&node, args.stop_with_stdin)?;
     let token = Arc::new(LocalToken::new(settings.node.bind, node.client_port()));
@@ -209,6 +203,19 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     token.remove();
     ended?;
     Ok(Outcome::Done)
+}
+
+/// Prints the settings, and then fails if a node would not start with them here. They are printed
+/// in any case, because they may be meant for another host.
+fn print_config(sources: Sources) -> Result<Outcome> {
+    let mut settings = Settings::load(&sources)?;
+    sources.warning().iter().for_each(|it| stderr::print(it));
+    let printed = output::print(&settings.to_toml());
+    // For the same reason, only the check knows the memory of this host.
+    let here = Settings::without_files(&sources.in_this_process())?;
+    settings.node.memory_limit = here.node.memory_limit;
+    settings.check(None)?;
+    printed.map(|()| Outcome::Done)
 }
 
 /// Ends the process if any thread panics. Otherwise the node would still own topics, but not serve

@@ -59,6 +59,8 @@ pub(super) fn install(args: &InstallArgs) -> Result<Outcome> {
     // The service does not get the variables of this terminal.
     let sources = args.node.sources(Vec::new());
     let settings = Settings::load(&sources)?;
+    // The host is not checked, because the service runs as another user.
+    settings.node.check()?;
     let has_name = sources.file.is_some() || sources.flags.iter().any(|(flag, _)| *flag == "name");
     ensure!(
         name == SERVICE || has_name,

@@ -31,7 +31,7 @@ fn all_text_files_of_a_node_may_be_utf_16() {
     for name in ["mesh", "clients/trader"] {
         assert_eq!(run(&["key", &text(name)]).code, Some(0));
     }
-    fs::write(path("token"), "größe\n").expect("written");
+    fs::write(path("token"), "a-long-enough-password\n").expect("written");
     let settings = "name = \"a\"\nkey = [\"mesh.key_secret\"]\nclients = \"clients\"\n\
                     http-token = \"token\"\n[[client]]\nname = \"trader\"\npublish = [\"Ä\"]\n";
     fs::write(path("zmesh.toml"), settings).expect("written");

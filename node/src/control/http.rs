@@ -28,6 +28,7 @@ use super::half_close::HalfClosing;
 use super::socket::{self, Socket};
 use super::{Shared, api, certificate};
 use crate::driver::{HEADER_BYTES, HEADER_TIMEOUT, HTTP_PERMITS, HttpConnection, HttpReceiver};
+use crate::listen::canonical;
 use crate::zmtp::CloseReason;
 
 /// How many HTTP connections are served at the same time. Others wait. Those that send or receive
@@ -103,7 +104,7 @@ async fn open_all(
             };
         let (shared, opened) = (Arc::clone(&shared), opened.clone());
         let pass_on = async move {
-            let peer = connection.stream.peer_addr().ok();
+            let peer = connection.stream.peer_addr().ok().map(canonical);
             match open(&shared, connection).await {
                 Ok(connection) => drop(opened.send(connection).await),
                 Err(error) if is_tls => {
@@ -127,7 +128,7 @@ async fn open_all(
 
 async fn open(shared: &Shared, accepted: HttpConnection) -> io::Result<Opened> {
     let stream = Arc::new(TcpStream::from_std(accepted.stream)?);
-    let (peer, socket) = (stream.peer_addr()?, Arc::downgrade(&stream));
+    let (peer, socket) = (canonical(stream.peer_addr()?), Arc::downgrade(&stream));
     let account = shared.web.unread.open({
         let (socket, metrics, once) = (socket.clone(), shared.metrics.clone(), Once::new());
         move || {

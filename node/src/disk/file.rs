@@ -13,6 +13,7 @@ use zmesh_core::disk::{FormatError, Rows};
 use super::checksums::{Checked, FORMAT_KEY};
 use super::guard::Guard;
 use super::memory::Estimate;
+use super::overlay::Overlay;
 use super::table::{Table, add_checksums, write_rows};
 
 const ROWS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("rows");
@@ -160,7 +161,14 @@ impl DataFile {
 
     /// Whose database it is, if that node does not run.
     pub(super) fn load_stamp(path: &Path) -> Result<Option<Stamp>, FileError> {
-        Ok(stamp_of(&*open_to_read(path)?)?)
+        Ok(stamp_of(&open_unchanged(path)?)?)
+    }
+
+    /// Like [`Self::load_stamp`], but fails unless a node with this memory could load all rows.
+    pub(super) fn inspect(path: &Path, memory: Option<u64>) -> Result<Option<Stamp>, FileError> {
+        let database = open_unchanged(path)?;
+        rows_of(&database, memory)?;
+        Ok(stamp_of(&database)?)
     }
 
     /// Whether a file is an intact backup.
@@ -269,6 +277,10 @@ fn open_to_read(path: &Path) -> Result<Box<dyn ReadableDatabase>, redb::Error> {
         Err(redb::DatabaseError::RepairAborted) => Box::new(builder().open(path)?),
         opened => Box::new(opened?),
     })
+}
+
+fn open_unchanged(path: &Path) -> Result<Database, redb::Error> {
+    Ok(builder().create_with_backend(Overlay::open(path)?)?)
 }
 
 fn stamp_of(database: &dyn ReadableDatabase) -> Result<Option<Stamp>, redb::Error> {

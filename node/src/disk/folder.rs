@@ -1,6 +1,8 @@
 //! The data folder: its lock, whose it is, and the files that are set aside in it.
 
 mod database;
+mod preflight;
+mod refusals;
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Read, Seek, Write};
@@ -9,6 +11,7 @@ use std::path::{Path, PathBuf};
 use zmesh_core::core::Batch;
 use zmesh_core::disk::Rows;
 
+use self::refusals::{check_stamp, damaged, unusable, with_bad_sectors};
 use super::anchor::Anchor;
 use super::checksums::Checked;
 use super::file::{DataFile, FileError, Loaded, Stamp, sync_parent};
@@ -19,8 +22,10 @@ const DATA: &str = "zmesh.redb";
 /// A database gets its name when it is complete, so an empty file is damage.
 const NEW: &str = "zmesh.new";
 
-/// The name of the node. The database has it, too, but cannot be read while the node runs.
+/// The names of the node and its cluster. The database has them, too, but cannot be read while the
+/// node runs.
 const NAME: &str = "name";
+const CLUSTER: &str = "cluster";
 
 /// It also has the number of commits, which reveals a database that has gone back in time.
 const LOCK: &str = "lock";
@@ -32,9 +37,6 @@ const REPLICATED: &str = "replicated";
 /// The beginnings of the names of files that are set aside.
 const DAMAGED: &str = "damaged-";
 const STALE: &str = "stale-";
-
-/// The error of a read that the device could not complete: `ERROR_CRC` or `EIO`.
-const BAD_SECTOR: i32 = if cfg!(windows) { 23 } else { 5 };
 
 /// Why a node cannot use its data folder. The text names the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -109,13 +111,7 @@ impl Folder {
                 folder.with_reserve(Self::create)
             }
             Err(FileError::Damaged(why)) if folder.is_replicated => folder.replace_damaged(&why),
-            Err(error @ FileError::Damaged(_)) => {
-                return Err(FolderError(format!(
-                    "cannot read {}: {error}, and no other node has replicas. Move the file away, \
-                     start the node, and add your last backup with `zmesh restore`",
-                    data.display()
-                )));
-            }
+            Err(error @ FileError::Damaged(_)) => return Err(damaged(&data, &error)),
             Err(error) => Err(error),
         };
         let anchor = opened.and_then(|()| Ok(Anchor::open(&data)?));
@@ -128,29 +124,8 @@ impl Folder {
 
     /// Checks that a database is this node's, and that it has all commits.
     fn adopt(&mut self, found: Option<Stamp>, commits: u64) -> Result<(), FolderError> {
-        let (folder, own) = (self.path.display(), &self.stamp);
-        let Some(found) = found else {
-            return Err(FolderError(format!(
-                "{DATA} in {folder} is a backup: move it away, start the node, and add it with \
-                 `zmesh restore`"
-            )));
-        };
-        if (&found.cluster, &found.name) != (&own.cluster, &own.name) {
-            return Err(FolderError(format!(
-                "the folder {folder} belongs to the node {0} of the cluster {1}: start it with \
-                 --name {0} --cluster {1}, or give this node another --data-dir. To start \
-                 without the data of {0}, move all files out of the folder",
-                found.name, found.cluster
-            )));
-        }
-        let missing = commits.saturating_sub(found.commits);
-        if missing > 0 && !self.is_replicated {
-            return Err(FolderError(format!(
-                "{DATA} in {folder} lacks its last {missing} commits: it is damaged, or an older \
-                 copy, and no other node has replicas. To start without these commits, remove {}",
-                self.path.join(LOCK).display()
-            )));
-        }
+        let found = check_stamp(&self.path, &self.stamp, found, commits, self.is_replicated)?;
+        let (folder, missing) = (self.path.display(), commits.saturating_sub(found.commits));
         if missing > 0 {
             tracing::error!(
                 %folder,
@@ -273,11 +248,13 @@ impl Folder {
         self.borrow(share, |it| it.with_file(DataFile::compact))
     }
 
-    /// Completes the reserve and the file with the name, as far as there is space.
+    /// Completes the reserve and the files with the names, as far as there is space.
     pub(super) fn complete(&mut self) {
-        let path = self.path.join(NAME);
-        if name_in(&path).as_ref() != Some(&self.stamp.name) {
-            let _ = fs::write(path, format!("{}\n", self.stamp.name));
+        for (file, name) in [(NAME, &self.stamp.name), (CLUSTER, &self.stamp.cluster)] {
+            let path = self.path.join(file);
+            if name_in(&path).as_ref() != Some(name) {
+                let _ = fs::write(path, format!("{name}\n"));
+            }
         }
         self.reserve.fit(self.free_bytes().unwrap_or(u64::MAX));
     }
@@ -368,12 +345,7 @@ fn read(path: &Path, memory: Option<u64>) -> Result<(DataFile, Option<Stamp>, Lo
         let stamp = file.stamp()?;
         Ok((file, stamp, rows))
     };
-    read().map_err(|error| match error {
-        FileError::Io(error) if error.raw_os_error() == Some(BAD_SECTOR) => {
-            FileError::Damaged(error.to_string())
-        }
-        error => error,
-    })
+    read().map_err(with_bad_sectors)
 }
 
 fn lock(folder: &Path) -> Result<File, FolderError> {
@@ -405,20 +377,4 @@ fn witnessed(mut lock: &File) -> u64 {
         [commits, check] if is_read && check == !commits => commits,
         _ => 0,
     }
-}
-
-fn unusable(path: &Path, error: &FileError) -> FolderError {
-    let remedy = match error {
-        FileError::InUse => "; give each node its own --data-dir",
-        FileError::Io(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
-            "; --data-dir must be writable. Under systemd, create the folder, and add it to \
-             ReadWritePaths= with `systemctl edit zmesh`"
-        }
-        FileError::Io(_) => {
-            "; --data-dir must be a folder with free space that this user may write"
-        }
-        FileError::Refused(_) => "; use the version that has written it, or move the file away",
-        _ => "",
-    };
-    FolderError(format!("cannot use {}: {error}{remedy}", path.display()))
 }

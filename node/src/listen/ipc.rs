@@ -8,6 +8,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{Access, access};
 use socket2::{Domain, SockAddr, Socket, Type};
 
 use super::BACKLOG;
@@ -46,6 +47,25 @@ pub(super) fn listen(path: &Path, mode: Option<u32>) -> io::Result<(UnixListener
     Ok((socket.into(), file))
 }
 
+/// Fails as [`listen`] would if no process had the path.
+pub(super) fn probe(path: &Path) -> io::Result<()> {
+    if SockAddr::unix(system_path(path))?.as_pathname().is_none() {
+        return Ok(());
+    }
+    has_socket(path)?;
+    let path = std::path::absolute(path)?;
+    path.parent().map_or(Ok(()), check_writable)
+}
+
+/// Fails unless this user can create files in the folder.
+pub(crate) fn check_writable(folder: &Path) -> io::Result<()> {
+    // With the dot, a file is no folder.
+    Ok(access(
+        folder.join("."),
+        Access::WRITE_OK | Access::EXEC_OK,
+    )?)
+}
+
 fn new_socket() -> io::Result<Socket> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
@@ -54,14 +74,19 @@ fn new_socket() -> io::Result<Socket> {
 
 /// Whether a process that has ended has left its socket at this path.
 fn is_stale(path: &Path, address: &SockAddr) -> io::Result<bool> {
-    let Ok(file) = fs::symlink_metadata(path) else {
+    if !has_socket(path)? {
         return Ok(false);
-    };
-    if !file.file_type().is_socket() {
-        return Err(io::Error::other("another kind of file has this path"));
     }
     let connected = new_socket()?.connect(address);
     Ok(connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused))
+}
+
+fn has_socket(path: &Path) -> io::Result<bool> {
+    match fs::symlink_metadata(path) {
+        Ok(file) if file.file_type().is_socket() => Ok(true),
+        Ok(_) => Err(io::Error::other("another kind of file has this path")),
+        Err(_) => Ok(false),
+    }
 }
 
 impl Drop for SocketFile {

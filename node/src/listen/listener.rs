@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 
 #[cfg(unix)]
 use super::ipc::{self, SocketFile};
-use super::{listen, recover};
+use super::{canonical, listen, probe, recover};
 use crate::metrics::Metrics;
 use crate::settings::{Endpoint, EndpointAddress};
 use crate::zmtp::stream::{Peer, Stream};
@@ -43,17 +43,21 @@ impl Bound {
             #[cfg(not(unix))]
             EndpointAddress::Ipc(_) => Err(io::ErrorKind::Unsupported.into()),
         };
-        bound.map_err(|error| {
-            let remedy = match error.kind() {
-                io::ErrorKind::AddrInUse => {
-                    "choose a free address, or write connect instead of bind if the program has it"
-                }
-                io::ErrorKind::NotFound => "create its folder",
-                io::ErrorKind::PermissionDenied => "choose an address that this user may bind",
-                _ => "choose an address of this host, or write connect instead of bind",
-            };
-            format!("{error}; {remedy}")
-        })
+        bound.map_err(with_remedy)
+    }
+
+    /// Fails as [`Self::of`] would if the address were free. Returns that address, if it is TCP.
+    pub(crate) fn probe(endpoint: &Endpoint) -> Result<Option<SocketAddr>, String> {
+        let probed = match &endpoint.address {
+            EndpointAddress::Tcp { host, port } => {
+                resolve(host, *port).and_then(|it| probe(it).map(|()| Some(it)))
+            }
+            #[cfg(unix)]
+            EndpointAddress::Ipc(path) => ipc::probe(path).map(|()| None),
+            #[cfg(not(unix))]
+            EndpointAddress::Ipc(_) => Err(io::ErrorKind::Unsupported.into()),
+        };
+        probed.map_err(with_remedy)
     }
 
     /// Its port, if it has one.
@@ -78,6 +82,18 @@ impl Bound {
     }
 }
 
+fn with_remedy(error: io::Error) -> String {
+    let remedy = match error.kind() {
+        io::ErrorKind::AddrInUse => {
+            "choose a free address, or write connect instead of bind if the program has it"
+        }
+        io::ErrorKind::NotFound => "create its folder",
+        io::ErrorKind::PermissionDenied => "choose an address that this user may bind",
+        _ => "choose an address of this host, or write connect instead of bind",
+    };
+    format!("{error}; {remedy}")
+}
+
 /// The address to bind. Like ZeroMQ, this prefers IPv4.
 fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
     if host == "*" {
@@ -96,7 +112,7 @@ impl Listener {
             let accepted = match self {
                 Self::Tcp(listener) => {
                     let accepted = listener.accept().await;
-                    accepted.map(|(stream, peer)| (stream.into(), Peer::Tcp(peer)))
+                    accepted.map(|(stream, peer)| (stream.into(), Peer::Tcp(canonical(peer))))
                 }
                 #[cfg(unix)]
                 Self::Ipc { listener, .. } => {

@@ -8,7 +8,7 @@ use socket2::{Domain, Socket, Type};
 use super::StartError;
 use crate::endpoints::Wanted;
 use crate::listen::{Bound, listen};
-use crate::settings::{ConfigError, EndpointAddress, NodeConfig, PlainClients, Role};
+use crate::settings::{ConfigError, Endpoint, EndpointAddress, NodeConfig, PlainClients, Role};
 
 /// `::` stands for all addresses, also on a system without IPv6.
 pub(super) fn supported(bind: IpAddr) -> IpAddr {
@@ -51,22 +51,34 @@ pub(super) fn bind(
     port: Option<u16>,
 ) -> Result<TcpListener, StartError> {
     let address = SocketAddr::new(config.bind, port.unwrap_or(0));
-    listen(address).map_err(|error| {
-        let remedy = match error.kind() {
-            io::ErrorKind::AddrInUse => format!("another process has it: choose another {flag}"),
-            io::ErrorKind::AddrNotAvailable => {
-                "this host has no such address: choose another --bind".into()
-            }
-            io::ErrorKind::PermissionDenied => format!("choose a {flag} above 1023"),
-            _ => format!("choose another --bind or {flag}"),
-        };
-        StartError::Bind {
-            what: what.into(),
-            address,
-            error,
-            remedy,
+    listen(address).map_err(|error| bind_error(what, flag, address, error))
+}
+
+pub(super) fn bind_error(
+    what: &str,
+    flag: &str,
+    address: SocketAddr,
+    error: io::Error,
+) -> StartError {
+    let remedy = match error.kind() {
+        io::ErrorKind::AddrInUse => format!("another process has it: choose another {flag}"),
+        io::ErrorKind::AddrNotAvailable => {
+            "this host has no such address: choose another --bind".into()
         }
-    })
+        io::ErrorKind::PermissionDenied => format!("choose a {flag} above 1023"),
+        _ => format!("choose another --bind or {flag}"),
+    };
+    StartError::Bind {
+        what: what.into(),
+        address,
+        error,
+        remedy,
+    }
+}
+
+pub(super) fn endpoint_error(endpoint: &Endpoint, error: &str) -> ConfigError {
+    let (setting, problem) = (endpoint.setting(), format!("cannot {endpoint}: {error}"));
+    ConfigError { setting, problem }
 }
 
 /// Listens on the endpoints that bind. A node does not start without them.
@@ -89,11 +101,9 @@ pub(super) fn bind_endpoints(
                 );
                 Ok(Some(Bound::Tcp(bind(&what, &flag, config, Some(*port))?)))
             }
-            _ => Bound::of(endpoint).map(Some).map_err(|error| {
-                let (setting, problem) =
-                    (endpoint.setting(), format!("cannot {endpoint}: {error}"));
-                ConfigError { setting, problem }.into()
-            }),
+            _ => Ok(Some(
+                Bound::of(endpoint).map_err(|it| endpoint_error(endpoint, &it))?,
+            )),
         }
     };
     endpoints.iter().map(bind_one).collect()

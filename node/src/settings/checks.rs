@@ -45,6 +45,14 @@ pub(super) fn is_host_and_port(text: &str) -> bool {
     split.is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok_and(|p| p > 0))
 }
 
+/// Whether a gossip record can have this host, with any port.
+pub(super) fn is_advertisable(host: &str) -> bool {
+    let address = format!("{}:{}", bracketed(host), u16::MAX);
+    zmesh_gossip::Config::local()
+        .check_seeds(&[address])
+        .is_ok()
+}
+
 /// Puts an IPv6 address in brackets, for use before a port.
 pub(crate) fn bracketed(host: &str) -> String {
     if host.contains(':') && !host.starts_with('[') {

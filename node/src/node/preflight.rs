@@ -1,0 +1,90 @@
+//! Finds what would keep a node from starting, without taking its ports or its data folder.
+
+use std::net::SocketAddr;
+
+use super::ports::{bind_error, endpoint_error, supported};
+use super::{Node, StartError};
+use crate::disk::Folder;
+use crate::endpoints::{Wanted, wanted};
+use crate::listen::{Bound, probe};
+use crate::settings::{ConfigError, NodeConfig, Role};
+
+impl Node {
+    /// Fails as [`Node::start`] would on this host and for this user, unless the cause is another
+    /// process that has a port or the data folder. That process may be this node.
+    ///
+    /// `running` are the settings of a node that is to reload these. What it already has is not
+    /// tried again, so that a fault of the host does not prevent a reload.
+    pub fn check(config: &NodeConfig, running: Option<&NodeConfig>) -> Result<(), StartError> {
+        config.check()?;
+        let bind = supported(config.bind);
+        let mut addresses = Vec::new();
+        for (what, flag, port) in [
+            ("clients", "--port", Some(config.port)),
+            (
+                "gossip",
+                "--gossip-port",
+                config.gossip_port.or(config.port_after(1)),
+            ),
+            (
+                "links",
+                "--link-port",
+                config.link_port.or(config.port_after(2)),
+            ),
+        ] {
+            let address = SocketAddr::new(bind, port.unwrap_or(0));
+            if running.is_none() {
+                probe(address).map_err(|error| bind_error(what, flag, address, error))?;
+            }
+            addresses.push((flag.to_string(), address));
+        }
+        let wanted = |it: &NodeConfig| wanted(&NodeConfig { bind, ..it.clone() });
+        let had = running.map(wanted).unwrap_or_default();
+        for it in wanted(config) {
+            addresses.extend(check_endpoint(&it, &had, &addresses)?);
+        }
+        if running.is_none() {
+            config.advertised_host()?;
+            let check = |it| Folder::check(it, &config.cluster, &config.name, config.memory_limit);
+            config.data_dir.as_deref().map(check).transpose()?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the TCP address that an endpoint would take, with its description.
+fn check_endpoint(
+    wanted: &Wanted,
+    had: &[Wanted],
+    taken: &[(String, SocketAddr)],
+) -> Result<Option<(String, SocketAddr)>, ConfigError> {
+    let endpoint = &wanted.endpoint;
+    let is_same = |it: &Wanted| it.endpoint.address == endpoint.address;
+    let address = match endpoint.role {
+        Role::Connect => None,
+        Role::Bind => match Bound::probe(endpoint) {
+            Err(_) if had.iter().any(is_same) => None,
+            probed => probed.map_err(|error| endpoint_error(endpoint, &error))?,
+        },
+    };
+    let Some(address) = address else {
+        return Ok(None);
+    };
+    match taken.iter().find(|(_, other)| collide(address, *other)) {
+        Some((other, _)) => {
+            let error = format!("{other} has this port, too; give each its own");
+            Err(endpoint_error(endpoint, &error))
+        }
+        None => Ok(Some((endpoint.to_string(), address))),
+    }
+}
+
+/// Whether the system refuses to listen on both.
+fn collide(one: SocketAddr, other: SocketAddr) -> bool {
+    // Other systems prefer the more specific address.
+    let covers = |all: SocketAddr, it: SocketAddr| {
+        cfg!(target_os = "linux") && all.ip().is_unspecified() && (all.is_ipv6() || it.is_ipv4())
+    };
+    let is_shared = one.ip() == other.ip() || covers(one, other) || covers(other, one);
+    one.port() != 0 && one.port() == other.port() && is_shared
+}
