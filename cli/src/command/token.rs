@@ -11,7 +11,7 @@ use zmesh_node::settings::Right;
 
 use crate::exit::Outcome;
 use crate::settings::security::read_secret;
-use crate::{args, output};
+use crate::{args, output, stderr, text};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -46,6 +46,18 @@ pub(crate) fn run(args: &TokenArgs) -> Result<Outcome> {
         !args.expires.is_zero(),
         "--expires must be longer than 0, such as 1h"
     );
+    ensure!(
+        (1..=255).contains(&args.name.len()),
+        "a client has a name of 1 to 255 bytes"
+    );
+    for (_, prefix) in &args.only {
+        text::hint_at_wildcard(prefix);
+        if prefix.contains(char::is_whitespace) {
+            stderr::print(&format!(
+                "{prefix:?} is one prefix: repeat --only for several"
+            ));
+        }
+    }
     let key = token_key(&read_secret(Path::new(path))?);
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
     let expires = now.saturating_add(args.expires).as_secs_f64().ceil() as u64;
@@ -63,10 +75,13 @@ pub(crate) fn run(args: &TokenArgs) -> Result<Outcome> {
 }
 
 fn narrowing(text: &str) -> Result<(Right, String), String> {
-    let parsed = text.split_once('=').and_then(|(name, prefix)| {
+    let parsed: Option<(Right, String)> = text.split_once('=').and_then(|(name, prefix)| {
         let right = Right::ALL.into_iter().find(|it| it.name() == name)?;
         Some((right, prefix.into()))
     });
+    if parsed.as_ref().is_some_and(|it| it.1.is_empty()) {
+        return Err("an empty prefix matches everything: give one, or leave this flag out".into());
+    }
     let rights = Right::ALL.map(Right::name).join(", ");
     parsed.ok_or_else(|| format!("write RIGHT=PREFIX, where the right is one of {rights}"))
 }

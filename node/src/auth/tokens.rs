@@ -133,6 +133,10 @@ pub fn verify(keys: &[hmac::Key], token: &str) -> Result<Claims, &'static str> {
         Some(it) if !it.rights.keys().all(is_right) => {
             Err("the claim `zmesh` has client, publish, subscribe, request, serve, push and work")
         }
+        Some(it) if it.rights.values().flatten().any(String::is_empty) => Err(
+            "the claim `zmesh` has an empty prefix, which would match everything: leave the right \
+             out to allow all that the rule does",
+        ),
         _ => Ok(claims),
     }
 }
@@ -174,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_without_a_signature_or_an_end_is_invalid() {
+    fn a_token_without_a_signature_or_an_end_or_with_an_empty_prefix_is_invalid() {
         let key = hmac_key("own");
         let token = |header: &str, claims: &str| {
             let signed = format!("{}.{}", BASE64.encode(header), BASE64.encode(claims));
@@ -184,6 +188,14 @@ mod tests {
         assert!(token(HEADER, r#"{"sub":"a","exp":1.5,"iat":1}"#).is_ok());
         assert!(token(HEADER, r#"{"sub":"a"}"#).is_err());
         assert!(token(HEADER, r#"{"sub":"a","exp":1,"zmesh":{"client":"a"}}"#).is_err());
+        let narrowed = |it| {
+            token(
+                HEADER,
+                &format!(r#"{{"exp":1,"zmesh":{{"client":"a",{it}}}}}"#),
+            )
+        };
+        assert!(narrowed(r#""push":["A"],"work":[]"#).is_ok());
+        assert!(narrowed(r#""push":["A",""]"#).is_err_and(|it| it.contains("empty prefix")));
         assert!(token(r#"{"alg":"none"}"#, r#"{"sub":"a","exp":1}"#).is_err());
     }
 }

@@ -85,20 +85,22 @@ impl Guard {
 
     fn grant_token(&self, token: &str) -> Result<Grant, String> {
         let (claims, now) = (tokens::verify(&self.token_keys, token)?, clock::wall());
+        let name = || text::of(claims.client().as_bytes());
+        let refuse = |why: &str| Err(format!("{why}; its client is {}", name()));
         let late = now.as_secs_f64() - claims.exp;
         if late >= 0.0 {
-            return Err(format!(
+            return refuse(&format!(
                 "the token has expired: get a new one, or check the clocks ({late:.0} s late)"
             ));
         }
         if MILLISECONDS.contains(&claims.exp) {
-            return Err("the token's `exp` is in milliseconds: give it in seconds".into());
+            return refuse("the token's `exp` is in milliseconds: give it in seconds");
         }
         if claims.nbf > now.as_secs_f64() + LEEWAY {
-            return Err("the token is not valid yet: check `nbf` and the clocks".into());
+            return refuse("the token is not valid yet: check `nbf` and the clocks");
         }
         let Some(rule) = self.rules.iter().find(|it| it.name == claims.client()) else {
-            let name = text::of(claims.client().as_bytes());
+            let name = name();
             return Err(format!(
                 "this node has no rule for {name}: add a [[client]] of this name"
             ));

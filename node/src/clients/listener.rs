@@ -127,7 +127,9 @@ async fn serve(
     }
     if let Some((right, name)) = denied_work(hub, key, endpoint, &shaken.kind) {
         note_refusal(hub, endpoint, peer, right.denial(name));
-        refuse_worker(hub, peer, right, name).await;
+        note_denied_work(hub, peer, rule.as_deref(), right, name);
+        // It reconnects at once.
+        tokio::time::sleep(REFUSED_PAUSE).await;
         return Err(CloseReason::Denied);
     }
     let _crossing = shaken.told.as_ref().map(|it| Crossing::mirror(hub, it));
@@ -366,14 +368,19 @@ pub(super) fn work_of(kind: &ClientKind) -> Option<(Right, &Bytes)> {
     }
 }
 
-/// Refuses such a socket. It reconnects at once and cannot receive an error, so the log explains
-/// the reason.
-async fn refuse_worker(hub: &Hub, peer: Peer, right: Right, name: &Bytes) {
+/// Counts and logs the refusal of such a socket, which cannot receive an error.
+pub(super) fn note_denied_work(
+    hub: &Hub,
+    peer: Peer,
+    rule: Option<&ClientRule>,
+    right: Right,
+    name: &Bytes,
+) {
     let reason = CloseReason::Denied;
     count_denial(hub, peer, right, name);
     if hub.should_log_refusal(peer.ip(), reason) {
         let (why, reason, remedy) = (right.denial(name), reason.name(), reason.remedy());
-        tracing::warn!(%peer, reason, why, remedy, "a worker may not do this");
+        let client = rule.map(|it| &it.name);
+        tracing::warn!(%peer, client, reason, why, remedy, "a worker may not do this");
     }
-    tokio::time::sleep(REFUSED_PAUSE).await;
 }

@@ -7,14 +7,13 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_local;
 use zmesh_core::core::ClientKind;
 
-use super::listener::{Shaken, await_ready, closed, work_of};
+use super::listener::{Shaken, await_ready, closed, note_denied_work, work_of};
 use super::session;
 use super::socket_types::admit;
 use crate::auth::Grant;
 use crate::clock;
 use crate::driver::Hub;
 use crate::driver::web::{Admitted, Refusal, WebClient};
-use crate::metrics::DENIED;
 use crate::zmtp::CloseReason;
 use crate::zmtp::handshake::Remote;
 use crate::zmtp::stream::Peer;
@@ -104,7 +103,7 @@ async fn check(
     if let Some((rule, (right, name))) = grant.rule.as_ref().zip(work_of(&kind))
         && !rule.allows(right, name)
     {
-        hub.metrics.add(&DENIED, &[right.name()], 1);
+        note_denied_work(hub, Peer::Tcp(client.peer), Some(rule), right, name);
         return Err(refusal(CloseReason::Denied)(right.denial(name)));
     }
     Ok((counterpart, kind, grant))

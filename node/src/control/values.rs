@@ -24,10 +24,9 @@ use super::api::{Answer, Asked, Stopping};
 use super::connection::Connection;
 use super::elsewhere::{TIMEOUT, with_query};
 use super::missing::Missing;
-use super::web::LARGE_ANSWER_BYTES;
+use super::web::{LARGE_ANSWER_BYTES, deny};
 use crate::auth::Grant;
 use crate::driver::Hub;
-use crate::metrics::DENIED;
 use crate::report::current as report;
 use crate::settings::Right;
 
@@ -86,9 +85,11 @@ pub(super) async fn values(
 ) -> Answer {
     let (right, prefix) = (Right::Subscribe, text::bytes(query.prefix()));
     let rule = grant.and_then(|it| it.0.rule);
-    if rule.is_some_and(|it| !it.allows(right, &prefix)) {
-        shared.metrics.add(&DENIED, &[right.name()], 1);
-        let text = format!("denied: {}\n", right.denial(&prefix));
+    if rule.as_ref().is_some_and(|it| !it.allows(right, &prefix)) {
+        let text = format!(
+            "denied: {}\n",
+            deny(&shared, rule.as_deref(), &prefix).await
+        );
         return Ok((StatusCode::FORBIDDEN, text).into_response());
     }
     // Applications read values, so they must not take the slots of the API.

@@ -20,7 +20,7 @@ use percent_encoding::percent_decode_str;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
 use zmesh_core::text;
 
-pub(super) use self::events::subscribe;
+pub(super) use self::events::{deny, subscribe};
 pub(super) use self::posts::{publish, push, request};
 use self::tail::Tails;
 pub(super) use self::tail::tail;

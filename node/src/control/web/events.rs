@@ -63,7 +63,7 @@ pub(in crate::control) async fn subscribe(
         Err(refusal) => return refuse(refusal, &headers),
     };
     let Session { reader, writer, .. } = session;
-    let prefixes = permitted(&shared, session.admitted.rule.as_deref(), &asked)?;
+    let prefixes = permitted(&shared, session.admitted.rule.as_deref(), &asked).await?;
     let mut commands = Vec::new();
     let own = STREAM_TOPICS.map(str::as_bytes).into_iter();
     for prefix in own.chain(asked.iter().map(Vec::as_slice)) {
@@ -108,7 +108,7 @@ pub(super) fn asked_prefixes(uri: &Uri) -> Result<Vec<Vec<u8>>, Failure> {
 }
 
 /// The parts of these prefixes that a rule permits. Fails if one of them has none.
-pub(super) fn permitted(
+pub(super) async fn permitted(
     shared: &Shared,
     rule: Option<&ClientRule>,
     asked: &[Vec<u8>],
@@ -120,12 +120,35 @@ pub(super) fn permitted(
             |it: &[u8]| it == DENIED_TOPIC || STREAM_TOPICS.iter().any(|own| own.as_bytes() == it);
         parts.retain(|it| !is_own(it));
         if parts.is_empty() && !is_own(prefix) {
-            shared.metrics.add(&DENIED, &[Right::Subscribe.name()], 1);
-            return Err(Failure::of_code("denied", Right::Subscribe.denial(prefix)));
+            return Err(Failure::of_code("denied", deny(shared, rule, prefix).await));
         }
         all.extend(parts.into_iter().map(Bytes::from));
     }
     Ok(all.into_iter().collect())
+}
+
+/// Counts and logs that a client may not read a prefix. Returns the text for the client.
+pub(in crate::control) async fn deny(
+    shared: &Shared,
+    rule: Option<&ClientRule>,
+    prefix: &[u8],
+) -> String {
+    let (right, client) = (Right::Subscribe, rule.map(|it| &it.name));
+    shared.metrics.add(&DENIED, &[right.name()], 1);
+    let why = right.denial(prefix);
+    if shared
+        .data
+        .ask(|hub| hub.should_log("denied over HTTP"))
+        .await
+        == Some(true)
+    {
+        tracing::warn!(
+            client,
+            why,
+            "a client has no permission: see the claims of its token, and [[client]] in the settings"
+        );
+    }
+    why
 }
 
 /// `EventSource` gives up after any status but 200. So it gets a passing refusal as an event.
