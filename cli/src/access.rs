@@ -18,13 +18,16 @@ use zmesh_node::zmtp::handshake::{self, Keys};
 
 use crate::address::Address;
 use crate::settings::security::{read_public, read_secret, read_token};
-use crate::tls;
+use crate::{local_token, tls};
 
 /// Timeout of the handshake with a node.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout of the greeting. A node that is still joining may need longer.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
+
+const SAME_USER: &str = ". Commands for messages need a key even as the user of the node. After \
+    `zmesh init`, it is /etc/zmesh/mesh.key_secret";
 
 /// Flags of all commands that connect to a node.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -127,6 +130,10 @@ pub(crate) fn refused_by_http(node: &Address) -> &'static str {
     let access = ACCESS.get();
     let keys = access.and_then(|it| it.keys.as_ref());
     match (keys, token()) {
+        (None, None) if cfg!(unix) && node.loopback().is_some() => {
+            "requires a password: use --key FILE with the secret key of the mesh, or --http-token \
+             FILE, or run this as the user of the node (for the service: `sudo -u zmesh zmesh …`)"
+        }
         (None, None) => {
             "requires a password: use --key FILE with the secret key of the mesh, or --http-token \
              FILE"
@@ -179,10 +186,13 @@ pub(crate) fn expect_accepted(node: SocketAddr) -> Result<()> {
     let is_refused = stream.read_exact(&mut [0; SIGNATURE_BYTES]).is_ok()
         && (stream.read_exact(&mut [0; GREETING_BYTES - SIGNATURE_BYTES]))
             .is_err_and(|it| !matches!(it.kind(), WouldBlock | TimedOut));
+    // That user has the password, so other commands work without a flag.
+    let is_same_user = || node.ip().is_loopback() && local_token::read(node).is_some();
     ensure!(
         !is_refused,
         "cannot connect to {node}: it requires a key: use --key FILE with the secret key of the \
-         mesh, or --server-key FILE with its public key"
+         mesh, or --server-key FILE with its public key{}",
+        if is_same_user() { SAME_USER } else { "" }
     );
     Ok(())
 }

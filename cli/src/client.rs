@@ -20,6 +20,9 @@ use crate::target::Target;
 /// Pause of a command while its keys are refused.
 pub(crate) const KEY_PAUSE: Duration = Duration::from_millis(200);
 
+/// Says that all later messages will arrive.
+pub(crate) const SUBSCRIBED: &str = "subscribed: waiting for messages";
+
 static RUNTIME: OnceLock<Handle> = OnceLock::new();
 
 static MOVED_TO: Mutex<Option<String>> = Mutex::new(None);
@@ -66,7 +69,7 @@ pub(crate) fn reporter(target: &Target) -> impl Fn(Event) + Send + Sync + use<> 
             }
         }
         Event::Refused(error) => stderr::print(&refusal(error).to_string()),
-        Event::Joined => stderr::print("subscribed: every node knows"),
+        Event::Joined => stderr::print(SUBSCRIBED),
         _ => {}
     }
 }

@@ -90,7 +90,10 @@ pub(crate) fn transfer(
 ) -> Result<Answer> {
     let (agent, query) = (agent_with(TRANSFER_TIMEOUT), query.iter().copied());
     let called = match body {
-        Some(body) => known(node, agent.post(url(node, path)).query_pairs(query)).send(body),
+        // Otherwise a refusal would break the connection before its reason is read.
+        Some(body) => known(node, agent.post(url(node, path)).query_pairs(query))
+            .header("expect", "100-continue")
+            .send(body),
         None => known(node, agent.get(url(node, path)).query_pairs(query)).call(),
     };
     answer(node, called, false)

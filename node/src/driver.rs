@@ -59,6 +59,7 @@ use crate::auth::Guards;
 use crate::clock::uptime;
 use crate::events::Events;
 use crate::gossip::GossipCommands;
+use crate::gossip::view::Membership;
 use crate::keys::PublicKey;
 use crate::listen::Pending;
 use crate::metrics::Metrics;
@@ -169,6 +170,8 @@ pub(crate) struct Hub {
     pub(crate) events: Events,
     pub(crate) gossip: GossipCommands,
     pub(crate) guards: Guards,
+    /// Names the peers in the log.
+    pub(crate) membership: RefCell<Arc<Membership>>,
     /// Passes on HTTP connections from the client address.
     pub(crate) http: HttpSender,
     /// Clients are accepted while the phase is `Ready`.
@@ -254,6 +257,7 @@ impl Hub {
             hops: RefCell::default(),
             gossip: handles.gossip,
             guards: handles.guards,
+            membership: RefCell::default(),
             http: handles.http,
             phase: handles.phase.subscribe(),
             phase_sender: handles.phase,

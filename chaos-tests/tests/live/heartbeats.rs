@@ -297,6 +297,7 @@ fn a_paused_node_keeps_its_clients_and_delivers_what_was_sent_meanwhile() {
     let _silent = serve(other, &greeting(1), b"silent");
     other.wait_workers("silent", 1);
     other.wait_workers("silent", 0);
+    assert!(other.logged("incoming link failed").contains("peer=\"n1\""));
     paused.signal("CONT");
 
     mesh.settle();
@@ -305,4 +306,16 @@ fn a_paused_node_keeps_its_clients_and_delivers_what_was_sent_meanwhile() {
         assert_eq!(receive_data(receiver, TIMEOUT).unwrap(), [b"A"]);
     }
     assert_eq!((before.len(), addresses()), (5, before));
+}
+
+#[test]
+fn nightly_the_log_names_a_node_that_sends_no_acks() {
+    let mesh = Mesh::start(2);
+    let (node, paused) = (&mesh.nodes[0], &mesh.nodes[1]);
+    let context = zmq::Context::new();
+    let _receiver = subscriber(&context, paused.endpoint(), &["A"]);
+    let sender = publisher(&context, node.endpoint());
+    paused.signal("STOP");
+    sender.send("A", 0).unwrap();
+    assert!(node.logged("sends no acks").contains("node=\"n2\""));
 }

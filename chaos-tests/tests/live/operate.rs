@@ -42,7 +42,7 @@ fn json(arguments: &[&str], node: &str) -> Value {
 
 #[test]
 fn explain_shows_the_owner_the_reason_and_the_subscribers() {
-    let mesh = Mesh::start(3);
+    let mesh = Mesh::start_with(3, &["--topic", "T=topic"]);
     let topic = mesh.topic_owned_by(1, "T");
     let context = zmq::Context::new();
     let _reader = subscriber(&context, mesh.nodes[2].endpoint(), &["T", "other"]);
@@ -95,15 +95,12 @@ fn trace_prints_every_hop_across_three_nodes_and_reaches_no_client() {
     let context = zmq::Context::new();
     let reader = subscriber(&context, mesh.nodes[2].endpoint(), &["T", ""]);
     let shown = printed(0, &["trace", "direct"], &mesh.nodes[0].client);
-    assert!(
-        shown.contains("n1    taken      and served here"),
-        "{shown}"
-    );
+    assert!(shown.contains("n1    published  at this node"), "{shown}");
     let shown = printed(0, &["trace", &topic], &mesh.nodes[0].client);
     for hop in [
-        "n1    taken      for the owner, n2",
-        "n2    served     to n3",
-        "n3    delivered  to the one client that wants it",
+        "n1    published  and sent to the owner, n2",
+        "n2    routed     to n3",
+        "n3    delivered  to 1 subscriber",
         "n1    done       all subscribers have it",
     ] {
         assert!(shown.contains(hop), "{hop}: {shown}");

@@ -107,7 +107,7 @@ fn a_node_waits_after_its_second_crash_but_not_after_a_clean_restart() {
         let start = node.log().len();
         node.restart();
         let log = wait::until("the log of its start", || {
-            Some(node.log().split_off(start)).filter(|it| it.contains("takes messages"))
+            Some(node.log().split_off(start)).filter(|it| it.contains("is ready for clients"))
         });
         let has_waited = log.contains("failed and returned several times");
         assert_eq!(has_waited, waits, "after {signal}");

@@ -14,7 +14,7 @@ Examples:
   zmesh explain STOCK.AAPL --json | jq -r .why
 
 Each row is one node, with the number of its clients that subscribe to the topic, their prefixes,
-and what happens when their queue is full. LAST DROP is the last message of the topic's partition
+and what happens when their buffer is full. LAST DROP is the last message of the topic's partition
 that was dropped there.";
 
 /// `zmesh explain`
@@ -36,17 +36,22 @@ fn text(report: &Explain) -> String {
         true => "none".into(),
         false => report.successors.join(", "),
     };
-    let rows = [
+    let mut rows = vec![
         ("topic", report.topic.clone()),
         ("path", path(report).into()),
+    ];
+    let ownership = [
         ("key", report.key.clone()),
         ("partition", thousands(report.partition.into())),
         ("owner", report.owner.clone()),
         ("why", report.why.clone()),
         ("successors", successors),
         ("view", report.view_hash.clone()),
-        ("wanted by", wanted_by(&report.nodes)),
     ];
+    if has_owner(report) {
+        rows.extend(ownership);
+    }
+    rows.push(("wanted by", wanted_by(&report.nodes)));
     let rows = rows
         .iter()
         .map(|(name, value)| format!("{name:<11} {}", printable(value)));
@@ -55,10 +60,14 @@ fn text(report: &Explain) -> String {
 }
 
 /// Whether messages go through the owner: only if the topic has one order for all publishers.
+fn has_owner(report: &Explain) -> bool {
+    !report.nodes.iter().any(is_direct)
+}
+
 fn path(report: &Explain) -> &'static str {
-    match report.nodes.iter().any(is_direct) {
-        true => "from each publisher's node directly to the subscribers' nodes",
-        false => "through its owner, for one order of all publishers",
+    match has_owner(report) {
+        false => "from each publisher's node directly to the subscribers' nodes",
+        true => "through its owner, for one order of all publishers",
     }
 }
 
@@ -85,7 +94,7 @@ fn table(report: &Explain) -> Table {
         ("SUBSCRIBERS", Right),
         ("PREFIXES", Left),
         ("CLIENTS", Left),
-        ("QUEUE", Left),
+        ("WHEN FULL", Left),
         ("LAST DROP", Left),
         ("NOTE", Left),
     ]);
@@ -123,16 +132,21 @@ fn note(report: &Explain, node: &ExplainNode) -> String {
     if let Some(error) = &node.error {
         return format!("did not answer: {error}");
     }
-    let owner = (node.name == report.owner).then(|| "owner".to_string());
-    let other = (node.owner != report.owner)
-        .then(|| format!("holds {} for the owner: views differ", node.owner));
+    let owner = (has_owner(report) && node.name == report.owner).then(|| "owner".to_string());
+    let other = (has_owner(report) && node.owner != report.owner)
+        .then(|| format!("thinks that {} is the owner: views differ", node.owner));
     let detour = (!is_direct(node) && !node.sends_to.is_empty() && node.sends_to != node.owner)
-        .then(|| format!("link to {} is down, {} serves", node.owner, node.sends_to));
+        .then(|| {
+            format!(
+                "link to {} is down, {} stands in",
+                node.owner, node.sends_to
+            )
+        });
     let moving = node
         .moving
         .then(|| "moving: waits for the old owner".to_string());
     let undone = (node.undone_messages > 0)
-        .then(|| format!("{} on the way", thousands(node.undone_messages)));
+        .then(|| format!("{} in flight", thousands(node.undone_messages)));
     let notes = [owner, other, detour, moving, undone];
     notes.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
@@ -179,6 +193,22 @@ mod tests {
     }
 
     #[test]
+    fn a_topic_without_one_order_shows_no_owner() {
+        let direct = ExplainNode {
+            order: "publisher".into(),
+            ..node("n1", 1)
+        };
+        let shown = text(&Explain {
+            owner: "n1".into(),
+            nodes: vec![direct],
+            ..Explain::default()
+        });
+        for word in ["owner", "partition", "successors"] {
+            assert!(!shown.contains(word), "{shown}");
+        }
+    }
+
+    #[test]
     fn a_different_route_and_a_silent_node_are_marked() {
         let cut_off = ExplainNode {
             owner: "n2".into(),
@@ -195,9 +225,9 @@ mod tests {
             ..Explain::default()
         };
         let shown = text(&report);
-        assert!(shown.contains("holds n1 for the owner"), "{shown}");
+        assert!(shown.contains("thinks that n1 is the owner"), "{shown}");
         assert!(shown.contains("did not answer: no answer"), "{shown}");
-        let detour = "link to n2 is down, n1 serves";
+        let detour = "link to n2 is down, n1 stands in";
         assert_eq!(shown.matches(detour).count(), 1, "{shown}");
         assert!(shown.contains("none: messages"), "{shown}");
     }

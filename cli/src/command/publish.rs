@@ -81,7 +81,7 @@ pub(crate) fn run(args: &PubArgs) -> Result<Outcome> {
     let (sent, refused) = (sender.sent, sender.refused);
     sender.end(done, || {
         let sent = counted(sent, "message");
-        format!("{node} has not taken all that was sent ({sent}): is it still running?")
+        format!("{node} has not received all that was sent ({sent}): is it still running?")
     })?;
     Ok(match refused {
         0 => Outcome::Done,

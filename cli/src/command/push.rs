@@ -2,7 +2,7 @@
 
 mod acked;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
@@ -13,7 +13,7 @@ use self::acked::Pusher;
 use crate::args::{Target, duration, idempotency_key};
 use crate::exit::Outcome;
 use crate::sender::{Destination, Sender};
-use crate::{output, payload};
+use crate::{output, payload, stderr};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -70,6 +70,13 @@ pub(crate) fn run(args: &PushArgs) -> Result<Outcome> {
     if is_reserved(args.queue.as_bytes()) {
         bail!("{RESERVED_RULE}: choose another queue");
     }
+    if args.body.len() > 1 && args.body.iter().all(|it| Path::new(it).is_file()) {
+        stderr::print(&format!(
+            "these {} file names are the frames of one task. For a task each, send one name a \
+             line to stdin",
+            args.body.len()
+        ));
+    }
     let body = payload::frames(&args.body, args.file.as_deref())?;
     let is_named = args.id.is_some() || args.idempotency_key.is_some();
     let (sent, refused) = match args.ack || args.after.is_some() || is_named {
@@ -121,7 +128,7 @@ fn push(args: &PushArgs, body: &[Vec<u8>]) -> Result<(u64, u64)> {
     sender.end(done, || {
         let sent = output::counted(sent, "task");
         format!(
-            "{node} has not taken all that was sent ({sent}): is the queue full? \
+            "{node} has not received all that was sent ({sent}): is the queue full? \
                  `zmesh queue {}` shows the waiting tasks",
             args.queue
         )

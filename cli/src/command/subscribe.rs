@@ -221,7 +221,7 @@ impl Readiness {
 
     fn report_when_complete(&mut self) {
         if self.wanted.is_subset(&self.ready) {
-            stderr::print("subscribed: every node knows");
+            stderr::print(crate::client::SUBSCRIBED);
             self.ready.clear();
         }
     }

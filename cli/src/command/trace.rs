@@ -21,8 +21,8 @@ Examples:
                                      the steps of a request, by the id in its error
 
 The message takes the same path as any other, but no client receives it. Its steps:
-  taken      the node that you ask has received it
-  served     this node, or the owner if the topic has one order, has routed it
+  published  the node that you ask has received it
+  routed     this node, or the owner if the topic has one order, has sent it on
   delivered  a node with subscribers has received it
   done       all these nodes have acked it
 Exit code 1: it was not done within 5 seconds, or no node remembers the request.";
@@ -63,7 +63,7 @@ pub(crate) fn run(args: &TraceArgs) -> Result<Outcome> {
 }
 
 fn text(report: &Trace) -> String {
-    let mut table = Table::new(&[("AFTER", Right), ("NODE", Left), ("HOP", Left), ("", Left)]);
+    let mut table = Table::new(&[("AFTER", Right), ("NODE", Left), ("STEP", Left), ("", Left)]);
     let start = report.hops.iter().find(|hop| hop.what == "taken");
     let start = start.map_or(0, |hop| hop.at_us);
     for hop in &report.hops {
@@ -71,7 +71,7 @@ fn text(report: &Trace) -> String {
             Some(after) => format!("{} µs", thousands(after)),
             None => format!("-{} µs", thousands(start - hop.at_us)),
         };
-        table.row([after, hop.node.clone(), hop.what.clone(), detail(hop)]);
+        table.row([after, hop.node.clone(), step(hop).into(), detail(hop)]);
     }
     let mut lines = vec![
         format!(
@@ -91,15 +91,24 @@ fn text(report: &Trace) -> String {
     lines.join("\n")
 }
 
+/// The JSON keeps its released names.
+fn step(hop: &Hop) -> &str {
+    match hop.what.as_str() {
+        "taken" => "published",
+        "served" => "routed",
+        other => other,
+    }
+}
+
 fn detail(hop: &Hop) -> String {
     match hop.what.as_str() {
         "taken" if hop.to.is_empty() => "kept while its partition moves to another owner".into(),
-        "taken" if hop.to == [hop.node.as_str()] => "and served here".into(),
-        "taken" => format!("for the owner, {}", hop.to.join(", ")),
+        "taken" if hop.to == [hop.node.as_str()] => "at this node".into(),
+        "taken" => format!("and sent to the owner, {}", hop.to.join(", ")),
         "served" if hop.to.is_empty() => "there are no subscribers".into(),
         "served" => format!("to {}", hop.to.join(", ")),
-        "delivered" if hop.clients == 1 => "to the one client that wants it".into(),
-        "delivered" => format!("to {} clients that want it", thousands(hop.clients.into())),
+        "delivered" if hop.clients == 1 => "to 1 subscriber".into(),
+        "delivered" => format!("to {} subscribers", thousands(hop.clients.into())),
         "done" => "all subscribers have it".into(),
         _ => String::new(),
     }
@@ -134,12 +143,12 @@ fn missing(report: &Trace) -> (&'static str, String) {
         hops.any(|hop| hop.what == "delivered" && hop.node == *name)
     };
     match (hop("taken"), hop("served")) {
-        (None, _) => ("it was not taken", String::new()),
+        (None, _) => ("it was not published", String::new()),
         (Some(taken), None) if taken.to.is_empty() => {
             let text = "its partition is moving to another owner; trace it again";
             (text, String::new())
         }
-        (Some(taken), None) => ("not served yet by ", taken.to.join(", ")),
+        (Some(taken), None) => ("not routed yet by ", taken.to.join(", ")),
         (Some(_), Some(served)) => {
             let open = served.to.iter().filter(|name| !delivered(name));
             let open: Vec<&str> = open.map(String::as_str).collect();
@@ -181,7 +190,7 @@ mod tests {
         };
         let shown = text(&report);
         let lines: Vec<&str> = shown.lines().collect();
-        assert_eq!(lines[2], "  -10 µs  n2    served     to n3", "{shown}");
+        assert_eq!(lines[2], "  -10 µs  n2    routed     to n3", "{shown}");
         assert_eq!(
             lines[5],
             "1,200 µs  n1    done       all subscribers have it"
@@ -195,9 +204,9 @@ mod tests {
             hops: vec![hop("n1", "taken", 1000, &["n2"])],
             ..Trace::default()
         };
-        assert!(text(&report).contains("not served yet by n2"));
+        assert!(text(&report).contains("not routed yet by n2"));
         report.hops[0].to.clear();
-        assert!(text(&report).contains("taken  kept while its partition moves"));
+        assert!(text(&report).contains("published  kept while its partition moves"));
         assert!(text(&report).contains("NOT DONE in time: its partition is moving"));
         report.hops[0].to.push("n2".into());
         report.hops.push(hop("n2", "served", 1010, &["n1", "n3"]));

@@ -278,7 +278,7 @@ impl Given {
         const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
         let is_part = |part: &str| {
             let (module, level) = part.split_once('=').unwrap_or(("*", part));
-            !module.is_empty() && LEVELS.contains(&level)
+            !module.is_empty() && LEVELS.iter().any(|it| it.eq_ignore_ascii_case(level))
         };
         match self {
             Self::Text(text) if text.len() <= 1024 && text.split(',').all(is_part) => {

@@ -1,9 +1,12 @@
 //! Tables of the file, such as `[[queue]]`, and their keys.
 
 use toml::de::DeTable;
+use zmesh_node::settings::WorkQueueRule;
 
 use super::file::given;
 use super::given::{Given, Refusal};
+use super::named::Named;
+use super::{find, rules};
 
 /// Why a part of the file is refused, and the position of that part.
 pub(super) type RefusalAt = (usize, Refusal);
@@ -30,8 +33,9 @@ impl Table {
             let (location, key) = (key.span().start, key.get_ref().to_string());
             if !known.contains(&key.as_str()) {
                 let shown: String = key.escape_debug().take(80).collect();
+                let hint = misplaced(name, &key).unwrap_or_default();
                 let known = known.join(", ");
-                let refusal = format!("unknown key `{shown}` of [[{name}]]; it has {known}");
+                let refusal = format!("unknown key `{shown}` of [[{name}]]; it has {known}{hint}");
                 return Err((location, refusal));
             }
             keys.push((location, key, given(value.get_ref())));
@@ -62,6 +66,17 @@ impl Table {
         let missing = || (self.at, format!("[[{}]] has no {key}", self.name));
         self.read(key, read)?.ok_or_else(missing)
     }
+}
+
+/// Where a key belongs that this table does not have.
+fn misplaced(table: &str, key: &str) -> Option<&'static str> {
+    let is_of_work_queue = key == "name" || WorkQueueRule::KEYS.contains(&key);
+    if table == rules::NAME && is_of_work_queue {
+        return Some(". [[queue]] is the buffer of a subscriber: for tasks, write [[work-queue]]");
+    }
+    // `name` is more likely meant for the table.
+    let is_setting = key != "name" && find(key).is_some();
+    is_setting.then_some(". This is a setting of the node: move it above the first table")
 }
 
 /// Fails if two rules are for the same thing.

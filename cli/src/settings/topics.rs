@@ -120,26 +120,26 @@ impl Values {
     }
 
     /// Parses the part of a flag after the prefix.
-    fn parse(text: &str) -> Result<Self, Refusal> {
+    fn parse(prefix: &str, text: &str) -> Result<Self, Refusal> {
         let mut values = Self::default();
         for part in text.split(':') {
-            match part.split_once('=') {
-                None => {
-                    let order = Given::Text(part.into()).choice(&TopicOrder::ALL);
-                    values.order = Some(order?);
-                }
-                Some(("keep", keep)) => {
-                    values.keep = Some(read_keep(&Given::Text(keep.into()))?);
-                }
-                Some(("keep-for", time)) => {
-                    let time = Given::Text(time.into()).duration(KEEP_FOR);
-                    values.keep_for = Some(time?);
-                }
-                Some(("when-full", what)) => {
-                    values.is_protected = Some(Given::Text(what.into()).choice(&WHEN_FULL)?);
-                }
+            let (key, value) = match part.split_once('=') {
+                None => ("the order", part),
+                Some((key @ ("keep" | "keep-for" | "when-full"), value)) => (key, value),
                 Some(_) => return Err(FORM.into()),
-            }
+            };
+            let it = Given::Text(value.into());
+            let set = match key {
+                "keep" => read_keep(&it).map(|it| values.keep = Some(it)),
+                "keep-for" => it.duration(KEEP_FOR).map(|it| values.keep_for = Some(it)),
+                "when-full" => it
+                    .choice(&WHEN_FULL)
+                    .map(|it| values.is_protected = Some(it)),
+                _ => it
+                    .choice(&TopicOrder::ALL)
+                    .map(|it| values.order = Some(it)),
+            };
+            set.map_err(|refusal| format!("{key} of {prefix} {refusal}"))?;
         }
         Ok(values)
     }
@@ -154,17 +154,13 @@ fn read_one(text: &str) -> Result<TopicRule, Refusal> {
     // A prefix can contain `=`, too.
     let splits = text.rmatch_indices('=');
     let mut splits = splits.map(|(at, _)| (&text[..at], &text[at + 1..]));
-    let parsed = splits.find_map(|(prefix, rest)| Some((prefix, Values::parse(rest).ok()?)));
+    let parsed =
+        splits.find_map(|(prefix, rest)| Some((prefix, Values::parse(prefix, rest).ok()?)));
     if let Some((prefix, values)) = parsed {
         return values.rule(read_prefix(prefix)?);
     }
     let (prefix, rest) = text.split_once('=').ok_or(FORM)?;
-    match Values::parse(rest) {
-        Err(refusal) if !refusal.starts_with(FORM) => {
-            Err(format!("the order of {prefix} {refusal}"))
-        }
-        _ => Err(FORM.into()),
-    }
+    Err(Values::parse(prefix, rest).err().unwrap_or(FORM.into()))
 }
 
 /// Checks a prefix. The empty prefix matches every topic.

@@ -5,6 +5,10 @@ mod errors;
 #[cfg(unix)]
 mod init;
 mod mesh;
+#[cfg(unix)]
+mod preflight;
 mod settings;
 mod support;
 mod verbs;
+#[cfg(unix)]
+mod wording;

@@ -167,6 +167,17 @@ impl Drop for Program {
     }
 }
 
+/// Starts a node on free ports, and returns it with its client address.
+#[cfg(unix)]
+pub(crate) fn node(flags: &[&str]) -> (Program, String) {
+    let mut node = Program::start(&[&["node", "--port", "0"], flags].concat());
+    let Some(Ok(ready)) = node.stdout().next() else {
+        panic!("the node does not start: {}", node.run().stderr);
+    };
+    let client = ready.split(' ').find_map(|it| it.strip_prefix("client="));
+    (node, client.expect("an address").into())
+}
+
 /// Waits for a subscription.
 pub(crate) fn subscription(socket: &zmq::Socket, prefix: &str) {
     let wanted = [b"\x01", prefix.as_bytes()].concat();

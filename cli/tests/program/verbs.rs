@@ -277,7 +277,7 @@ fn a_ready_notice_is_reported_but_does_not_count_as_a_message() {
     }
     let run = program.run();
     assert_eq!(run.stdout, "T\tfirst\n");
-    assert_eq!(run.stderr, "subscribed: every node knows\n");
+    assert_eq!(run.stderr, "subscribed: waiting for messages\n");
 }
 
 #[test]

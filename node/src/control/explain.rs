@@ -144,11 +144,10 @@ fn why(view: &View, partition: Partition) -> String {
     if members == 1 {
         "it is the only member".into()
     } else if before.is_empty() {
-        format!("of {members} members it comes first on the ring, seen from the partition's place")
+        format!("it is the first of {members} members after the partition on the hash ring")
     } else {
         format!(
-            "{} come{} before it on the ring, and may own no more: nobody owns more than 1.10 of \
-             its share",
+            "{} come{} first on the hash ring, but no node owns more than 110 % of its share",
             before.join(", "),
             if before.len() == 1 { "s" } else { "" }
         )

@@ -66,7 +66,7 @@ impl Hub {
                 events.emit(
                     EventKind::NodeReady,
                     name,
-                    &format!("{name} takes messages"),
+                    &format!("{name} is ready for clients"),
                     &[],
                 );
             }

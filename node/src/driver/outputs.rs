@@ -11,6 +11,7 @@ use zmesh_core::wire::services::{Code, RequestId};
 use zmesh_gossip::Member;
 
 use super::{Hub, Side, disk};
+use crate::auth::Credential;
 use crate::findings::Refusal;
 use crate::metrics::{DENIED, SUBSCRIPTION_READY};
 use crate::report::EventKind;
@@ -78,17 +79,17 @@ impl Hub {
             Output::TaskTimeout(queue, time) => log_task_timeout(&queue, time),
             Output::Dropped(client, text) => self.log_dropped(client, &text),
             Output::Denied(client, right, name) => self.note_denied(client, right, &name),
-            Output::PassedOver(peer) => log_peer(
+            Output::PassedOver(peer) => self.log_peer(
                 peer,
                 "a node sends no acks: messages for it are dropped until it does",
             ),
-            Output::SlowLink(peer) if self.should_log("slow link") => log_peer(
+            Output::SlowLink(peer) if self.should_log("slow link") => self.log_peer(
                 peer,
                 "the link to a node is too slow: its subscribers miss messages of PUB sockets. \
                  Subscribe to less there, or make publishers wait with the policy block",
             ),
             Output::SlowLink(_) => {}
-            Output::JoinedWithout(peer) => log_peer(
+            Output::JoinedWithout(peer) => self.log_peer(
                 peer,
                 "a node has not sent its subscriptions, because there is no link from it: its \
                  clients miss messages from this node until there is one",
@@ -130,14 +131,26 @@ impl Hub {
         if denied.count == 1 {
             let guard = self.guards.borrow();
             let known = client.key.as_ref().and_then(|key| guard.client_name(key));
+            let rule = client.rule.as_ref().map(|it| it.name.as_str());
+            let see = match client.web.as_ref().map(|it| &it.credential) {
+                Some(Credential::Token(_)) => "the claims of its token, and [[client]]",
+                _ => "[[client]]",
+            };
             tracing::warn!(
                 peer = %client.peer,
-                client = known.unwrap_or("without a name"),
+                client = known.or(rule),
                 right = right.name(),
                 name = denied.names[0],
-                "a client has no permission: see [[client]] in the settings"
+                "a client has no permission: see {see} in the settings"
             );
         }
+    }
+
+    fn log_peer(&self, peer: Instance, text: &str) {
+        let membership = self.membership.borrow();
+        let mut members = membership.members.iter().map(|it| &it.member);
+        let node = members.find(|it| it.nonce == peer.0).map(|it| &it.name);
+        tracing::warn!(node, instance = %format_args!("{:016x}", peer.0), "{text}");
     }
 
     fn log_dead_letters(&self, queue: &[u8]) {
@@ -251,10 +264,6 @@ fn log_task_timeout(queue: &[u8], time: Time) {
         "a task was not done in time, so another worker gets it. If tasks take this long, \
          let workers send $zmesh.working, or raise `time` in a [[work-queue]] rule"
     );
-}
-
-fn log_peer(peer: Instance, text: &str) {
-    tracing::warn!(instance = %format_args!("{:016x}", peer.0), "{text}");
 }
 
 fn log_outage(queue: &[u8], limit: std::time::Duration) {

@@ -143,7 +143,7 @@ async fn direct(
         if holds && is_new || !holds && is_unreached {
             endpoint.enter(State::Down, hub.now());
         } else if !holds && endpoint.enter(State::Standby, hub.now()) {
-            tracing::info!(endpoint = %endpoint.config, "an endpoint stands by");
+            tracing::info!(endpoint = %endpoint.config, "an endpoint is passive");
         }
         sleep(ELECTION_EVERY).await;
     }

@@ -99,7 +99,11 @@ async fn serve(hub: &Hub, unknown: &Pending, stream: TcpStream, peer: SocketAddr
         hub.handle(Input::LinkClosed(instance));
     }
     match error.reason().filter(|reason| !reason.is_ordinary()) {
-        Some(reason) => refuse(hub, peer, &error, Some(reason)),
+        Some(reason) => {
+            hub.metrics.link_refused(reason);
+            let (address, reason) = (peer, reason.name());
+            tracing::info!(peer = name, %address, reason, %error, "incoming link failed");
+        }
         None => tracing::debug!(peer = name, reason = %error, "accepted link ended"),
     }
 }
@@ -112,7 +116,7 @@ fn refuse_excess(hub: &Hub, peer: SocketAddr) {
     }
 }
 
-/// Counts and logs a connection that was refused, or closed because of its messages.
+/// Counts and logs a connection that has not become a link.
 fn refuse(hub: &Hub, peer: SocketAddr, error: &LinkError, reason: Option<CloseReason>) {
     let Some(reason) = reason else { return };
     let name = reason.name();

@@ -155,6 +155,7 @@ async fn follow_view(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
     }
     loop {
         let view = Arc::clone(&views.borrow_and_update());
+        hub.membership.replace(Arc::clone(&view.membership));
         let topology = view.topology(NodeId(hub.me.id));
         hub.input(|core, now| core.handle_silent_seeds(&view.membership.silent_seeds, now));
         hub.handle_topology(topology);

@@ -29,10 +29,10 @@ fn clients(report: &Connections) -> String {
         ("TYPE", Left),
         ("AGE", Right),
         ("PREFIXES", Right),
-        ("TAKEN", Right),
+        ("PUBLISHED", Right),
         ("DELIVERED", Right),
         ("DROPPED", Right),
-        ("QUEUE", Right),
+        ("BUFFER", Right),
         ("IN FLIGHT", Right),
         ("NOTE", Left),
     ]);
@@ -69,11 +69,13 @@ fn endpoints(endpoints: &[Endpoint]) -> Table {
             .as_ref()
             .zip(endpoint.last_error_seconds);
         let error = error.map(|(error, seconds)| format!("{} ago: {error}", age(seconds)));
+        // For people, standby is the state of a node without data.
+        let state = endpoint.state.replace("standby", "passive");
         table.row([
             format!("{} {}", endpoint.role, endpoint.address),
             endpoint.socket.clone().unwrap_or_default(),
             endpoint.name.clone().unwrap_or_default(),
-            format!("{} for {}", endpoint.state, age(endpoint.state_seconds)),
+            format!("{state} for {}", age(endpoint.state_seconds)),
             thousands(endpoint.connections.into()),
             error.unwrap_or_default(),
         ]);
@@ -105,8 +107,8 @@ fn note(connection: &Connection) -> String {
         .name
         .iter()
         .map(|name| match connection.delivers {
-            true => format!("{name}: delivers"),
-            false => format!("{name}: stands by"),
+            true => format!("{name}: active"),
+            false => format!("{name}: passive"),
         });
     let endpoint = connection
         .endpoint
@@ -160,15 +162,15 @@ mod tests {
             denied_names: [("publish".into(), vec!["A".into(), "B, C".into()])].into(),
             ..Connection::default()
         };
-        let standing_by = Connection {
+        let passive = Connection {
             name: Some("desk".into()),
             ..Connection::default()
         };
         let shown = table(&Connections {
-            connections: vec![slow, held, refused, standing_by],
+            connections: vec![slow, held, refused, passive],
             endpoints: Vec::new(),
         });
-        assert!(shown.contains("desk: stands by"), "{shown}");
+        assert!(shown.contains("desk: passive"), "{shown}");
         let note = "full for 1m 5s (drop-newest), full for 3s (drop-oldest for STOCK.), \
                     last drop 2s ago";
         assert!(shown.contains(note), "{shown}");
@@ -198,6 +200,8 @@ mod tests {
             ENDPOINT              SOCKET  NAME  STATE           CONNECTIONS  LAST ERROR\n\
             connect tcp://feed:1  PUB     -     down for 1m 5s            0  2s ago: refused\\n";
         assert_eq!(table(&report), expected);
+        report.endpoints[0].state = "standby".into();
+        assert!(table(&report).contains("passive for 1m 5s"));
         report.connections.push(Connection {
             endpoint: Some("ipc://a".into()),
             ..Connection::default()

@@ -7,7 +7,7 @@ use zmesh_node::report::current::Members;
 use super::{AskArgs, answer};
 use crate::exit::Outcome;
 use crate::output::Align::*;
-use crate::output::{Table, age, printable, thousands};
+use crate::output::{Table, age, counted, printable, thousands};
 
 pub(crate) fn run(args: &AskArgs) -> Result<Outcome> {
     answer(args, "members", &[], table)
@@ -50,7 +50,8 @@ fn table(report: &Members) -> String {
         .filter(|member| member.in_view)
         .count();
     let mut text = format!(
-        "{table}\n{in_view} in view {} (* answers)",
+        "{table}\n* is the node that you asked. It sees {} with partitions (view {})",
+        counted(in_view as u64, "member"),
         report.view_hash
     );
     for it in report.members.iter().filter_map(standby::explain) {
@@ -101,6 +102,9 @@ mod tests {
         );
         assert!(lines[1].contains("5,461"), "{shown}");
         assert!(!lines[2].contains("5,461"), "{shown}");
-        assert_eq!(lines[3], "1 in view 00ff (* answers)");
+        assert_eq!(
+            lines[3],
+            "* is the node that you asked. It sees 1 member with partitions (view 00ff)"
+        );
     }
 }

@@ -24,9 +24,10 @@ use crate::{http, output, stderr};
 
 const EXAMPLES: &str = "\
 Examples:
+  zmesh queues                       all queues
   zmesh queue thumbs                 its tasks, replica and workers
   zmesh queue tasks thumbs           the first 1000 waiting tasks
-  zmesh queue running thumbs         the oldest 1000 tasks in flight, with worker and age
+  zmesh queue in-flight thumbs       the oldest 1000 tasks in flight, with worker and age
   zmesh queue pause thumbs           workers get no more tasks, but pushers can add some
   zmesh queue resume thumbs          ends the pause
   zmesh queue purge thumbs           removes the waiting and delayed tasks
@@ -42,15 +43,25 @@ Examples:
 
 The counts of delivered and completed tasks start when the present owner takes over the queue.";
 
-const ACTIONS: [&str; 10] = [
-    "tasks", "running", "pause", "resume", "save", "purge", "delete", "dead", "retry", "discard",
+const ACTIONS: [&str; 11] = [
+    "tasks",
+    "in-flight",
+    "running",
+    "pause",
+    "resume",
+    "save",
+    "purge",
+    "delete",
+    "dead",
+    "retry",
+    "discard",
 ];
 
 /// What the table of all queues shows.
 pub(crate) const COLUMNS: &str = "\
 OWNER      the node that has the queue
 REPLICA    the node that has the replica, and takes over if the owner dies
-READY      tasks that wait for a worker
+WAITING    tasks that wait for a worker
 IN FLIGHT  tasks at workers
 DEAD       dead letters: tasks that failed too often
 DONE       tasks completed since the owner has had the queue
@@ -71,8 +82,8 @@ pub(crate) struct QueueArgs {
     /// With `save QUEUE ID`: write the frames as they are, without anything between them
     #[arg(long, conflicts_with = "json")]
     raw: bool,
-    /// Name of the queue. It can follow an action: tasks, running, pause, resume, purge, delete,
-    /// dead, save, retry or discard
+    /// Name of the queue. It can follow an action: tasks, in-flight (or running), pause, resume,
+    /// purge, delete, dead, save, retry or discard
     #[arg(value_name = "[ACTION] QUEUE [ID]", required = true, num_args = 1..=3)]
     words: Vec<String>,
 }
@@ -126,14 +137,18 @@ pub(crate) fn one(args: &QueueArgs) -> Result<Outcome> {
     match words[..] {
         ["save", name, id] => save::one(args, name, id),
         _ if args.raw => bail!("--raw is for one dead letter: `zmesh queue save QUEUE ID --raw`"),
+        // A queue can have this name, and scripts that ask for it must not get others.
+        [name @ ("list" | "ls")] if !ask.json && !is_listed(ask, name)? => run(ask),
         [name] => show(ask, name),
         [
-            "tasks" | "running" | "pause" | "resume" | "dead" | "save" | "retry",
+            "tasks" | "in-flight" | "running" | "pause" | "resume" | "dead" | "save" | "retry",
             name,
         ] if !is_there(ask, name)? => Ok(Outcome::Negative),
         ["tasks", name] => list(ask, "tasks", &[("queue", name)], waiting_table),
         ["dead", name] => list(ask, "dead-tasks", &[("queue", name)], dead_table),
-        ["running", name] => list(ask, "running-tasks", &[("queue", name)], running_table),
+        ["in-flight" | "running", name] => {
+            list(ask, "running-tasks", &[("queue", name)], running_table)
+        }
         ["save", name] => save::all(args, name),
         [action @ ("pause" | "resume"), name] => change::switch(args, name, action),
         ["retry", name] => try_again(ask, name),
@@ -143,7 +158,7 @@ pub(crate) fn one(args: &QueueArgs) -> Result<Outcome> {
         }
         _ => bail!(
             "it is `zmesh queue QUEUE`, \
-             `zmesh queue tasks|running|pause|resume|purge|delete|dead|save|retry QUEUE` or \
+             `zmesh queue tasks|in-flight|pause|resume|purge|delete|dead|save|retry QUEUE` or \
              `zmesh queue save|retry|discard QUEUE ID`"
         ),
     }
@@ -170,16 +185,25 @@ fn try_again(args: &AskArgs, name: &str) -> Result<Outcome> {
     Ok(absent.report())
 }
 
-/// The state of a queue. If it does not exist, the reason is printed.
-fn find(args: &AskArgs, name: &str) -> Result<Option<(Queues, Missing)>> {
+/// The queues with this name.
+fn named(args: &AskArgs, name: &str) -> Result<(Queues, Missing)> {
     let node = args.target.node();
     let body = match http::get(node, "queues", &[])? {
         Answer::Yes(body) => body,
         Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
     };
     let mut report: Queues = http::read(node, &body)?;
-    let absent = Missing::of(&body);
     report.queues.retain(|queue| queue.name == name);
+    Ok((report, Missing::of(&body)))
+}
+
+fn is_listed(args: &AskArgs, name: &str) -> Result<bool> {
+    Ok(!named(args, name)?.0.queues.is_empty())
+}
+
+/// The state of a queue. If it does not exist, the reason is printed.
+fn find(args: &AskArgs, name: &str) -> Result<Option<(Queues, Missing)>> {
+    let (report, absent) = named(args, name)?;
     if report.queues.is_empty() {
         let name = printable(name);
         match name.strip_prefix("$group.").filter(|it| !it.contains(' ')) {
@@ -196,7 +220,7 @@ fn find(args: &AskArgs, name: &str) -> Result<Option<(Queues, Missing)>> {
                 "name the queue: `zmesh queue {name} QUEUE` (there is none that is called {name})"
             )),
             None => stderr::print(&format!(
-                "there is no queue {name}: it has no tasks and no workers"
+                "there is no queue {name}: it has no tasks and no workers. `zmesh queues` lists all"
             )),
         }
         return Ok(None);
@@ -236,7 +260,7 @@ fn described(queues: &[Queue]) -> String {
             ("owner", queue.owner.clone()),
             ("replica", replica),
             ("disks", disks(queue)),
-            ("ready", number(queue.ready)),
+            ("waiting", number(queue.ready)),
             ("delayed", number(queue.delayed)),
             ("in flight", number(queue.given)),
             ("dead letters", number(queue.dead)),
@@ -300,7 +324,7 @@ fn rows(queues: &[Queue]) -> String {
         ("QUEUE", Left),
         ("OWNER", Left),
         ("REPLICA", Left),
-        ("READY", Right),
+        ("WAITING", Right),
         ("IN FLIGHT", Right),
         ("DEAD", Right),
         ("DONE", Right),
@@ -394,8 +418,8 @@ mod tests {
         };
         assert_eq!(
             table(&report),
-            "QUEUE   OWNER  REPLICA  READY  IN FLIGHT  DEAD  DONE  WORKERS  AT\n\
-             thumbs  b      c        1,200          2     0     7        1  a\n\
+            "QUEUE   OWNER  REPLICA  WAITING  IN FLIGHT  DEAD  DONE  WORKERS  AT\n\
+             thumbs  b      c          1,200          2     0     7        1  a\n\
              no response from d: their queues are missing"
         );
         let text = described(&[queue]);

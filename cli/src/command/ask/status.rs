@@ -31,7 +31,7 @@ fn uplink(args: &AskArgs) -> Option<String> {
 }
 
 fn lines(report: &Node) -> String {
-    let taken = (report.taken_messages, report.taken_bytes);
+    let published = (report.taken_messages, report.taken_bytes);
     let delivered = (report.delivered_messages, report.delivered_bytes);
     let rows = [
         (
@@ -57,7 +57,7 @@ fn lines(report: &Node) -> String {
         ),
         ("owns", counted(report.partitions.into(), "partition")),
         ("clients", connected(report)),
-        ("taken", volume(taken)),
+        ("published", volume(published)),
         ("forwarded", counted(report.forwarded_messages, "message")),
         ("delivered", volume(delivered)),
         ("dropped", by_reason(&report.dropped_messages)),
@@ -131,6 +131,7 @@ mod tests {
             shown.contains("dropped     1,234 (queue_full 1,200, unreachable 34)"),
             "{shown}"
         );
+        assert!(shown.contains("published   0 messages"), "{shown}");
         assert!(shown.contains("closed      0"), "{shown}");
     }
 }

@@ -56,8 +56,9 @@ impl<'a> Acked<'a> {
         let line = match client::wait(publishing) {
             Ok(receivers) => match self.args.json {
                 true => serde_json::json!({ "id": id, "receivers": receivers }).to_string(),
-                false if receivers == 1 => format!("{id}: acked by 1 node or group"),
-                false => format!("{id}: acked by {receivers} nodes and groups"),
+                false if receivers == 0 => format!("{id}: acked; the topic has no subscribers"),
+                false if receivers == 1 => format!("{id}: acked; sent to 1 node or group"),
+                false => format!("{id}: acked; sent to {receivers} nodes or groups"),
             },
             Err(error) if client::is_answer(&error) => {
                 self.failed = true;
