@@ -88,7 +88,7 @@ pub(super) async fn values(
     if rule.as_ref().is_some_and(|it| !it.allows(right, &prefix)) {
         let text = format!(
             "denied: {}\n",
-            deny(&shared, rule.as_deref(), &prefix).await
+            deny(&shared, client.peer, rule.as_deref(), &prefix).await
         );
         return Ok((StatusCode::FORBIDDEN, text).into_response());
     }

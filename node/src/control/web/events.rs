@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::net::SocketAddr;
 
 use axum::body::Body;
 use axum::extract::State;
@@ -17,8 +18,9 @@ use super::{Caller, Failure, Session, parameters};
 use crate::control::Shared;
 use crate::control::api::Asked;
 use crate::driver::web::{Refusal, STREAM_TOPICS, WebProtocol, WebSocketType};
+use crate::findings;
 use crate::metrics::DENIED;
-use crate::settings::{ClientRule, Right};
+use crate::settings::{ClientRule, Right, SHOWN_BYTES};
 use crate::zmtp::frames::put_command;
 use crate::zmtp::heartbeat;
 use crate::zmtp::local::{Reader, Received};
@@ -63,7 +65,13 @@ pub(in crate::control) async fn subscribe(
         Err(refusal) => return refuse(refusal, &headers),
     };
     let Session { reader, writer, .. } = session;
-    let prefixes = permitted(&shared, session.admitted.rule.as_deref(), &asked).await?;
+    let prefixes = permitted(
+        &shared,
+        caller.connection.peer,
+        session.admitted.rule.as_deref(),
+        &asked,
+    )
+    .await?;
     let mut commands = Vec::new();
     let own = STREAM_TOPICS.map(str::as_bytes).into_iter();
     for prefix in own.chain(asked.iter().map(Vec::as_slice)) {
@@ -110,6 +118,7 @@ pub(super) fn asked_prefixes(uri: &Uri) -> Result<Vec<Vec<u8>>, Failure> {
 /// The parts of these prefixes that a rule permits. Fails if one of them has none.
 pub(super) async fn permitted(
     shared: &Shared,
+    peer: SocketAddr,
     rule: Option<&ClientRule>,
     asked: &[Vec<u8>],
 ) -> Result<Vec<Bytes>, Failure> {
@@ -120,7 +129,10 @@ pub(super) async fn permitted(
             |it: &[u8]| it == DENIED_TOPIC || STREAM_TOPICS.iter().any(|own| own.as_bytes() == it);
         parts.retain(|it| !is_own(it));
         if parts.is_empty() && !is_own(prefix) {
-            return Err(Failure::of_code("denied", deny(shared, rule, prefix).await));
+            return Err(Failure::of_code(
+                "denied",
+                deny(shared, peer, rule, prefix).await,
+            ));
         }
         all.extend(parts.into_iter().map(Bytes::from));
     }
@@ -130,12 +142,18 @@ pub(super) async fn permitted(
 /// Counts and logs that a client may not read a prefix. Returns the text for the client.
 pub(in crate::control) async fn deny(
     shared: &Shared,
+    peer: SocketAddr,
     rule: Option<&ClientRule>,
     prefix: &[u8],
 ) -> String {
     let (right, client) = (Right::Subscribe, rule.map(|it| &it.name));
     shared.metrics.add(&DENIED, &[right.name()], 1);
-    let why = right.denial(prefix);
+    let name = zmesh_core::text::of(&prefix[..prefix.len().min(SHOWN_BYTES)]);
+    let refusal = findings::Refusal::denied(right, &name, peer);
+    shared
+        .events
+        .refusals()
+        .note(refusal, std::time::Instant::now());
     if shared
         .data
         .ask(|hub| hub.should_log("denied over HTTP"))
@@ -143,12 +161,14 @@ pub(in crate::control) async fn deny(
         == Some(true)
     {
         tracing::warn!(
+            %peer,
             client,
-            why,
+            right = right.name(),
+            name,
             "a client has no permission: see the claims of its token, and [[client]] in the settings"
         );
     }
-    why
+    right.denial(prefix)
 }
 
 /// `EventSource` gives up after any status but 200. So it gets a passing refusal as an event.

@@ -93,7 +93,13 @@ async fn open(shared: &Arc<Shared>, connection: &Connection, uri: &Uri) -> Resul
     let session = caller
         .open(shared, WebProtocol::EventStream, socket)
         .await?;
-    let prefixes = permitted(shared, session.admitted.rule.as_deref(), &asked).await?;
+    let prefixes = permitted(
+        shared,
+        caller.connection.peer,
+        session.admitted.rule.as_deref(),
+        &asked,
+    )
+    .await?;
     let mut commands = Vec::new();
     let own = STREAM_TOPICS.map(str::as_bytes).into_iter();
     for prefix in own.chain(asked.iter().map(Vec::as_slice)) {
