@@ -7,6 +7,7 @@ use super::ask::AskArgs;
 use crate::exit::Outcome;
 use crate::http::{self, Answer};
 use crate::output::{self, printable};
+use crate::stderr;
 
 const HELP: &str = "\
 Examples:
@@ -33,7 +34,7 @@ pub(crate) fn run(args: &ForgetArgs) -> Result<Outcome> {
     let body = match http::post(node, "forget", &[("name", &args.name)])? {
         Answer::Yes(body) => body,
         Answer::No(reason) => {
-            eprintln!("{}", printable(&reason));
+            stderr::print(&printable(&reason));
             return Ok(Outcome::Negative);
         }
     };
@@ -46,6 +47,8 @@ pub(crate) fn run(args: &ForgetArgs) -> Result<Outcome> {
         return Ok(Outcome::Done);
     }
     let silent = printable(&silent.join(", "));
-    eprintln!("not confirmed by {silent}: run `zmesh check`, and try again");
+    stderr::print(&format!(
+        "not confirmed by {silent}: run `zmesh check`, and try again"
+    ));
     Ok(Outcome::Negative)
 }
