@@ -1,5 +1,5 @@
-//! Runs the scenarios of the three clients, and a short test of ordinary operation. Both are in
-//! Python, and use the examples of zmesh-client.
+//! Runs the suites in Python: the scenarios of the three clients, a short test of ordinary
+//! operation, and the findings. The first two use the examples of zmesh-client.
 
 use std::path::Path;
 use std::process::Command;
@@ -41,6 +41,11 @@ fn the_three_clients_behave_alike() {
 #[test]
 fn programs_do_not_notice_what_operators_do() {
     passes(suite("operations").arg("--short"));
+}
+
+#[test]
+fn each_finding_appears_with_its_cause_and_ends_with_it() {
+    passes(&mut suite("findings"));
 }
 
 #[test]

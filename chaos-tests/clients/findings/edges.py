@@ -1,0 +1,69 @@
+"""Edges that have lost their hub, or that it turns down."""
+
+from typing import Any
+
+import lab
+
+from .clients import KEY
+from .machines import Node
+from .scene import Play, scene
+
+
+def hub_and_edge(play: Play, **settings_of_hub: Any) -> tuple[Node, Node]:
+    """Prometheus scrapes the edge."""
+    hub = play.single(**settings_of_hub)
+    key = {"uplink_server_key": "mesh.key"} if hub.password else {}
+    edge = play.node("edge", False, False, uplink=[hub.address], **key)
+    edge.start()
+    play.scraped = [edge]
+    lab.until("the uplink", lambda: hub.list("edges"))
+    return hub, edge
+
+
+@scene("edge_away", seconds=920)
+def an_edge_is_switched_off(play: Play) -> None:
+    hub, edge = hub_and_edge(play)
+    play.scraped = [hub]
+    with play.watch("edge_away", hub) as finding:
+        edge.kill()
+        finding.appears(None, after=15 * 60)
+        edge.start()
+
+
+@scene("uplink_offline", seconds=15)
+def the_hub_is_down(play: Play) -> None:
+    hub, edge = hub_and_edge(play)
+    with play.watch("uplink_offline", edge) as finding:
+        hub.kill()
+        finding.appears(None)
+        hub.start()
+
+
+@scene("uplink_denied", seconds=10)
+def the_hub_denies_a_subscription(play: Play) -> None:
+    hub, edge = hub_and_edge(play, key=KEY, client=[{"name": "*", "subscribe": ["prices."]}])
+    with play.watch("uplink_denied", edge) as finding:
+        play.start(edge, "sub", "payroll.")
+        finding.appears(None, says="payroll.")
+        hub.reload(client=[{"name": "*", "subscribe": ["prices.", "payroll."]}])
+
+
+@scene("uplink_refused", seconds=10)
+def a_task_is_too_large_for_the_hub(play: Play) -> None:
+    _, edge = hub_and_edge(play, max_message="64KiB")
+    with play.watch("uplink_refused", edge, beside=["dead_letters"]) as finding:
+        play.peer(edge).push("scans", "x" * 100_000)
+        finding.appears(None)
+        play.run(edge, "queue", "delete", "scans")
+
+
+@scene("uplink_missing", seconds=20)
+def a_new_node_of_an_edge_has_no_uplink(play: Play) -> None:
+    hub, edge = hub_and_edge(play)
+    new = play.node("new", seed=[edge.gossip])
+    with play.watch("uplink_missing", edge, beside=["uplink_offline"]) as finding:
+        new.start()
+        play.scraped.append(new)
+        lab.until("the edge to go offline", lambda: not edge.metric("zmesh_uplink_up", ""))
+        finding.appears(None)
+        new.restart(uplink=[hub.address])

@@ -1,0 +1,63 @@
+"""What operators rely on, stated apart from the catalogue: the levels, and what wakes somebody."""
+
+CRITICAL = {
+    "certificate_expired",
+    "data_missing",
+    "disk_failing",
+    "link_down",
+    "member_dead",
+    "member_disk_failing",
+    "member_unreachable",
+    "members_too_few",
+    "messages_lost",
+    "node_alone",
+    "node_not_ready",
+    "node_silent",
+    "service_down",
+    "values_lack_memory",
+    "views_differ",
+}
+MINOR = {
+    "clients_denied",
+    "dead_letters",
+    "link_backlog",
+    "link_lossy",
+    "publishers_throttled",
+    "queue_behind",
+    "queue_full",
+    "requests_fail",
+    "rule_ending",
+    "scrape_password",
+    "seeds_gone",
+    "service_unknown",
+    "values_nearly_full",
+}
+PAGES = {
+    "certificate_expired",
+    "data_missing",
+    "disk_failing",
+    "member_dead",
+    "node_alone",
+    "node_silent",
+    "queue_outage",
+    "service_down",
+    "values_lack_memory",
+    "views_differ",
+}
+# While these are present, no other rule pages either.
+NEVER_PAGES = {"service_unknown"}
+# Prometheus does not know the number in `--members`.
+WITHOUT_ALERT = {"members_too_many"}
+# A busy machine causes these at any time, and they are then true.
+OF_LOAD = {"member_suspect"}
+ALERTS_OF_LOAD = {"ZmeshGossipStarved", "ZmeshMemberSuspect"}
+
+EXIT_CODES = {"minor": 0, "warning": 1, "critical": 2}
+
+
+def level(finding: str) -> str:
+    return "critical" if finding in CRITICAL else "minor" if finding in MINOR else "warning"
+
+
+def severity(finding: str) -> str:
+    return "page" if finding in PAGES else "ticket"

@@ -1,0 +1,175 @@
+"""Services and work queues in trouble."""
+
+import itertools
+import json
+from functools import partial
+
+import lab
+import zmq
+
+from .machines import Node
+from .scene import Play, scene
+from .stage import eventually
+
+
+def serve(play: Play, node: Node, service: str, *how: str) -> lab.Process:
+    worker = play.start(node, "reply", service, *how)
+    lab.until("the worker", lambda: node.find("services", service).get("workers"))
+    return worker
+
+
+def push_later(play: Play, node: Node, queue: str, count: int, size: int = 1) -> None:
+    """Delayed tasks need no worker."""
+    pusher = play.peer(node)
+
+    def push(frames: list[str]) -> None:
+        pusher.send(*frames)
+        assert (answer := pusher.receive())[0] == "$zmesh.pushed", answer
+
+    for number in range(count):
+        frames = ["$zmesh.push-later", f"{queue}-{number}", queue, "3600000", "x" * size]
+        eventually(partial(push, frames))
+
+
+@scene("service_unknown", seconds=35)
+def a_service_name_is_mistyped_once(play: Play) -> None:
+    a = play.single()
+    serve(play, a, "billing", "--echo")
+    with play.watch("service_unknown", a) as finding:
+        assert play.peer(a).call("biling", "42")[:2] == ["$zmesh.error", "no_worker"]
+        finding.appears("biling")
+        play.run(a, "check")
+
+
+@scene("service_down", seconds=15)
+def a_plain_requester_waits_for_a_worker(play: Play) -> None:
+    address = f"tcp://{play.lab.new_host()}:{lab.PORT}"
+    a = play.single(endpoint=[{"bind": address, "socket": "REQ", "service": "billing"}])
+    requester = play.socket(zmq.REQ)
+    with play.watch("service_down", a) as finding:
+        requester.connect(address)
+        requester.send(b"42")
+        finding.appears("billing")
+        serve(play, a, "billing", "--echo")
+
+
+@scene("requests_fail", seconds=15)
+def every_second_request_fails(play: Play) -> None:
+    a = play.single()
+    serve(play, a, "billing", "--command=grep good")
+    caller, bodies = play.peer(a), itertools.cycle(["good", "bad"])
+    with (
+        play.watch("requests_fail", a) as finding,
+        play.repeating(lambda: caller.call("billing", next(bodies))),
+    ):
+        finding.appears("billing")
+
+
+@scene("queue_paused")
+def a_queue_is_left_paused(play: Play) -> None:
+    a = play.single()
+    push_later(play, a, "jobs", 1)
+    with play.watch("queue_paused", a) as finding:
+        play.run(a, "queue", "pause", "jobs")
+        finding.appears("jobs")
+        play.run(a, "queue", "resume", "jobs")
+
+
+@scene("queue_outage")
+def the_database_of_the_workers_is_down(play: Play) -> None:
+    a = play.single()
+    database, pusher = play.lab.folder / f"{play.title}.database", play.peer(a)
+    with play.watch("queue_outage", a) as finding:
+        for number in range(15):
+            pusher.push("jobs", str(number))
+        play.start(a, "pull", "jobs", f"--command=test -e {database.name}")
+        finding.appears("jobs")
+        database.touch()
+
+
+@scene("queue_without_workers")
+def nobody_works_for_a_queue(play: Play) -> None:
+    a = play.single()
+    with play.watch("queue_without_workers", a) as finding:
+        play.run(a, "push", "jobs", "one")
+        finding.appears("jobs")
+        play.run(a, "pull", "jobs", "--count=1")
+
+
+@scene("queue_full")
+def a_queue_reaches_its_limit(play: Play) -> None:
+    a = play.single(work_queue=[{"name": "jobs", "tasks": 3}])
+    with play.watch("queue_full", a) as finding:
+        push_later(play, a, "jobs", 3)
+        finding.appears("jobs")
+        play.run(a, "queue", "purge", "jobs")
+
+
+@scene("queue_behind")
+def the_only_worker_is_busy(play: Play) -> None:
+    a = play.single(work_queue=[{"name": "jobs", "warn-after": "1s", "time": "1h"}])
+    worker, pusher = play.peer(a), play.peer(a)
+    with play.watch("queue_behind", a) as finding:
+        worker.send("$zmesh.work", "jobs", "1")
+        for body in ["long", "waiting"]:
+            pusher.push("jobs", body)
+        finding.appears("jobs")
+        play.run(a, "pull", "jobs", "--count=1")
+
+
+@scene("stray_queues")
+def a_plain_pusher_names_no_queue(play: Play) -> None:
+    a = play.single()
+    pusher, bodies = play.socket(zmq.PUSH), [f"order{it}" for it in range(100)]
+    with play.watch("stray_queues", a) as finding:
+        pusher.connect(f"tcp://{a.address}")
+        for body in bodies:
+            pusher.send_string(body)
+        finding.appears(None, says=a.name)
+        for body in bodies:
+            a.delete(f"/api/v1/queues?queue={body}")
+
+
+@scene("dead_letters")
+def a_task_is_rejected(play: Play) -> None:
+    a = play.single()
+    with play.watch("dead_letters", a) as finding:
+        play.run(a, "push", "jobs", "broken")
+        play.start(a, "pull", "jobs", "--command=exit 65")
+        finding.appears("jobs")
+        play.run(a, "queue", "delete", "jobs")
+
+
+@scene("tasks_died")
+def tasks_keep_being_rejected(play: Play) -> None:
+    a = play.single()
+    pusher = play.peer(a)
+    play.start(a, "pull", "jobs", "--command=exit 65")
+    with (
+        play.watch("tasks_died", a, beside=["dead_letters"]) as finding,
+        play.repeating(lambda: pusher.push("jobs", "broken")),
+    ):
+        finding.appears(None)
+
+
+@scene("no_room_after_loss", "tasks_over_budget", seconds=15)
+def one_node_cannot_hold_the_tasks_of_two(play: Play) -> None:
+    a, b = play.mesh(2, tasks_budget="1MiB")
+    names = (f"jobs{it}" for it in itertools.count())
+
+    def queue_of(node: Node) -> str:
+        owners = ((it, json.loads(a.http(f"/api/v1/owner?topic={it}"))["owner"]) for it in names)
+        return next(name for name, owner in owners if owner == node.name)
+
+    with (
+        play.watch("no_room_after_loss", a) as in_advance,
+        play.watch("tasks_over_budget", a, beside=["seeds_gone", "queue_full"]) as now,
+    ):
+        for node in [a, b]:
+            push_later(play, a, queue_of(node), 70, 10_000)
+        in_advance.appears([a, b], says="tasks")
+        b.drain()
+        now.appears(a)
+        b.start()
+        for it in a.list("queues"):
+            play.run(a, "queue", "purge", it["name"])
