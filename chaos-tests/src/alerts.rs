@@ -50,7 +50,11 @@ fn alerts() -> String {
 
 fn alert(kind: &Kind) -> String {
     let (name, alert) = (kind.name, kind.alert);
-    let mut expression = format!("zmesh_finding{{finding=\"{name}\"}} > 0");
+    let mut expression = format!("zmesh_finding{{finding=\"{name}\"}}");
+    if !alert.bridges.is_zero() {
+        expression = format!("max_over_time({expression}[{}])", duration(alert.bridges));
+    }
+    expression += " > 0";
     if !kind.about.is_of_one_node() {
         expression = format!("max by (cluster, edge, finding, subject) (({expression}) * {EDGE})");
     }
@@ -75,11 +79,16 @@ fn alert(kind: &Kind) -> String {
     let summary = quoted(&format!("{place}: {title}{subject}"));
     let description = quoted(&format!("To do: {remedy}."));
     let url = quoted(&format!("{RUNBOOK}#{}", alert.anchor()));
-    format!(
-        "{rule}        labels: {{ {} }}\n        annotations:\n          summary: {summary}\n          \
-         description: {description}\n          runbook_url: {url}\n",
-        labels(kind).join(", ")
-    )
+    let _ = writeln!(rule, "        labels: {{ {} }}", labels(kind).join(", "));
+    rule += "        annotations:\n";
+    for (key, text) in [
+        ("summary", summary),
+        ("description", description),
+        ("runbook_url", url),
+    ] {
+        let _ = writeln!(rule, "          {key}: {text}");
+    }
+    rule
 }
 
 /// The subject also gets its usual label, by which users route and silence alerts.
@@ -107,13 +116,11 @@ fn descriptions() -> String {
     let mut rules = String::from("  - name: zmesh-finding-info\n    rules:\n");
     for kind in KINDS {
         let (title, remedy) = (quoted(kind.title), quoted(kind.remedy));
-        let _ = writeln!(
-            rules,
-            "      - record: zmesh:finding_info\n        expr: vector(1)\n        labels: {{ finding: \
-             {}, runbook: {}, title: {title}, remedy: {remedy} }}",
-            kind.name,
-            kind.alert.anchor()
-        );
+        let (name, anchor) = (kind.name, kind.alert.anchor());
+        let labels =
+            format!("finding: {name}, runbook: {anchor}, title: {title}, remedy: {remedy}");
+        rules += "      - record: zmesh:finding_info\n        expr: vector(1)\n";
+        let _ = writeln!(rules, "        labels: {{ {labels} }}");
     }
     rules
 }

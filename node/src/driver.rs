@@ -98,8 +98,8 @@ pub(crate) struct Handle {
     pub(crate) received_at: Cell<Time>,
     /// The round-trip time of a link's last ping.
     pub(crate) rtt: Cell<Option<Time>>,
-    /// How many of its recent pings were late.
-    pub(crate) late_pings: Cell<u32>,
+    /// In how many of the last 30 seconds it has lost packets.
+    pub(crate) lossy_seconds: Cell<u32>,
     /// The address of the peer, if this node has dialed it directly.
     pub(crate) address: Cell<Option<SocketAddr>>,
     /// Set if the connection must be closed.

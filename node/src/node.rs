@@ -276,7 +276,6 @@ fn spawn_control(
     if let Some(memory) = config.memory_limit {
         trim::fit_allocator(memory);
     }
-    let me = gossip.me();
     let (to_http, http) = driver::http_channel();
     let (phase, phases) = watch::channel(Phase::Joining);
     let (views, view) = watch::channel(Arc::new(View::empty(gossip.watch().borrow().clone())));
@@ -304,7 +303,7 @@ fn spawn_control(
         memory_limit: config.memory_limit,
         name: config.name,
         cluster: config.cluster,
-        id: me.id,
+        id: gossip.me().id,
         client: started.client,
         gossip: gossip.address().to_string(),
         link: started.link,

@@ -29,7 +29,7 @@ pub(super) struct Sources {
     queues: Vec<QueueStats>,
     failing: Vec<Failing>,
     denials: Vec<Refusal>,
-    late_pings: HashMap<Instance, u32>,
+    lossy_seconds: HashMap<Instance, u32>,
     has_peer_with_disk: bool,
     differences: Vec<report::Difference>,
     edges: report::Edges,
@@ -39,12 +39,12 @@ pub(super) struct Sources {
 impl Sources {
     pub(super) fn at(hub: &Hub, peers: &[PeerStats]) -> Self {
         let (now, edges) = (hub.now(), hub.edges_report(0));
-        let (denials, late_pings) = (hub.lasting_denials(), hub.late_pings());
+        let (denials, lossy_seconds) = (hub.lasting_denials(), hub.lossy_seconds());
         hub.read(|core| Self {
             queues: core.queues().list(usize::MAX),
             failing: core.services().failing(now),
             denials,
-            late_pings,
+            lossy_seconds,
             has_peer_with_disk: peers.iter().any(|it| core.mesh().has_disk(it.instance)),
             differences: core.rules().differences(now),
             edges,
@@ -70,7 +70,7 @@ impl Sources {
             Some(Signal {
                 peer: (*names.get(&it.instance.0).filter(|_| it.up)?).into(),
                 pending_bytes: it.pending_bytes as u64,
-                late_pings: self.late_pings.get(&it.instance).copied().unwrap_or(0),
+                lossy_seconds: self.lossy_seconds.get(&it.instance).copied().unwrap_or(0),
             })
         });
         let drain = match overview.node.state.as_str() {

@@ -10,13 +10,13 @@ use super::Hub;
 use crate::findings::Refusal;
 
 impl Hub {
-    /// The late pings of both connections to each peer.
-    pub(crate) fn late_pings(&self) -> HashMap<Instance, u32> {
-        let mut late = HashMap::new();
+    /// The seconds with lost packets, of both connections to each peer.
+    pub(crate) fn lossy_seconds(&self) -> HashMap<Instance, u32> {
+        let mut lossy = HashMap::new();
         for ((peer, _), handle) in self.links.borrow().iter() {
-            *late.entry(*peer).or_default() += handle.late_pings.get();
+            *lossy.entry(*peer).or_default() += handle.lossy_seconds.get();
         }
-        late
+        lossy
     }
 
     /// For each permission, a client that waits in vain, because it may not subscribe or work.

@@ -1,6 +1,6 @@
 //! Defines every finding: its name, level, remedy and alert.
 //!
-//! `chaos-tests alerts` generates the alerts from it. Each alert needs a section in docs/runbook.md.
+//! `chaos-tests alerts` generates the alerts from it. Each needs a section in docs/runbook.md.
 
 #![allow(missing_docs, reason = "the title of each finding documents it")]
 

@@ -62,8 +62,8 @@ impl Refusal {
 pub(crate) struct Signal {
     pub(crate) peer: String,
     pub(crate) pending_bytes: u64,
-    /// How many of the recent pings a lost packet has delayed.
-    pub(crate) late_pings: u32,
+    /// In how many of the last 30 seconds each of its two connections has lost packets, in sum.
+    pub(crate) lossy_seconds: u32,
 }
 
 impl Facts<'_> {

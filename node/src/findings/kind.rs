@@ -72,6 +72,8 @@ pub struct Alert {
     pub after: Duration,
     /// How long it goes on firing after the finding has ended.
     pub outlasts: Duration,
+    /// Gaps up to this long do not end it, for findings that come and go.
+    pub bridges: Duration,
     /// What follows `unless` in PromQL, for cases that another alert covers.
     pub unless: Option<&'static str>,
     /// The value of its label `reason`, if that is not the subject.
@@ -134,6 +136,11 @@ impl Kind {
 
     pub(super) const fn outlasts(mut self, seconds: u64) -> Self {
         self.alert.outlasts = Duration::from_secs(seconds);
+        self
+    }
+
+    pub(super) const fn bridges(mut self, seconds: u64) -> Self {
+        self.alert.bridges = Duration::from_secs(seconds);
         self
     }
 
@@ -227,6 +234,7 @@ impl Alert {
             severity,
             after: Duration::from_secs(after_seconds),
             outlasts: Duration::ZERO,
+            bridges: Duration::ZERO,
             unless: None,
             reason: None,
         }

@@ -12,7 +12,7 @@ pub(crate) use self::edges::edge_name;
 pub(crate) use self::settings::CERTIFICATE_NOTICE;
 use super::{Facts, Finding, sort};
 
-/// How many cases of one finding a node reports. Queues and services have no such limit.
+/// How many cases of one finding a node reports.
 const MAX_CASES: usize = 50;
 
 /// The findings of a node, the worst first.

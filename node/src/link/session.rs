@@ -48,7 +48,6 @@ pub(super) struct Link<'a> {
     received_at: Instant,
     /// Bytes received since the last reply.
     unreplied: usize,
-    received_bytes: u64,
     pings: Pings,
     /// Set if this node has dialed.
     compressor: Option<Compressor>,
@@ -73,7 +72,6 @@ impl<'a> Link<'a> {
             scanned: Scanned::default(),
             received_at: Instant::now(),
             unreplied: 0,
-            received_bytes: 0,
             pings: Pings::default(),
             compressor: None,
             unpacker: Unpacker::default(),
@@ -276,12 +274,11 @@ impl<'a> Link<'a> {
                 Read::Data(data) => {
                     self.note_received(peer, side, handle);
                     self.unreplied += data.len();
-                    self.received_bytes += data.len() as u64;
                     if self.scan(data)? && side == Side::Dialed {
                         self.hub.note_answer(peer, handle.received_at.get());
                     }
                     handle.rtt.set(self.pings.last());
-                    handle.late_pings.set(self.pings.late());
+                    handle.lossy_seconds.set(self.pings.lossy());
                     self.hand_over(peer, side)?;
                 }
             }
@@ -367,9 +364,8 @@ impl<'a> Link<'a> {
         }
         if self.pipe.has_room() {
             self.pipe.queue(Bytes::from(heartbeat::ping(SILENCE)));
-            let carried = self.pipe.written() + self.received_bytes;
             self.pings
-                .note_ping(carried, self.pipe.retransmissions(), Instant::now());
+                .note_ping(self.pipe.packets().unwrap_or_default(), Instant::now());
         }
         Ok(())
     }

@@ -154,8 +154,8 @@ pub struct Overview {
     /// Set if it is part of an edge.
     #[serde(default)]
     pub uplink: Option<Uplink>,
-    /// Its own findings, the worst first; at most 50 of each name. They are left out by older nodes,
-    /// and in `/api/v1/mesh`, which has their union.
+    /// Its own findings, the worst first; at most 50 of each name. They are left out by older
+    /// nodes, and in `/api/v1/mesh`, which has their union.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub findings: Option<Vec<Finding>>,
 }

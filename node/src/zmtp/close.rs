@@ -134,7 +134,6 @@ impl CloseReason {
             Self::TooManyConnections => "that have too many connections",
             Self::TooManySubscriptions => "with too many subscriptions",
             Self::PrefixTooLong => "whose prefix is too long",
-            Self::Replaced => "that share a name",
             _ => return None,
         })
     }

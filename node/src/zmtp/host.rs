@@ -18,15 +18,22 @@ pub(crate) fn silence(_stream: &TcpStream) -> Option<Duration> {
     None
 }
 
-/// How many packets the system has sent again since the connection was opened.
+/// The packets that the system has sent since a connection was opened. Both numbers wrap around.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Packets {
+    pub(crate) sent: u32,
+    pub(crate) resent: u32,
+}
+
+/// Linux tells them since version 4.6.
 #[cfg(target_os = "linux")]
-pub(crate) fn retransmissions(stream: &TcpStream) -> Option<u32> {
-    linux::retransmissions(stream)
+pub(crate) fn packets(stream: &TcpStream) -> Option<Packets> {
+    linux::HAS_LATER.then(|| linux::packets(stream))?
 }
 
 /// Other systems are not asked.
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn retransmissions(_stream: &TcpStream) -> Option<u32> {
+pub(crate) fn packets(_stream: &TcpStream) -> Option<Packets> {
     None
 }
 
@@ -77,7 +84,7 @@ mod linux {
     use nix::sys::socket::sockopt::GetStruct;
     use tokio::net::TcpStream;
 
-    use super::Acks;
+    use super::{Acks, Packets};
 
     /// Retransmissions, or probes of a closed window, that must have been in vain: one or two get
     /// lost on a bad network.
@@ -94,6 +101,7 @@ mod linux {
     const LATER_BYTES: usize = 148;
     const UNACKED: usize = 24;
     const BYTES_ACKED: usize = 120;
+    const SEGMENTS_OUT: usize = 136;
     const BYTES_NOT_SENT: usize = 144;
 
     /// Whether this kernel has the later part. Without it, `getsockopt` would panic.
@@ -147,12 +155,11 @@ mod linux {
         }
     }
 
-    pub(super) fn retransmissions(stream: &TcpStream) -> Option<u32> {
-        let info = getsockopt(stream, TcpInfo).ok()?;
-        info[ALL_RETRANSMITS..]
-            .first_chunk()
-            .copied()
-            .map(u32::from_ne_bytes)
+    pub(super) fn packets(stream: &TcpStream) -> Option<Packets> {
+        let info = getsockopt(stream, LaterInfo).ok()?;
+        let count = |at: usize| info[at..].first_chunk().copied().map(u32::from_ne_bytes);
+        let (sent, resent) = (count(SEGMENTS_OUT)?, count(ALL_RETRANSMITS)?);
+        Some(Packets { sent, resent })
     }
 
     pub(super) fn silence(stream: &TcpStream) -> Option<Duration> {

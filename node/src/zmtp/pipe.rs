@@ -134,9 +134,9 @@ impl Pipe {
         host::acks(self.stream.stream()?.as_tcp()?)
     }
 
-    /// How many packets the system has sent again, if it tells.
-    pub(crate) fn retransmissions(&self) -> Option<u32> {
-        host::retransmissions(self.stream.stream()?.as_tcp()?)
+    /// How many packets the system has sent and resent, if it tells.
+    pub(crate) fn packets(&self) -> Option<host::Packets> {
+        host::packets(self.stream.stream()?.as_tcp()?)
     }
 
     /// Bytes that the system has taken since the connection was opened.

@@ -31,7 +31,8 @@ pub const CLIENTS_DENIED: Kind = Kind::new("clients_denied", Minor, "node")
         "Clients lack a permission",
         "extend their [[client]] rule or their token, or correct the program",
     )
-    .ticket("ZmeshClientsDenied", 120);
+    .ticket("ZmeshClientsDenied", 120)
+    .bridges(60);
 pub const SUBSCRIBER_SLOW: Kind = Kind::new("subscriber_slow", Warning, "slow")
     .says(
         "Subscribers do not keep up",
@@ -69,6 +70,7 @@ pub const SERVICE_UNKNOWN: Kind = Kind::new("service_unknown", Minor, "requests"
         "correct the name, or start its workers",
     )
     .ticket("ZmeshServiceUnknown", 300)
+    .bridges(60)
     .unless(DOWN);
 pub const REQUESTS_FAIL: Kind = Kind::new("requests_fail", Minor, "requests")
     .about(About::Service)
@@ -77,6 +79,7 @@ pub const REQUESTS_FAIL: Kind = Kind::new("requests_fail", Minor, "requests")
         "read the logs of its workers, start more, or raise its deadline",
     )
     .ticket("ZmeshRequestsFail", 120)
+    .bridges(60)
     .unless(DOWN);
 pub const ENDPOINT_DOWN: Kind = Kind::new("endpoint_down", Warning, "endpoints")
     .about(About::Endpoint)

@@ -42,7 +42,8 @@ fn values(overview: &Overview) -> Option<Finding> {
     let percent = kept.bytes.saturating_mul(100) / kept.limit_bytes.max(1);
     Some(if overview.kept_skipped_bytes > 0 {
         let text = format!(
-            "{name} lacks the memory for {} of last values, which have no replica or cannot be read",
+            "{name} lacks the memory for {} of last values, which have no replica or cannot be \
+             read",
             bytes(overview.kept_skipped_bytes)
         );
         VALUES_LACK_MEMORY.found(name, text)

@@ -7,9 +7,9 @@ use crate::findings::{Facts, Finding, Signal};
 /// A healthy link sends this much in a fraction of a second.
 const BACKLOG_BYTES: u64 = 8_000_000;
 
-/// Of about 60 pings, this many are late if 4 % of the packets are lost.
-const LOSSY_PINGS: u32 = 5;
-const SUSPICIOUS_PINGS: u32 = 2;
+/// An idle link has this many lossy seconds of 60 if 4 % of its packets are lost.
+const LOSSY_SECONDS: u32 = 5;
+const SUSPICIOUS_SECONDS: u32 = 2;
 
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let (name, overview, links) = (facts.name(), facts.overview, &facts.local.links);
@@ -41,15 +41,15 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     found
 }
 
-/// If most of its links are late, the node itself is the cause. Otherwise their other ends are.
+/// If most of its links are lossy, the node itself is the cause. Otherwise their other ends are.
 fn lossy(name: &str, links: &[Signal]) -> Vec<Finding> {
-    let with = |pings| links.iter().filter(move |it| it.late_pings >= pings);
-    let suspicious = with(SUSPICIOUS_PINGS).count();
-    if with(LOSSY_PINGS).count() > 0 && suspicious > 1 && 2 * suspicious > links.len() {
+    let with = |seconds| links.iter().filter(move |it| it.lossy_seconds >= seconds);
+    let suspicious = with(SUSPICIOUS_SECONDS).count();
+    if with(LOSSY_SECONDS).count() > 0 && suspicious > 1 && 2 * suspicious > links.len() {
         let text = format!("the links of {name} lose packets");
         return vec![LINK_LOSSY.found(name, text)];
     }
-    let found = with(LOSSY_PINGS).map(|Signal { peer, .. }| {
+    let found = with(LOSSY_SECONDS).map(|Signal { peer, .. }| {
         let text = format!("the link from {name} to {peer} loses packets");
         LINK_LOSSY.found(peer, text)
     });
@@ -61,11 +61,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_node_that_most_late_links_share_is_blamed() {
-        let blamed = |pings: &[u32]| {
-            let links = (0..).zip(pings).map(|(number, pings)| Signal {
+    fn the_node_that_most_lossy_links_share_is_blamed() {
+        let blamed = |seconds: &[u32]| {
+            let links = (0..).zip(seconds).map(|(number, seconds)| Signal {
                 peer: format!("p{number}"),
-                late_pings: *pings,
+                lossy_seconds: *seconds,
                 ..Signal::default()
             });
             let found = lossy("me", &Vec::from_iter(links));

@@ -84,7 +84,7 @@ fn failing(service: &Failing) -> Finding {
     match service.trouble {
         Trouble::Down(time) => {
             let time = duration(time.as_secs_f64());
-            let text = format!("all requests to {name} have failed for {time} ({code})");
+            let text = format!("no request to {name} has succeeded for {time} ({code})");
             SERVICE_DOWN.found(&name, text)
         }
         Trouble::Unknown => {

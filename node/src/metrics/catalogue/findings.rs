@@ -5,8 +5,8 @@ use crate::metrics::metric::{Metric, gauge};
 pub(crate) const FINDING: Metric = gauge(
     "zmesh_finding",
     &["finding", "level", "subject"],
-    "Cases of each finding at this node. Up to twenty members, reasons, queues or services are \
-     named as the subject. The series without a subject counts the rest, and always exists.",
+    "Cases of each finding at this node, fifty at most. Twenty members, reasons, queues or \
+     services are named as the subject. The series without one counts the rest, and always exists.",
 );
 pub(crate) const CERTIFICATE_VALID: Metric = gauge(
     "zmesh_certificate_valid_seconds",

@@ -1,10 +1,12 @@
 //! The outcomes of this node's requests, by service. They are counted here, because the owner of a
 //! service does not see every failure.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use foldhash::HashMap;
 
-use super::failing::{Failing, Streak, Trouble};
+use super::failing::{FAILED, Failing, Streak, Trouble, WITHOUT_REPLY};
 use crate::command;
 use crate::memory::compact;
 use crate::mesh::Time;
@@ -49,7 +51,9 @@ struct Counts {
     lately: Lately,
     last: Time,
     last_code: Option<Code>,
-    streak: Option<Streak>,
+    /// The failures since a worker last replied or failed a request, and since the last success.
+    unreplied: Option<Streak>,
+    unsuccessful: Option<Streak>,
 }
 
 #[derive(Debug, Default)]
@@ -66,7 +70,7 @@ impl Counts {
         self.lately.all.count(now);
         let Some(code) = failed else {
             self.answered += 1;
-            self.streak = None;
+            (self.unreplied, self.unsuccessful) = (None, None);
             return;
         };
         self.failed[code as usize] += 1;
@@ -76,23 +80,29 @@ impl Counts {
         match code {
             Code::NoWorker | Code::Timeout | Code::WorkerLost | Code::Busy => {
                 self.lately.without_reply.count(now);
-                self.streak = Some(Streak::extend(self.streak, now));
+                self.unreplied = Some(Streak::extend(self.unreplied, now));
             }
-            Code::Failed => self.streak = None,
-            Code::BadRequest | Code::Denied => {}
+            Code::Failed => self.unreplied = None,
+            Code::BadRequest | Code::Denied => return,
         }
+        self.unsuccessful = Some(Streak::extend(self.unsuccessful, now));
     }
 
     fn trouble(&self, has_rule: bool, now: Time) -> Option<Trouble> {
-        let signs = [Code::Timeout, Code::WorkerLost, Code::Failed];
-        let had_worker = self.answered > 0 || signs.iter().any(|it| self.failed[*it as usize] > 0);
+        // A hung owner causes timeouts for any name, but says `no_worker` once it is back.
+        let has_replied = self.answered + self.failed[Code::Failed as usize] > 0;
+        if !has_rule && !has_replied && self.last_code == Some(Code::NoWorker) {
+            return self.unreplied?.is_current(now).then_some(Trouble::Unknown);
+        }
         let part = |rate: Rate<LONG_WINDOW>| rate.per_second(now) / self.lately.all.per_second(now);
         let failing = part(self.lately.failing);
         let is_failing = failing > TOLERATED_FAILING
             || part(self.lately.without_reply) > TOLERATED_WITHOUT_REPLY;
-        let exists = has_rule || had_worker;
-        let lasting = self.streak.and_then(|it| it.trouble(exists, now));
-        lasting.or((exists && is_failing).then_some(Trouble::Partly(failing)))
+        let silent = self.unreplied.and_then(|it| it.down(WITHOUT_REPLY, now));
+        let broken = self.unsuccessful.and_then(|it| it.down(FAILED, now));
+        silent
+            .or(broken)
+            .or(is_failing.then_some(Trouble::Partly(failing)))
     }
 }
 
@@ -172,16 +182,29 @@ impl Asked {
     pub(in crate::services) fn failing(
         &self,
         has_rule: impl Fn(&[u8]) -> bool,
+        parked: &BTreeMap<&Bytes, Time>,
         now: Time,
     ) -> Vec<Failing> {
-        let mut all = Vec::from_iter(self.services.iter().filter_map(|(name, counts)| {
+        // Requests at an endpoint wait instead of failing.
+        let waiting = parked.iter().filter_map(|(name, since)| {
+            let last = self.services.get(*name).map_or(*since, |it| it.last);
+            let waited = now.saturating_sub(last.max(*since));
+            (waited >= WITHOUT_REPLY.1).then(|| Failing {
+                name: (*name).clone(),
+                trouble: Trouble::Down(waited),
+                code: Code::NoWorker,
+            })
+        });
+        let failed = self.services.iter().filter_map(|(name, counts)| {
             Some(Failing {
                 code: counts.last_code?,
                 trouble: counts.trouble(has_rule(name), now)?,
                 name: name.clone(),
             })
-        }));
-        all.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        });
+        let mut all = Vec::from_iter(failed.chain(waiting));
+        all.sort_by_key(|it| (it.name.clone(), !matches!(it.trouble, Trouble::Down(_))));
+        all.dedup_by(|a, b| a.name == b.name);
         all
     }
 
@@ -215,7 +238,7 @@ mod tests {
         for (number, outcome) in (0..).zip(outcomes) {
             asked.count(&"risk".into(), *outcome, Time::from_secs(number * gap));
         }
-        let failing = asked.failing(|_| has_rule, Time::from_secs(at));
+        let failing = asked.failing(|_| has_rule, &BTreeMap::new(), Time::from_secs(at));
         failing.first().map(|it| it.trouble)
     }
 
@@ -250,6 +273,30 @@ mod tests {
         assert!(trouble(&one_in_ten(Code::Timeout), 1, false, 9).is_some());
         let broken = trouble(&[Some(Code::Failed); 9], 1, false, 9);
         assert_eq!(broken, Some(Trouble::Partly(1.0)));
+        let broken = trouble(&[Some(Code::Failed); 20], 2, false, 38);
+        assert_eq!(broken, Some(Trouble::Down(Time::from_secs(38))));
+    }
+
+    #[test]
+    fn a_timeout_at_a_hung_owner_does_not_make_a_mistyped_name_a_service() {
+        let outcomes = [GONE, Some(Code::Timeout), GONE, GONE];
+        assert_eq!(trouble(&outcomes, 3, false, 9), Some(Trouble::Unknown));
+    }
+
+    #[test]
+    fn a_service_stays_down_between_bursts_and_while_requests_are_parked() {
+        let (mut asked, name) = (Asked::default(), Bytes::from("risk"));
+        for second in [0, 60].into_iter().flat_map(|it| [it; 10]) {
+            asked.count(&name, GONE, Time::from_secs(second));
+        }
+        let count = |parked: &[_], second| {
+            let parked = BTreeMap::from_iter(parked.iter().map(|it| (&name, Time::from_secs(*it))));
+            asked
+                .failing(|_| true, &parked, Time::from_secs(second))
+                .len()
+        };
+        assert_eq!([count(&[], 120), count(&[], 180)], [1, 0]);
+        assert_eq!([count(&[200], 204), count(&[200], 205)], [0, 1]);
     }
 
     #[test]

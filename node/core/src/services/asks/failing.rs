@@ -5,13 +5,15 @@ use bytes::Bytes;
 use crate::mesh::Time;
 use crate::wire::services::Code;
 
-/// A service is down after this many failures in a row, over at least this time. A deployment or
-/// the death of a node causes fewer, or ends sooner.
-const FAILURES: u32 = 3;
-const LASTING: Time = Time::from_secs(5);
+/// A service is down after this many requests in a row without a reply, over at least this time. A
+/// deployment or the death of a node causes fewer, or ends sooner.
+pub(super) const WITHOUT_REPLY: (u32, Time) = (3, Time::from_secs(5));
 
-/// Without requests, nobody knows whether it is still down. That is assumed for three of the usual
-/// gaps between its requests, within these limits.
+/// The same for requests that workers fail, which a single client with bad input also causes.
+pub(super) const FAILED: (u32, Time) = (20, Time::from_secs(30));
+
+/// Without requests, nobody knows whether it is still down. That is assumed for twice the longest
+/// gap between its requests, within these limits.
 const MIN_HOLD: Time = Time::from_secs(20);
 const MAX_HOLD: Time = Time::from_secs(600);
 
@@ -29,7 +31,7 @@ pub struct Failing {
 /// How a service fails.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Trouble {
-    /// It exists, but no request has got a reply for this long.
+    /// It exists, but no request has succeeded for this long.
     Down(Time),
     /// Nothing shows that it has ever had a worker.
     Unknown,
@@ -37,12 +39,13 @@ pub enum Trouble {
     Partly(f64),
 }
 
-/// The requests of a service that have failed since its last reply.
+/// The requests of a service that have failed in a row.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Streak {
     count: u32,
     first: Time,
     last: Time,
+    longest_gap: Time,
 }
 
 impl Streak {
@@ -53,19 +56,18 @@ impl Streak {
             count: streak.map_or(1, |it| it.count.saturating_add(1)),
             first: streak.map_or(now, |it| it.first),
             last: now,
+            longest_gap: streak.map_or(Time::ZERO, |it| it.longest_gap.max(now - it.last)),
         }
     }
 
-    pub(super) fn trouble(&self, exists: bool, now: Time) -> Option<Trouble> {
-        let length = self.last.saturating_sub(self.first);
-        let hold = (3 * length / self.count).clamp(MIN_HOLD, MAX_HOLD);
-        if now.saturating_sub(self.last) >= hold {
-            return None;
-        }
-        let is_down = self.count >= FAILURES && length >= LASTING;
-        match exists {
-            true => is_down.then(|| Trouble::Down(now.saturating_sub(self.first))),
-            false => Some(Trouble::Unknown),
-        }
+    /// Whether the next request would probably fail, too.
+    pub(super) fn is_current(&self, now: Time) -> bool {
+        now.saturating_sub(self.last) < (2 * self.longest_gap).clamp(MIN_HOLD, MAX_HOLD)
+    }
+
+    /// [`Trouble::Down`], if it has this many failures over this time.
+    pub(super) fn down(&self, (count, time): (u32, Time), now: Time) -> Option<Trouble> {
+        let is_down = self.count >= count && self.last - self.first >= time;
+        (is_down && self.is_current(now)).then(|| Trouble::Down(now.saturating_sub(self.first)))
     }
 }

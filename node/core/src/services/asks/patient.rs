@@ -81,6 +81,15 @@ impl Parked {
 }
 
 impl Asks {
+    /// For each service with parked requests, when the oldest of them was made.
+    pub(in crate::services) fn parked_since(&self) -> BTreeMap<&Bytes, Time> {
+        let lines = self.parked.services.iter().filter_map(|(service, line)| {
+            let mut asks = line.requests.iter().filter_map(|it| self.open.get(it));
+            Some((service, asks.next()?.since))
+        });
+        lines.collect()
+    }
+
     /// Whether a patient client may be read. One without requests gets its turn for longer, so that
     /// a service without workers does not stop the others.
     pub(in crate::services) fn takes_patient(&self, context: &Context, has_requests: bool) -> bool {
