@@ -336,6 +336,14 @@ groups:
           summary: '{{ $labels.node }}: No seed has let a node in{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: start its seeds or correct them; `zmesh doctor` tests the addresses.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshnodealone'
+      - alert: ZmeshSeedsGone
+        expr: zmesh_finding{finding="seeds_gone"} > 0
+        for: 15m
+        labels: { severity: ticket, finding: seeds_gone }
+        annotations:
+          summary: '{{ $labels.node }}: No seed of a node is a live member{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: put the gossip addresses of live members into `seed`, and reload.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshseedsgone'
       - alert: ZmeshMemberSuspect
         expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="member_suspect"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m
@@ -446,7 +454,7 @@ groups:
         labels: { severity: ticket, finding: data_at_risk }
         annotations:
           summary: 'cluster {{ $labels.cluster }}: Absent disks may have data that the mesh lacks{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: bring the members back with their disks, or run `zmesh accept-loss`.'
+          description: 'To do: bring the members back with their disks, or run `zmesh accept-loss` and `zmesh forget`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdataatrisk'
       - alert: ZmeshDiskSlow
         expr: zmesh_finding{finding="disk_slow"} > 0
@@ -504,7 +512,7 @@ groups:
           description: 'To do: give them the file mesh.key, or add their key to `key` again.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshwrongserverkey'
       - alert: ZmeshClientsDenied
-        expr: zmesh_finding{finding="clients_denied"} > 0
+        expr: max_over_time(zmesh_finding{finding="clients_denied"}[1m]) > 0
         for: 2m
         labels: { severity: ticket, finding: clients_denied, reason: '{{ $labels.subject }}' }
         annotations:
@@ -536,7 +544,7 @@ groups:
           description: 'To do: start its workers, or repair them; `zmesh services` lists them.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshservicedown'
       - alert: ZmeshServiceUnknown
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="service_unknown"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info) unless on (cluster, subject) zmesh_finding{finding="service_down"} > 0
+        expr: max by (cluster, edge, finding, subject) ((max_over_time(zmesh_finding{finding="service_unknown"}[1m]) > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info) unless on (cluster, subject) zmesh_finding{finding="service_down"} > 0
         for: 5m
         labels: { severity: ticket, finding: service_unknown, service: '{{ $labels.subject }}' }
         annotations:
@@ -544,7 +552,7 @@ groups:
           description: 'To do: correct the name, or start its workers.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshserviceunknown'
       - alert: ZmeshRequestsFail
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="requests_fail"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info) unless on (cluster, subject) zmesh_finding{finding="service_down"} > 0
+        expr: max by (cluster, edge, finding, subject) ((max_over_time(zmesh_finding{finding="requests_fail"}[1m]) > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info) unless on (cluster, subject) zmesh_finding{finding="service_down"} > 0
         for: 2m
         labels: { severity: ticket, finding: requests_fail, service: '{{ $labels.subject }}' }
         annotations:

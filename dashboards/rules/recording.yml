@@ -163,6 +163,9 @@ groups:
         labels: { finding: node_alone, runbook: zmeshnodealone, title: 'No seed has let a node in', remedy: 'start its seeds or correct them; `zmesh doctor` tests the addresses' }
       - record: zmesh:finding_info
         expr: vector(1)
+        labels: { finding: seeds_gone, runbook: zmeshseedsgone, title: 'No seed of a node is a live member', remedy: 'put the gossip addresses of live members into `seed`, and reload' }
+      - record: zmesh:finding_info
+        expr: vector(1)
         labels: { finding: member_suspect, runbook: zmeshmembersuspect, title: 'A member does not answer probes', remedy: 'look at its host and its network' }
       - record: zmesh:finding_info
         expr: vector(1)
@@ -214,7 +217,7 @@ groups:
         labels: { finding: data_missing, runbook: zmeshdatamissing, title: 'Tasks or last values may be missing', remedy: 'bring the members back with their disks, or restore a backup and run `zmesh accept-loss`' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: data_at_risk, runbook: zmeshdataatrisk, title: 'Absent disks may have data that the mesh lacks', remedy: 'bring the members back with their disks, or run `zmesh accept-loss`' }
+        labels: { finding: data_at_risk, runbook: zmeshdataatrisk, title: 'Absent disks may have data that the mesh lacks', remedy: 'bring the members back with their disks, or run `zmesh accept-loss` and `zmesh forget`' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: disk_slow, runbook: zmeshdiskslow, title: 'A slow disk delays the acks of the whole mesh', remedy: 'give the node a faster disk, or drain it' }
