@@ -70,16 +70,14 @@ def another_program_fills_the_disk(play: Play) -> None:
         (a.disk / "ballast").unlink()
 
 
-@scene("file_set_aside", seconds=10)
-def a_database_is_damaged(play: Play) -> None:
-    a, b = play.mesh(2, disk=True)
-    push_later(play, a, "jobs", 1)
+@scene("file_set_aside")
+def a_file_is_moved_over_the_database(play: Play) -> None:
+    a = play.single(disk=True)
     with play.watch("file_set_aside", a) as finding:
-        b.drain()
-        (b.disk / "zmesh.redb").write_bytes(b"garbage" * 1000)
-        b.start()
-        finding.appears(b)
-        next(b.disk.glob("damaged-*")).unlink()
+        (a.disk / "old.redb").write_text("an old copy")
+        (a.disk / "old.redb").replace(a.disk / "zmesh.redb")
+        finding.appears(a)
+        next(a.disk.glob("stale-*")).unlink()
 
 
 @scene("no_data_dir", seconds=10)
