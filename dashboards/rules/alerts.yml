@@ -9,16 +9,18 @@
 groups:
   - name: zmesh-silent-nodes
     rules:
-      # A member that the mesh reports as dead has ZmeshMemberDead instead. A target that has never responded has no
-      # name, so it counts as a dead member whose address is unknown. DNS discovery takes up to 30 s to remove a node
-      # that an upgrade has replaced. `edge` is not compared, because it can change after the node's last response.
+      # A member that the mesh reports as dead has ZmeshMemberDead instead. Targets that have never responded have
+      # no name, so they count as the members that died before Prometheus saw them, if there are as many. `edge` is
+      # not compared, because it can change after the node's last response. DNS discovery takes up to 30 s to remove
+      # a node that an upgrade has replaced.
       - alert: ZmeshNodeDown
         expr: |
           up{job=~"zmesh.*"} == 0
           unless on (instance) (zmesh:node_last_seen and on (cluster, node) zmesh:member_dead)
           unless on (instance) (
             (up unless on (instance) zmesh:node_last_seen)
-            and on () (zmesh:member_dead unless on (cluster, node) zmesh:node_last_seen)
+            and on () count(up{job=~"zmesh.*"} == 0 unless on (instance) zmesh:node_last_seen)
+              <= count(zmesh:member_dead unless on (cluster, node) zmesh:node_last_seen)
           )
           and on () up{job=~"zmesh.*"} == 1
         for: 1m
@@ -164,9 +166,9 @@ groups:
       # Nodes exchange only some of their settings.
       - alert: ZmeshConfigDrift
         expr: |
-          count by (cluster, edge) (count_values by (cluster, edge) ("settings",
+          count by (cluster, edge) (count_values by (cluster, edge) ("settings", max by (cluster, edge, node) (
             zmesh_config_hash * on (cluster, node, instance) group_left (edge) zmesh:node_info
-          )) > 1
+          ))) > 1
           unless on (cluster, edge) (zmesh:node_info and on (cluster, node, instance) zmesh_finding{finding="settings_differ"} > 0)
         for: 10m
         labels: { severity: ticket, cause: hash }

@@ -7,14 +7,6 @@ groups:
       # rules about a whole mesh join with this series, and group by `cluster` and `edge`.
       - record: zmesh:node_info
         expr: group by (cluster, edge, node, instance) (zmesh_edge_info or on (cluster, node, instance) zmesh_ready)
-      # When each target last responded, and as which node. The rule reads its own result, so that the name stays
-      # for as long as the target is listed.
-      - record: zmesh:node_last_seen
-        expr: |
-          topk by (instance) (1,
-            zmesh:node_info * time()
-            or last_over_time(zmesh:node_last_seen[1h]) and on (instance) up
-          )
       # 1 for each member that some node reports as dead. `node` is that member.
       - record: zmesh:member_dead
         expr: |
@@ -22,6 +14,15 @@ groups:
             (zmesh_finding{finding="member_dead"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info,
             "node", "$1", "subject", "(.*)"
           ))
+      # When each target last responded, and as which node. The rule reads its own result, so that the name stays
+      # for as long as the target is listed, or the member is dead.
+      - record: zmesh:node_last_seen
+        expr: |
+          topk by (instance) (1,
+            zmesh:node_info * time()
+            or last_over_time(zmesh:node_last_seen[1h]) and on (instance) up
+            or last_over_time(zmesh:node_last_seen[1h]) and on (cluster, node) zmesh:member_dead
+          )
       - record: zmesh:members_alive
         expr: |
           sum by (cluster, node, instance) (zmesh_members{state=~"alive|suspect"})
@@ -70,10 +71,11 @@ groups:
       # Number of different views; 1 if all nodes agree. count_values turns the value into a label, so
       # equal views count once. A view counts after a minute without a change: nodes are scraped at
       # different times, so they seem to disagree after each change. It counts at once while a ready
-      # node is reported as dead. If all views have just changed, `group` says 1.
+      # node is reported as dead. If all views have just changed, `group` says 1. Nodes with
+      # one name count once, because they are edges that were installed from one image.
       - record: zmesh:views
         expr: |
-          count by (cluster, edge) (count_values by (cluster, edge) ("view",
+          count by (cluster, edge) (count_values by (cluster, edge) ("view", max by (cluster, edge, node) (
             (zmesh_view_hash and zmesh_ready == 1) * on (cluster, node, instance) group_left (edge) zmesh:node_info
             unless on (cluster, node, instance) (
               zmesh:node_info and on (cluster, node, instance) changes(zmesh_view_hash[1m]) > 0
@@ -81,7 +83,7 @@ groups:
                 zmesh:node_info and on (cluster, edge, node) zmesh:member_dead and on (cluster, node, instance) zmesh_ready == 1
               )
             )
-          ))
+          )))
           or group by (cluster, edge) (zmesh:node_info and on (cluster, node, instance) zmesh_ready == 1)
 
       # Live members plus members that have left, as each node counts them. A graceful leave does not
@@ -116,13 +118,15 @@ groups:
       - record: zmesh:work_queue_usage:ratio
         expr: zmesh_work_queue_usage_ratio or on (cluster, node, instance) zmesh_work_queues_usage_ratio
 
-      # What counts against each `setting` at the nodes that own data.
+      # What counts against each `setting` at the nodes that own data. Edges with one name count once.
       - record: zmesh:owner_bytes
         expr: |
-          label_replace(zmesh_tasks_open_bytes and zmesh_partitions_owned > 0, "setting", "tasks-budget", "", "")
-            * on (cluster, node, instance) group_left (edge) zmesh:node_info
-          or label_replace(zmesh_kept_bytes and zmesh_partitions_owned > 0, "setting", "kept-size", "", "")
-            * on (cluster, node, instance) group_left (edge) zmesh:node_info
+          topk by (cluster, edge, node, setting) (1,
+            (
+              label_replace(zmesh_tasks_open_bytes and zmesh_partitions_owned > 0, "setting", "tasks-budget", "", "")
+              or label_replace(zmesh_kept_bytes and zmesh_partitions_owned > 0, "setting", "kept-size", "", "")
+            ) * on (cluster, node, instance) group_left (edge) zmesh:node_info
+          )
       # The same at the fullest other owner. For the fullest one, that is the second.
       - record: zmesh:owner_bytes:fullest_other
         expr: |

@@ -70,6 +70,41 @@ tests:
       - { expr: *ever, eval_time: 5m, exp_samples: [ { labels: '{alertname="ZmeshMemberDead", severity="page", subject="c"}', value: 1 } ] }
 
   - interval: 15s
+    name: a member has died before Prometheus started, and more targets than that have never responded
+    input_series:
+      - { series: 'up{job="zmesh", instance="a"}', values: "1x8" }
+      - { series: 'zmesh_ready{cluster="m", node="a", instance="a"}', values: "1x8" }
+      - { series: 'zmesh_finding{cluster="m", node="a", instance="a", finding="member_dead", level="critical"}', values: "0x8" }
+      - { series: 'up{job="zmesh", instance="c"}', values: "0x8" }
+      - { series: 'up{job="zmesh", instance="x"}', values: "0x8" }
+      - { series: 'zmesh_finding{cluster="m", node="a", instance="a", finding="member_dead", level="critical", subject="c"}', values: "1x8" }
+    promql_expr_test:
+      - expr: *ever
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="ZmeshMemberDead", severity="page", subject="c"}', value: 1 }
+          - { labels: '{alertname="ZmeshNodeDown", severity="page", instance="c"}', value: 1 }
+          - { labels: '{alertname="ZmeshNodeDown", severity="page", instance="x"}', value: 1 }
+
+  - interval: 15s
+    name: DNS has dropped a dead member, and its replacement never responds
+    input_series:
+      - { series: 'up{job="zmesh", instance="a"}', values: "1x16" }
+      - { series: 'zmesh_ready{cluster="m", node="a", instance="a"}', values: "1x16" }
+      - { series: 'zmesh_finding{cluster="m", node="a", instance="a", finding="member_dead", level="critical"}', values: "0x16" }
+      - { series: 'up{job="zmesh", instance="c"}', values: "1x2 stale" }
+      - { series: 'zmesh_ready{cluster="m", node="c", instance="c"}', values: "1x2 stale" }
+      - { series: 'zmesh_finding{cluster="m", node="c", instance="c", finding="member_dead", level="critical"}', values: "0x2 stale" }
+      - { series: 'zmesh_finding{cluster="m", node="a", instance="a", finding="member_dead", level="critical", subject="c"}', values: "_x3 1x13" }
+      - { series: 'up{job="zmesh", instance="x"}', values: "_x8 0x8" }
+    promql_expr_test:
+      - expr: *ever
+        eval_time: 4m
+        exp_samples:
+          - { labels: '{alertname="ZmeshMemberDead", severity="page", subject="c"}', value: 1 }
+          - { labels: '{alertname="ZmeshNodeDown", severity="page", instance="x"}', value: 1 }
+
+  - interval: 15s
     name: only Prometheus cannot reach a node, and the lone node of another mesh dies
     input_series:
       - { series: 'up{job="zmesh", instance="a"}', values: "1x24" }
@@ -290,7 +325,7 @@ tests:
       - { eval_time: 3m30s, alertname: ZmeshViewsDisagree, exp_alerts: [] }
 
   - interval: 15s
-    name: a hub and two edges share their cluster, and later one edge is split, and then the hub
+    name: a hub and its edges share their cluster, two edges also their name, and later one edge is split, and then the hub
     input_series:
       - { series: 'up{job="zmesh", instance="a"}', values: "1x60" }
       - { series: 'zmesh_ready{cluster="m", node="a", instance="a"}', values: "1x60" }
@@ -320,6 +355,12 @@ tests:
       - { series: 'zmesh_edge_info{cluster="m", node="g", instance="g", edge="g"}', values: "1x60" }
       - { series: 'zmesh_view_hash{cluster="m", node="g", instance="g"}', values: "3x60" }
       - { series: 'zmesh_config_hash{cluster="m", node="g", instance="g"}', values: "3x60" }
+      - { series: 'up{job="zmesh", instance="h"}', values: "1x60" }
+      - { series: 'zmesh_ready{cluster="m", node="g", instance="h"}', values: "1x60" }
+      - { series: 'zmesh_finding{cluster="m", node="g", instance="h", finding="member_dead", level="critical"}', values: "0x60" }
+      - { series: 'zmesh_edge_info{cluster="m", node="g", instance="h", edge="g"}', values: "1x60" }
+      - { series: 'zmesh_view_hash{cluster="m", node="g", instance="h"}', values: "6x60" }
+      - { series: 'zmesh_config_hash{cluster="m", node="g", instance="h"}', values: "6x60" }
     alert_rule_test:
       - eval_time: 13m
         alertname: ZmeshViewsDisagree

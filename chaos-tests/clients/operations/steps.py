@@ -120,8 +120,8 @@ def retired_host(site: Site) -> str:
     """docs/operations.md, "Move a node to another host", steps 3 and 4."""
     node = site.nodes[0]
     jobs = until(f"a long job at {node.name}", lambda: _jobs_at(site, node))
-    site.stop_node(node)
     site.use_nodes(site.nodes[1:])
+    site.stop_node(node)
     site.reload({"seed": [it.gossip for it in site.nodes]})
     wait_for_mesh(site.nodes)
     return f"{node.name} has left during {jobs} long jobs"
