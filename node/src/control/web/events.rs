@@ -165,7 +165,8 @@ pub(in crate::control) async fn deny(
             client,
             right = right.name(),
             name,
-            "a client has no permission: see the claims of its token, and [[client]] in the settings"
+            "a client has no permission: see the claims of its token, and [[client]] in the \
+             settings"
         );
     }
     right.denial(prefix)
