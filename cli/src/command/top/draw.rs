@@ -113,7 +113,7 @@ fn table(frame: &mut Frame, app: &App, grid: &Grid, area: Rect) {
     let widths = (0..columns.len()).map(|column| {
         let cells = grid.rows.iter().map(|row| shown(&row[column].text));
         let longest = cells.map(|text| text.chars().count()).max().unwrap_or(0);
-        let title = columns[column].0.len() + 1;
+        let title = columns[column].0.len() + usize::from(column == sorted);
         Constraint::Length(longest.max(title).min(WIDEST) as u16)
     });
     let table = Table::new(rows, widths.collect::<Vec<_>>())
