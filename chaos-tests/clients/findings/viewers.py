@@ -63,14 +63,15 @@ class Prometheus:
 
         eventually(scrapes_them)
 
-    def has_alerts(self, cluster: str, *wanted: dict[str, str]) -> None:
+    def has_alerts(self, cluster: str, *wanted: dict[str, str], beside: str = "") -> None:
         """Waits until the cluster has just these alerts, pending or firing."""
         own = f'{{cluster="{cluster}"}}'
         query = f"ALERTS{own} or ALERTS and on (instance) last_over_time(zmesh_ready{own}[1h])"
+        ignored = {beside, *expected.ALERTS_OF_LOAD}
 
         def agree() -> None:
             active = self._query(query)
-            active = [it for it in active if it["alertname"] not in expected.ALERTS_OF_LOAD]
+            active = [it for it in active if it["alertname"] not in ignored]
             assert len(active) == len(wanted), f"the alerts are {active}"
             for labels in wanted:
                 assert any(labels.items() <= it.items() for it in active), active

@@ -22,7 +22,8 @@ def a_service_loses_its_last_worker(play: Play) -> None:
             prometheus.has_alerts(play.title, alert)
             serve(play, b, "billing", "--echo")
         console.is_green(b)
-        prometheus.has_alerts(play.title)
+        # The past failures keep this one pending for another minute.
+        prometheus.has_alerts(play.title, beside="ZmeshRequestsFail")
 
 
 @scene("clients_refused", seconds=60)
