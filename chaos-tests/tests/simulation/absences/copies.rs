@@ -54,6 +54,20 @@ fn a_node_that_has_lost_its_last_peer_to_silence_may_be_cut_off() {
 }
 
 #[test]
+fn a_silent_zone_may_take_writes_although_its_replicas_are_here() {
+    let mut mesh = Mesh::start_with(4, |plan| plan.site.zones = 2);
+    let processes = others(&mesh);
+    for host in [1, 3] {
+        (mesh.0).take_away(HostId(host), Absence::Cut, Duration::from_secs(60));
+    }
+    mesh.0.enter_script();
+    mesh.run(20.0);
+    assert_eq!(get(&mut mesh), Ok(0));
+    let zone = [processes[0], processes[2]];
+    assert_eq!(copies(&mesh, &zone), [Copies::Unknown; 2]);
+}
+
+#[test]
 fn a_disk_waits_for_no_forgotten_member() {
     let (mut mesh, found) = survivor();
     let names = mesh.node(FIRST).core.absences().disks().clone();
