@@ -3,6 +3,7 @@
 //!
 //! Only the types that are `non_exhaustive` get the new fields, too. The others ignore them.
 
+mod clients;
 #[doc(hidden)]
 pub mod current;
 mod differences;

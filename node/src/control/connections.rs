@@ -21,6 +21,11 @@ use crate::zmtp::CloseReason;
 /// How many slow connections an overview lists at most.
 const SLOW_LISTED: usize = 10;
 
+/// How many prefixes, work queues and services of a client are listed, and how many bytes of each.
+/// Only prefixes can be longer.
+const NAMES_LISTED: usize = 5;
+const NAME_BYTES: usize = 255;
+
 /// How long a subscriber is listed after it has dropped a message.
 const LATELY: Time = Time::from_secs(60);
 
@@ -107,14 +112,29 @@ fn outbound_stats(hub: &Hub, id: ClientId) -> OutboundStats {
     outbound
 }
 
+/// Some of the names that a client has chosen.
+struct Names {
+    listed: Vec<String>,
+    has_more: bool,
+}
+
+impl Names {
+    fn of<'a>(mut all: impl Iterator<Item = &'a [u8]>) -> Self {
+        let shown = |it: &[u8]| text::of(&it[..text::boundary(it, NAME_BYTES)]);
+        let mut listed = Vec::from_iter(all.by_ref().take(NAMES_LISTED).map(shown));
+        listed.sort();
+        let has_more = all.next().is_some();
+        Self { listed, has_more }
+    }
+}
+
 fn describe(hub: &Hub, id: ClientId, info: &ClientInfo, stats: &ClientStats) -> report::Connection {
     let now = hub.now();
     let ago = |at: Option<Time>| at.map(|at| now.saturating_sub(at).as_secs_f64());
     let lanes = &stats.lanes;
-    let mut by_reason = BTreeMap::new();
-    for lane in lanes.iter().filter(|lane| lane.dropped_messages > 0) {
-        *by_reason.entry(lane.reason.name().to_string()).or_insert(0) += lane.dropped_messages;
-    }
+    let prefixes = hub.read(|core| Names::of(core.router().prefixes_of(id)));
+    let queues = hub.read(|core| Names::of(core.queues().queues_of(id)));
+    let services = hub.read(|core| Names::of(core.services().services_of(id)));
     let unwritten = info.handle.unwritten.get();
     // Requesters, workers and pushers send and receive other messages than publishers and
     // subscribers.
@@ -151,11 +171,15 @@ fn describe(hub: &Hub, id: ClientId, info: &ClientInfo, stats: &ClientStats) -> 
         name: stats.name.as_ref().map(|(name, _)| text::of(name)),
         delivers: stats.name.as_ref().is_some_and(|(_, delivers)| *delivers),
         subscriptions: stats.subscriptions as u32,
+        truncated: prefixes.has_more || queues.has_more || services.has_more,
+        prefixes: prefixes.listed,
+        work_queues: queues.listed,
+        services: services.listed,
         taken_messages: taken,
         delivered_messages: stats.delivered_messages + outbound.messages,
         dropped_messages: stats.dropped_messages,
         dropped_bytes: lanes.iter().map(|lane| lane.dropped_bytes).sum(),
-        dropped_by_reason: by_reason,
+        dropped_by_reason: dropped_by_reason(lanes),
         seconds_since_drop: ago(lanes.iter().filter_map(|lane| lane.dropped_at).max()),
         queue_messages: stats.queue_messages + outbound.waiting.messages,
         queue_bytes: stats.queue_bytes as u64 + outbound.waiting.bytes,
@@ -167,6 +191,14 @@ fn describe(hub: &Hub, id: ClientId, info: &ClientInfo, stats: &ClientStats) -> 
         undone_bytes: stats.undone_bytes as u64,
         paused: stats.paused,
     }
+}
+
+fn dropped_by_reason(lanes: &[LaneStats]) -> BTreeMap<String, u64> {
+    let mut by_reason = BTreeMap::new();
+    for lane in lanes.iter().filter(|lane| lane.dropped_messages > 0) {
+        *by_reason.entry(lane.reason.name().to_string()).or_insert(0) += lane.dropped_messages;
+    }
+    by_reason
 }
 
 fn part(lane: &LaneStats, now: Time) -> report::QueuePart {

@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 use super::api::{Answer, Asked, Stopping};
 use super::connections::list_connections;
 use super::elsewhere::{ask_all, with_query};
+use super::mesh::latest;
 use super::{Shared, queues, services};
-use crate::report::current as report;
+use crate::report::current::{self as report, Finding};
 
 /// The default and the maximum number of items on a page.
 const PAGE_ITEMS: usize = 50;
@@ -51,8 +52,10 @@ enum Kind {
 }
 
 #[derive(Serialize)]
-struct Page<T> {
-    items: Vec<T>,
+struct Page<'a, T> {
+    items: Vec<&'a T>,
+    /// Those about the items. The summary has only a few of each name.
+    findings: Vec<&'a Finding>,
     /// The number of items on all pages, and the sums of their columns.
     total: usize,
     sums: BTreeMap<&'static str, f64>,
@@ -72,12 +75,15 @@ type Column<T> = (&'static str, fn(&T) -> f64);
 
 /// A queue, a service or a client.
 pub(super) trait Listed: Serialize + Sized + 'static {
+    /// What findings call it, in their field `about`.
+    const ABOUT: &'static str;
     const COLUMNS: &'static [Column<Self>];
 
     fn name(&self) -> &str;
     fn node(&self) -> &str;
     fn workers(&self) -> &[report::Worker];
-    /// Whether it has a grave problem, and whether it has a lesser one.
+    /// Whether it may need attention urgently, and whether at all. This only sorts: a node reports
+    /// findings for some of its queues and services, not for all.
     fn problems(&self) -> (bool, bool);
     fn backlog(&self) -> u64;
 
@@ -97,16 +103,18 @@ pub(super) async fn search(
     };
     Ok(match query.kind {
         Kind::Queues => {
-            let all = queues::gather(&shared, &filter).await?;
-            query.page(&filter, all.queues, all.silent)
+            let (all, mesh) = tokio::join!(queues::gather(&shared, &filter), latest(&shared));
+            let (all, mesh) = (all?, mesh.ok_or(Stopping)?);
+            query.page(&filter, all.queues, all.silent, &mesh.findings)
         }
         Kind::Services => {
-            let all = services::gather(&shared).await?;
-            query.page(&filter, all.services, all.silent)
+            let (all, mesh) = tokio::join!(services::gather(&shared), latest(&shared));
+            let (all, mesh) = (all?, mesh.ok_or(Stopping)?);
+            query.page(&filter, all.services, all.silent, &mesh.findings)
         }
         Kind::Clients => {
             let (all, silent) = clients(&shared, &filter).await?;
-            query.page(&filter, all, silent)
+            query.page(&filter, all, silent, &[])
         }
     })
 }
@@ -179,11 +187,23 @@ impl Filter {
 }
 
 impl PageQuery {
-    fn page<T: Listed>(&self, filter: &Filter, mut all: Vec<T>, silent: Vec<String>) -> Response {
+    fn page<T: Listed>(
+        &self,
+        filter: &Filter,
+        mut all: Vec<T>,
+        silent: Vec<String>,
+        findings: &[Finding],
+    ) -> Response {
+        let mut by_name: BTreeMap<&str, Vec<&Finding>> = BTreeMap::new();
+        for finding in findings.iter().filter(|it| it.about == T::ABOUT) {
+            by_name.entry(&finding.subject).or_default().push(finding);
+        }
+        let findings_of = |item: &T| by_name.get(item.name()).map_or(&[][..], Vec::as_slice);
+        let worst = |item: &T| findings_of(item).iter().map(|it| it.level).max();
         all.retain(|it| filter.matches(it));
         all.sort_by(|a, b| a.name().cmp(b.name()));
         match self.sort.as_deref() {
-            None => all.sort_by_key(|it| Reverse(it.problems())),
+            None => all.sort_by_cached_key(|it| Reverse((worst(it), it.problems()))),
             Some("name") => {}
             Some("node") => all.sort_by(|a, b| a.node().cmp(b.node())),
             Some(name) => {
@@ -200,10 +220,12 @@ impl PageQuery {
         }
         let sum = |it: &Column<T>| (it.0, all.iter().map(it.1).fold(0.0, |a, b| a + b));
         let limit = self.limit.unwrap_or(PAGE_ITEMS).min(MAX_PAGE_ITEMS);
+        let items = Vec::from_iter(all.iter().skip(self.offset).take(limit));
         let page = Page {
             total: all.len(),
             sums: T::COLUMNS.iter().map(sum).collect(),
-            items: all.iter().skip(self.offset).take(limit).collect(),
+            findings: Vec::from_iter(items.iter().flat_map(|it| findings_of(it)).copied()),
+            items,
             silent,
         };
         Json(page).into_response()
@@ -211,9 +233,11 @@ impl PageQuery {
 }
 
 impl Listed for report::Queue {
+    const ABOUT: &'static str = "queue";
     const COLUMNS: &'static [Column<Self>] = &[
         ("workers", |it| it.staff.workers as f64),
         ("waiting", |it| it.ready as f64),
+        ("oldest", |it| it.oldest_seconds.unwrap_or(0.0)),
         ("delayed", |it| it.delayed as f64),
         ("in_flight", |it| it.given as f64),
         ("dead", |it| it.dead as f64),
@@ -245,6 +269,7 @@ impl Listed for report::Queue {
 }
 
 impl Listed for report::Service {
+    const ABOUT: &'static str = "service";
     const COLUMNS: &'static [Column<Self>] = &[
         ("workers", |it| it.staff.workers as f64),
         ("waiting", |it| it.waiting as f64),
@@ -275,6 +300,7 @@ impl Listed for report::Service {
 }
 
 impl Listed for Client {
+    const ABOUT: &'static str = "client";
     const COLUMNS: &'static [Column<Self>] = &[
         ("sent", |it| it.connection.taken_messages as f64),
         ("received", |it| it.connection.delivered_messages as f64),
@@ -311,6 +337,11 @@ impl Listed for Client {
         let it = &self.connection;
         let names = [&it.client, &it.name, &it.endpoint].into_iter().flatten();
         names
+            .chain(
+                [&it.prefixes, &it.work_queues, &it.services]
+                    .into_iter()
+                    .flatten(),
+            )
             .chain([&self.name, &it.peer, &it.socket_type, &it.protocol])
             .map(String::as_str)
     }

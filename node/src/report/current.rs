@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use super::clients::{Connection, Connections};
 pub use super::findings::{Finding, Level};
 pub use super::jobs::{
     DeadTask, DeadTaskPart, DeadTasks, Paused, Queue, Queues, RunningTask, RunningTasks,

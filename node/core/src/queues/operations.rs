@@ -109,6 +109,11 @@ impl Queues {
         self.owner.waiting_tasks(queue, max, now)
     }
 
+    /// The same, without delayed tasks.
+    pub fn ready_tasks(&self, queue: &[u8], max: usize, now: Time) -> Vec<WaitingTask> {
+        self.owner.ready_tasks(queue, max, now)
+    }
+
     /// The delayed tasks of a queue that are due first, `max` at most.
     pub fn delayed_tasks(&self, queue: &[u8], max: usize, now: Time) -> Vec<WaitingTask> {
         self.owner.delayed_tasks(queue, max, now)

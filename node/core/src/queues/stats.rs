@@ -158,6 +158,11 @@ impl Queues {
         self.workers.outbound_stats(client)
     }
 
+    /// The queues that a client works for, sorted by name.
+    pub fn queues_of(&self, client: ClientId) -> impl Iterator<Item = &[u8]> {
+        self.workers.queues_of(client).map(|it| &it[..])
+    }
+
     /// The dead letters of a queue, oldest first, `max` at most.
     pub fn dead_tasks(&self, name: &[u8], max: usize) -> Vec<DeadTask> {
         self.owner.dead_tasks(name, max)

@@ -80,6 +80,11 @@ impl Workers {
         all.find_map(|it| it.queue_of(id))
     }
 
+    pub(super) fn queues_of(&self, client: ClientId) -> impl Iterator<Item = &Bytes> {
+        let worker = self.clients.get(&client).into_iter();
+        worker.flat_map(|it| it.credits().queues())
+    }
+
     pub(super) fn outbound_stats(&self, client: ClientId) -> OutboundStats {
         let worker = self.clients.get(&client);
         worker.map(|it| it.backlog().stats()).unwrap_or_default()

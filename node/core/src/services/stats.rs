@@ -113,6 +113,11 @@ impl Services {
         client.map(|it| it.out.stats()).unwrap_or_default()
     }
 
+    /// The services that a client offers, sorted by name.
+    pub fn services_of(&self, client: ClientId) -> impl Iterator<Item = &[u8]> {
+        self.workers.services_of(client).map(|it| &it[..])
+    }
+
     /// The steps of a request that this node remembers, of all attempts, oldest first.
     pub fn steps_of(&self, id: RequestId) -> Vec<(Time, RequestId, Step)> {
         let same = |other: &RequestId| (other.requester, other.number) == (id.requester, id.number);

@@ -167,6 +167,11 @@ impl Workers {
         self.workers.contains_key(&client)
     }
 
+    pub(super) fn services_of(&self, client: ClientId) -> impl Iterator<Item = &Bytes> {
+        let worker = self.workers.get(&client).into_iter();
+        worker.flat_map(|it| it.services.keys())
+    }
+
     /// Whether a client has a request whose deadline has not passed.
     pub(super) fn is_working(&self, client: ClientId, now: Time) -> bool {
         let worker = self.workers.get(&client);

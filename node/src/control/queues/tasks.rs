@@ -33,6 +33,8 @@ pub(in crate::control) struct ListQuery {
     #[serde(default)]
     delayed: bool,
     #[serde(default)]
+    without_delayed: bool,
+    #[serde(default)]
     pub(super) ids: bool,
 }
 
@@ -47,6 +49,7 @@ impl ListQuery {
             ("queue", self.queue.clone()),
             ("limit", self.limit().to_string()),
             ("delayed", self.delayed.to_string()),
+            ("without_delayed", self.without_delayed.to_string()),
             ("ids", self.ids.to_string()),
         ];
         with_query(path, &parts)
@@ -81,10 +84,12 @@ pub(in crate::control) async fn waiting(
 }
 
 async fn waiting_at(shared: &Shared, query: &ListQuery) -> Option<report::WaitingTasks> {
-    let (name, limit, delayed) = (text::bytes(&query.queue), query.limit(), query.delayed);
+    let (name, limit) = (text::bytes(&query.queue), query.limit());
+    let (delayed, without_delayed) = (query.delayed, query.without_delayed);
     let ask = move |hub: &Hub| {
         hub.read(|it| match delayed {
             true => it.queues().delayed_tasks(&name, limit, hub.now()),
+            false if without_delayed => it.queues().ready_tasks(&name, limit, hub.now()),
             false => it.queues().waiting_tasks(&name, limit, hub.now()),
         })
     };

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Router;
 use super::announcements::ANNOUNCED;
 use crate::mesh::{ClientId, Instance, Time};
+use crate::names::SYSTEM;
 use crate::names::groups::GROUP;
+use crate::pubsub::system::EVENT_TOPIC;
 use crate::pubsub::{ClientStats, PeerStats, Stats, TopicStats};
 use crate::stats::Amount;
 use crate::wire::Carried;
@@ -85,6 +87,15 @@ impl Router {
     pub fn client_stats(&self, client: ClientId) -> Option<ClientStats> {
         let publisher = self.context.publishers.of(client);
         self.context.clients.stats(client, publisher)
+    }
+
+    /// The prefixes that a client subscribes to, in no order. Of the system topics, only events
+    /// count: libraries subscribe to the others by themselves.
+    pub fn prefixes_of(&self, client: ClientId) -> impl Iterator<Item = &[u8]> {
+        let client = self.context.clients.get(client).into_iter();
+        let all = client.flat_map(|it| it.subscribed().prefixes());
+        all.map(Vec::as_slice)
+            .filter(|it| !it.starts_with(SYSTEM) || it.starts_with(EVENT_TOPIC))
     }
 
     /// The messages in the queue of one client.

@@ -59,6 +59,21 @@ impl QueueOwner {
             .collect()
     }
 
+    pub(in crate::queues) fn ready_tasks(
+        &self,
+        queue: &[u8],
+        max: usize,
+        now: Time,
+    ) -> Vec<WaitingTask> {
+        let Some(store) = self.queues.get_active(queue).map(|it| it.store()) else {
+            return Vec::new();
+        };
+        let tasks = store.iter();
+        let tasks = tasks.filter(|it| !matches!(it.1.state(), State::Delayed(_)));
+        // The count ends the search before the delayed tasks that follow.
+        waiting(tasks, now).take(max.min(store.ready())).collect()
+    }
+
     /// The delayed tasks of a queue that are due first, `max` at most.
     pub(in crate::queues) fn delayed_tasks(
         &self,

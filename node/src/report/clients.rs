@@ -1,0 +1,110 @@
+//! The current JSON types of clients.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Endpoint, QueuePart};
+
+/// `GET /api/v1/connections`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Connections {
+    /// Oldest first.
+    pub connections: Vec<Connection>,
+    /// The node's endpoints, as in `/api/v1/endpoints`; left out if it has none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub endpoints: Vec<Endpoint>,
+}
+
+/// One client connection.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Connection {
+    /// Number of the connection, unique for the life of the process.
+    pub id: u64,
+    /// The client's `host:port`.
+    pub peer: String,
+    /// ZeroMQ socket type of the client, such as `PUB`.
+    pub socket_type: String,
+    /// The address of its endpoint; none on the client port.
+    #[serde(default)]
+    pub endpoint: Option<String>,
+    /// ZMTP version of the client, such as `3.1`.
+    pub zmtp: String,
+    /// `zmtp`, `websocket` or `http`. Older nodes leave it out.
+    #[serde(default)]
+    pub protocol: String,
+    /// Seconds since it connected.
+    pub age_seconds: f64,
+    /// Its name, if the node knows its key from the folder of clients, or its token names it.
+    #[serde(default)]
+    pub client: Option<String>,
+    /// Whether the connection is encrypted.
+    #[serde(default)]
+    pub encrypted: bool,
+    /// Number of requests that were refused for lack of a permission, by the missing permission.
+    #[serde(default)]
+    pub denied: BTreeMap<String, u64>,
+    /// The first 5 distinct topics, services or queues that were refused, by the missing
+    /// permission.
+    #[serde(default)]
+    pub denied_names: BTreeMap<String, Vec<String>>,
+    /// The name under which it is connected to several nodes (`$zmesh.client.NAME`).
+    #[serde(default)]
+    pub name: Option<String>,
+    /// With a name: whether this node delivers its messages. Otherwise another node does, and this
+    /// one is passive.
+    #[serde(default)]
+    pub delivers: bool,
+    /// Subscriptions it holds.
+    pub subscriptions: u32,
+    /// Up to 5 of its prefixes, sorted, each cut to 255 bytes. Of the system topics, only events
+    /// are listed.
+    #[serde(default)]
+    pub prefixes: Vec<String>,
+    /// The first 5 work queues that it works for.
+    #[serde(default)]
+    pub work_queues: Vec<String>,
+    /// The first 5 services that it offers.
+    #[serde(default)]
+    pub services: Vec<String>,
+    /// Whether it has more prefixes, work queues or services than are listed.
+    #[serde(default)]
+    pub truncated: bool,
+    /// Messages received from it, of any kind: published messages, requests, tasks and others.
+    pub taken_messages: u64,
+    /// Messages sent to it, of any kind.
+    pub delivered_messages: u64,
+    /// Messages dropped because its queue was full.
+    pub dropped_messages: u64,
+    /// Bytes of those.
+    #[serde(default)]
+    pub dropped_bytes: u64,
+    /// Those messages by reason.
+    #[serde(default)]
+    pub dropped_by_reason: BTreeMap<String, u64>,
+    /// Seconds since the last of them.
+    #[serde(default)]
+    pub seconds_since_drop: Option<f64>,
+    /// Messages that wait for it.
+    pub queue_messages: u64,
+    /// Bytes that wait for it.
+    pub queue_bytes: u64,
+    /// The policy when its queue is full, for topics without a rule.
+    pub queue_policy: String,
+    /// Seconds since its queue became full; unset if no part of it is full.
+    pub full_for_seconds: Option<f64>,
+    /// The parts of its queue: first the one for topics without a rule, then one for each queue
+    /// rule that applied so far.
+    #[serde(default)]
+    pub queue: Vec<QueuePart>,
+    /// Messages in the node's write buffer for its socket.
+    #[serde(default)]
+    pub unwritten_messages: u64,
+    /// Bytes of those.
+    #[serde(default)]
+    pub unwritten_bytes: u64,
+    /// Bytes of its published messages that some interested node has not acked yet.
+    pub undone_bytes: u64,
+    /// Whether the node has paused reading from it (back-pressure).
+    pub paused: bool,
+}
