@@ -1,6 +1,9 @@
 //! Tests of the console in a headless Chromium.
 
+mod contrast;
+mod health;
 mod made_up;
+mod pages;
 
 use std::sync::atomic::AtomicBool;
 use std::thread;
@@ -16,6 +19,8 @@ use made_up::made_up;
 use serde_json::{Value, json};
 use zmesh_node::findings;
 use zmesh_node::report::current as report;
+
+use crate::web::browser::click;
 
 const ESCAPE: &str = "\u{e00c}";
 const ENTER: &str = "\u{e007}";
@@ -36,11 +41,17 @@ fn expect_no_complaints(browser: &Browser) {
     assert!(complaints.is_empty(), "{complaints:#?}");
 }
 
-/// The number at the beginning of an element's text.
+/// The selector of the findings with this name.
+pub(crate) fn finding(name: &str) -> String {
+    format!("#health [data-finding={name}]")
+}
+
+/// The first number in an element's text.
 fn number(browser: &Browser, selector: &str) -> f64 {
     let text = browser.text(selector);
     let digits: String = text
         .chars()
+        .skip_while(|it| !it.is_ascii_digit())
         .take_while(|it| it.is_ascii_digit() || *it == '.')
         .collect();
     digits.parse().unwrap_or(0.0)
@@ -76,9 +87,7 @@ fn every_node_shows_all_three_and_a_killed_one_turns_dead() {
     for node in &mesh.nodes[1..] {
         let browser = looking_at(node);
         wait::until_true("three members", || browser.count("#members tbody tr") == 3);
-        browser.wait_text("#fact-alive", "3 members alive");
-        browser.wait_text("#fact-view", "all 3 have the same view");
-        browser.wait_text("#fact-linked", "6 links up");
+        browser.wait_text("#health .good", "No findings: 3 members alive, 6 links up");
         assert_eq!(browser.count("#ring path"), 3);
         browser.run("document.querySelector('summary').click()", &[]);
         let legend = browser.text("#ring .legend");
@@ -126,6 +135,9 @@ fn the_page_shows_rates_and_a_click_explains_a_topic() {
     wait::until_true("a latency", || {
         number(&browser, "#rates .chart:nth-child(5) strong") > 0.0
     });
+    // A histogram only gives a bound, and the page has not been open for two minutes.
+    browser.wait_text("#rates .chart:nth-child(5) strong", "≤ ");
+    browser.wait_text("#rates .chart small", " s: ");
     browser.wait_text("#topics tbody", "n1");
     browser.run("document.querySelector('#topics tbody a').click()", &[]);
     browser.wait_text("#detail-title", &format!("Topic {topic}"));
@@ -140,7 +152,7 @@ fn the_page_shows_rates_and_a_click_explains_a_topic() {
 }
 
 #[test]
-fn services_and_queues_are_shown_with_their_workers_and_problems() {
+fn services_and_queues_are_shown_with_their_workers_and_findings() {
     let mesh = Mesh::start(3);
     let endpoints: Vec<String> = mesh.nodes.iter().map(Node::endpoint).collect();
     let pusher = connect(&zmq::Context::new(), zmq::PUSH, &endpoints[..1]);
@@ -162,17 +174,17 @@ fn services_and_queues_are_shown_with_their_workers_and_problems() {
             let pause = Duration::from_millis(10);
             scope.spawn(move || service::ask(stop, &endpoints[0], name, pause));
         }
-        browser.wait_text("#services tbody", "! none");
+        browser.wait_text("#services tbody tr:first-child", "• typo");
         browser.wait_text("#services tbody", "no_worker");
-        browser.wait_text("#fact-requests", "requests fail: typo");
+        browser.wait_text(&finding("service_unknown"), "requests to typo fail");
         wait::until_true("requests and their time", || {
             number(&browser, "#rates .chart:nth-child(6) strong") > 0.0
                 && number(&browser, "#rates .chart:nth-child(8) strong") > 0.0
         });
     });
     browser.wait_text("#queues tbody", "1: n3");
-    browser.wait_text("#queues tbody", "! 2");
-    browser.wait_text("#fact-workers", "2 tasks wait in nightly, which has no");
+    browser.wait_text("#queues tbody", "! nightly\t2\t");
+    browser.wait_text(&finding("queue_without_workers"), "2 tasks wait in nightly");
     assert_eq!(browser.text("#rates .chart:nth-child(10) strong"), "2");
     let task = receive(&worker, TIMEOUT).expect("a task comes");
     let done = [&b"$zmesh.done"[..], &task[0]];
@@ -193,7 +205,7 @@ fn the_last_drop_of_a_topic_is_visible_without_scrolling() {
     let node = &mesh.nodes[0];
     let _slow = Raw::stuck(node, "BULK.1");
     let browser = looking_at(node);
-    browser.wait_text("#fact-slow", "1 slow subscriber");
+    browser.wait_text(&finding("subscriber_slow"), "1 slow subscriber");
     browser.run("location.hash = 'topic=BULK.1'", &[]);
     browser.wait_text("#detail tbody td:last-child", "queue_full, ");
     let wider = "const it = document.querySelector('#detail .scroll'); \
@@ -272,12 +284,13 @@ fn names_that_look_like_markup_stay_text() {
         event.node = HOSTILE.into();
     }
     render(&browser, &hostile);
+    click(&browser, "#health button");
     let lists = ["#members tbody", "#services tbody", "#queues tbody"];
     for part in ["#cluster", "#links", "#events"].into_iter().chain(lists) {
         browser.wait_text(part, HOSTILE);
     }
     browser.wait_text("#endpoints tbody td:last-child", HOSTILE);
-    browser.wait_text("#fact-endpoints", HOSTILE);
+    browser.wait_text(&finding("endpoint_down"), HOSTILE);
     assert_eq!(browser.run("return window.hurt ?? null", &[]), Value::Null);
     assert_eq!(browser.count("main img, aside img"), 0);
     assert_eq!(browser.count("td svg, th svg"), 0);
@@ -297,13 +310,19 @@ fn the_runbook_and_made_up_data_are_shown() {
     decreasing_counters_mean_a_restart_and_no_negative_rate(&browser);
     the_default_name_of_a_cluster_is_not_shown(&browser);
     the_links_of_a_member_that_left_are_no_warning(&browser);
+    health::many_findings_leave_the_worst_on_a_phone(&browser);
+    health::only_complete_data_without_findings_is_green(&browser);
     an_endpoint_that_is_down_comes_first(&browser);
 }
 
 fn an_endpoint_that_is_down_comes_first(browser: &Browser) {
     render(browser, &made_up(3));
-    let fact = "! endpoint connect tcp://feed:1 of node001 is down: connection refused";
-    assert_eq!(browser.text("#fact-endpoints.warning"), fact);
+    let text = "endpoint connect tcp://feed:1 of node001 is down: connection refused";
+    assert_eq!(
+        browser.text(&(finding("endpoint_down") + ".warning a")),
+        text
+    );
+    assert!(browser.text("#endpoints tbody").contains("passive for"));
     assert_eq!(browser.count("#endpoints tbody tr"), 3);
     let first = browser.text("#endpoints tbody tr:first-child");
     assert!(first.contains("ago: connection refused"), "{first}");
@@ -354,13 +373,13 @@ fn the_page_is_usable_with_a_hundred_nodes(browser: &Browser) {
     assert_eq!(browser.count("#ring path"), 100);
     assert_eq!(browser.count("#picture > svg .zone"), 2);
     assert_eq!(browser.count("#picture > svg .slow"), 98);
-    // Members with problems are shown first, and different views are reported.
+    // Members that do not answer are shown first, and different views are reported.
     let first = browser.text("#members tbody tr:first-child");
     assert!(
         first.contains("node060") && first.contains("no response"),
         "{first}"
     );
-    let views = browser.text("#fact-views");
+    let views = browser.text(&finding("views_differ"));
     assert!(views.contains("views differ"), "{views}");
     assert!(views.contains("/ node007"), "{views}");
     let events = browser.text("#events");
@@ -369,11 +388,11 @@ fn the_page_is_usable_with_a_hundred_nodes(browser: &Browser) {
         "{events}"
     );
     assert_eq!(browser.count("#services tbody tr"), 100);
-    // Queues and services with problems are shown first, and names have their natural order.
+    // Queues with findings are shown first, and names have their natural order.
     let queue = browser.text("#queues tbody tr:first-child");
-    assert!(queue.starts_with("queue1\t"), "{queue}");
-    let second = browser.text("#services tbody tr:nth-child(2)");
-    assert!(second.starts_with("service2"), "{second}");
+    assert!(queue.starts_with("• queue1\t"), "{queue}");
+    let third = browser.text("#services tbody tr:nth-child(3)");
+    assert!(third.starts_with("service2\t"), "{third}");
     browser.run("document.querySelector('#filter').focus()", &[]);
     browser.press("node09");
     wait::until_true("ten members", || browser.count("#members tbody tr") == 10);
@@ -404,6 +423,7 @@ fn a_lost_connection_is_reported_and_returns() {
     let browser = looking_at(&mesh.nodes[0]);
     mesh.nodes[0].kill();
     browser.wait_text("#live", "Connection lost");
+    browser.wait_text("#health .critical", "the state of the mesh is unknown");
     assert_eq!(browser.count("#health .good"), 0);
     mesh.nodes[0].restart();
     browser.wait_text("#live", "live, seen from n1");
@@ -413,62 +433,7 @@ fn a_lost_connection_is_reported_and_returns() {
     browser.wait_text("#members tbody tr:first-child", "n2");
     browser.wait_text("#health", "n2");
     mesh.nodes[1].signal("CONT");
-    browser.wait_text("#fact-alive", "2 members alive");
-}
-
-/// Finds text with a contrast below 4.5, the minimum of WCAG 2.2.
-const FAINT: &str = r#"
-const canvas = document.createElement("canvas").getContext("2d", { willReadFrequently: true });
-const pixel = (colours) => {
-  canvas.clearRect(0, 0, 1, 1);
-  for (const colour of colours) { canvas.fillStyle = colour; canvas.fillRect(0, 0, 1, 1); }
-  return canvas.getImageData(0, 0, 1, 1).data;
-};
-const luminance = ([red, green, blue]) => {
-  const linear = (byte) => {
-    const it = byte / 255;
-    return it <= 0.04045 ? it / 12.92 : ((it + 0.055) / 1.055) ** 2.4;
-  };
-  return 0.2126 * linear(red) + 0.7152 * linear(green) + 0.0722 * linear(blue);
-};
-const faint = [];
-let seen = 0;
-for (const element of document.body.querySelectorAll("*")) {
-  const words = [...element.childNodes].filter((it) => it.nodeType === 3 && it.data.trim());
-  if (!words.length || !element.checkVisibility()) continue;
-  seen += 1;
-  const behind = [];
-  for (let it = element; it; it = it.parentElement) {
-    behind.unshift(getComputedStyle(it).backgroundColor);
-  }
-  const style = getComputedStyle(element);
-  const colour = element instanceof SVGElement ? style.fill : style.color;
-  const back = luminance(pixel(behind));
-  const front = luminance(pixel([...behind, colour]));
-  const contrast = (Math.max(front, back) + 0.05) / (Math.min(front, back) + 0.05);
-  if (contrast < 4.5) faint.push(`${words[0].data.trim()}: ${contrast.toFixed(2)}`);
-}
-const back = luminance(pixel([getComputedStyle(document.body).backgroundColor]));
-return { faint, seen, dark: back < 0.1 };
-"#;
-
-#[test]
-fn all_text_has_enough_contrast_in_light_and_dark_mode() {
-    let mesh = Mesh::start(1);
-    for dark in [false, true] {
-        let browser = Browser::start(1280, 800, dark);
-        browser.open(&format!("http://{}/", mesh.nodes[0].client));
-        browser.wait_text("#live", "live, seen from n1");
-        for count in [100, 3] {
-            let mut data = made_up(count);
-            data.at_ms = 4_000_000_000_000;
-            render(&browser, &data);
-            let found = browser.run(FAINT, &[]);
-            assert_eq!(found["dark"], dark);
-            assert!(found["seen"].as_u64() > Some(50), "{found}");
-            assert_eq!(found["faint"], json!([]), "dark: {dark}");
-        }
-    }
+    browser.wait_text("#health .good", "2 members alive");
 }
 
 #[test]
@@ -481,7 +446,6 @@ fn an_edge_shows_its_uplink_first() {
     edge.nodes[0].overview.as_mut().unwrap().node.version = "9.8.7".into();
     let data = json!({"mesh": edge, "findings": []});
     browser.run("render(arguments[0])", &[data]);
-    browser.wait_text("#fact-uplink", "uplink to hub1 online");
+    browser.wait_text("#health .good", "1 member alive, uplink to hub1 online");
     browser.wait_text("#edges", "9.8.7");
-    assert_eq!(browser.count("#fact-linked"), 0);
 }

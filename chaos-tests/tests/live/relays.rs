@@ -190,7 +190,7 @@ fn a_member_with_weight_0_is_healthy_and_the_console_shows_faults() {
     for text in [
         "1 relayed",
         "via n3",
-        "n3 is on standby: its disk keeps failing (free",
+        "n3 is on standby: its disk keeps failing",
     ] {
         assert!(shown.contains(text), "{text}: {shown}");
     }

@@ -1,7 +1,7 @@
 //! Clients that use HTTP or WebSocket.
 
 mod access;
-mod browser;
+pub(crate) mod browser;
 mod http;
 mod limits;
 mod openapi;
@@ -25,7 +25,7 @@ fn call(node: &Node, line: &str) -> Call {
 }
 
 /// Sends a POST request, which must succeed. Returns the body of the response.
-fn post(node: &Node, path: &str, body: impl Into<Vec<u8>>) -> String {
+pub(crate) fn post(node: &Node, path: &str, body: impl Into<Vec<u8>>) -> String {
     let (status, text) = call(node, &format!("POST {path}")).body(body).send().text();
     assert_eq!(status, 200, "{path}: {text}");
     text

@@ -32,7 +32,7 @@ fn serve_example() -> String {
     origin
 }
 
-pub(super) fn click(browser: &Browser, selector: &str) {
+pub(crate) fn click(browser: &Browser, selector: &str) {
     wait::until_true(selector, || browser.count(selector) > 0);
     browser.run(
         "document.querySelector(arguments[0]).click()",
@@ -109,7 +109,7 @@ fn a_dead_letter_is_found_from_its_warning_and_markup_stays_text() {
     worker
         .send_multipart([b"$zmesh.reject", &id[..], reason.as_bytes()], 0)
         .unwrap();
-    click(&browser, "#fact-dead_letters a");
+    click(&browser, "#health [data-finding=dead_letters] a");
     browser.wait_text("#dead tbody th", HOSTILE);
     browser.wait_text("#dead tbody td", &reason);
     click(&browser, "#dead .actions button");
@@ -120,7 +120,7 @@ fn a_dead_letter_is_found_from_its_warning_and_markup_stays_text() {
     click(&browser, "#send button");
     browser.wait_text("#waiting tbody", "second");
     browser.run("window.confirm = () => true", &[]);
-    click(&browser, "#waiting button");
+    click(&browser, "#queue-state + span button + button");
     browser.wait_text(".outcome", "purged 1 task");
     click(&browser, "#workers tbody a");
     browser.wait_text("#detail-body", "DEALER over ZMTP");

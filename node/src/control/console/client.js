@@ -5,6 +5,20 @@ import { acting, api, button, call, linkCell, outcome, right, terms, toolbar } f
 
 const PROTOCOLS = { http: "HTTP", websocket: "WebSocket" };
 
+const prefixesOf = ({ prefixes = [] }) => prefixes.map((it) => it || "(everything)");
+
+/// What a client subscribes to and works for. Older nodes do not say.
+export function roleCell(client) {
+  const roles = [["subscribes to", prefixesOf(client)], ["works for", client.work_queues], ["serves", client.services]];
+  const lines = roles.filter(([, names]) => names?.length).map(([verb, names]) => `${verb} ${names.join(", ")}`);
+  return { text: `${lines.join("; ") || "–"}${client.truncated ? ", and more" : ""}`, class: "long" };
+}
+
+export function stateCell(client) {
+  const text = slowness(client) || (client.paused && "! throttled");
+  return text ? { text, class: "bad" } : { text: "connected" };
+}
+
 export class ClientPage {
   /// The name is `ID@NODE`.
   constructor(name, parent) {
@@ -17,12 +31,12 @@ export class ClientPage {
       const { frame, body } = table(title, headings);
       return { body, section: make("section", { hidden: "" }, make("h3", {}, title), frame) };
     };
-    this.queue = part("Its queue", ["Prefix", "When full", ">Messages", ">Bytes", ">Limit", ">Dropped"]);
+    this.queue = part("Its buffer", ["Prefix", "When full", ">Messages", ">Bytes", ">Limit", ">Dropped"]);
     this.work = part("Works for", ["Name", "Kind", ">In flight", ">Credit"]);
-    this.denied = part("Refused", ["Right", ">Times", "First names"]);
+    this.denied = part("Denied", ["Right", ">Times", "First names"]);
     const place = make("p", {}, "Connected to ", nodeLink(this.node));
     const { line, report } = outcome();
-    const question = "Disconnect this client? Its waiting messages are lost, and it may connect again.";
+    const question = "Disconnect this client? The messages in its buffer are lost, and it may connect again.";
     this.button = button("Disconnect", () => confirm(question) && report(() => this.disconnect()));
     this.button.disabled = true;
     parent.append(toolbar(place, acting(this.button)), line, this.facts, this.queue.section, this.work.section, this.denied.section);
@@ -56,19 +70,20 @@ export class ClientPage {
       workers.filter((it) => it.node === this.node && it.id === this.id).map((it) => ({ ...it, kind, name }));
     const work = [...services.items.flatMap(own("service")), ...queues.items.flatMap(own("queue"))];
     const protocol = PROTOCOLS[client.protocol] ?? `ZMTP ${client.zmtp}`;
-    const role = client.delivers ? "active" : "standby";
+    const role = client.delivers ? "active" : "passive";
     terms(this.facts, [
-      ["State", slowness(client) || (client.paused ? "! throttled" : "✓ fine")],
+      ["State", stateCell(client).text],
       ["Address", client.peer],
       ["Socket", `${client.socket_type} over ${protocol}${client.encrypted ? ", encrypted" : ""}`],
       ["Connected for", seconds(client.age_seconds)],
       ["Rights of", client.client ?? "no named client"],
       ["Failover name", client.name ? `${client.name}, ${role}` : "none"],
       ["Endpoint", client.endpoint ?? "client port"],
+      ["Role", roleCell(client).text],
       ["Subscriptions", count(client.subscriptions)],
-      ["Sent", count(client.taken_messages)],
-      ["Received", count(client.delivered_messages)],
-      ["Waiting for it", `${count(client.queue_messages)}, ${bytes(client.queue_bytes)}`],
+      ["Published", count(client.taken_messages)],
+      ["Delivered", count(client.delivered_messages)],
+      ["Buffered", `${count(client.queue_messages)}, ${bytes(client.queue_bytes)}`],
       ["Dropped", count(client.dropped_messages)],
     ]);
     const fill = ({ section, body }, items, cells) => {

@@ -1,12 +1,13 @@
 // The details of a node, with its links and clients, or of a topic, with its path. Also opens
 // the other pages.
 
+import { stateCell } from "./client.js";
 import {
-  byId, bytes, clock, count, make, micros, nodeLink, plural, rows, seconds, setText, slowness, table,
+  byId, bytes, clock, count, make, micros, nodeLink, plural, rows, seconds, setText, table,
 } from "./draw.js";
 import { fold } from "./happened.js";
 import { PAGES } from "./pages.js";
-import { api, call as ask, href, linkCell, pause, right, terms as facts } from "./parts.js";
+import { api, byReason, call as ask, href, linkCell, pause, right, terms as facts } from "./parts.js";
 
 const EVERY_MS = 2000;
 const CLIENTS = 50;
@@ -15,7 +16,8 @@ const PREFIXES = 100;
 const heading = (text) => make("h3", {}, text);
 
 export class Detail {
-  constructor() {
+  constructor(health) {
+    this.health = health;
     this.what = null;
     this.name = "";
     this.mesh = null;
@@ -35,6 +37,7 @@ export class Detail {
     this.page = null;
     if (!this.what) this.from = document.activeElement;
     [this.what, this.name] = [what ?? null, name ?? ""];
+    this.health.select(what, name);
     byId("detail").hidden = !what;
     document.body.classList.toggle("open", Boolean(what));
     if (!what) {
@@ -65,12 +68,14 @@ export class Detail {
       if (turn !== this.turn) return;
       byId("detail-body").classList.remove("old");
       delay = pause(answer, delay, this.page?.longestPauseMs);
+      if (this.page?.findings) this.health.select(this.what, this.name, this.page.findings(answer));
       if (this.page) this.page.show(answer);
       else if (this.what === "node") this.showNode(answer);
       else this.showTopic(answer);
     } catch (error) {
       if (turn !== this.turn) return;
       byId("detail-body").classList.add("old");
+      this.health.select(this.what, this.name);
       said = `✕ No data: ${error.message}. Retrying.`;
     }
     setText(byId("detail-say"), said);
@@ -80,9 +85,9 @@ export class Detail {
   nodeParts() {
     const parts = {
       facts: make("dl"),
-      links: table("Links of the node", ["Link to", "State", ">RTT", ">Messages", ">Bytes", ">Waiting", ">Sessions"]),
+      links: table("Links of the node", ["Link to", "State", ">RTT", ">Messages", ">Bytes", ">Buffered", ">Sessions"]),
       clients: table("Clients of the node", [
-        "Client", "Type", "State", ">Queue", ">Messages", ">Dropped", ">Published", ">Delivered", "When full", ">Age",
+        "Client", "Type", "State", ">Buffered", ">Messages", ">Dropped", ">Published", ">Delivered", "When full", ">Age",
       ]),
       clientsTitle: heading("Clients"),
       prefixes: table("Subscriptions of the node", ["Prefix", ">Clients", "Known to all members"]),
@@ -120,10 +125,8 @@ export class Detail {
     ]);
     const events = fold(mesh.events.filter((it) => it.subject === name));
     parts.live.hidden = true;
-    parts.absent.replaceChildren(
-      make("p", {}, make("a", { href: "runbook#zmeshnodedown" }, "What to do if a node is down")),
-      heading("Events"), ...events.map((it) => make("div", {}, make("time", {}, clock(it.at)), ` ${it.text}`)),
-    );
+    const lines = events.map((it) => make("div", {}, make("time", {}, clock(it.at)), ` ${it.text}`));
+    parts.absent.replaceChildren(heading("Events"), ...lines);
   }
 
   showNode(answers) {
@@ -132,7 +135,6 @@ export class Detail {
     const { parts } = this;
     parts.live.hidden = false;
     parts.absent.replaceChildren();
-    const dropped = Object.entries(node.dropped_messages).map(([why, many]) => `${many} ${why}`);
     const member = this.mesh?.members.find((it) => it.name === this.name);
     facts(parts.facts, [
       ["State", node.state],
@@ -144,8 +146,9 @@ export class Detail {
       ["View", `${node.view_hash}, ${plural(node.view_size, "member", "members")}`],
       ["Partitions", node.partitions],
       ["Weight, zone", `${member?.weight ?? "–"}, ${member?.zone || "none"}`],
-      ["In flight", bytes(node.undone_bytes)],
-      ["Dropped since start", dropped.join(", ") || "none"],
+      ["Unacked messages", bytes(node.undone_bytes)],
+      ["Dropped since start", byReason(node.dropped_messages)],
+      ["Connections closed", byReason(node.closed_connections)],
       ...this.work(),
     ]);
     rows(parts.links.body, links, (it) => it.peer, (it) => [
@@ -172,10 +175,9 @@ export class Detail {
     const overview = this.mesh?.nodes.find((it) => it.name === this.name)?.overview;
     if (!overview) return [];
     const { requests, tasks, kept, disk } = overview;
-    const failed = Object.entries(requests.failed_total).map(([why, many]) => `${many} ${why}`);
     return [
       ["Requests in flight", count(requests.in_flight)],
-      ["Requests failed", failed.join(", ") || "none"],
+      ["Requests failed", byReason(requests.failed_total)],
       ["Tasks in queues here", `${count(tasks.ready)} waiting, ${count(tasks.given)} in flight`],
       ["Dead letters here", count(tasks.dead)],
       ["Uncommitted tasks", count(tasks.untaken)],
@@ -193,22 +195,19 @@ export class Detail {
   showClients({ items, total }) {
     const { clients, clientsTitle } = this.parts;
     this.heads(clientsTitle, "Clients", total, items.length);
-    rows(clients.body, items, (it) => it.name, ({ name, connection: it }) => {
-      const state = slowness(it) || (it.paused ? "! throttled" : "");
-      return [
-        { ...linkCell("client", name, it.peer), class: "" },
-        it.socket_type,
-        { text: state || "✓", class: state ? "bad" : "" },
-        right(bytes(it.queue_bytes)),
-        right(count(it.queue_messages)),
-        right(count(it.dropped_messages)),
-        right(count(it.taken_messages)),
-        right(count(it.delivered_messages)),
-        // Messages for other clients are never dropped.
-        /SUB/.test(it.socket_type) ? it.queue_policy : "–",
-        right(seconds(it.age_seconds)),
-      ];
-    });
+    rows(clients.body, items, (it) => it.name, ({ name, connection: it }) => [
+      { ...linkCell("client", name, it.peer), class: "" },
+      it.socket_type,
+      stateCell(it),
+      right(bytes(it.queue_bytes)),
+      right(count(it.queue_messages)),
+      right(count(it.dropped_messages)),
+      right(count(it.taken_messages)),
+      right(count(it.delivered_messages)),
+      // Messages for other clients are never dropped.
+      /SUB/.test(it.socket_type) ? it.queue_policy : "–",
+      right(seconds(it.age_seconds)),
+    ]);
   }
 
   topicParts() {
@@ -216,7 +215,7 @@ export class Detail {
       why: make("p"),
       way: make("ol", { class: "way" }),
       nodes: table("The topic at every node", [
-        "Node", ">Subscribers", "Prefixes", "Clients", "Sends to", "When full", ">In flight", "Last drop",
+        "Node", ">Subscribers", "Prefixes", "Clients", "Sends to", "When full", ">Unacked", "Last drop",
       ]),
       at: make("p", { class: "quiet" }),
     };

@@ -186,7 +186,7 @@ export function spark(picture, points, from, to) {
       last = null;
       continue;
     }
-    const x = ((at - from) / (to - from)) * 120;
+    const x = ((at - from) / (to - from || 1)) * 120;
     const y = 29 - (value / top) * 26;
     const joined = last !== null && at - last < 6000;
     path += `${joined ? "L" : "M"}${x.toFixed(1)} ${y.toFixed(1)}`;
@@ -239,6 +239,12 @@ export function seconds(value) {
   if (value < 172_800) return `${Math.floor(value / 3600)} h`;
   return `${Math.floor(value / 86_400)} d`;
 }
+
+/// An age as `5 min`, or a dash if there is none.
+export const age = (value) => (Number.isFinite(value) ? seconds(value) : "–");
+
+/// `disk_failing` as `disk failing`.
+export const spaced = (name) => name.replaceAll("_", " ");
 
 /// 0.123 as `12.3 %`.
 export const percent = (part) => `${(part * 100).toFixed(1)} %`;

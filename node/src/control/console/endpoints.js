@@ -21,7 +21,8 @@ const total = (mesh) =>
 function cells(endpoint) {
   const { node, last_error: error } = endpoint;
   const down = isDown(endpoint);
-  const state = `${endpoint.state} for ${seconds(endpoint.state_seconds)}`;
+  // The API has its released name for this state.
+  const state = `${endpoint.state === "standby" ? "passive" : endpoint.state} for ${seconds(endpoint.state_seconds)}`;
   const lastError = error ? `${seconds(endpoint.last_error_seconds)} ago: ${error}` : "–";
   return [
     { text: node, make: () => nodeLink(node) },

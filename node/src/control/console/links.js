@@ -1,4 +1,4 @@
-// The links between nodes: all of them in a small mesh, only those with problems in a large one.
+// The links between nodes: all of them in a small mesh, only those that are down, relayed or behind in a large one.
 
 import { byId, bytes, count, micros, nodeLink, plural, rows, setText, table } from "./draw.js";
 import { api, call } from "./parts.js";
@@ -31,7 +31,7 @@ export class Links {
       relayed += relaysOf(overview).length;
       waiting += overview.link_pending_bytes;
     }
-    const wait = waiting ? `, ${bytes(waiting)} waiting` : "";
+    const wait = waiting ? `, ${bytes(waiting)} buffered` : "";
     const text = missing ? `${missing} of ${up + missing} links down` : `${plural(up, "link", "links")} up`;
     return { faulty: missing + relayed, text: `${text}${relayed ? `, ${relayed} relayed` : ""}${wait}` };
   }
@@ -42,7 +42,7 @@ export class Links {
     const kind = JSON.stringify(small ? names : "list");
     if (kind !== this.drawn) {
       this.drawn = kind;
-      const heads = small ? ["from \\ to", ...names] : ["From", "No link to", "Relayed to", ">Waiting"];
+      const heads = small ? ["from \\ to", ...names] : ["From", "No link to", "Relayed to", ">Buffered"];
       const { frame, body } = table("Links", heads);
       byId("links").replaceChildren(frame);
       this.body = body;

@@ -1,8 +1,10 @@
 // All queues, services or clients of the mesh. The node searches and sorts, and sends one page.
 
-import { bytes, count, make, rows, seconds, setText, slowness, table } from "./draw.js";
+import { roleCell, stateCell } from "./client.js";
+import { age, bytes, count, make, plural, rows, seconds, setText, spaced, table } from "./draw.js";
+import { findingsAbout, marked } from "./health.js";
 import { api, button, call, href, linkCell, right, toolbar } from "./parts.js";
-import { queueState } from "./work.js";
+import { queueCell } from "./work.js";
 
 const PAGE = 50;
 
@@ -10,50 +12,59 @@ const PAGE = 50;
 const TYPING_MS = 250;
 
 const exact = (number) => number.toLocaleString("en");
-const state = (problem) => (problem ? { text: problem, class: "bad" } : "✓");
 const nodeCell = (name) => ({ ...linkCell("node", name), class: "" });
 
-/// Each column has a heading, the key by which it sorts, and its cell. Without a key, problems come first.
+const findingsCell = ({ findings }) => ({
+  text: findings.map((it) => spaced(it.name)).join(", ") || "–",
+  class: findings.length ? `long ${findings[0].level}` : "",
+});
+
+/// Each column has a heading, the key by which it sorts, and its cell. The empty key is the node's
+/// default order. The columns that matter most come first, because a phone shows only those.
 const KINDS = {
   queues: {
     title: "Work queues",
-    sums: (it) => `${exact(it.waiting)} waiting, ${exact(it.delayed)} delayed, ${exact(it.in_flight)} in flight, ${exact(it.dead)} dead`,
+    about: "queue",
+    sums: (it) => `${exact(it.waiting)} waiting, ${exact(it.delayed)} delayed, ${exact(it.in_flight)} in flight, ${plural(it.dead, "dead letter", "dead letters")}`,
     columns: [
-      ["Queue", "name", (it) => linkCell("queue", it.name)],
-      ["State", "", (it) => state(queueState(it))],
-      ["Owner", "node", (it) => nodeCell(it.owner)],
-      [">Workers", "workers", (it) => right(count(it.staff.workers))],
+      ["Queue", "name", (it) => marked(queueCell(it), it.findings)],
       [">Waiting", "waiting", (it) => right(count(it.ready))],
-      [">Delayed", "delayed", (it) => right(count(it.delayed))],
+      [">Oldest", "oldest", (it) => right(age(it.oldest_seconds))],
+      [">Workers", "workers", (it) => right(count(it.staff.workers))],
       [">In flight", "in_flight", (it) => right(count(it.given))],
-      [">Dead", "dead", (it) => right(count(it.dead))],
+      [">Delayed", "delayed", (it) => right(count(it.delayed))],
+      [">Dead letters", "dead", (it) => right(count(it.dead))],
       [">Size", "bytes", (it) => right(bytes(it.bytes))],
+      ["Findings", "", findingsCell],
+      ["Owner", "node", (it) => nodeCell(it.owner)],
     ],
   },
   services: {
     title: "Services",
+    about: "service",
     sums: (it) => `${exact(it.waiting)} waiting, ${exact(it.in_flight)} in flight, ${count(it.requests)} requests/s`,
     columns: [
-      ["Service", "name", (it) => linkCell("service", it.name)],
-      ["State", "", (it) => state(it.failed_per_second ? "! failing" : !it.staff.workers && "! no workers")],
-      ["Owner", "node", (it) => nodeCell(it.owner)],
+      ["Service", "name", (it) => marked(linkCell("service", it.name), it.findings)],
+      [">Requests/s", "requests", (it) => right(count(it.requests_per_second))],
+      [">Failed/s", "failed", (it) => right(count(it.failed_per_second))],
       [">Workers", "workers", (it) => right(count(it.staff.workers))],
       [">Waiting", "waiting", (it) => right(count(it.waiting))],
       [">In flight", "in_flight", (it) => right(count(it.staff.outstanding))],
-      [">Requests/s", "requests", (it) => right(count(it.requests_per_second))],
-      [">Failed/s", "failed", (it) => right(count(it.failed_per_second))],
+      ["Findings", "", findingsCell],
+      ["Owner", "node", (it) => nodeCell(it.owner)],
     ],
   },
   clients: {
     title: "Clients",
-    sums: (it) => `${exact(it.sent)} sent, ${exact(it.received)} received, ${exact(it.dropped)} dropped`,
+    sums: (it) => `${exact(it.sent)} published, ${exact(it.received)} delivered, ${exact(it.dropped)} dropped`,
     columns: [
       ["Client", "name", ({ name, connection: it }) => linkCell("client", name, `${it.socket_type} ${it.peer} ${it.client ?? it.name ?? ""}`.trim())],
-      ["State", "", ({ connection: it }) => state(slowness(it) || (it.paused && "! throttled"))],
+      ["Role", null, (it) => roleCell(it.connection)],
+      ["State", "", (it) => stateCell(it.connection)],
       ["At", "node", (it) => nodeCell(it.node)],
-      [">Sent", "sent", (it) => right(count(it.connection.taken_messages))],
-      [">Received", "received", (it) => right(count(it.connection.delivered_messages))],
-      [">Waiting", "bytes", (it) => right(bytes(it.connection.queue_bytes))],
+      [">Published", "sent", (it) => right(count(it.connection.taken_messages))],
+      [">Delivered", "received", (it) => right(count(it.connection.delivered_messages))],
+      [">Buffered", "bytes", (it) => right(bytes(it.connection.queue_bytes))],
       [">Dropped", "dropped", (it) => right(count(it.connection.dropped_messages))],
       [">Age", "age", (it) => right(seconds(it.connection.age_seconds))],
     ],
@@ -71,6 +82,7 @@ export class ListPage {
     this.list.frame.id = "list";
     this.heads = this.list.frame.querySelectorAll("th");
     this.columns.forEach(([, sort], at) => {
+      if (sort === null) return;
       const choose = () => this.change({ sort, reverse: sort === this.query.sort && !this.query.reverse });
       this.heads[at].replaceChildren(button(this.heads[at].textContent, choose));
     });
@@ -96,7 +108,7 @@ export class ListPage {
     return call(api("search", Object.entries(this.query).filter(([, value]) => value)));
   }
 
-  show({ items, total, sums, silent }) {
+  show({ items, total, sums, silent, findings = [] }) {
     const { offset, sort, reverse } = this.query;
     if (offset && !items.length) return this.change({});
     [this.back.disabled, this.more.disabled] = [!offset, offset + PAGE >= total];
@@ -105,7 +117,8 @@ export class ListPage {
     this.totals.classList.toggle("bad", silent.length > 0);
     const order = ["name", "node"].includes(sort) === reverse ? "descending" : "ascending";
     this.columns.forEach(([, key], at) => this.heads[at].setAttribute("aria-sort", key === sort ? order : "none"));
-    rows(this.list.body, items, (it) => `${it.owner} ${it.name}`, (it) => this.columns.map(([, , cell]) => cell(it)));
+    const listed = items.map((it) => ({ ...it, findings: findingsAbout(findings, this.about, it.name) }));
+    rows(this.list.body, listed, (it) => `${it.owner} ${it.name}`, (it) => this.columns.map(([, , cell]) => cell(it)));
   }
 
   close() {

@@ -4,7 +4,7 @@
 
 import { Detail } from "./detail.js";
 import { byId, natural, seconds, setText } from "./draw.js";
-import { showHealth, showUnknown } from "./health.js";
+import { Health } from "./health.js";
 import { Page } from "./page.js";
 import { api, call } from "./parts.js";
 import { Rates } from "./rates.js";
@@ -17,20 +17,21 @@ const SILENT_MS = 6000;
 
 const rates = new Rates();
 const page = new Page(rates);
-const detail = new Detail();
+const health = new Health();
+const detail = new Detail(health);
 
 const polling = { last: null, heard: Date.now(), error: null, ended: false };
 
 function show(summary) {
-  const { mesh } = summary;
+  const { mesh, findings } = summary;
+  health.show(summary);
   for (const list of [mesh.members, mesh.nodes, mesh.services, mesh.queues]) {
     list.sort((one, other) => natural(one.name, other.name));
   }
   document.body.classList.toggle("read-only", Boolean(summary.read_only));
   rates.take(mesh);
   detail.mesh = mesh;
-  page.show(mesh, detail.node);
-  showHealth(summary);
+  page.show(mesh, findings, detail.node);
 }
 
 async function poll() {
@@ -58,7 +59,7 @@ function tell() {
   if (lost) {
     const why = polling.error ? ` (${polling.error})` : "";
     setText(live, `✕ Connection lost: no data from this node for ${seconds(silent / 1000)}${why}. Retrying`);
-    showUnknown();
+    health.showUnknown();
   } else if (polling.last) {
     setText(live, `● live, seen from ${page.node}${polling.last.read_only ? ", read-only" : ""}`);
   }

@@ -4,13 +4,14 @@ import * as draw from "./draw.js";
 import { Edges } from "./edges.js";
 import { Endpoints } from "./endpoints.js";
 import { fold } from "./happened.js";
+import { findingsAbout, marked } from "./health.js";
 import { Links } from "./links.js";
 import { clientName, linkCell } from "./parts.js";
 import { showPicture } from "./picture.js";
 import { LOOK_BACK_MS } from "./rates.js";
 import { Work } from "./work.js";
 
-const { byId, bytes, count, make, micros, percent, rows, seconds, setText, table } = draw;
+const { byId, bytes, count, make, micros, percent, rows, seconds, setText, spaced, table } = draw;
 
 /// This name is not shown, because it means that the cluster has no name.
 const DEFAULT_CLUSTER = "zmesh";
@@ -20,28 +21,25 @@ const FILTER_FROM = 13;
 
 const STATES = { alive: "●", suspect: "◐", dead: "✕", left: "○" };
 
-/// The reasons for standby that are faults, each with its remedy.
-const STANDBY_FAULTS = new Map([
-  ["unreachable", "open the link port"],
-  ["disk_failing", "free space or repair the disk"],
-  ["flapping", "check host and network"],
-]);
-
-const spaced = (name) => name.replaceAll("_", " ");
+/// A histogram only tells the bucket of a time, not the time itself.
+function latency(value, bounds) {
+  const bound = (it) => micros(it).replace(".0 ", " ");
+  return value === Infinity ? `> ${bound(bounds.at(-1))}` : `≤ ${bound(value)}`;
+}
 
 const CHARTS = [
   ["taken", "Published", (value) => `${count(value)}/s`],
   ["delivered", "Delivered", (value) => `${count(value)}/s`],
   ["dropped", "Dropped", (value) => `${count(value)}/s`],
-  ["p50", "Latency p50", micros],
-  ["p99", "Latency p99", micros],
+  ["p50", "Latency p50", latency],
+  ["p99", "Latency p99", latency],
 ];
 
 /// Charts of requests and tasks, shown if there are any.
 const WORK_CHARTS = [
   ["requests", "Requests", (value) => `${count(value)}/s`],
   ["failed", "Requests failed", (value) => `${count(value)}/s`],
-  ["answered99", "Request latency p99", micros],
+  ["answered99", "Request latency p99", latency],
   ["tasks", "Tasks done", (value) => `${count(value)}/s`],
   ["waiting", "Tasks waiting", count],
 ];
@@ -51,14 +49,10 @@ const BAD = new Set(["dropped", "failed"]);
 
 const MEMBERS = [
   "Name", "State", "Share of ring", ">RTT", ">Clients", ">Published/s", ">Delivered/s",
-  ">Dropped/s", ">Requests/s", ">Pushed/s", ">Waiting", ">Links", ">Up for",
+  ">Dropped/s", ">Requests/s", ">Pushed/s", ">Buffered", ">Links", ">Up for",
 ];
 
 const number = (text, bad) => ({ text, class: bad ? "number bad" : "number" });
-
-/// A time from a histogram as text. Beyond the last bucket, only its lower bound is known.
-const within = (format, value, bounds) =>
-  value === Infinity ? `> ${format(bounds.at(-1))}` : format(value);
 
 export class Page {
   constructor(rates) {
@@ -78,7 +72,7 @@ export class Page {
     this.resources = put("resources", "Resources", ["Node", "Zone", ">Memory", ">Processor", ">Disk used", ">Disk free"]);
     this.topics = put("topics", "Topics", ["Topic", "Publishers at", ">Messages/s", ">Bytes/s"]);
     this.slow = put("slow", "Slow subscribers", [
-      "Client", "At", "State", ">Waiting", ">Messages", ">Dropped", "When full",
+      "Client", "At", "State", ">Buffered", ">Messages", ">Dropped", "When full",
     ]);
     const charts = [...CHARTS, ...WORK_CHARTS];
     this.charts = new Map(charts.map(([name, title]) => [name, this.chart(title)]));
@@ -95,15 +89,16 @@ export class Page {
     for (const [name, text] of [
       ["viewBox", "0 0 120 30"], ["preserveAspectRatio", "none"], ["aria-hidden", "true"],
     ]) picture.setAttribute(name, text);
-    const top = make("small", {}, "last 2 minutes");
+    const top = make("small");
     const heading = make("h3", {}, title);
     const whole = make("div", { class: "chart" }, heading, value, picture, top);
     byId("rates").append(whole);
     return { whole, value, picture, top };
   }
 
-  show(mesh, selected) {
+  show(mesh, findings, selected) {
     this.mesh = mesh;
+    this.findings = findings;
     this.selected = selected;
     this.again();
   }
@@ -122,7 +117,7 @@ export class Page {
     document.title = `zmesh ${cluster}`.trim();
     this.overviews = new Map(mesh.nodes.map((node) => [node.name, node]));
     this.views = this.groupViews();
-    this.work.show(mesh);
+    this.work.show(mesh, this.findings);
     this.edges.show(mesh);
     this.endpoints.show(mesh);
     showPicture(mesh);
@@ -150,6 +145,10 @@ export class Page {
   showCharts() {
     const { history, latest, bounds } = this.rates;
     const now = this.mesh.at_ms;
+    // The history begins when the page is opened.
+    const from = history[0]?.at ?? now;
+    const watched = Math.round((now - from) / 1000);
+    const period = now - from > 0.95 * LOOK_BACK_MS ? seconds(LOOK_BACK_MS / 1000) : `${watched} s`;
     for (const [name] of WORK_CHARTS) {
       this.charts.get(name).whole.hidden = !Work.any(this.mesh);
     }
@@ -157,12 +156,11 @@ export class Page {
       const { value, picture, top } = this.charts.get(name);
       const points = history.map((one) => [one.at, one[name]]);
       const shown = latest ? latest[name] : null;
-      setText(value, within(format, shown, bounds));
+      setText(value, shown === null ? "–" : format(shown, bounds));
       value.classList.toggle("bad", BAD.has(name) && shown > 0);
-      draw.spark(picture, points, now - LOOK_BACK_MS, now);
+      draw.spark(picture, points, from, now);
       const known = points.map(([, one]) => one).filter((one) => one !== null);
-      const most = known.length ? within(format, Math.max(...known), bounds) : "–";
-      setText(top, `highest in 2 min: ${most}`);
+      setText(top, known.length && watched ? `highest in ${period}: ${format(Math.max(...known), bounds)}` : "no data");
     }
   }
 
@@ -171,7 +169,7 @@ export class Page {
     const many = members.length >= FILTER_FROM;
     byId("filter-label").hidden = !many;
     const filter = many ? byId("filter").value.trim().toLowerCase() : "";
-    const trouble = (it) => (this.state(it).bad ? 0 : 1);
+    const trouble = (it) => (this.state(it).bad ? 0 : findingsAbout(this.findings, "node", it.name).length ? 1 : 2);
     const shown = members
       .filter((it) => `${it.name} ${this.state(it).text} ${it.zone}`.toLowerCase().includes(filter))
       .sort((one, other) => trouble(one) - trouble(other));
@@ -182,7 +180,7 @@ export class Page {
     rows(this.members, shown, (it) => it.id, (it) => this.member(it, it.partitions / all));
   }
 
-  /// The state of a member as text, and whether it is bad.
+  /// The state of a member as text, and whether it has stopped answering.
   state(member) {
     const { error, overview } = this.overviews.get(member.name) ?? {};
     const mark = STATES[member.state] ?? "?";
@@ -190,9 +188,8 @@ export class Page {
     const phase = overview?.node.state ?? "ready";
     const more = member.state === "alive" && phase !== "ready" ? `, ${phase}` : "";
     const standby = member.standby ? `, ${member.in_view ? "" : "standby: "}${spaced(member.standby)}` : "";
-    const remedy = STANDBY_FAULTS.get(member.standby);
-    const bad = member.state === "dead" || member.state === "suspect" || Boolean(remedy);
-    return { text: `${mark} ${member.state}${more}${standby}`, bad, title: remedy };
+    const bad = member.state === "dead" || member.state === "suspect";
+    return { text: `${mark} ${member.state}${more}${standby}`, bad };
   }
 
   member(member, share) {
@@ -205,9 +202,10 @@ export class Page {
     const down = overview?.links_down.length ?? 0;
     const links = overview && (down ? `! ${overview.links_up} of ${overview.links_up + down}` : overview.links_up);
     const chosen = member.name === this.selected ? "chosen" : "";
+    const findings = findingsAbout(this.findings, "node", member.name);
     return [
-      { text: member.name, class: chosen, make: () => draw.nodeLink(member.name) },
-      { text: state.text + view, class: state.bad || odd ? "bad" : `state-${member.state}`, title: state.title },
+      marked({ text: member.name, class: chosen, make: () => draw.nodeLink(member.name) }, findings),
+      { text: state.text + view, class: state.bad || odd ? "bad" : findings[0]?.level ?? `state-${member.state}`, title: state.title },
       { text: percent(share), bar: share / this.most },
       number(member.me ? "here" : micros(member.rtt_us)),
       number(overview ? count(overview.node.connections) : "–"),

@@ -1,7 +1,8 @@
 // The pages by their name in the URL, apart from those of nodes and topics.
 //
 // A page is built from its subject, its parent element, a function that loads its data again, and its
-// name. It has a `title`, and may have `ask` and `show` for its data, and `close`.
+// name. It has a `title`, and may have `ask` and `show` for its data, `findings` for those in that
+// data, and `close`.
 
 import { ClientPage } from "./client.js";
 import { ListPage } from "./lists.js";

@@ -1,6 +1,6 @@
 // What the pages of queues, services, clients and messages share.
 
-import { make, setText } from "./draw.js";
+import { count, make, setText } from "./draw.js";
 
 /// A request is given up after this time. A service may take longer to reply.
 const READ_TIMEOUT_MS = 10_000;
@@ -46,6 +46,10 @@ export const linkCell = (page, name, text = name) => ({
 export const clientName = (node, id) => `${id}@${node}`;
 
 export const right = (text) => ({ text, class: "number" });
+
+/// Counts by their reason: `3 timeout, 1 no_worker`.
+export const byReason = (counts) =>
+  Object.entries(counts).map(([reason, many]) => `${count(many)} ${reason}`).join(", ") || "none";
 
 /// The most characters of a payload that are shown.
 const SHOWN = 2000;

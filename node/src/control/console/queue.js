@@ -1,11 +1,11 @@
 // The pages of a work queue and of a service.
 
-import { bytes, count, make, nodeLink, plural, rows, seconds, setText, table } from "./draw.js";
+import { age, bytes, count, make, nodeLink, plural, rows, seconds, setText, table } from "./draw.js";
 import {
-  acting, api, button, call, clientName, linkCell, outcome, payload, right, terms, toolbar,
+  acting, api, button, byReason, call, clientName, linkCell, outcome, payload, right, terms, toolbar,
 } from "./parts.js";
 import { sendForm } from "./send.js";
-import { queueState } from "./work.js";
+import { replica } from "./work.js";
 
 /// How many tasks of each kind are listed.
 const LISTED = 100;
@@ -48,9 +48,10 @@ class Workers extends Listing {
   }
 }
 
-function replica(queue) {
-  if (!queue.copy) return "none";
-  return queue.copied ? queue.copy : `${queue.copy}, incomplete for ${seconds(queue.uncopied_for_seconds ?? 0)}`;
+function stateOf(queue) {
+  if (!queue) return "no tasks and no workers";
+  if (queue.paused) return "paused";
+  return Number.isFinite(queue.outage_for_seconds) ? `in an outage for ${seconds(queue.outage_for_seconds)}` : "active";
 }
 
 export class QueuePage {
@@ -61,16 +62,16 @@ export class QueuePage {
     this.facts = make("dl");
     this.outcome = outcome();
     const retry = this.action("Retry all", "POST", "dead-tasks", "retried");
-    const purge = this.action("Purge", "DELETE", "tasks", "purged", {}, `Remove all waiting tasks of ${name}?`);
+    this.purge = this.action("Purge", "DELETE", "tasks", "purged", {}, `Remove all waiting and delayed tasks of ${name}?`);
     this.dead = new Listing("dead", "Dead letters", ["Payload", "Reason", ">Failures", "Actions"], retry);
-    this.waiting = new Listing("waiting", "Waiting tasks", ["Payload", ">Failures", ">Due in"], purge);
+    this.waiting = new Listing("waiting", "Waiting tasks", ["Payload", ">Failures", ">Due in"]);
     this.workers = new Workers();
-    this.running = new Listing("running", "Tasks in flight", ["Payload", "Worker", ">Failures", ">Running for"]);
-    this.delayed = new Listing("delayed", "Delayed among them", ["Payload", ">Failures", ">Due in"]);
+    this.running = new Listing("running", "Tasks in flight", ["Payload", "Worker", ">Failures", ">In flight for"]);
+    this.delayed = new Listing("delayed", "Delayed tasks", ["Payload", ">Failures", ">Due in"]);
     this.state = make("p", { id: "queue-state" });
     this.toggle = acting(button("Pause", () => this.pauseOrResume()));
     const lists = [this.dead, this.running, this.waiting, this.delayed, this.workers].map((it) => it.element);
-    parent.append(toolbar(this.state, this.toggle), this.facts, this.outcome.line, ...lists);
+    parent.append(toolbar(this.state, this.toggle, this.purge), this.facts, this.outcome.line, ...lists);
     // Only publishers fill the queue of a group.
     if (!name.startsWith("$group.")) parent.append(make("h3", { class: "acts" }, "Push a task"), sendForm("push", name));
   }
@@ -103,24 +104,31 @@ export class QueuePage {
     const list = (path, more) => call(api(path, { queue: this.name, limit: LISTED, ...more }));
     // A mesh with older nodes refuses these lists, and the rest of the page must still work.
     const newer = [list("running-tasks"), list("tasks", { delayed: true })].map((it) => it.catch(() => ({ tasks: [] })));
-    return Promise.all([call(api("search", { name: this.name })), list("dead-tasks"), list("tasks"), ...newer]);
+    const waiting = list("tasks", { without_delayed: true });
+    return Promise.all([call(api("search", { name: this.name })), list("dead-tasks"), waiting, ...newer]);
+  }
+
+  findings([page]) {
+    return page.findings;
   }
 
   show([{ items: parts, silent }, dead, waiting, running, delayed]) {
     const sum = (field) => parts.reduce((all, it) => all + it[field], 0);
     const [queue] = parts;
-    const doubt = silent.length ? `tasks may be missing without ${silent.join(", ")}` : null;
-    const problem = [queue && queueState(queue), doubt].filter(Boolean).join("; ");
-    setText(this.state, problem || (queue ? "✓ fine" : "no tasks and no workers"));
-    this.state.classList.toggle("bad", Boolean(problem));
+    const doubt = silent.length ? `; tasks may be missing without ${silent.join(", ")}` : "";
+    setText(this.state, `State: ${stateOf(queue)}${doubt}`);
+    this.state.classList.toggle("bad", silent.length > 0);
     this.isPaused = queue?.paused;
     this.toggle.disabled = !queue;
+    this.purge.disabled = !(sum("ready") + sum("delayed"));
     setText(this.toggle, this.isPaused ? "Resume" : "Pause");
     terms(this.facts, !queue ? [] : [
+      ["Waiting", count(sum("ready"))],
+      ["Oldest waiting task", age(queue.oldest_seconds)],
+      ["In flight", count(sum("given"))],
+      ["Delayed", count(sum("delayed"))],
       ["Owner", parts.map((it) => it.owner).join(", ")],
       ["Replica", replica(queue)],
-      ["Waiting", `${count(sum("ready"))}, and ${count(sum("delayed"))} delayed`],
-      ["In flight", count(sum("given"))],
       ["Size", bytes(sum("bytes"))],
       ["On disks", queue.disks],
       ["Done at this owner", count(sum("done_total"))],
@@ -133,7 +141,9 @@ export class QueuePage {
       { text: it.id, make: () => this.deadActions(it.id) },
     ]);
     const due = (it) => [taskCell(it), right(it.attempts), right(it.delay_seconds ? seconds(it.delay_seconds) : "now")];
-    this.waiting.show(waiting.tasks, sum("ready") + sum("delayed"), (it) => it.id, due);
+    // An older owner lists delayed tasks among the waiting ones.
+    const delayedIds = new Set(delayed.tasks.map((it) => it.id));
+    this.waiting.show(waiting.tasks.filter((it) => !delayedIds.has(it.id)), sum("ready"), (it) => it.id, due);
     this.delayed.show(delayed.tasks, sum("delayed"), (it) => it.id, due);
     this.running.show(running.tasks, sum("given"), (it) => `${it.id} ${it.node}`, (it) => [
       taskCell(it),
@@ -164,15 +174,18 @@ export class ServicePage {
     return call(api("search", { kind: "services", name: this.name }));
   }
 
+  findings(page) {
+    return page.findings;
+  }
+
   show({ items: [service] }) {
-    const failed = Object.entries(service?.failed_total ?? {}).map(([code, many]) => `${count(many)} ${code}`);
     terms(this.facts, !service ? [["State", "no workers and no recent requests"]] : [
       ["Owner", service.owner],
       ["Waiting", count(service.waiting)],
       ["Requests", `${count(service.requests_per_second)}/s`],
       ["Failing", `${count(service.failed_per_second)}/s`],
       ["Answered", count(service.answered_total)],
-      ["Failed", failed.join(", ") || "none"],
+      ["Failed", byReason(service.failed_total)],
     ]);
     this.workers.list(service?.workers ?? []);
   }

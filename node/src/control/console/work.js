@@ -1,46 +1,41 @@
 // Services and work queues: their workers, waiting requests and tasks, and failures.
 
 import * as draw from "./draw.js";
-import { linkCell } from "./parts.js";
+import { findingsAbout, marked } from "./health.js";
+import { byReason, linkCell, right } from "./parts.js";
 
-const { byId, count, natural, rows, seconds, setText } = draw;
+const { age, byId, count, natural, rows, seconds, setText } = draw;
 
+/// The columns that matter most come first, because a phone shows only those.
 const SERVICES = [
-  "Service", "Owner", "Workers", ">In flight", ">Waiting", ">Requests/s", ">Failed/s", "Failed since start",
+  "Service", ">Requests/s", ">Failed/s", "Workers", ">Waiting", ">In flight", "Failed since start", "Owner",
 ];
 
 const QUEUES = [
-  "Queue", "Owner", "Replica", "Workers", ">Waiting", ">In flight", ">Done/s", ">Dead letters",
+  "Queue", ">Waiting", ">Oldest", "Workers", ">In flight", ">Done/s", ">Dead letters", "Owner", "Replica",
 ];
 
-/// An incomplete replica is a problem after this time. It is normal when nodes join or leave.
-const COPY_LATE_S = 10;
-
-const number = (text, bad) => ({ text, class: bad ? "number bad" : "number" });
-
 /// Workers with their nodes: `3: node1, node2 ×2`.
-function staffText({ workers, at }) {
+function workersCell({ workers, at }) {
+  if (!workers) return { text: "none", class: "off" };
   const nodes = Object.entries(at).sort(([one], [other]) => natural(one, other));
   const named = nodes.slice(0, 6).map(([node, many]) => (many > 1 ? `${node} ×${many}` : node));
   if (nodes.length > 6) named.push("…");
-  return `${count(workers)}: ${named.join(", ")}`;
+  return { text: `${count(workers)}: ${named.join(", ")}`, class: "long" };
 }
 
-const isOrphaned = (queue) => queue.ready > 0 && !queue.staff.workers;
-const isLate = (queue) => queue.uncopied_for_seconds >= COPY_LATE_S;
-const fails = (service) => service.failed_per_second > 0;
+/// A link to a queue, which also says whether it is paused.
+export const queueCell = ({ name, paused }) => linkCell("queue", name, paused ? `${name} (paused)` : name);
 
-/// The worst problem of a queue, if it has one.
-export function queueState(queue) {
-  if (queue.paused) return "! paused";
-  if (Number.isFinite(queue.outage_for_seconds)) return "! all tasks fail";
-  if (queue.dead) return "! dead letters";
-  if (isOrphaned(queue)) return "! no workers";
-  return isLate(queue) ? "! no replica" : "";
+export function replica(queue) {
+  if (!queue.copy) return "none";
+  return queue.copied ? queue.copy : `${queue.copy}, incomplete for ${seconds(queue.uncopied_for_seconds ?? 0)}`;
 }
 
-function troubledFirst(list, inTrouble) {
-  return [...list.filter(inTrouble), ...list.filter((it) => !inTrouble(it))];
+/// Adds their findings to queues or services. Those with findings come first.
+function withFindings(list, about, all) {
+  const items = list.map((it) => ({ ...it, findings: findingsAbout(all, about, it.name) }));
+  return items.sort((one, other) => !one.findings.length - !other.findings.length);
 }
 
 /// While a queue or a service moves, two owners may report it.
@@ -55,8 +50,8 @@ export class Work {
     };
     this.services = put("services", "Services", SERVICES);
     this.queues = put("queues", "Work queues", QUEUES);
-    /// For each queue, by owner and name: the time of the last data, the numbers of finished tasks
-    /// and dead letters, the rate, and the time of the last new dead letter.
+    /// For each queue, by owner and name: the time of the last data, the number of finished tasks,
+    /// and their rate.
     this.seen = new Map();
   }
 
@@ -64,10 +59,9 @@ export class Work {
   pace(queue, at) {
     const before = this.seen.get(key(queue));
     if (before?.at === at) return before;
-    const { done_total: done, dead_total: dead } = queue;
-    if (!before || done < before.done) return { at, done, dead, rate: null, died: null };
-    const rate = ((done - before.done) * 1000) / (at - before.at);
-    return { at, done, dead, rate, died: dead > before.dead ? at : before.died };
+    const done = queue.done_total;
+    if (!before || done < before.done) return { at, done, rate: null };
+    return { at, done, rate: ((done - before.done) * 1000) / (at - before.at) };
   }
 
   /// Whether there were any requests or tasks.
@@ -76,15 +70,14 @@ export class Work {
     return Boolean(services.length || queues.length || pushed);
   }
 
-  show(mesh) {
+  show(mesh, findings) {
     const { services, queues, at_ms: at, nodes } = mesh;
     this.seen = new Map(queues.map((queue) => [key(queue), this.pace(queue, at)]));
     const sum = (of) => nodes.reduce((all, { overview }) => all + (overview ? of(overview) : 0), 0);
     this.title("services", "Services", services, sum((it) => it.requests.services));
     this.title("queues", "Work queues", queues, sum((it) => it.tasks.queues));
-    rows(this.services, troubledFirst(services, fails), key, (it) => this.service(it));
-    const sorted = troubledFirst(queues, queueState);
-    rows(this.queues, sorted, key, (it) => this.queue(it, this.seen.get(key(it))));
+    rows(this.services, withFindings(services, "service", findings), key, (it) => this.service(it));
+    rows(this.queues, withFindings(queues, "queue", findings), key, (it) => this.queue(it, this.seen.get(key(it))));
   }
 
   title(id, name, listed, all) {
@@ -94,38 +87,29 @@ export class Work {
   }
 
   service(it) {
-    const failed = Object.entries(it.failed_total).map(([code, many]) => `${count(many)} ${code}`);
     return [
-      linkCell("service", it.name),
+      marked(linkCell("service", it.name), it.findings),
+      right(count(it.requests_per_second)),
+      right(count(it.failed_per_second)),
+      workersCell(it.staff),
+      right(count(it.waiting)),
+      right(it.staff.workers ? `${count(it.staff.outstanding)} of ${count(it.staff.credit)}` : "–"),
+      { text: byReason(it.failed_total), class: "long" },
       { text: it.owner, make: () => draw.nodeLink(it.owner) },
-      it.staff.workers ? { text: staffText(it.staff), class: "long" } : { text: "! none", class: "bad" },
-      number(it.staff.workers ? `${count(it.staff.outstanding)} of ${count(it.staff.credit)}` : "–"),
-      number(count(it.waiting)),
-      number(count(it.requests_per_second)),
-      number(fails(it) ? `! ${count(it.failed_per_second)}` : "0", fails(it)),
-      { text: failed.join(", ") || "none", class: "long" },
     ];
   }
 
-  queue(it, { rate, died }) {
-    const orphaned = isOrphaned(it);
-    const none = { text: orphaned ? "! none" : "none", class: orphaned ? "bad" : "off" };
+  queue(it, { rate }) {
     return [
-      linkCell("queue", it.name, it.paused ? `${it.name} (paused)` : it.name),
+      marked(queueCell(it), it.findings),
+      right(count(it.ready)),
+      right(age(it.oldest_seconds)),
+      workersCell(it.staff),
+      right(count(it.given)),
+      right(count(rate)),
+      right(count(it.dead)),
       { text: it.owner, make: () => draw.nodeLink(it.owner) },
-      this.copy(it),
-      it.staff.workers ? { text: staffText(it.staff), class: "long" } : none,
-      number(orphaned ? `! ${count(it.ready)}` : count(it.ready), orphaned),
-      number(count(it.given)),
-      number(count(rate)),
-      number(died ? `! ${count(it.dead)}` : count(it.dead), it.dead > 0),
+      replica(it),
     ];
-  }
-
-  copy(it) {
-    if (!it.copy) return { text: "none", class: "off", title: "there is no other node" };
-    if (it.copied) return `✓ ${it.copy}`;
-    const late = seconds(it.uncopied_for_seconds ?? 0);
-    return { text: `${it.copy}, incomplete for ${late}`, class: isLate(it) ? "bad" : "" };
   }
 }

@@ -1,0 +1,53 @@
+//! The console's pages of queues and clients.
+
+use chaos_tests::live::socket::{connect, subscriber};
+use chaos_tests::live::{Mesh, wait};
+
+use super::{click, expect_no_complaints, looking_at};
+use crate::web::post;
+
+#[test]
+fn lists_show_the_backlog_of_queues_and_the_roles_of_clients() {
+    let (mesh, context) = (Mesh::start(1), zmq::Context::new());
+    let node = &mesh.nodes[0];
+    // The page lists 100 tasks of each kind, and the summary 4 findings of each name.
+    for _ in 0..101 {
+        post(node, "push?queue=q5&delay=600000", "later");
+    }
+    for number in 1..=5 {
+        post(node, &format!("push?queue=q{number}"), "at once");
+    }
+    let _reader = subscriber(&context, node.endpoint(), &["B.", "A."]);
+    let worker = connect(&context, zmq::DEALER, &[node.endpoint()]);
+    worker
+        .send_multipart(["$zmesh.serve", "risk", "1"], 0)
+        .unwrap();
+    for queue in ["a", "b", "c", "d", "e", "f"] {
+        worker
+            .send_multipart(["$zmesh.work", queue, "1"], 0)
+            .unwrap();
+    }
+    let browser = looking_at(node);
+    browser.size(390, 700);
+
+    click(&browser, "nav [href='#queues=']");
+    browser.wait_text("#list tbody tr:nth-child(5)", "! q5\t1\t");
+    wait::until_true("five marks", || browser.count("#list th.warning") == 5);
+    let oldest = "#list tbody td:nth-child(3)";
+    browser.wait_text(oldest, " s");
+    let fits = "return document.querySelector(arguments[0]).getBoundingClientRect().right < 390";
+    assert_eq!(browser.run(fits, &[oldest.into()]), true);
+
+    click(&browser, "#list [href='#queue=q5']");
+    browser.wait_text("#detail-health", "1 task waits in q5");
+    browser.wait_text("#waiting", "at once");
+    browser.wait_text("#delayed h3", "101");
+    assert_eq!(browser.count("#waiting tbody tr"), 1);
+
+    click(&browser, "nav [href='#clients=']");
+    browser.wait_text("#list", "subscribes to A., B.\t");
+    browser.wait_text("#list", "works for a, b, c, d, e; serves risk, and more");
+    browser.run("location.hash = 'clients=risk'", &[]);
+    wait::until_true("only the worker", || browser.count("#list tbody tr") == 1);
+    expect_no_complaints(&browser);
+}
