@@ -37,7 +37,9 @@ impl Pings {
         }
         let before = std::mem::replace(&mut self.packets, packets);
         let sent = packets.sent.wrapping_sub(before.sent);
-        let resent = packets.resent.wrapping_sub(before.resent);
+        // It falls when a packet of an earlier second turns out to have been needless.
+        let resent = u32::try_from(packets.resent.wrapping_sub(before.resent).cast_signed());
+        let resent = resent.unwrap_or(0);
         // A busy host also answers late, but then no packet is resent.
         let is_lossy = match sent >= BUSY_PACKETS {
             true => resent > sent / TOLERATED,

@@ -22,13 +22,14 @@ pub(crate) fn silence(_stream: &TcpStream) -> Option<Duration> {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Packets {
     pub(crate) sent: u32,
+    /// Without those that turned out to be needless, as after a late ack of a busy host.
     pub(crate) resent: u32,
 }
 
-/// Linux tells them since version 4.6.
+/// Linux tells them since version 4.19.
 #[cfg(target_os = "linux")]
 pub(crate) fn packets(stream: &TcpStream) -> Option<Packets> {
-    linux::HAS_LATER.then(|| linux::packets(stream))?
+    linux::HAS_LATEST.then(|| linux::packets(stream))?
 }
 
 /// Other systems are not asked.
@@ -104,17 +105,25 @@ mod linux {
     const SEGMENTS_OUT: usize = 136;
     const BYTES_NOT_SENT: usize = 144;
 
-    /// Whether this kernel has the later part. Without it, `getsockopt` would panic.
-    pub(super) static HAS_LATER: LazyLock<bool> = LazyLock::new(|| {
-        let release = fs::read_to_string("/proc/sys/kernel/osrelease");
-        release.map_or(true, |it| has_later(&it))
-    });
+    /// The part that it has since version 4.19.
+    const LATEST_BYTES: usize = 220;
+    const NEEDLESS_RETRANSMITS: usize = 216;
 
-    fn has_later(release: &str) -> bool {
+    /// Whether this kernel has these parts. Without them, `getsockopt` would panic.
+    pub(super) static HAS_LATER: LazyLock<bool> =
+        LazyLock::new(|| release().map_or(true, |it| is_at_least(&it, (4, 6))));
+    pub(super) static HAS_LATEST: LazyLock<bool> =
+        LazyLock::new(|| release().is_ok_and(|it| is_at_least(&it, (4, 19))));
+
+    fn release() -> std::io::Result<String> {
+        fs::read_to_string("/proc/sys/kernel/osrelease")
+    }
+
+    fn is_at_least(release: &str, (major, minor): (u32, u32)) -> bool {
         let mut numbers = release
             .split(|it: char| !it.is_ascii_digit())
             .map(|it| it.parse::<u32>().unwrap_or(0));
-        (numbers.next(), numbers.next()) >= (Some(4), Some(6))
+        (numbers.next(), numbers.next()) >= (Some(major), Some(minor))
     }
 
     #[derive(Clone, Copy, Debug)]
@@ -122,6 +131,9 @@ mod linux {
 
     #[derive(Clone, Copy, Debug)]
     struct LaterInfo;
+
+    #[derive(Clone, Copy, Debug)]
+    struct LatestInfo;
 
     getsockopt_impl!(
         TcpInfo,
@@ -137,6 +149,14 @@ mod linux {
         TCP_INFO,
         [u8; LATER_BYTES],
         GetStruct<[u8; LATER_BYTES]>
+    );
+
+    getsockopt_impl!(
+        LatestInfo,
+        IPPROTO_TCP,
+        TCP_INFO,
+        [u8; LATEST_BYTES],
+        GetStruct<[u8; LATEST_BYTES]>
     );
 
     pub(super) fn acks(stream: &TcpStream) -> Acks {
@@ -156,9 +176,10 @@ mod linux {
     }
 
     pub(super) fn packets(stream: &TcpStream) -> Option<Packets> {
-        let info = getsockopt(stream, LaterInfo).ok()?;
+        let info = getsockopt(stream, LatestInfo).ok()?;
         let count = |at: usize| info[at..].first_chunk().copied().map(u32::from_ne_bytes);
-        let (sent, resent) = (count(SEGMENTS_OUT)?, count(ALL_RETRANSMITS)?);
+        let sent = count(SEGMENTS_OUT)?;
+        let resent = count(ALL_RETRANSMITS)?.wrapping_sub(count(NEEDLESS_RETRANSMITS)?);
         Some(Packets { sent, resent })
     }
 
@@ -172,15 +193,15 @@ mod linux {
 
     #[cfg(test)]
     mod tests {
-        use super::has_later;
+        use super::is_at_least;
 
         #[test]
         fn only_kernels_with_the_later_part_are_asked_for_it() {
             for old in ["2.6.32-754.el6.x86_64", "3.10.0-1160.el7", "4.5.7\n", ""] {
-                assert!(!has_later(old), "{old}");
+                assert!(!is_at_least(old, (4, 6)), "{old}");
             }
             for new in ["4.6.0-rc1", "4.19.0-27-amd64\n", "5.4", "6.18.44"] {
-                assert!(has_later(new), "{new}");
+                assert!(is_at_least(new, (4, 6)), "{new}");
             }
         }
     }
