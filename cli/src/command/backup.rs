@@ -123,7 +123,8 @@ impl Saved {
             let names = printable(&names);
             text += &format!(
                 "\nIt may be incomplete. Run `zmesh check` to see what is wrong with {names}\n\
-                 For members that are gone for good, run `zmesh accept-loss` and `zmesh forget`"
+                 If they are gone for good, restore your last complete backup. Then run \
+                 `zmesh accept-loss` and `zmesh forget`"
             );
         }
         text

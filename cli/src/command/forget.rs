@@ -15,7 +15,8 @@ Examples:
   zmesh forget node3                   removes one of them
 
 Afterwards, no node lists the member, and no disk waits for it. It can still join again, and its
-data is merged then. If data may be missing without it, run `zmesh accept-loss` first.
+data is merged then. If data may be missing without it, first restore your last backup, and run
+`zmesh accept-loss`.
 
 Exit code 1 means that the mesh has refused, or that some nodes have not confirmed it.";
 

@@ -41,7 +41,8 @@ pub const DATA_AT_RISK: Kind = Kind::new("data_at_risk", Warning, "copies")
     .about(About::Mesh)
     .says(
         "Absent disks may have data that the mesh lacks",
-        "bring the members back with their disks, or run `zmesh accept-loss` and `zmesh forget`",
+        "bring the members back with their disks, or restore a backup and run \
+         `zmesh accept-loss` and `zmesh forget`",
     )
     .ticket("ZmeshDataAtRisk", 300);
 pub const DISK_FAILING: Kind = Kind::new("disk_failing", Critical, "disks")

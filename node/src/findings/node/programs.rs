@@ -42,9 +42,15 @@ fn refused(overview: &Overview, refusal: &Refusal) -> Option<Finding> {
                 "{name} refuses clients {}, such as {address}",
                 reason.refusal()?
             );
-            CLIENTS_REFUSED
-                .found(reason.name(), text)
-                .advise(reason.remedy())
+            let remedy = match reason {
+                // The log's remedy also covers other nodes.
+                CloseReason::Encryption => {
+                    "give them mesh.key as ZMQ_CURVE_SERVERKEY or --server-key, or admit them with \
+                     plain-clients"
+                }
+                _ => reason.remedy(),
+            };
+            CLIENTS_REFUSED.found(reason.name(), text).advise(remedy)
         }
         Refusal::Denied(right, example) => {
             let right = right.name();
