@@ -456,7 +456,7 @@ groups:
         labels: { severity: ticket, finding: data_at_risk }
         annotations:
           summary: 'cluster {{ $labels.cluster }}: Absent disks may have data that the mesh lacks{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: bring the members back with their disks, or run `zmesh accept-loss` and `zmesh forget`.'
+          description: 'To do: bring the members back with their disks, or restore a backup and run `zmesh accept-loss` and `zmesh forget`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdataatrisk'
       - alert: ZmeshDiskSlow
         expr: zmesh_finding{finding="disk_slow"} > 0

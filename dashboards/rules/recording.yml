@@ -221,7 +221,7 @@ groups:
         labels: { finding: data_missing, runbook: zmeshdatamissing, title: 'Tasks or last values may be missing', remedy: 'bring the members back with their disks, or restore a backup and run `zmesh accept-loss`' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: data_at_risk, runbook: zmeshdataatrisk, title: 'Absent disks may have data that the mesh lacks', remedy: 'bring the members back with their disks, or run `zmesh accept-loss` and `zmesh forget`' }
+        labels: { finding: data_at_risk, runbook: zmeshdataatrisk, title: 'Absent disks may have data that the mesh lacks', remedy: 'bring the members back with their disks, or restore a backup and run `zmesh accept-loss` and `zmesh forget`' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: disk_slow, runbook: zmeshdiskslow, title: 'A slow disk delays the acks of the whole mesh', remedy: 'give the node a faster disk, or drain it' }
