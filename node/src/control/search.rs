@@ -199,11 +199,11 @@ impl PageQuery {
             by_name.entry(&finding.subject).or_default().push(finding);
         }
         let findings_of = |item: &T| by_name.get(item.name()).map_or(&[][..], Vec::as_slice);
-        let worst = |item: &T| findings_of(item).iter().map(|it| it.level).max();
+        let has_findings = |item: &T| by_name.contains_key(item.name());
         all.retain(|it| filter.matches(it));
         all.sort_by(|a, b| a.name().cmp(b.name()));
         match self.sort.as_deref() {
-            None => all.sort_by_cached_key(|it| Reverse((worst(it), it.problems()))),
+            None => all.sort_by_cached_key(|it| Reverse((has_findings(it), it.problems()))),
             Some("name") => {}
             Some("node") => all.sort_by(|a, b| a.node().cmp(b.node())),
             Some(name) => {
