@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::catalogue::{self, *};
-use super::words::{bytes, some_of};
+use super::words::{bytes, some_of, tasks};
 use super::{Facts, Finding, Local, of_node};
 use crate::report::current::{Mesh, Overview};
 
@@ -31,6 +31,7 @@ pub fn of_mesh(mesh: &Mesh) -> Vec<Finding> {
             None => of_released_node(mesh, overview),
         });
     }
+    found.splice(..0, unattended(mesh, &found));
     sort(&mut found);
     let mut seen = BTreeSet::new();
     found.retain(|it| seen.insert(identity(it)));
@@ -128,6 +129,22 @@ fn views(mesh: &Mesh) -> Option<Finding> {
     let sides = Vec::from_iter(by_view(mesh).values().map(|names| some_of(names)));
     (sides.len() > 1)
         .then(|| VIEWS_DIFFER.found("", format!("views differ: {}", sides.join(" / "))))
+}
+
+/// The total, if so many queues lack workers that lists leave some out.
+fn unattended(mesh: &Mesh, found: &[Finding]) -> Option<Finding> {
+    const MANY: usize = 5;
+    found
+        .iter()
+        .filter(|it| it.name == QUEUE_WITHOUT_WORKERS.name)
+        .nth(MANY - 1)?;
+    let all = overviews(mesh).map(|it| it.tasks.unattended).sum();
+    let text = format!("{} in queues without workers", tasks(all, "waits", "wait"));
+    Some(Finding {
+        node: mesh.node.clone(),
+        about: "other".into(),
+        ..QUEUE_WITHOUT_WORKERS.found("", text)
+    })
 }
 
 fn missing_uplink(mesh: &Mesh) -> Option<Finding> {
