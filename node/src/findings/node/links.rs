@@ -7,7 +7,7 @@ use crate::findings::{Facts, Finding, Signal};
 /// A healthy link sends this much in a fraction of a second.
 const BACKLOG_BYTES: u64 = 8_000_000;
 
-/// An idle link has this many lossy seconds of 60 if 4 % of its packets are lost.
+/// An idle link has this many lossy seconds of 60 if about 4 % of its packets are lost.
 const LOSSY_SECONDS: u32 = 5;
 const SUSPICIOUS_SECONDS: u32 = 2;
 
