@@ -44,7 +44,7 @@ fn programs_do_not_notice_what_operators_do() {
 }
 
 #[test]
-fn each_finding_appears_with_its_cause_and_ends_with_it() {
+fn alone_each_finding_appears_with_its_cause_and_ends_with_it() {
     passes(&mut suite("findings"));
 }
 
