@@ -34,6 +34,8 @@ def an_edge_is_switched_off(play: Play) -> None:
 def the_hub_is_down(play: Play) -> None:
     hub, edge = hub_and_edge(play)
     with play.watch("uplink_offline", edge) as finding:
+        assert edge.metric("zmesh_uplink_up", "") == edge.metric("zmesh_edge_info", edge.name) == 1
+        assert hub.metric("zmesh_edge_info", "") == 0
         hub.kill()
         finding.appears(None)
         hub.start()

@@ -71,6 +71,7 @@ def a_certificate_is_not_renewed(play: Play) -> None:
             finding.appears(a)
             issue(90)
             a.reload()
+    assert a.metric("zmesh_certificate_valid_seconds", "") > 89 * 86400
 
 
 @scene()

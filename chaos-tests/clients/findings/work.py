@@ -114,6 +114,7 @@ def the_only_worker_is_busy(play: Play) -> None:
         for body in ["long", "waiting"]:
             pusher.push("jobs", body)
         finding.appears("jobs")
+        assert a.metric("zmesh_work_queue_oldest_task_seconds", 'queue="jobs"') > 1
         play.run(a, "pull", "jobs", "--count=1")
 
 

@@ -117,7 +117,7 @@ fn check_doctor_console_and_log_name_the_setting_and_the_nodes() {
     assert_eq!(code, Some(1), "{line}");
     let (code, text) = run(node, &["doctor"]);
     assert!(text.contains(&format!("PROBLEM  {keep}")), "{text}");
-    assert!(text.contains(&format!("note     {size}")), "{text}");
+    assert!(text.contains(&format!("PROBLEM  {size}")), "{text}");
     assert_eq!(code, Some(1));
 
     let browser = Browser::start(1280, 800, false);

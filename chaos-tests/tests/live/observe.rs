@@ -249,8 +249,15 @@ fn every_metric_exists_and_has_the_labels_cluster_and_node() {
         names.insert(name);
     }
     assert!(node.metric("process_resident_memory_bytes", "") > 0);
-    // This mesh has no key.
-    names.insert("zmesh_key_last_used_timestamp_seconds".into());
+    // This mesh has no key, certificate, uplink or waiting task. The tests of findings have them.
+    let absent = [
+        "zmesh_key_last_used_timestamp_seconds",
+        "zmesh_certificate_valid_seconds",
+        "zmesh_edge_info",
+        "zmesh_uplink_up",
+        "zmesh_work_queue_oldest_task_seconds",
+    ];
+    names.extend(absent.map(String::from));
     for metric in zmesh_node::metrics::METRICS {
         assert!(names.contains(metric.name), "{} has no series", metric.name);
     }

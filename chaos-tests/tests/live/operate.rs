@@ -291,9 +291,9 @@ fn doctor_prints_one_line_for_a_healthy_mesh() {
     // refused.
     assert_eq!(refused(&mesh), before);
     mesh.nodes.remove(2).kill();
-    wait::until_true("a note of the dead one", || {
+    wait::until_true("the dead one to be a problem", || {
         let (code, shown, _) = run(&["doctor"], &node);
-        code == 0 && shown.contains("note     n3 (client")
+        code == 1 && shown.contains("PROBLEM  n3 is dead")
     });
 }
 
@@ -320,10 +320,9 @@ fn doctor_names_a_wrong_advertised_address() {
 fn doctor_names_a_member_that_hangs() {
     let mesh = Mesh::start(3);
     mesh.nodes[2].signal("STOP");
-    // It is a problem until the others report it as dead, and then only a note.
     wait::until_true("it to be named", || {
         let (_, shown, _) = run(&["doctor"], &mesh.nodes[0].client);
-        shown.contains("n3 does not respond to n1") || shown.contains("n3 (client")
+        shown.contains("n3 does not answer n1") || shown.contains("n3 is dead")
     });
 }
 

@@ -111,8 +111,8 @@ fn with_a_key_a_node_joins_behind_a_firewall_that_refuses_one_member() {
         .map(|(name, host)| Node::start(options(name, host).seed(&bridge.gossip)));
     stream(&b, &c)();
     // Only c can report its own link.
-    let found = "WARNING - link from b to c is relayed; link from c to b is relayed |";
-    wait_printed(&b, &["check"], found);
+    wait_printed(&b, &["check"], "WARNING - link from b to c is relayed by");
+    wait_printed(&b, &["check"], "; link from c to b is relayed by");
     for node in [bridge, b, c] {
         assert!(!node.log().contains("member.dead"));
     }

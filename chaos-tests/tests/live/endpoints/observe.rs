@@ -53,7 +53,7 @@ fn an_endpoint_that_is_down_appears_in_the_api_the_metrics_connections_and_docto
     for part in [&address, "PUB", "feed", "down for", "start the program"] {
         assert!(row().contains(part), "{part}: {}", row());
     }
-    let problem = format!("endpoint connect {address} of n1 has been down");
+    let problem = format!("endpoint connect {address} of n1 is down");
     assert_eq!(doctor(site.node(1), &problem, true), Some(1));
     let _program = bound(PUB, &address);
     let up = wait_until(node, 0, "a connection", |it| it.connections == 1);
