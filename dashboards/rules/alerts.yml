@@ -233,7 +233,7 @@ groups:
         expr: sum by (cluster) (increase(zmesh_tasks_ended_total{outcome="dead"}[5m])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "cluster {{ $labels.cluster }}: new dead letters: {{ $value | humanize }}"
+          summary: "cluster {{ $labels.cluster }}: new dead letters: {{ $value | printf \"%.0f\" }}"
           description: "These tasks failed too often within the last 5 minutes, and are no longer delivered. `zmesh queue dead QUEUE` lists them, and `zmesh queue retry QUEUE` delivers them again."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshtasksdead'
       - alert: ZmeshGroupDrops

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::catalogue::*;
-use super::words::{counted, tasks};
+use super::words::{counted, some_of};
 use super::{Finding, living, overviews, shown, sort};
-use crate::report::current::Mesh;
+use crate::report::current::{Mesh, Queue};
 
 /// Drop reasons that neither a client nor a queue's policy causes.
 const LOST: [&str; 3] = ["unreachable", "passed_over", "interest_unknown"];
@@ -56,8 +56,16 @@ pub fn between(first: &Mesh, second: &Mesh) -> Vec<Finding> {
         Some(risen(before.tasks.dead_total, now.tasks.dead_total))
     });
     let died = Some(died.sum()).filter(|it| *it > 0).map(|count| {
-        let tasks = tasks(count, "has", "have");
-        TASKS_DIED.found("", format!("{tasks} become dead letters"))
+        let has_new = |now: &&Queue| {
+            let before = first.queues.iter().find(|it| it.name == now.name);
+            risen(before.map_or(0, |it| it.dead_total), now.dead_total) > 0
+        };
+        let queues = Vec::from_iter(second.queues.iter().filter(has_new).map(|it| &it.name));
+        let mut text = counted(count, "new dead letter");
+        if !queues.is_empty() {
+            text += &format!(" in {}", some_of(&queues));
+        }
+        TASKS_DIED.found("", text)
     });
     dropped.chain(died).map(|it| reported(second, it)).collect()
 }

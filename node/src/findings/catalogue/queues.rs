@@ -32,14 +32,14 @@ pub const QUEUE_FULL: Kind = Kind::new("queue_full", Minor, "workers")
     .about(About::Queue)
     .says(
         "A work queue is full",
-        "start more workers, or raise its `tasks` and `size`, or tasks-budget",
+        "start more workers or restart hung ones, or raise its `tasks`, `size` or tasks-budget",
     )
     .ticket("ZmeshQueueFillingUp", 300);
 pub const QUEUE_BEHIND: Kind = Kind::new("queue_behind", Minor, "workers")
     .about(About::Queue)
     .says(
         "Tasks wait too long for a free worker",
-        "start more workers, or raise `warn-after` of the queue",
+        "start more workers or restart hung ones, or raise `warn-after` of the queue",
     )
     .ticket("ZmeshQueueBehind", 60);
 pub const STRAY_QUEUES: Kind = Kind::new("stray_queues", Warning, "workers")
@@ -53,14 +53,14 @@ pub const DEAD_LETTERS: Kind = Kind::new("dead_letters", Minor, "dead_letters")
     .about(About::Queue)
     .says(
         "A work queue has dead letters",
-        "read them with `zmesh queue dead`, and retry or discard them",
+        "read them with `zmesh queue dead QUEUE`, and retry or discard them",
     )
     .ticket("ZmeshDeadLetters", 3600);
 pub const TASKS_DIED: Kind = Kind::new("tasks_died", Warning, "dead_tasks")
     .about(About::Mesh)
     .says(
         "Tasks have become dead letters",
-        "`zmesh queue dead` shows why they failed",
+        "`zmesh queue dead QUEUE` shows why they failed",
     )
     .in_promql("ZmeshTasksDead");
 pub const TASKS_OVER_BUDGET: Kind = Kind::new("tasks_over_budget", Warning, "copies")

@@ -2,6 +2,7 @@
 
 use zmesh_core::services::{Failing, Trouble};
 use zmesh_core::text;
+use zmesh_core::wire::services::Code;
 
 use crate::findings::catalogue::*;
 use crate::findings::words::{bytes, counted, duration, thousands};
@@ -100,7 +101,11 @@ fn failing(service: &Failing) -> Finding {
         Trouble::Partly(part) => {
             let percent = (100.0 * part).ceil();
             let text = format!("{percent} % of the requests to {name} fail, the last with {code}");
-            REQUESTS_FAIL.found(&name, text)
+            let remedy = match service.code {
+                Code::NoWorker => SERVICE_DOWN.remedy,
+                _ => REQUESTS_FAIL.remedy,
+            };
+            REQUESTS_FAIL.found(&name, text).advise(remedy)
         }
     }
 }
