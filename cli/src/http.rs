@@ -61,6 +61,23 @@ impl fmt::Display for Forbidden {
 
 impl std::error::Error for Forbidden {}
 
+/// The error of a node whose host accepts the connection, but that does not answer in time.
+#[derive(Debug)]
+pub(crate) struct Hung(String);
+
+impl fmt::Display for Hung {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let remedy = "check whether its process hangs, is paused or gets no processor time";
+        write!(
+            f,
+            "no node answers at {}, although the port is open: {remedy}",
+            self.0
+        )
+    }
+}
+
+impl std::error::Error for Hung {}
+
 /// Sends a GET request for `/api/v1/…` to a node.
 pub(crate) fn get(node: &Address, path: &str, query: &[(&str, &str)]) -> Result<Answer> {
     let request = known(node, agent().get(url(node, path))).query_pairs(query.iter().copied());
@@ -168,6 +185,7 @@ fn answer(node: &Address, called: Called, may_be_missing: bool) -> Result<Answer
         ureq::Error::Io(error) if is_cut(&error) && node.is_other_port() => node.wrong_port(),
         ureq::Error::Io(error) => node.unreachable_error(&error),
         ureq::Error::Protocol(_) => node.wrong_port(),
+        ureq::Error::Timeout(_) if node.is_there() => Hung(node.to_string()).into(),
         error => node.unreachable_error(&error),
     })?;
     let status = response.status();

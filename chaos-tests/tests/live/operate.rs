@@ -324,6 +324,8 @@ fn doctor_names_a_member_that_hangs() {
         let (_, shown, _) = run(&["doctor"], &mesh.nodes[0].client);
         shown.contains("n3 does not answer n1") || shown.contains("n3 is dead")
     });
+    let (code, shown, _) = run(&["check"], &mesh.nodes[2].client);
+    assert!(code == 2 && shown.contains("hangs"), "{shown}");
 }
 
 fn events(arguments: &[&str], node: &Node) -> Program {

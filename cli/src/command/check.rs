@@ -164,9 +164,9 @@ fn snapshot(node: &Address) -> Result<Mesh, Box<Finding>> {
             ));
         }
         Err(error) => {
-            // If a program listens there, it is not a zmesh node of this version. Otherwise the
+            // If a program answers there, it is not a zmesh node of this version. Otherwise the
             // node is down.
-            let level = match node.is_there() {
+            let level = match !error.is::<http::Hung>() && node.is_there() {
                 true => Level::Unknown,
                 false => Level::Critical,
             };
@@ -182,11 +182,8 @@ fn unanswered(node: &Address, level: Level, text: String) -> Box<Finding> {
         Level::Unknown => "correct the arguments of this command",
         _ => NODE_SILENT.remedy,
     };
-    Box::new(Finding {
-        level,
-        status: level.status().into(),
-        check: "node".into(),
-        remedy: remedy.into(),
-        ..NODE_SILENT.found(&node.to_string(), text)
-    })
+    let mut finding = NODE_SILENT.found(&node.to_string(), text);
+    (finding.level, finding.status) = (level, level.status().into());
+    (finding.check, finding.remedy) = ("node".into(), remedy.into());
+    Box::new(finding)
 }
