@@ -33,10 +33,8 @@ impl Missing {
         if self.is_empty() {
             return Outcome::Done;
         }
-        stderr::print(&format!(
-            "{}",
-            missing_data(&printable(&Vec::from_iter(self.missing).join(", ")))
-        ));
+        let members = printable(&Vec::from_iter(self.missing).join(", "));
+        stderr::print(&missing_data(&members));
         Outcome::Negative
     }
 }

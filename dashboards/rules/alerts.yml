@@ -137,7 +137,7 @@ groups:
         for: 1m
         labels: { severity: ticket }
         annotations:
-          summary: "cluster {{ $labels.cluster }}: members join and leave repeatedly: {{ $value | humanize }} changes within 10 minutes"
+          summary: "cluster {{ $labels.cluster }}: members join and leave repeatedly: {{ $value | printf \"%.0f\" }} changes within 10 minutes"
           description: "Each time, partitions move to other owners, which delays requests and tasks. The log names the members."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshownershipflapping'
       - alert: ZmeshNodeRestarts

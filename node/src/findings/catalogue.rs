@@ -39,8 +39,9 @@ pub const CHECKS: [&str; 16] = [
     "edges",
 ];
 
-/// Every finding. Among those of one level, causes come before their effects.
+/// Every finding. Among those of one level, that comes first whose remedy must be first.
 pub const KINDS: &[Kind] = &[
+    DATA_MISSING,
     MEMBER_DEAD,
     DISK_FAILING,
     NODE_SILENT,
@@ -64,7 +65,6 @@ pub const KINDS: &[Kind] = &[
     VALUES_OVER_LIMIT,
     VALUES_LACK_MEMORY,
     NO_ROOM_AFTER_LOSS,
-    DATA_MISSING,
     DATA_AT_RISK,
     DISK_SLOW,
     DISK_NEARLY_FULL,

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// Something that is wrong, with its remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Finding {
     /// Its name in the catalogue.
     pub name: String,
@@ -30,6 +31,7 @@ pub struct Finding {
 /// How bad a finding is, in the order of Nagios's exit codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum Level {
     /// It leaves the exit code of `zmesh check` at 0.
     Minor,

@@ -111,7 +111,7 @@ pub const VIEWS_DIFFER: Kind = Kind::new("views_differ", Critical, "views")
 pub const DRAIN_SLOW: Kind = Kind::new("drain_slow", Warning, "drains")
     .says(
         "A drain has used half of its time",
-        "end what it waits for, which /api/v1/drain lists, or raise drain-timeout",
+        "look for a long job or a subscriber that does not read, or raise drain-timeout",
     )
     .ticket("ZmeshDrainStuck", 0)
     .outlasts(300);

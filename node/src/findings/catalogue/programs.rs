@@ -66,8 +66,8 @@ pub const SERVICE_DOWN: Kind = Kind::new("service_down", Critical, "workers")
 pub const SERVICE_UNKNOWN: Kind = Kind::new("service_unknown", Minor, "requests")
     .about(About::Service)
     .says(
-        "Requests name a service that has never had a worker",
-        "correct the name, or start its workers",
+        "Requests name a service without workers, perhaps by mistake",
+        "start its workers, or correct the name",
     )
     .ticket("ZmeshServiceUnknown", 300)
     .bridges(60)

@@ -95,7 +95,9 @@ fn failing(service: &Failing) -> Finding {
             SERVICE_DOWN.found(&name, text)
         }
         Trouble::Unknown => {
-            let text = format!("requests to {name} fail ({code}), and none was ever answered");
+            let text = format!(
+                "requests to {name} fail ({code}), and none has succeeded since their node started"
+            );
             SERVICE_UNKNOWN.found(&name, text)
         }
         Trouble::Partly(part) => {

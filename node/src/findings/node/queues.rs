@@ -82,8 +82,12 @@ fn of_content(queue: &Queue) -> impl Iterator<Item = Finding> {
     });
     let full = queue.full.then(|| {
         let effect = match name.starts_with("$group.") {
-            true => "messages for it are dropped",
-            false => "its pushers wait",
+            true => "messages for it are dropped".into(),
+            false if queue.untaken == 0 => "its pushers wait".into(),
+            false => format!(
+                "its pushers wait, with {}",
+                counted(queue.untaken, "more task")
+            ),
         };
         QUEUE_FULL.found(name, format!("queue {name} is full, so {effect}"))
     });
