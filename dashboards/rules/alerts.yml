@@ -307,6 +307,14 @@ groups:
   # Generated from node/src/findings/catalogue by `cargo run -p chaos-tests -- alerts`. Do not edit below.
   - name: zmesh-findings
     rules:
+      - alert: ZmeshDataMissing
+        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="data_missing"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info) unless on (cluster, edge) zmesh:views > 1
+        for: 1m
+        labels: { severity: page, finding: data_missing }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}: Tasks or last values may be missing{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: bring the members back with their disks, or restore a backup and run `zmesh accept-loss`.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdatamissing'
       - alert: ZmeshMemberDead
         expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="member_dead"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info) unless on (cluster, edge, subject) label_replace(zmesh:node_info and on (cluster, node, instance) zmesh_ready == 1, "subject", "$1", "node", "(.+)")
         for: 15s
@@ -384,7 +392,7 @@ groups:
         labels: { severity: ticket, finding: drain_slow }
         annotations:
           summary: '{{ $labels.node }}: A drain has used half of its time{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: end what it waits for, which /api/v1/drain lists, or raise drain-timeout.'
+          description: 'To do: look for a long job or a subscriber that does not read, or raise drain-timeout.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdrainstuck'
       - alert: ZmeshLinkDown
         expr: zmesh_finding{finding="link_down"} > 0
@@ -442,14 +450,6 @@ groups:
           summary: '{{ $labels.node }}: A node lacks the memory for last values that it should have{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: give it more memory, or add a node.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshvalueslackmemory'
-      - alert: ZmeshDataMissing
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="data_missing"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info) unless on (cluster, edge) zmesh:views > 1
-        for: 1m
-        labels: { severity: page, finding: data_missing }
-        annotations:
-          summary: 'cluster {{ $labels.cluster }}: Tasks or last values may be missing{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: bring the members back with their disks, or restore a backup and run `zmesh accept-loss`.'
-          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdatamissing'
       - alert: ZmeshDataAtRisk
         expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="data_at_risk"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 5m
@@ -550,8 +550,8 @@ groups:
         for: 5m
         labels: { severity: ticket, finding: service_unknown, service: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: Requests name a service that has never had a worker{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: correct the name, or start its workers.'
+          summary: 'cluster {{ $labels.cluster }}: Requests name a service without workers, perhaps by mistake{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: start its workers, or correct the name.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshserviceunknown'
       - alert: ZmeshRequestsFail
         expr: max by (cluster, edge, finding, subject) ((max_over_time(zmesh_finding{finding="requests_fail"}[1m]) > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info) unless on (cluster, subject) zmesh_finding{finding="service_down"} > 0
@@ -614,7 +614,7 @@ groups:
         labels: { severity: ticket, finding: queue_full, queue: '{{ $labels.subject }}' }
         annotations:
           summary: 'cluster {{ $labels.cluster }}: A work queue is full{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: start more workers, or raise its `tasks` and `size`, or tasks-budget.'
+          description: 'To do: start more workers or restart hung ones, or raise its `tasks`, `size` or tasks-budget.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshqueuefillingup'
       - alert: ZmeshQueueBehind
         expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="queue_behind"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
@@ -622,7 +622,7 @@ groups:
         labels: { severity: ticket, finding: queue_behind, queue: '{{ $labels.subject }}' }
         annotations:
           summary: 'cluster {{ $labels.cluster }}: Tasks wait too long for a free worker{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: start more workers, or raise `warn-after` of the queue.'
+          description: 'To do: start more workers or restart hung ones, or raise `warn-after` of the queue.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshqueuebehind'
       - alert: ZmeshDeadLetters
         expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="dead_letters"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
@@ -630,7 +630,7 @@ groups:
         labels: { severity: ticket, finding: dead_letters, queue: '{{ $labels.subject }}' }
         annotations:
           summary: 'cluster {{ $labels.cluster }}: A work queue has dead letters{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: read them with `zmesh queue dead`, and retry or discard them.'
+          description: 'To do: read them with `zmesh queue dead QUEUE`, and retry or discard them.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdeadletters'
       - alert: ZmeshTasksOverBudget
         expr: zmesh_finding{finding="tasks_over_budget"} > 0

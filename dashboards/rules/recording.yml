@@ -149,6 +149,9 @@ groups:
     rules:
       - record: zmesh:finding_info
         expr: vector(1)
+        labels: { finding: data_missing, runbook: zmeshdatamissing, title: 'Tasks or last values may be missing', remedy: 'bring the members back with their disks, or restore a backup and run `zmesh accept-loss`' }
+      - record: zmesh:finding_info
+        expr: vector(1)
         labels: { finding: member_dead, runbook: zmeshmemberdead, title: 'A member is dead', remedy: 'start it again, or run `zmesh forget NAME` if it is gone for good' }
       - record: zmesh:finding_info
         expr: vector(1)
@@ -191,7 +194,7 @@ groups:
         labels: { finding: views_differ, runbook: zmeshviewsdisagree, title: 'Nodes disagree about the members', remedy: 'if this lasts, repair the network between them, and open the gossip ports' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: drain_slow, runbook: zmeshdrainstuck, title: 'A drain has used half of its time', remedy: 'end what it waits for, which /api/v1/drain lists, or raise drain-timeout' }
+        labels: { finding: drain_slow, runbook: zmeshdrainstuck, title: 'A drain has used half of its time', remedy: 'look for a long job or a subscriber that does not read, or raise drain-timeout' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: link_down, runbook: zmeshlinkdown, title: 'A node has no link to a live member', remedy: '`zmesh doctor` tests the addresses; if they work, read the logs of both nodes' }
@@ -216,9 +219,6 @@ groups:
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: no_room_after_loss, runbook: zmeshnoroomafterloss, title: 'Tasks or last values would not fit after the loss of a node', remedy: 'raise tasks-budget or kept-size, or add a node' }
-      - record: zmesh:finding_info
-        expr: vector(1)
-        labels: { finding: data_missing, runbook: zmeshdatamissing, title: 'Tasks or last values may be missing', remedy: 'bring the members back with their disks, or restore a backup and run `zmesh accept-loss`' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: data_at_risk, runbook: zmeshdataatrisk, title: 'Absent disks may have data that the mesh lacks', remedy: 'bring the members back with their disks, or restore a backup and run `zmesh accept-loss` and `zmesh forget`' }
@@ -263,7 +263,7 @@ groups:
         labels: { finding: service_down, runbook: zmeshservicedown, title: 'All requests of a service fail', remedy: 'start its workers, or repair them; `zmesh services` lists them' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: service_unknown, runbook: zmeshserviceunknown, title: 'Requests name a service that has never had a worker', remedy: 'correct the name, or start its workers' }
+        labels: { finding: service_unknown, runbook: zmeshserviceunknown, title: 'Requests name a service without workers, perhaps by mistake', remedy: 'start its workers, or correct the name' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: requests_fail, runbook: zmeshrequestsfail, title: 'Some requests of a service fail', remedy: 'read the logs of its workers, start more, or raise its deadline' }
@@ -287,16 +287,16 @@ groups:
         labels: { finding: queue_without_replica, runbook: zmeshqueuewithoutcopy, title: 'A work queue has no complete replica', remedy: 'check the link to the replica''s node, and stop the owner only with a drain' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: queue_full, runbook: zmeshqueuefillingup, title: 'A work queue is full', remedy: 'start more workers, or raise its `tasks` and `size`, or tasks-budget' }
+        labels: { finding: queue_full, runbook: zmeshqueuefillingup, title: 'A work queue is full', remedy: 'start more workers or restart hung ones, or raise its `tasks`, `size` or tasks-budget' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: queue_behind, runbook: zmeshqueuebehind, title: 'Tasks wait too long for a free worker', remedy: 'start more workers, or raise `warn-after` of the queue' }
+        labels: { finding: queue_behind, runbook: zmeshqueuebehind, title: 'Tasks wait too long for a free worker', remedy: 'start more workers or restart hung ones, or raise `warn-after` of the queue' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: dead_letters, runbook: zmeshdeadletters, title: 'A work queue has dead letters', remedy: 'read them with `zmesh queue dead`, and retry or discard them' }
+        labels: { finding: dead_letters, runbook: zmeshdeadletters, title: 'A work queue has dead letters', remedy: 'read them with `zmesh queue dead QUEUE`, and retry or discard them' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: tasks_died, runbook: zmeshtasksdead, title: 'Tasks have become dead letters', remedy: '`zmesh queue dead` shows why they failed' }
+        labels: { finding: tasks_died, runbook: zmeshtasksdead, title: 'Tasks have become dead letters', remedy: '`zmesh queue dead QUEUE` shows why they failed' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: tasks_over_budget, runbook: zmeshtasksoverbudget, title: 'The tasks of a node exceed their budget', remedy: 'raise tasks-budget, or add workers or a node' }
