@@ -199,11 +199,15 @@ impl PageQuery {
             by_name.entry(&finding.subject).or_default().push(finding);
         }
         let findings_of = |item: &T| by_name.get(item.name()).map_or(&[][..], Vec::as_slice);
-        let has_findings = |item: &T| by_name.contains_key(item.name());
+        // Nodes report only some cases of a finding, so findings must not order equal problems.
+        let urgency = |item: &T| match item.problems() {
+            (false, false) => (false, by_name.contains_key(item.name())),
+            problems => problems,
+        };
         all.retain(|it| filter.matches(it));
         all.sort_by(|a, b| a.name().cmp(b.name()));
         match self.sort.as_deref() {
-            None => all.sort_by_cached_key(|it| Reverse((has_findings(it), it.problems()))),
+            None => all.sort_by_cached_key(|it| Reverse(urgency(it))),
             Some("name") => {}
             Some("node") => all.sort_by(|a, b| a.node().cmp(b.node())),
             Some(name) => {

@@ -55,7 +55,7 @@ function byLevel(findings) {
 /// One finding. Its elements stay while its numbers change, so that its links keep the focus.
 class Item {
   constructor() {
-    [this.level, this.text, this.remedy] = [make("b"), make("a", { class: "text" }), make("span")];
+    [this.level, this.text, this.remedy] = [make("strong"), make("a", { class: "text" }), make("span")];
     this.runbook = make("a", { class: "runbook" }, "Runbook");
     this.element = make("li", {}, this.level, " ", this.text, make("p", {}, this.remedy, " ", this.runbook));
   }
