@@ -206,8 +206,10 @@ fn answer(node: &Address, called: Called, may_be_missing: bool) -> Result<Answer
         404 if may_be_missing && !body.starts_with("not here;") => {
             Ok(Answer::No(first_line(&body)))
         }
+        504 if body.starts_with("timeout:") => bail!("{node}: {}", printable(&first_line(&body))),
         _ => bail!(
-            "{node} answers with HTTP status {status}: is it a zmesh node of the same version?"
+            "{node} answers with HTTP status {status}: is it a zmesh node of the same version? An \
+             older one needs an upgrade"
         ),
     }
 }

@@ -65,6 +65,12 @@ class Operation:
     async def push(self, body: str = "") -> None:
         await self.mesh.push(self.name, body or self.keys["body"], **self.arguments)
 
+    async def track(self) -> str | None:
+        return await self.mesh.push_tracked(self.name, self.keys["body"], **self.arguments)
+
+    async def revoke(self) -> str:
+        return (await self.mesh.cancel(self.name, self.keys["body"])).value
+
     async def publish(self, body: str = "") -> str:
         return str(await self.mesh.publish(self.name, body or self.keys["body"], **self.arguments))
 

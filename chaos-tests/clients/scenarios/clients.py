@@ -8,6 +8,8 @@ A library runs in an adapter, which reads lines `NUMBER OPERATION KEY=VALUE…` 
 |-----------------|---------------------------------|-------------------------------------------|
 | call            | body, deadline, timeout         | the reply. `id ID` precedes an error      |
 | push, publish   | body, id, key, timeout          | for publish, the number of receivers      |
+| track           | body, id, key, timeout          | pushes, and returns the id of the task    |
+| revoke          | body: the id of a task          | cancels it, and returns the outcome       |
 | unacked         | count, size                     | ends when a node has read the messages    |
 | series          | of, count, size, timeout        | the number of messages                    |
 | get, value      |                                 | `TOPIC=VALUE…`; the value or `none`       |

@@ -35,6 +35,8 @@ FLAGS = {
 WORDS = {
     "call": ["call", "--json"],
     "push": ["push", "--ack"],
+    "track": ["push", "--track", "--json"],
+    "revoke": ["queue", "--json", "cancel"],
     "publish": ["pub", "--ack", "--json"],
     "unacked": ["pub"],
     "get": ["get", "--json"],
@@ -121,7 +123,8 @@ class Command:
                 for line in process.lines[seen:]:
                     self._read_output(line)
                     seen += 1
-        if process.popen.returncode:
+        # A cancellation that is too late has a result, and the exit code 1.
+        if process.popen.returncode and not (self._verb == "revoke" and self._result):
             self._events.append(("error", self._error or f"exit {process.errors()[-400:]}"))
         else:
             self._events.append(("ok", str(self._sent) if self._sent else self._result))
@@ -140,6 +143,8 @@ class Command:
                 self._error = f"{code} {text}"
             case "call", {"frames": [*_, reply]}:
                 self._result = reply
+            case ("track", {"id": result}) | ("revoke", {"outcome": result}):
+                self._result = result or ""
             case "publish", {"receivers": receivers}:
                 self._result = str(receivers)
             case "subscribe", {"frames": [*_, body]}:

@@ -112,10 +112,29 @@ def a_key_holds_across_processes_clients_and_http(stage: Stage) -> None:
     assert [stage.queue(it)["ready"] for it in [name, other]] == [2, 1]
 
 
+@scenario(new="nodes and clients")
+def a_task_is_cancelled_by_the_id_from_its_ack(stage: Stage) -> None:
+    queue, client, other = stage.name(), stage.client(), stage.client(stage.nodes[1])
+    first = client.do("track", queue, body="first", key="order-17")
+    client.do("push", queue, body="hold", id="order-18")
+    second = client.do("track", queue, body="again", id="order-18")
+    path = f"/api/v1/push?queue={queue}&track=true"
+    assert json.loads(stage.nodes[2].http(path, "again", Idempotency_Key="order-17"))["id"] == first
+    assert other.do("revoke", queue, body=first) == "cancelled"
+    assert other.do("track", queue, body="again", key="order-17") == first
+    worker = client.start("work", queue)
+    assert worker.expect("begin") == ["hold"]
+    assert client.do("revoke", queue, body=second) == "running"
+    assert client.do("revoke", stage.name(suffix="other"), body=first) == "unknown"
+    assert "no id of a task" in client.start("revoke", queue, body="17").error()[1]
+    stage.open_gate()
+
+
 @scenario(new="clients", needs_released_nodes=True)
 def keys_and_deadlines_ask_for_an_upgrade_of_the_node(stage: Stage) -> None:
     name, client = stage.name(), stage.client()
-    for verb, keys in [("push", {"key": 1}), ("publish", {"key": 1}), ("call", {"deadline": 1})]:
+    keyed = [("push", {"key": 1}), ("publish", {"key": 1})]
+    for verb, keys in [*keyed, ("call", {"deadline": 1}), ("track", {}), ("revoke", {})]:
         _, text = client.start(verb, name, body="x", **keys).error()
         assert "upgrade" in text, text
     client.do("push", name, body="x")

@@ -54,6 +54,9 @@ pub(crate) struct PushArgs {
     /// Like --id, but shared with other programs and with HTTP's Idempotency-Key. Implies --ack
     #[arg(long, value_name = "KEY", value_parser = idempotency_key, conflicts_with = "id")]
     idempotency_key: Option<String>,
+    /// Print the id of each task on a line, for `zmesh queue cancel`. Implies --ack
+    #[arg(long)]
+    track: bool,
     /// Print the number of sent tasks as JSON
     #[arg(long)]
     json: bool,
@@ -79,7 +82,7 @@ pub(crate) fn run(args: &PushArgs) -> Result<Outcome> {
     }
     let body = payload::frames(&args.body, args.file.as_deref())?;
     let is_named = args.id.is_some() || args.idempotency_key.is_some();
-    let (sent, refused) = match args.ack || args.after.is_some() || is_named {
+    let (sent, refused) = match args.ack || args.track || args.after.is_some() || is_named {
         true => push_acked(args, body)?,
         false => push(args, &body)?,
     };

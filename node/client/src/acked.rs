@@ -124,16 +124,44 @@ impl Client {
         self.ask(Lane::Acks, question, PASSING).await.map(drop)
     }
 
+    /// Like [`Self::push_with`], but returns the id of the task, for [`Self::cancel`]. There is
+    /// none if the task moves from an edge to its hub, or if the queue's owner is of 0.2.0.
+    pub async fn push_tracked(
+        &self,
+        queue: impl AsRef<[u8]>,
+        body: impl Body,
+        options: &PushOptions,
+    ) -> Result<Option<String>> {
+        const COMMAND: &str = "$zmesh.push-tracked";
+        let delay = options.after.unwrap_or_default().as_millis().to_string();
+        let (queue, no_key) = (queue.as_ref(), "");
+        let rest = (queue, delay, body);
+        let question = match &options.identity {
+            Identity::Key(key) => self.keyed(COMMAND, key, rest)?,
+            identity => self.named(COMMAND, identity, queue, (no_key, rest)),
+        };
+        let question = question.for_queue_at(3).needing("the id of a task");
+        let ack = self.ask(Lane::Acks, question, PASSING).await?;
+        Ok(Some(ack.text(2).into_owned()).filter(|it| !it.is_empty()))
+    }
+
     fn question(&self, command: &str, of: &Identity, name: &[u8], rest: impl Body) -> Question {
+        self.named(command, of, name, (name, rest))
+    }
+
+    /// A message for a topic or queue, with these frames after its id.
+    fn named(&self, command: &str, of: &Identity, name: &[u8], frames: impl Body) -> Question {
+        // All kinds of pushes share their ids.
+        let kind = command.split_once('-').map_or(command, |it| it.0);
         let id = match of {
             Identity::Id(id) if self.has_plain_ids => {
-                return Question::with_plain_id(command, id, (name, rest));
+                return Question::with_plain_id(command, id, frames);
             }
             // An answer names only the id, so the same id must differ between topics and queues.
-            Identity::Id(id) => digest(&[command.trim_end_matches("-later").as_bytes(), name, id]),
+            Identity::Id(id) => digest(&[kind.as_bytes(), name, id]),
             _ => self.session.new_id(),
         };
-        Question::with_id(command, id, (name, rest))
+        Question::with_id(command, id, frames)
     }
 
     fn keyed(&self, command: &str, key: &[u8], rest: impl Body) -> Result<Question> {

@@ -10,6 +10,7 @@
 
 mod acked;
 mod calls;
+mod cancel;
 mod client;
 mod error;
 mod frames;
@@ -30,6 +31,7 @@ pub use zmesh_handshake::keys::{KeyError, KeyPair, PublicKey};
 
 pub use self::acked::{PublishOptions, PushOptions};
 pub use self::calls::{CallOptions, Replies};
+pub use self::cancel::Cancellation;
 pub use self::client::Client;
 pub use self::error::{Error, ErrorKind, Result};
 pub use self::frames::{Body, FrameIter, Frames, Message};

@@ -14,7 +14,7 @@ pub(crate) use self::majordomo::{ClientFormat, Header, Side, Version, WorkerForm
 pub(crate) use self::names::is_management;
 pub use self::names::{wrong_queue_name, wrong_service_name, wrong_worker_name};
 pub use self::push::MAX_DELAY;
-pub(crate) use self::push::{Push, is_push};
+pub(crate) use self::push::{Cancel, QueueCommand, is_queue_command};
 use crate::mesh::Time;
 use crate::names::{RESERVED_RULE, groups, is_reserved};
 use crate::text;
@@ -233,8 +233,9 @@ impl Command {
             other => Err(format!(
                 "{} is not a command: a DEALER socket can send $zmesh.request, request-within, \
                  request-all, get, get-topic, serve, unserve, fail-request, publish, \
-                 publish-keyed, subscribe, unsubscribe, push, push-later, push-keyed, resume, \
-                 work, unwork, working, done, failed, retry, reject, notices or sync",
+                 publish-keyed, subscribe, unsubscribe, push, push-later, push-keyed, \
+                 push-tracked, cancel, resume, work, unwork, working, done, failed, retry, reject, \
+                 notices or sync",
                 text::of(&other[..other.len().min(64)])
             )
             .into()),

@@ -13,6 +13,7 @@
 mod absences;
 mod answers;
 mod backup;
+mod cancelling;
 mod clients;
 mod context;
 mod deleting;

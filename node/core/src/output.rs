@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::mesh::{ClientId, Instance, Time};
 use crate::settings::{QueuePolicy, Right};
+use crate::wire::queues::Verdict;
 use crate::wire::services::{Code, RequestId};
 use crate::wire::values::{Fetch, Page, Record};
 use crate::wire::{Header, PartitionSet};
@@ -164,13 +165,17 @@ pub enum Inner {
     Merged(u16),
     /// A client's task is committed, unless there is an error.
     Pushed(ClientId, PushId, Option<PushError>),
+    /// The task of a client that has asked for its id is committed.
+    Identified(ClientId, PushId, Result<Verdict, InquiryError>),
+    /// A client's cancellation has ended.
+    Cancelled(ClientId, PushId, Result<Verdict, InquiryError>),
 }
 
 /// Identifies one end of a connection through a tunnel: the node at the other end, and a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TunnelId(pub(crate) Instance, pub(crate) u64);
 
-/// Identifies an acked push in its answer.
+/// Identifies an acked push or a cancellation in its answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PushId {
     /// The frames that came before the command, with their headers.
@@ -191,6 +196,22 @@ pub enum PushError {
     Full,
     /// Refused, like all later pushes of its connection to its queue, until it is resent.
     QueueFull,
+}
+
+/// Why no owner has answered an inquiry about a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum InquiryError {
+    /// It timed out, and may still take effect.
+    Late,
+    /// Refused: the node is about to stop.
+    Leaving,
+    /// Refused: too many are open.
+    Full,
+    /// The owner's version has no inquiries.
+    OldOwner,
+    /// The tasks of the queue move from this edge to its hub.
+    AtEdge,
 }
 
 /// Identifies an acked message: its partition, and its sequence number there.

@@ -18,6 +18,8 @@
 //! two copies meet, they are merged (`owner/queue/merge.rs`), never replaced. A `disk` is one more
 //! copy, and acks wait for its sync.
 //!
+//! A client's node also sends `inquiries` about single tasks to their owner.
+//!
 //! The roles only communicate with messages, also within a node. They share only the `context`.
 
 mod clients;
@@ -26,6 +28,7 @@ mod copy;
 mod disk;
 mod dispatch;
 mod failure;
+mod inquiries;
 mod limits;
 mod operations;
 mod outboxes;
@@ -37,6 +40,7 @@ mod worker;
 
 use self::context::Context;
 pub(crate) use self::disk::Replaced;
+use self::inquiries::Inquiries;
 pub use self::limits::Limits;
 pub use self::operations::{Operated, Operation, RunningTask, WaitingTask};
 pub(crate) use self::owner::Cursor;
@@ -62,6 +66,7 @@ pub struct Queues {
     context: Context,
     next_expiry: Time,
     pushes: Pushes,
+    inquiries: Inquiries,
     owner: QueueOwner,
     replicas: Replicas,
     workers: Workers,
@@ -73,6 +78,7 @@ impl Queues {
         Self {
             context: Context::new(me, limits),
             pushes: Pushes::default(),
+            inquiries: Inquiries::default(),
             owner: QueueOwner::new(&limits),
             replicas: Replicas::default(),
             workers: Workers::default(),
@@ -129,13 +135,15 @@ impl Queues {
             }
             // This comes first, so that the tasks of this node's workers do not time out.
             self.workers.check(context);
+            self.inquiries.check(context);
             self.dispatch_local();
             let context = &mut self.context;
             self.owner.check(context);
             context.stop_ticking();
             let has_copies = !self.owner.is_empty() || !self.replicas.is_empty();
             let has_copies = has_copies || !context.parked.is_empty();
-            if has_copies || self.workers.needs_checks() || self.pushes.budget().is_awaited() {
+            let is_awaited = self.pushes.budget().is_awaited() || !self.inquiries.is_empty();
+            if has_copies || self.workers.needs_checks() || is_awaited {
                 context.start_ticking();
             }
         }
@@ -210,6 +218,7 @@ impl Queues {
         self.workers.send_registrations(context, peer);
         context.send(peer, Message::TellRegistrations);
         self.pushes.handle_link_up(context, peer);
+        self.inquiries.handle_session(peer);
         self.replicas.handle_link_up(context, peer);
         self.owner.handle_link_up(context, peer);
         self.workers.handle_link_up(context, peer);

@@ -64,6 +64,7 @@ pub(super) fn router(shared: Arc<Shared>) -> Router {
         .route("/api/v1/subscribe", get(web::subscribe))
         .route("/api/v1/publish", post(web::publish))
         .route("/api/v1/push", post(web::push))
+        .route("/api/v1/cancel", post(web::cancel))
         .route("/api/v1/openapi.json", get(openapi))
         .route("/api/v1/accept-loss", post(missing::accept_loss))
         .route("/api/v1/accept-loss-here", post(missing::accept_loss_here))

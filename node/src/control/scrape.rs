@@ -262,6 +262,7 @@ fn copy_queues(metrics: &Metrics, stats: &queues::Stats) {
     raise(&catalogue::TASKS_ENDED, &["unclaimed"], counts.unclaimed);
     raise(&catalogue::TASKS_ENDED, &["refused"], counts.refused);
     raise(&catalogue::TASKS_ENDED, &["purged"], counts.purged);
+    raise(&catalogue::TASKS_ENDED, &["cancelled"], counts.cancelled);
     set(&catalogue::TASKS, &["ready"], stats.ready);
     set(&catalogue::TASKS, &["delayed"], stats.delayed);
     set(&catalogue::TASKS, &["given"], stats.given);

@@ -21,7 +21,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot};
 use zmesh_core::text;
 
 pub(super) use self::events::{deny, subscribe};
-pub(super) use self::posts::{publish, push, request};
+pub(super) use self::posts::{cancel, publish, push, request};
 use self::tail::Tails;
 pub(super) use self::tail::tail;
 use self::uploads::Uploads;
@@ -135,7 +135,7 @@ pub(super) fn is_for_messages(request: &Request) -> bool {
             (&Method::GET, "/api/v1/subscribe")
                 | (
                     &Method::POST,
-                    "/api/v1/publish" | "/api/v1/push" | "/api/v1/request"
+                    "/api/v1/publish" | "/api/v1/push" | "/api/v1/cancel" | "/api/v1/request"
                 )
         )
 }

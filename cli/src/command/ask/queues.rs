@@ -30,6 +30,7 @@ Examples:
   zmesh queue in-flight thumbs       the oldest 1000 tasks in flight, with worker and age
   zmesh queue pause thumbs           workers get no more tasks, but pushers can add some
   zmesh queue resume thumbs          ends the pause
+  zmesh queue cancel thumbs ID       removes this waiting task; exits with 1 unless in time
   zmesh queue purge thumbs           removes the waiting and delayed tasks
   zmesh queue delete thumbs          removes the queue, with tasks in flight and dead letters
   zmesh queue dead thumbs            dead letters: the oldest 1000, with the first 1000 bytes of
@@ -43,7 +44,7 @@ Examples:
 
 The counts of delivered and completed tasks start when the present owner takes over the queue.";
 
-const ACTIONS: [&str; 11] = [
+const ACTIONS: [&str; 12] = [
     "tasks",
     "in-flight",
     "running",
@@ -55,6 +56,7 @@ const ACTIONS: [&str; 11] = [
     "dead",
     "retry",
     "discard",
+    "cancel",
 ];
 
 /// What the table of all queues shows.
@@ -83,7 +85,7 @@ pub(crate) struct QueueArgs {
     #[arg(long, conflicts_with = "json")]
     raw: bool,
     /// Name of the queue. It can follow an action: tasks, in-flight (or running), pause, resume,
-    /// purge, delete, dead, save, retry or discard
+    /// cancel, purge, delete, dead, save, retry or discard
     #[arg(value_name = "[ACTION] QUEUE [ID]", required = true, num_args = 1..=3)]
     words: Vec<String>,
 }
@@ -151,6 +153,7 @@ pub(crate) fn one(args: &QueueArgs) -> Result<Outcome> {
         }
         ["save", name] => save::all(args, name),
         [action @ ("pause" | "resume"), name] => change::switch(args, name, action),
+        ["cancel", name, id] => change::cancel(args, name, id),
         ["retry", name] => try_again(ask, name),
         [action @ ("purge" | "delete"), name] => change::remove(args, name, action == "delete"),
         [action @ ("retry" | "discard"), name, id] => {
@@ -159,7 +162,7 @@ pub(crate) fn one(args: &QueueArgs) -> Result<Outcome> {
         _ => bail!(
             "it is `zmesh queue QUEUE`, \
              `zmesh queue tasks|in-flight|pause|resume|purge|delete|dead|save|retry QUEUE` or \
-             `zmesh queue save|retry|discard QUEUE ID`"
+             `zmesh queue cancel|save|retry|discard QUEUE ID`"
         ),
     }
 }

@@ -1,5 +1,6 @@
 //! `zmesh push --ack`: sends each task until it is committed.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
@@ -10,7 +11,7 @@ use zmesh_client::{Client, ErrorKind, PushOptions};
 use super::PushArgs;
 use crate::client;
 use crate::lines::Lines;
-use crate::output::{counted, printable};
+use crate::output::{self, counted, printable};
 use crate::sender::NODE_TIMEOUT;
 use crate::stderr;
 
@@ -29,12 +30,17 @@ const RESEND_PAUSE: Duration = Duration::from_millis(500);
 /// The number and the body of a task.
 type Task = (u64, Vec<Vec<u8>>);
 
+/// The outcome of a push, with the id of its task.
+type Pushed = zmesh_client::Result<Option<String>>;
+
 /// A client and the tasks that it sends next.
 pub(super) struct Pusher<'a> {
     args: &'a PushArgs,
     client: Client,
     window: Vec<Task>,
     bytes: usize,
+    /// With `--track`: the ids of the tasks in the window, by their numbers.
+    ids: BTreeMap<u64, Option<String>>,
     pub(super) sent: u64,
     pub(super) refused: u64,
 }
@@ -52,6 +58,7 @@ impl<'a> Pusher<'a> {
             client: client::build(options)?.without_retries().with_plain_ids(),
             window: Vec::new(),
             bytes: 0,
+            ids: BTreeMap::new(),
             sent: 0,
             refused: 0,
         })
@@ -77,10 +84,24 @@ impl<'a> Pusher<'a> {
         self.sent += 1;
         self.bytes += body.iter().map(Vec::len).sum::<usize>();
         self.window.push((self.sent, body));
+        self.ids
+            .extend(self.args.track.then_some((self.sent, None)));
     }
 
     /// Sends the tasks, and waits until all are committed or refused.
     pub(super) fn finish(&mut self) -> Result<()> {
+        let sent = self.send_window();
+        // A task without an id has a line, too, so that the lines match those of the input.
+        for id in std::mem::take(&mut self.ids).into_values() {
+            output::print(&match self.args.json {
+                true => serde_json::json!({ "id": id }).to_string(),
+                false => printable(&id.unwrap_or_default()),
+            })?;
+        }
+        sent
+    }
+
+    fn send_window(&mut self) -> Result<()> {
         let (timeout, mut progress_at) = (self.args.timeout.unwrap_or(TIMEOUT), Instant::now());
         let mut reason = "the queue may be full, or the node does not answer".to_string();
         while !self.window.is_empty() {
@@ -113,7 +134,12 @@ impl<'a> Pusher<'a> {
                         let text = format!("{error} (task {})", id(self.args, &task));
                         stderr::print(&printable(&text));
                     }
-                    Ok(()) => {}
+                    Ok(None) if self.args.track => stderr::print(&format!(
+                        "task {} is committed without an id: it moves from an edge to its hub, or \
+                         the queue's owner needs an upgrade",
+                        task.0
+                    )),
+                    Ok(id) => self.ids.extend(id.map(|it| (task.0, Some(it)))),
                 }
                 progress_at = Instant::now();
             }
@@ -133,7 +159,7 @@ fn id(args: &PushArgs, task: &Task) -> String {
     given.cloned().unwrap_or(task.0.to_string())
 }
 
-async fn push(client: Client, args: &PushArgs, task: Task) -> (Task, zmesh_client::Result<()>) {
+async fn push(client: Client, args: &PushArgs, task: Task) -> (Task, Pushed) {
     let mut options = match &args.idempotency_key {
         Some(key) => PushOptions::default().idempotency_key(key),
         None => PushOptions::default().id(id(args, &task)),
@@ -141,6 +167,10 @@ async fn push(client: Client, args: &PushArgs, task: Task) -> (Task, zmesh_clien
     if let Some(delay) = args.after {
         options = options.after(delay);
     }
-    let pushed = client.push_with(&args.queue, &task.1, &options).await;
+    let (queue, body) = (&args.queue, &task.1);
+    let pushed = match args.track {
+        true => client.push_tracked(queue, body, &options).await,
+        false => client.push_with(queue, body, &options).await.map(|()| None),
+    };
     (task, pushed)
 }

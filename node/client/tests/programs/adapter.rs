@@ -99,6 +99,10 @@ impl Operation {
             "serve" | "work" => self.work(verb).await?,
             "stop" => mesh.stop(),
             "cancel" => {}
+            "revoke" => {
+                let outcome = mesh.cancel(name, &self.keys["body"]).await?;
+                return Ok(format!("{outcome:?}").to_lowercase());
+            }
             _ => return self.send(mesh, verb, &self.keys["body"]).await,
         }
         Ok(String::new())
@@ -112,9 +116,13 @@ impl Operation {
                 let options = deadline.fold(CallOptions::default(), CallOptions::deadline);
                 Ok(last(&mesh.call_with(name, body, &options).await?))
             }
-            "push" => {
+            "push" | "track" => {
                 let options = id.into_iter().fold(PushOptions::default(), PushOptions::id);
                 let options = key.into_iter().fold(options, PushOptions::idempotency_key);
+                if verb == "track" {
+                    let id = mesh.push_tracked(name, body, &options).await?;
+                    return Ok(id.unwrap_or_default());
+                }
                 mesh.push_with(name, body, &options).await?;
                 Ok(String::new())
             }

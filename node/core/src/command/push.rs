@@ -1,10 +1,11 @@
-//! The commands for acked pushes.
+//! The commands for acked pushes and cancellations.
 
 use bytes::Bytes;
 use zmesh_zmtp::parts::Parts;
 
 use super::{KEY_RULE, Wrong, is_id, wrong_queue_name};
 use crate::mesh::Time;
+use crate::wire::queues::TaskId;
 
 /// The longest delay of a task.
 pub const MAX_DELAY: Time = Time::from_secs(366 * 24 * 3600);
@@ -12,63 +13,120 @@ pub const MAX_DELAY: Time = Time::from_secs(366 * 24 * 3600);
 const PUSH: &[u8] = b"$zmesh.push";
 const PUSH_LATER: &[u8] = b"$zmesh.push-later";
 const PUSH_KEYED: &[u8] = b"$zmesh.push-keyed";
+const PUSH_TRACKED: &[u8] = b"$zmesh.push-tracked";
+const CANCEL: &[u8] = b"$zmesh.cancel";
 
 const LATER: &str = "[$zmesh.push-later, id, queue, delay, body…]";
 const KEYED: &str = "[$zmesh.push-keyed, id, key, queue, delay, body…]";
+const TRACKED: &str = "[$zmesh.push-tracked, id, key, queue, delay, body…]";
+const CANCELS: &str =
+    "the format is [$zmesh.cancel, id, queue, task id], with an id of 1 to 255 bytes";
 const FORMATS: &str = "the formats are [$zmesh.push, id, queue, body…], [$zmesh.push-later, id, \
      queue, delay in ms, body…] and [$zmesh.push-keyed, id, key, queue, delay in ms, body…], with \
-     an id of 1 to 255 bytes";
+     an id of 1 to 255 bytes. $zmesh.push-tracked is like the last, and its key can be empty";
 
 /// A task whose pusher wants an ack.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Push {
-    /// The pusher's id for it.
-    pub(crate) id: Bytes,
     /// Its idempotency key, which deduplicates it in place of the id.
     pub(crate) key: Option<Bytes>,
     pub(crate) queue: Bytes,
     pub(crate) delay: Time,
     /// Its frames with their headers.
     pub(crate) body: Bytes,
+    /// Whether the ack has the id of the task.
+    pub(crate) is_tracked: bool,
 }
 
-/// Whether a message that begins like this is a push.
-pub(crate) fn is_push(first: &[u8]) -> bool {
-    matches!(first, PUSH | PUSH_LATER | PUSH_KEYED)
+/// The cancellation of a task.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Cancel {
+    pub(crate) queue: Bytes,
+    pub(crate) task: TaskId,
+}
+
+/// A command that needs the right to push.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum QueueCommand {
+    Push(Push),
+    Cancel(Cancel),
+}
+
+/// Whether a message that begins like this is a [`QueueCommand`].
+pub(crate) fn is_queue_command(first: &[u8]) -> bool {
+    matches!(
+        first,
+        PUSH | PUSH_LATER | PUSH_KEYED | PUSH_TRACKED | CANCEL
+    )
+}
+
+impl QueueCommand {
+    /// Also returns the client's id for it.
+    pub(crate) fn parse(message: &Parts<'_>) -> Result<(Bytes, Self), Wrong> {
+        let is_cancel = message.first() == CANCEL;
+        let id = message.get(1).filter(is_id);
+        let id = Bytes::copy_from_slice(&id.ok_or(if is_cancel { CANCELS } else { FORMATS })?);
+        let command = match is_cancel {
+            true => Cancel::parse(message).map(Self::Cancel),
+            false => Push::parse(message).map(Self::Push),
+        };
+        match command {
+            Ok(command) => Ok((id, command)),
+            Err(text) => Err(Wrong { id, text }),
+        }
+    }
+
+    pub(crate) fn queue(&self) -> &Bytes {
+        match self {
+            Self::Push(Push { queue, .. }) | Self::Cancel(Cancel { queue, .. }) => queue,
+        }
+    }
 }
 
 impl Push {
-    pub(crate) fn parse(message: &Parts<'_>) -> Result<Self, Wrong> {
-        let id = message.get(1).filter(is_id).ok_or(FORMATS)?;
-        let id = Bytes::copy_from_slice(&id);
-        let wrong = |text: String| Wrong {
-            id: id.clone(),
-            text,
-        };
-        let key = message.get(2).filter(|_| message.first() == PUSH_KEYED);
-        let at = 2 + usize::from(key.is_some());
-        let queue = message.get(at).ok_or_else(|| wrong(FORMATS.into()))?;
+    fn parse(message: &Parts<'_>) -> Result<Self, String> {
+        let first = message.first();
+        let (is_tracked, has_key) = (first == PUSH_TRACKED, first == PUSH_KEYED);
+        let at = 2 + usize::from(has_key || is_tracked);
+        let queue = message.get(at).ok_or(FORMATS)?;
+        let key = (message.get(2)).filter(|it| has_key || is_tracked && !it.is_empty());
         if !key.as_ref().is_none_or(is_id) {
-            return Err(wrong(KEY_RULE.into()));
+            return Err(KEY_RULE.into());
         }
         if let Some(text) = wrong_queue_name(&queue) {
-            return Err(wrong(text));
+            return Err(text);
         }
-        let (delay, body) = match message.first() {
-            PUSH => (Time::ZERO, message.from(3)),
-            first => {
-                let format = if first == PUSH_KEYED { KEYED } else { LATER };
-                let delay = delay(message.get(at + 1), format).map_err(wrong)?;
-                (delay, message.from(at + 2))
-            }
+        let later = |format| Ok::<_, String>((delay(message.get(at + 1), format)?, at + 2));
+        let (delay, body_at) = match first {
+            PUSH => (Time::ZERO, 3),
+            PUSH_KEYED => later(KEYED)?,
+            PUSH_TRACKED => later(TRACKED)?,
+            _ => later(LATER)?,
         };
         Ok(Self {
-            id,
             key,
             queue: Bytes::copy_from_slice(&queue),
             delay,
-            body,
+            body: message.from(body_at),
+            is_tracked,
         })
+    }
+}
+
+impl Cancel {
+    fn parse(message: &Parts<'_>) -> Result<Self, String> {
+        let (Some(queue), Some(task), 4) = (message.get(2), message.get(3), message.count()) else {
+            return Err(CANCELS.into());
+        };
+        if let Some(text) = wrong_queue_name(&queue) {
+            return Err(text);
+        }
+        let task = TaskId::parse(&task).ok_or(
+            "this is no id of a task: a tracked push gets one with its ack, and `zmesh queue \
+             tasks` shows them",
+        )?;
+        let queue = Bytes::copy_from_slice(&queue);
+        Ok(Self { queue, task })
     }
 }
 

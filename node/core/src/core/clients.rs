@@ -265,11 +265,7 @@ impl Clients {
         client: ClientId,
         messages: &ClientMessages<'_>,
     ) {
-        let ClientMessages {
-            identity,
-            chunk,
-            spans,
-        } = *messages;
+        let ClientMessages { chunk, spans, .. } = *messages;
         let (rights, now) = (&self.rights, context.now);
         match self.kinds.get(&client) {
             Some(ClientKind::Publisher) => {
@@ -289,20 +285,7 @@ impl Clients {
             }
             Some(kind @ (ClientKind::Dealer | ClientKind::Req)) => {
                 let is_req = *kind == ClientKind::Req;
-                // Neighbouring pushes go to their owners together.
-                let mut pushes = Vec::new();
-                for span in spans {
-                    if let Some(push) = Enveloped::parse(chunk, span, is_req) {
-                        let services = &mut patterns.services;
-                        let rights = &self.rights;
-                        pushes.extend(push.accept(context, services, rights, client, identity));
-                        continue;
-                    }
-                    let earlier = std::mem::take(&mut pushes);
-                    patterns.queues.handle_acked_pushes(client, earlier, now);
-                    self.handle_dealer_message(context, patterns, client, messages, span);
-                }
-                patterns.queues.handle_acked_pushes(client, pushes, now);
+                self.handle_commands(context, patterns, (client, is_req), messages);
             }
             // These send no commands, whatever their payloads look like.
             Some(

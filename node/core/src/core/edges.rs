@@ -96,7 +96,7 @@ impl Core {
         }
         let role = match settings.local.clone() {
             Some(local) => {
-                self.patterns.queues.watch_outboxes();
+                self.patterns.queues.watch_outboxes(local.clone());
                 Role::Edge(Box::new(Edge::new(local, settings.name.clone())))
             }
             None => Role::Hub(Box::default()),

@@ -1,9 +1,10 @@
 //! Polls the parts of the core, and passes outputs from one part to another.
 
 use super::answers::{notify_joined, notify_published, notify_unpublished};
-use super::pushing::notify_pushed;
+use super::cancelling::notify_cancelled;
+use super::pushing::{notify_identified, notify_pushed};
 use super::{Core, Patterns};
-use crate::output::{Inner, Output, PublishError, PushError};
+use crate::output::{Inner, InquiryError, Output, PublishError, PushError};
 use crate::pubsub::NOBODY;
 
 impl Core {
@@ -58,12 +59,19 @@ impl Core {
                 self.deletions.handle_answer(&id, false);
             }
             // While a whole mesh stops, each node commits alone. This one cannot keep that promise.
-            Inner::Pushed(client, id, None) if self.context.mesh.stops_without_disk() => {
+            Inner::Pushed(client, id, None) | Inner::Identified(client, id, _)
+                if self.context.mesh.stops_without_disk() =>
+            {
                 notify_pushed(services, client, &id, Some(PushError::Late));
             }
             Inner::Published { client, id, .. } if self.context.mesh.stops_without_disk() => {
                 notify_unpublished(services, client, &id, PublishError::Late);
             }
+            Inner::Cancelled(client, id, Ok(_)) if self.context.mesh.stops_without_disk() => {
+                notify_cancelled(services, client, &id, Err(InquiryError::Late));
+            }
+            Inner::Cancelled(client, id, result) => notify_cancelled(services, client, &id, result),
+            Inner::Identified(client, id, task) => notify_identified(services, client, &id, task),
             Inner::Pushed(client, id, why) => notify_pushed(services, client, &id, why),
             Inner::Published {
                 client,

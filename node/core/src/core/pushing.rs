@@ -1,4 +1,4 @@
-//! Acked pushes of DEALER and REQ sockets: their envelope, and their answers.
+//! Acked pushes and cancellations of DEALER and REQ sockets: their envelope, and their answers.
 
 use bytes::Bytes;
 use zmesh_zmtp::address::Address;
@@ -7,30 +7,37 @@ use zmesh_zmtp::parts::Parts;
 
 use super::context::Context;
 use super::rights::Rights;
-use crate::command::{self, MAX_NAME_BYTES, Push, Wrong};
+use crate::command::{self, Cancel, MAX_NAME_BYTES, QueueCommand, Wrong};
 use crate::mesh::ClientId;
-use crate::output::{PushError, PushId};
+use crate::output::{InquiryError, PushError, PushId};
 use crate::queues::AckedPush;
 use crate::services::Services;
 use crate::settings::Right;
+use crate::wire::queues::Verdict;
 
-/// A message with a push command.
+/// A message with a push or a cancellation.
 pub(super) struct Enveloped {
     /// The socket behind a proxy that has sent it.
     address: Address,
     /// The frames before the command, with their headers. The answer begins with them.
     envelope: Bytes,
-    push: Result<Push, Wrong>,
+    command: Result<(Bytes, QueueCommand), Wrong>,
+}
+
+/// Such a command that is valid and permitted.
+pub(super) enum Accepted {
+    Push(AckedPush),
+    Cancel(PushId, Cancel),
 }
 
 impl Enveloped {
-    /// Parses a message if it is a push. `is_req` says whether the client is a REQ socket.
+    /// Parses a message if it is one. `is_req` says whether the client is a REQ socket.
     pub(super) fn parse(chunk: &Bytes, span: &Span, is_req: bool) -> Option<Self> {
         let (address, content) = Address::take(chunk, span);
         let mut all = frames(chunk, content.range());
         let mut next = || all.next().map(|(start, body)| (start, &chunk[body]));
         let (mut frame, mut skipped) = (next()?, 0);
-        if !command::is_push(frame.1) {
+        if !command::is_queue_command(frame.1) {
             // A REQ socket sends an empty frame first, which can follow the number of its request.
             let may_be_req = is_req || !address.is_empty();
             if !frame.1.is_empty() && frame.1.len() <= MAX_NAME_BYTES && may_be_req {
@@ -39,18 +46,18 @@ impl Enveloped {
             frame = frame.1.is_empty().then(next)??;
             skipped += 1;
         }
-        command::is_push(frame.1).then(|| {
+        command::is_queue_command(frame.1).then(|| {
             let mut message = Parts::of(chunk, &content);
             (0..skipped).for_each(|_| message.skip());
             Self {
                 address,
                 envelope: Bytes::copy_from_slice(&chunk[span.range().start..frame.0]),
-                push: Push::parse(&message),
+                command: QueueCommand::parse(&message),
             }
         })
     }
 
-    /// Checks a push. If it is invalid or not permitted, the client gets an error.
+    /// Checks a command. If it is invalid or not permitted, the client gets an error.
     pub(super) fn accept(
         self,
         context: &mut Context,
@@ -58,55 +65,72 @@ impl Enveloped {
         rights: &Rights,
         client: ClientId,
         identity: &[u8],
-    ) -> Option<AckedPush> {
+    ) -> Option<Accepted> {
         let envelope = self.envelope;
-        let push = match self.push {
-            Ok(push) => push,
+        let (id, command) = match self.command {
+            Ok((id, command)) => (PushId { envelope, id }, command),
             Err(Wrong { id, text }) => {
-                refuse_push(
-                    services,
-                    client,
-                    &PushId { envelope, id },
-                    "bad_request",
-                    &text,
-                );
+                let id = PushId { envelope, id };
+                refuse_push(services, client, &id, "bad_request", &text);
                 return None;
             }
         };
-        let id = push.id;
-        if !rights.may(context, client, Right::Push, &push.queue) {
-            let text = Right::Push.denial(&push.queue);
-            refuse_push(services, client, &PushId { envelope, id }, "denied", &text);
+        if !rights.may(context, client, Right::Push, command.queue()) {
+            let text = Right::Push.denial(command.queue());
+            refuse_push(services, client, &id, "denied", &text);
             return None;
         }
+        let push = match command {
+            QueueCommand::Push(push) => push,
+            QueueCommand::Cancel(cancel) => return Some(Accepted::Cancel(id, cancel)),
+        };
         let key = match push.key {
             Some(key) => rights.idempotency_key(client, &push.queue, &key),
-            None if self.address.is_empty() => rights.message_key(client, identity, &id),
-            None => rights.message_key(client, &[identity, &self.address.bytes()].concat(), &id),
+            None if self.address.is_empty() => rights.message_key(client, identity, &id.id),
+            None => rights.message_key(client, &[identity, &self.address.bytes()].concat(), &id.id),
         };
-        Some(AckedPush {
-            id: PushId { envelope, id },
+        Some(Accepted::Push(AckedPush {
+            id,
             key,
             queue: push.queue,
             delay: push.delay,
             body: push.body,
             previous: None,
             is_restricted: rights.rule_of(client).is_some(),
-        })
+            is_tracked: push.is_tracked,
+        }))
     }
 
-    /// A push was over the limits.
+    /// A command was over the limits.
     pub(super) fn refuse_excess(self, services: &mut Services, client: ClientId, text: &str) {
-        let id = self.push.map_or_else(|it| it.id, |it| it.id);
-        let envelope = self.envelope;
-        refuse_push(
-            services,
-            client,
-            &PushId { envelope, id },
-            "bad_request",
-            text,
+        let (id, envelope) = (
+            self.command.map_or_else(|it| it.id, |it| it.0),
+            self.envelope,
         );
+        let id = PushId { envelope, id };
+        refuse_push(services, client, &id, "bad_request", text);
     }
+}
+
+/// Notifies a client that its task is committed, with its id. That is empty if no owner can name
+/// the task.
+pub(super) fn notify_identified(
+    services: &mut Services,
+    client: ClientId,
+    id: &PushId,
+    result: Result<Verdict, InquiryError>,
+) {
+    let task = match result {
+        Ok(Verdict::Task(task)) => task.shown(0),
+        Err(InquiryError::Late | InquiryError::Full) => {
+            let text = "the task is committed, but its owner has not named it yet: send it again \
+                        with the same id";
+            return refuse_push(services, client, id, "timeout", text);
+        }
+        _ => String::new(),
+    };
+    let answer = [b"$zmesh.pushed", &id.id[..], task.as_bytes()];
+    answer_push(services, client, id, &answer);
 }
 
 /// Notifies a client that its task is committed, or why not.
@@ -148,11 +172,22 @@ pub(super) fn notify_pushed(
     refuse_push(services, client, id, code, text);
 }
 
-fn refuse_push(services: &mut Services, client: ClientId, id: &PushId, code: &str, text: &str) {
+pub(super) fn refuse_push(
+    services: &mut Services,
+    client: ClientId,
+    id: &PushId,
+    code: &str,
+    text: &str,
+) {
     let error = [b"$zmesh.error", code.as_bytes(), text.as_bytes(), &id.id];
     answer_push(services, client, id, &error);
 }
 
-fn answer_push(services: &mut Services, client: ClientId, id: &PushId, answer: &[&[u8]]) {
+pub(super) fn answer_push(
+    services: &mut Services,
+    client: ClientId,
+    id: &PushId,
+    answer: &[&[u8]],
+) {
     services.send_enveloped(client, &id.envelope, answer);
 }

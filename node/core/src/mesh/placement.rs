@@ -27,6 +27,11 @@ impl Mesh {
         in_ring.or(self.sites.staying)
     }
 
+    /// Whether a node knows the messages of a link version. An older one would close its link.
+    pub(crate) fn supports(&self, node: Instance, version: u16) -> bool {
+        (self.sites.versions.get(&node)).is_none_or(|it| *it >= version)
+    }
+
     /// Whether another live node stays, so that it can take over from this one.
     pub fn has_successor(&self) -> bool {
         self.sites.staying.is_some() || self.ring.members().any(|it| self.live.contains(&it))
@@ -90,6 +95,8 @@ pub(super) struct Sites {
     staying: Option<Instance>,
     leaving: BTreeSet<Instance>,
     standby: BTreeMap<Instance, Standby>,
+    /// The newest link version of each peer.
+    versions: BTreeMap<Instance, u16>,
 }
 
 impl Sites {
@@ -115,6 +122,7 @@ impl Sites {
             }
             sites.standby.extend(standby.map(|it| (node, it)));
             sites.leaving.extend(member.leaving.then_some(node));
+            sites.versions.insert(node, member.versions.1);
             sites.peers.insert(node, (Arc::new(site), distance));
         }
         sites.staying = staying.map(|(_, _, node)| node);

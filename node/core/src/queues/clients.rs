@@ -9,9 +9,9 @@ use zmesh_zmtp::frames::Span;
 use super::{AckedPush, Queues};
 use crate::command::Command;
 use crate::mesh::{ClientId, Time};
-use crate::output::Grouped;
+use crate::output::{Grouped, Inner, InquiryError, Output, PushId};
 use crate::settings::{Scope, Shares};
-use crate::wire::queues::{Outcome, TaskId};
+use crate::wire::queues::{Inquiry, Outcome, TaskId};
 use crate::workers::relay::Reporter;
 
 impl Queues {
@@ -82,9 +82,27 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// Whether a client waits for the ack of a push.
+    /// A client cancels a task.
+    pub(crate) fn handle_cancel(
+        &mut self,
+        (client, id): (ClientId, PushId),
+        queue: Bytes,
+        task: TaskId,
+        now: Time,
+    ) {
+        self.enter(now);
+        let context = &mut self.context;
+        if self.pushes.is_withdrawn() {
+            let refusal = Inner::Cancelled(client, id, Err(InquiryError::Leaving));
+            return context.outputs.push_back(Output::Inner(refusal));
+        }
+        (self.inquiries).add(context, (client, id), queue, Inquiry::Cancel(task));
+        self.dispatch_local();
+    }
+
+    /// Whether a client waits for the answer to a push or a cancellation.
     pub(crate) fn is_awaited_by(&self, client: ClientId) -> bool {
-        self.pushes.budget().is_awaited_by(client)
+        self.pushes.budget().is_awaited_by(client) || self.inquiries.is_awaited_by(client)
     }
 
     /// Whether a restricted pusher may be read. The driver must ask again after a while.

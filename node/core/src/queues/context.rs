@@ -19,6 +19,7 @@ use super::Limits;
 use super::copy::{Deduplication, QueueCopy, Store};
 use super::disk::{Journal, Parked};
 use crate::mesh::{ClientId, Instance, Mesh, Pause, Time};
+use crate::names::Prefixes;
 use crate::output::Output;
 use crate::settings::{RuleSet, Shares, WorkQueueRule};
 use crate::wire::queues::{Change, Message, TaskId};
@@ -60,6 +61,8 @@ pub(super) struct Context {
     pub(super) new_dead_bytes: usize,
     /// At an edge: the queues that may have new tasks for the hub.
     pub(super) advanced: Option<BTreeSet<Bytes>>,
+    /// At an edge: the queues whose tasks stay there.
+    pub(super) local: Option<Prefixes>,
     /// The least age of the finished ids that were forgotten lately, by queue.
     forgotten_age: BTreeMap<Bytes, Time>,
 }
@@ -86,6 +89,7 @@ impl Context {
             parked: Parked::default(),
             new_dead_bytes: 0,
             advanced: None,
+            local: None,
             forgotten_age: BTreeMap::new(),
         }
     }
@@ -181,6 +185,11 @@ impl Context {
                 owner
             }
         }
+    }
+
+    /// Whether this is an edge that moves the tasks of a queue to its hub.
+    pub(super) fn is_for_hub(&self, queue: &[u8]) -> bool {
+        self.local.as_ref().is_some_and(|it| !it.covers(queue))
     }
 
     pub(super) fn note_advanced(&mut self, queue: &Bytes) {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::Queues;
 use super::failure::Failure;
 use crate::mesh::Instance;
-use crate::wire::queues::{FinishedIds, Job, Message};
+use crate::wire::queues::{FinishedIds, Inquiry, Job, Message, Verdict};
 
 impl Queues {
     /// Handles the messages between the roles of this node.
@@ -28,7 +28,10 @@ impl Queues {
                 acked,
             } => owner.handle_push(context, from, &queue, after, (tasks, &acked)),
             Message::PushAgain { queue } => pushes.handle_missing(context, from, &queue),
-            Message::Committed { queue, number } => pushes.handle_ack(context, &queue, number),
+            Message::Committed { queue, number } => {
+                pushes.identify(context, &mut self.inquiries, &queue, number);
+                pushes.handle_ack(context, &queue, number);
+            }
             Message::Replicate {
                 queue,
                 after,
@@ -39,11 +42,7 @@ impl Queues {
             Message::Replicas(queues) => self.handle_replicas(from, &queues),
             Message::Registrations(all) => owner.handle_registrations(context, from, all),
             Message::Registration(one) => owner.handle_registration(context, from, one),
-            Message::TellRegistrations => {
-                workers.send_registrations(context, from);
-                owner.handle_linked_back(context, from);
-                pushes.handle_linked_back(context, from);
-            }
+            Message::TellRegistrations => self.handle_linked_back(from),
             Message::Give {
                 queue,
                 worker,
@@ -80,7 +79,35 @@ impl Queues {
             Message::AskFinished { queue } => self.owner.tell_finished(context, from, &queue),
             Message::FinishedIds { queue, ids } => self.handle_finished(&queue, ids),
             Message::Park => context.parked.require(),
+            Message::Inquire {
+                queue,
+                ticket,
+                inquiry,
+            } => self.handle_inquiry((from, ticket), &queue, inquiry),
+            Message::Verdict { ticket, verdict } => self.handle_verdict(from, ticket, verdict),
         }
+    }
+
+    /// A node has a new link to this one.
+    fn handle_linked_back(&mut self, from: Instance) {
+        let context = &mut self.context;
+        self.workers.send_registrations(context, from);
+        self.owner.handle_linked_back(context, from);
+        self.pushes.handle_linked_back(context, from);
+        self.inquiries.handle_session(from);
+    }
+
+    fn handle_verdict(&mut self, from: Instance, ticket: u64, verdict: Verdict) {
+        (self.inquiries).handle_verdict(&mut self.context, from, ticket, verdict);
+    }
+
+    fn handle_inquiry(&mut self, (from, ticket): (Instance, u64), queue: &Bytes, inquiry: Inquiry) {
+        let context = &mut self.context;
+        if inquiry == Inquiry::Leftovers && self.replicas.has_former(context, queue) {
+            let verdict = Verdict::Later;
+            return context.send(from, Message::Verdict { ticket, verdict });
+        }
+        (self.owner).handle_inquiry(context, (from, ticket), queue, inquiry);
     }
 
     fn handle_replicas(&mut self, from: Instance, queues: &[Compat<Bytes>]) {

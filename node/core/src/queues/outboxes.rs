@@ -8,12 +8,14 @@ use super::Queues;
 use super::copy::{State, millis_until};
 use super::failure::Failure;
 use crate::mesh::{ClientId, Time, mix};
+use crate::names::Prefixes;
 use crate::wire::edges::{OutboxId, OutboxTask};
 use crate::wire::queues::{Carried, Entry, FailureKind, Note, Piece, Standing, TaskId};
 
 impl Queues {
     /// From now on, [`ClientId::INTERNAL`] is woken when a queue may have new tasks.
-    pub(crate) fn watch_outboxes(&mut self) {
+    pub(crate) fn watch_outboxes(&mut self, local: Prefixes) {
+        self.context.local = Some(local);
         self.context.advanced = Some(BTreeSet::new());
     }
 

@@ -2,13 +2,15 @@
 //!
 //! [`QueueOwner`] passes each input to the parts that all queues share, and to the [`OwnedQueue`]
 //! that it concerns. `reports` and `jobs` have the inputs from workers' nodes, `copies` those from
-//! other copies, and `operations` and `backup` those from operators.
+//! other copies, and `inquiries` those about single tasks, and `operations` and `backup` those from
+//! operators.
 
 mod admission;
 mod backup;
 mod capacity;
 mod copies;
 mod groups;
+mod inquiries;
 mod jobs;
 mod operations;
 mod outboxes;
@@ -23,6 +25,7 @@ use bytes::Bytes;
 use self::admission::Admission;
 pub(crate) use self::backup::Cursor;
 use self::groups::Groups;
+use self::inquiries::Unconfirmed;
 use self::queue::OwnedQueue;
 use self::registry::Registry;
 use super::Limits;
@@ -41,6 +44,7 @@ pub(super) struct QueueOwner {
     queues: Registry,
     admission: Admission,
     groups: Groups,
+    unconfirmed: Unconfirmed,
 }
 
 impl QueueOwner {
@@ -49,6 +53,7 @@ impl QueueOwner {
             queues: Registry::default(),
             admission: Admission::new(limits),
             groups: Groups::default(),
+            unconfirmed: Unconfirmed::default(),
         }
     }
 
@@ -64,7 +69,7 @@ impl QueueOwner {
 
     /// Whether there is nothing to check.
     pub(super) fn is_empty(&self) -> bool {
-        self.queues.all().is_empty()
+        self.queues.all().is_empty() && self.unconfirmed.is_empty()
     }
 
     pub(super) fn copy_of(&self, queue: &[u8]) -> Option<&QueueCopy> {
@@ -120,6 +125,7 @@ impl QueueOwner {
             owned.advance(context, &mut capacity);
             self.admission.note_left(capacity);
             context.note_advanced(queue);
+            self.unconfirmed.release(context, queue, Some(owned));
         }
     }
 
@@ -182,6 +188,7 @@ impl QueueOwner {
             let refused = self.admission.refused();
             self.queues.retire_if_unused(context, &queue, refused);
         }
+        self.check_unconfirmed(context);
         self.queues.limit_dormant(context);
         self.admission.ask_refused(context, &self.queues);
     }

@@ -19,6 +19,7 @@ use self::numbers::Numbers;
 use self::outgoing::{Outgoing, Push, Source};
 use self::refusals::Refusals;
 use super::context::Context;
+use super::inquiries::Inquiries;
 use super::{Counts, Limits, Stats};
 use crate::memory::compact;
 use crate::mesh::{ClientId, Instance};
@@ -107,6 +108,10 @@ impl Pushes {
         self.is_withdrawn = true;
     }
 
+    pub(super) fn is_withdrawn(&self) -> bool {
+        self.is_withdrawn
+    }
+
     /// Adds tasks from a PUSH socket. Returns the error of the last invalid one.
     pub(super) fn handle_tasks(
         &mut self,
@@ -173,8 +178,12 @@ impl Pushes {
                 continue;
             }
             self.budget.begin_wait(client);
-            let (id, since) = (push.id, now);
-            let waiter = Waiter { client, id, since };
+            let waiter = Waiter {
+                client,
+                id: push.id,
+                since: now,
+                is_tracked: push.is_tracked,
+            };
             let outgoing = self.queues.get_mut(&push.queue);
             // The owner would forget the id if the queue stayed full for long.
             if let Some(acked) = outgoing.and_then(|it| it.find(push.key)) {
@@ -249,6 +258,24 @@ impl Pushes {
     fn send(&mut self, context: &mut Context, queue: &Bytes) {
         if let Some(outgoing) = self.queues.get_mut(queue) {
             outgoing.send(context, queue);
+        }
+    }
+
+    /// The tasks up to this number are committed. Only the owner knows which were deduplicated, so
+    /// the pushers that want ids now wait for inquiries. Call it before [`Pushes::handle_ack`].
+    pub(super) fn identify(
+        &mut self,
+        context: &mut Context,
+        inquiries: &mut Inquiries,
+        queue: &Bytes,
+        number: u64,
+    ) {
+        let Some(outgoing) = self.queues.get_mut(queue) else {
+            return;
+        };
+        for (Waiter { client, id, .. }, inquiry) in outgoing.take_tracked(context.me, number) {
+            self.budget.end_wait(client);
+            inquiries.add(context, (client, id), queue.clone(), inquiry);
         }
     }
 

@@ -27,6 +27,8 @@ pub struct Counts {
     pub refused: u64,
     /// Tasks that an operator has removed.
     pub purged: u64,
+    /// Tasks that a cancellation has removed.
+    pub cancelled: u64,
     /// Jobs that have exceeded their time limit while they reported progress.
     pub expired: u64,
 }
@@ -210,6 +212,7 @@ impl Counts {
         self.unclaimed += other.unclaimed;
         self.refused += other.refused;
         self.purged += other.purged;
+        self.cancelled += other.cancelled;
         self.expired += other.expired;
     }
 }

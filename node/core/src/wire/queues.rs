@@ -1,5 +1,6 @@
 //! Messages between nodes about work queues.
 
+mod inquiries;
 mod jobs;
 mod piece;
 mod relayed;
@@ -8,6 +9,8 @@ use bincode::serde::Compat;
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 
+pub(crate) use self::inquiries::INQUIRY_PROTOCOL;
+pub use self::inquiries::{Inquiry, Verdict};
 pub use self::jobs::{AckedTask, Job, Note};
 pub use self::piece::{Entry, FinishedIds, MessageId, NewEntry, Piece};
 pub use self::relayed::{Outcome, Relayed, ReportedTask};
@@ -350,6 +353,23 @@ pub enum Message {
     },
     /// Owner → draining node with a disk: there is no replica, so it must park what it releases.
     Park,
+    /// Client's node → owner or any node: asks for a [`Message::Verdict`]. Since version 14.
+    Inquire {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// Increases with every inquiry of the sender.
+        ticket: u64,
+        /// The question.
+        inquiry: Inquiry,
+    },
+    /// The answer.
+    Verdict {
+        /// That of the inquiry.
+        ticket: u64,
+        /// Its content.
+        verdict: Verdict,
+    },
 }
 
 impl Message {

@@ -4,6 +4,7 @@
 mod absences;
 mod ages;
 mod backlogs;
+mod cancelling;
 mod control;
 mod crashes;
 mod full_queues;

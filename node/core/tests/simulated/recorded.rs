@@ -24,6 +24,7 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-13-absences.txt"),
     include_str!("recorded/links-13-edges.txt"),
     include_str!("recorded/links-13-pauses.txt"),
+    include_str!("recorded/links-14-inquiries.txt"),
 ];
 
 /// The kinds and variants that no supported version sends.

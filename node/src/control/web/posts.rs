@@ -1,4 +1,4 @@
-//! `POST /api/v1/publish`, `push` and `request`. Each is one command of a DEALER socket.
+//! `POST /api/v1/publish`, `push`, `cancel` and `request`. Each is one command of a DEALER socket.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -68,13 +68,47 @@ pub(in crate::control) async fn push(
             "the delay is a number of milliseconds",
         ));
     }
-    let verb = delay
-        .as_ref()
-        .map_or("$zmesh.push", |_| "$zmesh.push-later");
-    let mut command = Command::new(verb, &["queue", "delay"], &request)?;
-    command.frames.extend(delay);
-    exchange(&shared, &caller, command, request).await?;
-    Ok(Json(json!({"pushed": true})).into_response())
+    let is_tracked = match parameters(request.uri(), "track").next().as_deref() {
+        None | Some(b"false") => false,
+        Some(b"true") => true,
+        Some(_) => return Err(Failure::bad_request("track is true or false")),
+    };
+    let verb = match delay {
+        _ if is_tracked => "$zmesh.push-tracked",
+        Some(_) => "$zmesh.push-later",
+        None => "$zmesh.push",
+    };
+    let mut command = Command::new(verb, &["queue", "delay", "track"], &request)?;
+    if is_tracked {
+        // The id and the routing id already stand for the idempotency key.
+        command.frames.insert(2, Vec::new());
+    }
+    command
+        .frames
+        .extend(delay.or_else(|| is_tracked.then(|| b"0".into())));
+    let (ack, _) = exchange(&shared, &caller, command, request).await?;
+    let id = ack.first().filter(|it| !it.is_empty());
+    let answer = match is_tracked {
+        true => json!({"pushed": true, "id": id.map(|it| text::of(it))}),
+        false => json!({"pushed": true}),
+    };
+    Ok(Json(answer).into_response())
+}
+
+pub(in crate::control) async fn cancel(
+    State(shared): Asked,
+    caller: Caller,
+    mut request: Request,
+) -> Result<Response, Failure> {
+    let command = Command::new("$zmesh.cancel", &["queue", "id"], &request)?;
+    let id = parameters(request.uri(), "id").next();
+    let id = id.ok_or_else(|| Failure::bad_request("name the task with &id="))?;
+    // The id is the last frame of the command.
+    skip(std::mem::replace(request.body_mut(), id.into()));
+    let (answer, _) = exchange(&shared, &caller, command, request).await?;
+    let outcome = answer.first().map(|it| text::of(it)).unwrap_or_default();
+    let in_time = outcome == "cancelled";
+    Ok(Json(json!({"outcome": outcome, "in_time": in_time})).into_response())
 }
 
 pub(in crate::control) async fn request(

@@ -23,9 +23,9 @@ pub(crate) const TASKS_ENDED: Metric = counter(
     "zmesh_tasks_ended_total",
     &["outcome"],
     "Tasks of this node's queues that were done, became dead letters (dead), were dropped as the \
-     oldest dead letters (dead_dropped), or were removed by an operator (purged); messages for \
-     groups that were dropped (unclaimed); and invalid or too large messages of PUSH sockets \
-     (refused).",
+     oldest dead letters (dead_dropped), were cancelled, or were removed by an operator (purged); \
+     messages for groups that were dropped (unclaimed); and invalid or too large messages of PUSH \
+     sockets (refused).",
 );
 pub(crate) const TASKS: Metric = gauge(
     "zmesh_tasks",

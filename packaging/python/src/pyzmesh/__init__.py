@@ -17,7 +17,7 @@ from .errors import (
     WorkerLost,
     WrongKey,
 )
-from .frames import Replies, Task
+from .frames import Cancellation, Replies, Task
 from .subscription import BlockingSubscription, Subscription
 from .watcher import BlockingWatcher, Change, Watcher
 
@@ -27,6 +27,7 @@ __all__ = [
     "BlockingSubscription",
     "BlockingWatcher",
     "Busy",
+    "Cancellation",
     "Change",
     "Client",
     "Denied",

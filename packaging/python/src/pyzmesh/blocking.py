@@ -80,6 +80,8 @@ class Client:
     call = _blocking(AsyncClient.call)
     call_all = _blocking(AsyncClient.call_all)
     push = _blocking(AsyncClient.push)
+    push_tracked = _blocking(AsyncClient.push_tracked)
+    cancel = _blocking(AsyncClient.cancel)
 
     def publish_unacked(self, topic: Frame, *body: Frame, timeout: float | None = None) -> None:
         """Publishes like a PUB socket, but waits for a connection and for room in it."""

@@ -10,7 +10,7 @@ from typing import cast
 
 from . import errors
 from .errors import BadRequest, Busy, Error, NodeLost, NoWorker, Timeout, WorkerLost
-from .frames import Frame, Frames, Replies, encode
+from .frames import Cancellation, Frame, Frames, Replies, encode
 from .loops import SLICE_SECONDS
 from .nodes import Nodes, Path
 from .process import PerProcess
@@ -210,10 +210,7 @@ class AsyncClient:
         An `id` deduplicates among clients with one `name`, an `idempotency_key` among all.
         """
         session, for_old = self._session(), None
-        # An answer names only the id, so the same id must differ between queues.
-        message = encode(
-            b"$zmesh.push", _digest(queue, id) if id else session.new_id(), queue, *body
-        )
+        message = encode(b"$zmesh.push", self._push_id(queue, id), queue, *body)
         name = message[2]
         if after or idempotency_key is not None:
             message[0] = b"$zmesh.push-later"
@@ -224,6 +221,36 @@ class AsyncClient:
         await session.requests(ACKED).ask(
             message, self._limit(timeout), PASSING, None, name, for_old
         )
+
+    async def push_tracked(
+        self,
+        queue: Frame,
+        *body: Frame,
+        id: Frame | None = None,
+        idempotency_key: Frame | None = None,
+        after: float = 0,
+        timeout: float | None = None,
+    ) -> str | None:
+        """Like `push`, but returns the id of the task, for `cancel`.
+
+        There is none if the task moves from an edge to its hub, or the queue's owner is of 0.2.0.
+        """
+        key = b"" if idempotency_key is None else _key(idempotency_key, id)
+        delay, for_old = b"%d" % round(after * 1000), _needs_upgrade("push_tracked")
+        message = encode(b"$zmesh.push-tracked", self._push_id(queue, id), key, queue, delay, *body)
+        acked = self._session().requests(ACKED)
+        answers = await acked.ask(message, self._limit(timeout), PASSING, None, message[3], for_old)
+        return b"".join(answers[0][2:]).decode() or None
+
+    async def cancel(
+        self, queue: Frame, task_id: Frame, *, timeout: float | None = None
+    ) -> Cancellation:
+        """Cancels a waiting or delayed task, by its id from `push_tracked` or from a worker."""
+        session, for_old = self._session(), _needs_upgrade("cancel")
+        message = encode(b"$zmesh.cancel", session.new_id(), queue, task_id)
+        acked = session.requests(ACKED)
+        answers = await acked.ask(message, self._limit(timeout), PASSING, for_old=for_old)
+        return Cancellation(answers[0][2].decode())
 
     async def serve(self, service: Frame, handler: RequestHandler, concurrency: int = 1) -> None:
         """Replies with the handler's result, until `stop`. An exception fails the request."""
@@ -273,6 +300,10 @@ class AsyncClient:
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
+
+    def _push_id(self, queue: Frame, id: Frame | None) -> Frame:
+        # An answer names only the id, so the same id must differ between queues.
+        return _digest(queue, id) if id else self._session().new_id()
 
     def _try_publish(self, message: Frames) -> bool:
         if message[0].startswith(RESERVED):

@@ -1,5 +1,6 @@
 """Messages, and the values made of them."""
 
+import enum
 from dataclasses import dataclass, field
 
 from .errors import Error
@@ -24,6 +25,23 @@ class Task:
     def __post_init__(self) -> None:
         if self.redelivered and self.delivery == 1:
             object.__setattr__(self, "delivery", 2)
+
+
+class Cancellation(enum.Enum):
+    """The answer to `cancel`. It is true only if the cancellation was in time."""
+
+    # No worker has had the task, and none will get it.
+    CANCELLED = "cancelled"
+    # The task gets no further attempt. But a worker may have had it, and may still run it.
+    REMOVED = "removed"
+    RUNNING = "running"
+    DEAD = "dead"
+    # The task was done or removed before.
+    FINISHED = "finished"
+    UNKNOWN = "unknown"
+
+    def __bool__(self) -> bool:
+        return self is Cancellation.CANCELLED
 
 
 @dataclass

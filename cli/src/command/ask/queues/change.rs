@@ -1,6 +1,7 @@
-//! `zmesh queue pause`, `resume`, `purge`, `delete`, `discard` and `retry` with an id.
+//! `zmesh queue pause`, `resume`, `cancel`, `purge`, `delete`, `discard` and `retry` with an id.
 
 use anyhow::{Result, bail};
+use serde::Deserialize;
 use zmesh_node::report::current::{Changed, Queue};
 
 use super::{QueueArgs, find};
@@ -46,6 +47,36 @@ pub(super) fn remove(args: &QueueArgs, name: &str, is_whole: bool) -> Result<Out
         format!("removed {}", counted(it, "task"))
     })?;
     Ok(outcome)
+}
+
+#[derive(Deserialize)]
+struct Cancellation {
+    outcome: String,
+    in_time: bool,
+}
+
+/// Cancels one task.
+pub(super) fn cancel(args: &QueueArgs, name: &str, id: &str) -> Result<Outcome> {
+    let node = args.ask.target.node();
+    let body = match http::post(node, "cancel", &[("queue", name), ("id", id)])? {
+        Answer::Yes(body) => body,
+        Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
+    };
+    let Cancellation { outcome, in_time } = http::read(node, &body)?;
+    let state = match &outcome[..] {
+        "cancelled" => "is cancelled",
+        "removed" => "is removed, but a worker may have had it",
+        "running" => "is in flight: it is too late",
+        "dead" => "is a dead letter: `zmesh queue discard` removes it",
+        "finished" => "was done or removed before",
+        _ => "is unknown in this queue: `zmesh queue tasks` lists the waiting tasks",
+    };
+    let text = format!("{} {state}", printable(id));
+    output::print(if args.ask.json { &body } else { &text })?;
+    Ok(match in_time {
+        true => Outcome::Done,
+        false => Outcome::Negative,
+    })
 }
 
 /// Removes one dead letter, or puts it back into its queue.

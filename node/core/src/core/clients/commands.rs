@@ -1,4 +1,4 @@
-//! Executes the commands of REQ and DEALER sockets, except pushes.
+//! Executes the commands of REQ and DEALER sockets.
 
 use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::Span;
@@ -8,13 +8,44 @@ use super::Clients;
 use crate::command::{self, Command, Wrong};
 use crate::core::answers::refuse;
 use crate::core::protection::REFUSAL;
+use crate::core::pushing::{Accepted, Enveloped};
 use crate::core::{ClientMessages, Context, Patterns};
 use crate::mesh::ClientId;
 use crate::services::NO_PROXY;
 
 impl Clients {
-    /// Handles a message of a REQ or DEALER socket, or of one behind it if it belongs to a proxy.
-    pub(super) fn handle_dealer_message(
+    /// Handles the messages of a DEALER or REQ socket.
+    pub(super) fn handle_commands(
+        &mut self,
+        context: &mut Context,
+        patterns: &mut Patterns,
+        (client, is_req): (ClientId, bool),
+        messages: &ClientMessages<'_>,
+    ) {
+        let (identity, now) = (messages.identity, context.now);
+        // Neighbouring pushes go to their owners together.
+        let mut pushes = Vec::new();
+        for span in messages.spans {
+            let Some(command) = Enveloped::parse(messages.chunk, span, is_req) else {
+                let earlier = std::mem::take(&mut pushes);
+                patterns.queues.handle_acked_pushes(client, earlier, now);
+                self.handle_dealer_message(context, patterns, client, messages, span);
+                continue;
+            };
+            let (services, queues) = (&mut patterns.services, &mut patterns.queues);
+            match command.accept(context, services, &self.rights, client, identity) {
+                Some(Accepted::Push(push)) => pushes.push(push),
+                Some(Accepted::Cancel(id, it)) => {
+                    queues.handle_cancel((client, id), it.queue, it.task, now);
+                }
+                None => {}
+            }
+        }
+        patterns.queues.handle_acked_pushes(client, pushes, now);
+    }
+
+    /// Handles any other command, also of a socket behind the client if that belongs to a proxy.
+    fn handle_dealer_message(
         &mut self,
         context: &mut Context,
         patterns: &mut Patterns,

@@ -7,6 +7,7 @@
 mod activity;
 mod ages;
 mod arrival;
+mod cancelling;
 mod claims;
 mod commits;
 mod consumers;
@@ -31,6 +32,7 @@ use self::activity::Activity;
 use self::ages::Ages;
 use self::arrival::Arrival;
 pub(super) use self::arrival::is_arriving;
+pub(super) use self::cancelling::Cancellation;
 use self::commits::Commits;
 use self::consumers::Consumers;
 use self::feed::Feeds;

@@ -26,6 +26,8 @@ pub(crate) struct AckedPush {
     pub(crate) previous: Option<u64>,
     /// Whether its pusher has permissions, and so only a share of the node's budget.
     pub(crate) is_restricted: bool,
+    /// Whether its pusher wants the id of the task with the ack.
+    pub(crate) is_tracked: bool,
 }
 
 /// What the pusher's node keeps with such a task.
@@ -58,4 +60,5 @@ pub(super) struct Waiter {
     pub(super) client: ClientId,
     pub(super) id: PushId,
     pub(super) since: Time,
+    pub(super) is_tracked: bool,
 }

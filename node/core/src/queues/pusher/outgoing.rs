@@ -13,7 +13,7 @@ use crate::output::Receipt;
 use crate::queues::context::Context;
 use crate::queues::copy::millis_until;
 use crate::wire::Trailing;
-use crate::wire::queues::{AckedTask, Message, NewEntry, Pushed};
+use crate::wire::queues::{AckedTask, Inquiry, Message, NewEntry, Pushed, TaskId};
 
 /// How many tasks of a queue, and how many bytes, may be in flight to its owner. An owner may have
 /// to store as many from each node beyond its limit.
@@ -166,6 +166,21 @@ impl Outgoing {
             }
         }
         committed
+    }
+
+    /// Removes the clients that wait for the ids of the tasks up to this number.
+    pub(super) fn take_tracked(&mut self, me: Instance, last: u64) -> Vec<(Waiter, Inquiry)> {
+        let mut tracked = Vec::new();
+        for push in (self.tasks.iter_mut()).take_while(|it| it.task.number <= last) {
+            if let Source::Acked(_, acked) = &mut push.source {
+                let (origin, number) = (me.0, push.task.number);
+                let (key, task) = (acked.key, TaskId { origin, number });
+                while let Some(at) = acked.waiters.iter().position(|it| it.is_tracked) {
+                    tracked.push((acked.waiters.remove(at), Inquiry::Identify { key, task }));
+                }
+            }
+        }
+        tracked
     }
 
     /// Moves the clients that have waited too long for their acks to `late`.

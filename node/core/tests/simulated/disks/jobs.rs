@@ -86,3 +86,34 @@ fn a_job_stays_with_its_worker_when_a_disk_returns_on_which_it_is_still_delayed(
         assert_eq!(stored.state(1).0, [0, 0], "{name} waits for another worker");
     }
 }
+
+#[test]
+fn a_cancellation_waits_for_both_disks_and_holds_after_a_restart() {
+    for stalled in [1, 2] {
+        let mut stored = Stored::new(2);
+        let [early, late] = ["a", "b"].map(|key| {
+            let push = ["$zmesh.push-tracked", "1", key, "jobs", "3600000", "task"];
+            let ack = stored.send(1, &push).remove(0);
+            ack.rsplit(' ').next().unwrap().to_owned()
+        });
+        let in_time = ["$zmesh.cancellation 1 cancelled"];
+        stored.stalled = Some(stalled);
+        assert!(
+            stored
+                .send(1, &["$zmesh.cancel", "1", "jobs", &early])
+                .is_empty()
+        );
+        stored.stalled = None;
+        assert_eq!(stored.read(1), in_time);
+        let tables = [stored.kill(1), stored.kill(2)];
+        let [node, _] = tables.map(|it| stored.start(it));
+        stored.pass(5);
+        assert_eq!(stored.state(node).0, [0, 1]);
+        for id in [&early, &late] {
+            assert_eq!(
+                stored.send(node, &["$zmesh.cancel", "1", "jobs", id]),
+                in_time
+            );
+        }
+    }
+}

@@ -125,3 +125,18 @@ fn synced_follows_the_tasks_that_are_on_their_way_from_the_hub() {
     world.send(worker, "$zmesh.sync offline");
     assert_eq!(world.receive(worker), ["$zmesh.synced offline"]);
 }
+
+#[test]
+fn an_edge_names_and_cancels_only_the_tasks_of_its_local_queues() {
+    let mut world = World::apart(&[1, 1]);
+    let ack = world
+        .ask(A, "$zmesh.push-tracked 1 key local 0 a")
+        .remove(0);
+    let id = ack.rsplit(' ').next().unwrap();
+    let answer = world.ask(A, &format!("$zmesh.cancel 2 local {id}"));
+    assert_eq!(answer, ["$zmesh.cancellation 2 cancelled"]);
+    let ack = world.ask(A, "$zmesh.push-tracked 3 key jobs 0 a");
+    assert_eq!(ack, ["$zmesh.pushed 3 "]);
+    let answer = world.ask(A, &format!("$zmesh.cancel 4 jobs {id}"));
+    super::assert_error(&answer, "bad_request");
+}

@@ -90,6 +90,7 @@ fn push(queue: &Bytes, task: OutboxTask) -> AckedPush {
         delay: Time::from_millis(task.delay_ms).min(MAX_DELAY),
         body: task.body,
         previous: Some(task.previous),
+        is_tracked: false,
         is_restricted: false,
     }
 }

@@ -115,6 +115,11 @@ impl Feeds {
         self.missing_since
     }
 
+    /// The change with which the current replica has begun.
+    pub(super) fn first_change(&self) -> Option<u64> {
+        self.current.map(|feed| feed.first)
+    }
+
     /// The sequence number of the last change.
     pub(in crate::queues::owner) fn last_change(&self) -> u64 {
         self.last

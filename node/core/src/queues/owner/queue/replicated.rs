@@ -90,6 +90,10 @@ impl ReplicatedCopy {
 
     /// Sets how long a task is held back when it next becomes ready.
     pub(super) fn note_delay(&mut self, context: &mut Context, id: TaskId, delay: Option<Time>) {
+        if delay.is_some() && self.copy.store.notes().of(id).free_mark == 0 {
+            // A failure may be uncounted. Then only this tells its delay from that of a pusher.
+            self.note(context, id, Note::FreeMark(1));
+        }
         if delay.is_some() || self.copy.store.notes().of(id).due_at.is_some() {
             let millis = delay.unwrap_or_default().as_millis() as u64;
             self.note(context, id, Note::Delay(millis));

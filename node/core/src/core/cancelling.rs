@@ -1,0 +1,57 @@
+//! The answers to cancellations.
+
+use super::pushing::{answer_push, refuse_push};
+use crate::mesh::ClientId;
+use crate::output::{InquiryError, PushId};
+use crate::services::Services;
+use crate::wire::queues::Verdict;
+
+/// Tells a client whether its cancellation was in time.
+pub(super) fn notify_cancelled(
+    services: &mut Services,
+    client: ClientId,
+    id: &PushId,
+    result: Result<Verdict, InquiryError>,
+) {
+    let outcome = match result {
+        Ok(Verdict::Cancelled) => "cancelled",
+        Ok(Verdict::Removed) => "removed",
+        Ok(Verdict::Running) => "running",
+        Ok(Verdict::Dead) => "dead",
+        Ok(Verdict::Finished) => "finished",
+        Ok(_) => "unknown",
+        Err(error) => {
+            let (code, text) = explain(error);
+            return refuse_push(services, client, id, code, text);
+        }
+    };
+    let answer = [b"$zmesh.cancellation", &id.id[..], outcome.as_bytes()];
+    answer_push(services, client, id, &answer);
+}
+
+fn explain(error: InquiryError) -> (&'static str, &'static str) {
+    match error {
+        InquiryError::Late => (
+            "timeout",
+            "the cancellation is not confirmed, because a node does not answer or data is \
+             missing. It may still take effect: send it again",
+        ),
+        InquiryError::Leaving => (
+            "busy",
+            "this node is about to stop and has not cancelled the task: cancel it at another",
+        ),
+        InquiryError::Full => (
+            "busy",
+            "too many cancellations have no answer yet: send it again later",
+        ),
+        InquiryError::OldOwner => (
+            "bad_request",
+            "the owner of this queue is too old to cancel tasks: upgrade all nodes",
+        ),
+        InquiryError::AtEdge => (
+            "bad_request",
+            "an edge cancels only tasks of its local queues: cancel this one at the hub, with \
+             the id that `zmesh queue tasks` shows there",
+        ),
+    }
+}

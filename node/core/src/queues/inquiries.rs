@@ -1,0 +1,184 @@
+//! The client's node: asks the owner of a queue to cancel a task, or for the id of a pushed one.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+
+use super::context::Context;
+use crate::mesh::{ClientId, Instance, Time};
+use crate::output::{Inner, InquiryError, Output, PushId};
+use crate::wire::queues::{INQUIRY_PROTOCOL, Inquiry, Message, Verdict};
+
+/// Long enough for a failover, and shorter than the timeout of the commands for HTTP.
+const TIMEOUT: Time = Time::from_secs(10);
+
+/// Limits of open inquiries. Those for ids have no limit for each client, because one ack can
+/// commit all its pushes.
+const MAX_OPEN: usize = 100_000;
+const MAX_CANCELLATIONS_OF_CLIENT: usize = 1000;
+
+/// The open inquiries of this node's clients.
+///
+/// **Invariant:** each gets exactly one answer. "Unknown" is only passed on if the owner repeats it
+/// after all other nodes have denied having leftovers, because a task can be on its way to it.
+#[derive(Debug, Default)]
+pub(super) struct Inquiries {
+    /// By ticket. Each round has a new one, so that late answers match nothing.
+    open: BTreeMap<u64, Open>,
+    last_ticket: u64,
+    of_clients: HashMap<ClientId, usize, FixedState>,
+}
+
+#[derive(Debug)]
+struct Open {
+    client: ClientId,
+    id: PushId,
+    queue: Bytes,
+    inquiry: Inquiry,
+    since: Time,
+    round: Round,
+    /// The nodes whose answers are missing. Without any, it begins again at the next check.
+    asked: BTreeSet<Instance>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Round {
+    Owner,
+    Others,
+    OwnerAgain,
+}
+
+impl Inquiries {
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    pub(super) fn is_awaited_by(&self, client: ClientId) -> bool {
+        self.of_clients.contains_key(&client)
+    }
+
+    pub(super) fn add(
+        &mut self,
+        context: &mut Context,
+        (client, id): (ClientId, PushId),
+        queue: Bytes,
+        inquiry: Inquiry,
+    ) {
+        let count = self.of_clients.entry(client).or_default();
+        *count += 1;
+        let is_greedy =
+            matches!(inquiry, Inquiry::Cancel(_)) && *count > MAX_CANCELLATIONS_OF_CLIENT;
+        let open = Open {
+            client,
+            id,
+            queue,
+            inquiry,
+            since: context.now,
+            round: Round::Owner,
+            asked: BTreeSet::new(),
+        };
+        if context.is_for_hub(&open.queue) {
+            self.end(context, open, Err(InquiryError::AtEdge));
+        } else if is_greedy || self.open.len() >= MAX_OPEN {
+            self.end(context, open, Err(InquiryError::Full));
+        } else {
+            context.start_ticking();
+            self.ask(context, open, Round::Owner);
+        }
+    }
+
+    pub(super) fn handle_verdict(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        ticket: u64,
+        verdict: Verdict,
+    ) {
+        let Some(open) = self.open.get_mut(&ticket) else {
+            return;
+        };
+        if !open.asked.remove(&from) {
+            return;
+        }
+        if verdict == Verdict::Later {
+            return open.asked.clear();
+        }
+        if open.asked.is_empty()
+            && let Some(open) = self.open.remove(&ticket)
+        {
+            match (open.round, verdict) {
+                (Round::Owner, Verdict::Unknown) => self.ask(context, open, Round::Others),
+                (Round::Others, _) => self.ask(context, open, Round::OwnerAgain),
+                _ => self.end(context, open, Ok(verdict)),
+            }
+        }
+    }
+
+    /// A session with a node begins, in either direction. Questions or answers may be lost.
+    pub(super) fn handle_session(&mut self, peer: Instance) {
+        let affected = self.open.values_mut().filter(|it| it.asked.contains(&peer));
+        affected.for_each(|it| it.asked.clear());
+    }
+
+    /// Ends the late inquiries, and repeats those that no node will answer. A former owner that
+    /// lives is still awaited, because only it knows whether it has cancelled the task.
+    pub(super) fn check(&mut self, context: &mut Context) {
+        let now = context.now;
+        let is_late = |it: &Open| it.since + TIMEOUT <= now;
+        let is_gone = |node: &Instance| !context.mesh.is_live(*node);
+        let is_due = |_: &u64, it: &mut Open| {
+            is_late(it) || it.asked.is_empty() || it.asked.iter().any(is_gone)
+        };
+        for (_, open) in Vec::from_iter(self.open.extract_if(.., is_due)) {
+            match is_late(&open) {
+                true => self.end(context, open, Err(InquiryError::Late)),
+                false => self.ask(context, open, Round::Owner),
+            }
+        }
+    }
+
+    fn ask(&mut self, context: &mut Context, mut open: Open, round: Round) {
+        let (mesh, owner) = (&context.mesh, context.owner_of(&open.queue));
+        if !mesh.supports(owner, INQUIRY_PROTOCOL) {
+            return self.end(context, open, Err(InquiryError::OldOwner));
+        }
+        let (inquiry, asked) = match round {
+            Round::Owner | Round::OwnerAgain => (open.inquiry, BTreeSet::from([owner])),
+            Round::Others => {
+                let all = mesh.live().iter().copied().chain([context.me]);
+                let others = all.filter(|it| *it != owner && mesh.supports(*it, INQUIRY_PROTOCOL));
+                (Inquiry::Leftovers, others.collect())
+            }
+        };
+        if asked.is_empty() {
+            return self.ask(context, open, Round::OwnerAgain);
+        }
+        self.last_ticket += 1;
+        for node in &asked {
+            let message = Message::Inquire {
+                queue: open.queue.clone(),
+                ticket: self.last_ticket,
+                inquiry,
+            };
+            context.send(*node, message);
+        }
+        // Nothing was sent to an owner that is only in the ring, and it may be back by the check.
+        (open.round, open.asked) = (round, asked);
+        open.asked.retain(|it| context.mesh.is_live(*it));
+        self.open.insert(self.last_ticket, open);
+    }
+
+    fn end(&mut self, context: &mut Context, open: Open, result: Result<Verdict, InquiryError>) {
+        let Open { client, id, .. } = open;
+        match self.of_clients.get_mut(&client) {
+            Some(count @ 2..) => *count -= 1,
+            _ => drop(self.of_clients.remove(&client)),
+        }
+        let answer = match open.inquiry {
+            Inquiry::Cancel(_) => Inner::Cancelled(client, id, result),
+            _ => Inner::Identified(client, id, result),
+        };
+        context.outputs.push_back(Output::Inner(answer));
+    }
+}

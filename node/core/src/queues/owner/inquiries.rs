@@ -1,0 +1,118 @@
+//! How the owner cancels tasks, and names the task of a push.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use super::QueueOwner;
+use super::queue::{Cancellation, OwnedQueue, is_arriving};
+use crate::mesh::{Coverage, Instance};
+use crate::queues::context::Context;
+use crate::wire::queues::{Inquiry, Message, Verdict};
+
+/// How many answers may wait for replicas and disks. Further cancellations are put off.
+const MAX_UNCONFIRMED: usize = 10_000;
+
+/// The node that has asked, and its ticket.
+type Asker = (Instance, u64);
+
+/// The answers that wait until the replica and the disks have their changes.
+///
+/// **Invariant:** those of a queue are in the order of their changes, and `len` counts all.
+#[derive(Debug, Default)]
+pub(super) struct Unconfirmed {
+    queues: BTreeMap<Bytes, VecDeque<(Asker, Cancellation)>>,
+    len: usize,
+}
+
+impl QueueOwner {
+    pub(in crate::queues) fn handle_inquiry(
+        &mut self,
+        context: &mut Context,
+        asker: Asker,
+        queue: &Bytes,
+        inquiry: Inquiry,
+    ) {
+        let owned = self.queues.get_mut(queue);
+        // Another copy may have the task, or know that it has run.
+        let is_unsure = !context.owns(queue)
+            || context.is_held()
+            || context.mesh.expects_copies(context.now)
+            || context.mesh.may_be_replaced(context.now)
+            || match &owned {
+                Some(owned) => owned.is_awaited(context),
+                None => is_arriving(context, queue),
+            };
+        let verdict = match (inquiry, owned) {
+            (Inquiry::Leftovers, Some(owned)) if !owned.has_handed_off() => Verdict::Later,
+            (Inquiry::Leftovers, _) => Verdict::Unknown,
+            _ if is_unsure => Verdict::Later,
+            (_, None) => Verdict::Unknown,
+            (Inquiry::Identify { key, task }, Some(owned)) => owned.identify(key, task),
+            _ if self.unconfirmed.len >= MAX_UNCONFIRMED => Verdict::Later,
+            (Inquiry::Cancel(task), Some(owned)) => match owned.cancel(context, task) {
+                Ok(cancellation) => {
+                    self.unconfirmed.add(queue, asker, cancellation);
+                    return self.advance(context, queue);
+                }
+                Err(verdict) => verdict,
+            },
+        };
+        // The task may be on the disk of an absent member.
+        let is_absent = context.mesh.coverage() != Coverage::Complete;
+        match verdict {
+            Verdict::Unknown if is_absent => answer(context, asker, Verdict::Later),
+            verdict => answer(context, asker, verdict),
+        }
+    }
+
+    /// Sends the answers that no change of their queue will release.
+    pub(super) fn check_unconfirmed(&mut self, context: &mut Context) {
+        for queue in Vec::from_iter(self.unconfirmed.queues.keys().cloned()) {
+            let owned = self.queues.get_mut(&queue);
+            self.unconfirmed.release(context, &queue, owned);
+        }
+    }
+}
+
+impl Unconfirmed {
+    pub(super) fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    fn add(&mut self, queue: &Bytes, asker: Asker, mut new: Cancellation) {
+        let waiting = self.queues.entry(queue.clone()).or_default();
+        new.repeat(waiting.iter().map(|it| &it.1));
+        waiting.push_back((asker, new));
+        self.len += 1;
+    }
+
+    /// Sends the answers whose changes are safe. If the queue has gone, its next owner must answer.
+    pub(super) fn release(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        mut owned: Option<&mut OwnedQueue>,
+    ) {
+        let Some(waiting) = self.queues.get_mut(queue) else {
+            return;
+        };
+        while let Some((asker, cancellation)) = waiting.front() {
+            let verdict = match &mut owned {
+                Some(owned) => owned.confirm(context, cancellation),
+                None => Some(Verdict::Later),
+            };
+            let Some(verdict) = verdict else {
+                return;
+            };
+            answer(context, *asker, verdict);
+            waiting.pop_front();
+            self.len -= 1;
+        }
+        self.queues.remove(queue);
+    }
+}
+
+fn answer(context: &mut Context, (node, ticket): Asker, verdict: Verdict) {
+    context.send(node, Message::Verdict { ticket, verdict });
+}

@@ -1,0 +1,149 @@
+//! Cancels one task of a queue, and finds the task that a deduplicated push stands for.
+//!
+//! A cancelled task is finished like a done one. So that a repeated cancellation still gets its
+//! first answer, the queue remembers that answer as a message id without tasks.
+
+use super::OwnedQueue;
+use super::operations::is_waiting;
+use crate::mesh::Time;
+use crate::queues::context::Context;
+use crate::queues::copy::{QueueCopy, State, Task, TaskNotes};
+use crate::wire::queues::{Change, MessageId, Piece, TaskId, Verdict, failures};
+
+/// An answer that holds once the replica and the disks have a change.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::queues::owner) struct Cancellation {
+    task: TaskId,
+    verdict: Verdict,
+    change: u64,
+    /// The first change of the replica at that time.
+    replica: Option<u64>,
+}
+
+impl Cancellation {
+    /// Takes the answer of an unconfirmed cancellation that has finished the same task.
+    pub(in crate::queues::owner) fn repeat<'a>(&mut self, mut all: impl Iterator<Item = &'a Self>) {
+        if self.verdict == Verdict::Finished
+            && let Some(first) = all.find(|it| it.task == self.task)
+        {
+            (self.verdict, self.replica) = (first.verdict, first.replica);
+        }
+    }
+}
+
+impl OwnedQueue {
+    /// Finishes a task if it waits. The error is an answer that promises nothing.
+    pub(in crate::queues::owner) fn cancel(
+        &mut self,
+        context: &mut Context,
+        id: TaskId,
+    ) -> Result<Cancellation, Verdict> {
+        let copy = self.copy.content();
+        // A merge keeps only one of the tasks that two owners have made of one push.
+        let twins = copy.keys_of([id].into_iter());
+        let twins = twins.flat_map(|key| copy.deduplication.tasks(key)).copied();
+        let mut candidates = [id].into_iter().chain(twins);
+        let found = candidates.find_map(|it| Some((it, copy.store.get(it)?)));
+        drop(candidates);
+        let verdict = match found {
+            None if copy.finished.contains(id) => remembered(copy, id),
+            None => return Err(Verdict::Unknown),
+            Some((found, task)) => {
+                let verdict = match task.state() {
+                    State::Uncommitted => return Err(Verdict::Later),
+                    State::Dead => return Err(Verdict::Dead),
+                    state if !is_waiting(state) => return Err(Verdict::Running),
+                    _ if is_untouched(task, copy.store.notes().of(found), context.now) => {
+                        Verdict::Cancelled
+                    }
+                    _ => Verdict::Removed,
+                };
+                self.counts.cancelled += 1;
+                self.copy.finish(context, vec![found]);
+                verdict
+            }
+        };
+        Ok(Cancellation {
+            task: id,
+            verdict,
+            change: self.feeds().last_change(),
+            replica: self.feeds().first_change(),
+        })
+    }
+
+    /// The answer to a cancellation, as soon as it survives this node.
+    pub(in crate::queues::owner) fn confirm(
+        &mut self,
+        context: &mut Context,
+        cancellation: &Cancellation,
+    ) -> Option<Verdict> {
+        if !self.feeds().is_replicated(context, cancellation.change) {
+            if let Some(journal) = &mut context.journal {
+                journal.hurry(self.copy.name(), cancellation.change);
+            }
+            return None;
+        }
+        // A replica that has missed the change may have taken over, and delivered the task.
+        let is_same_replica = cancellation.replica == self.feeds().first_change();
+        let verdict = match cancellation.verdict {
+            Verdict::Cancelled if !is_same_replica => Verdict::Removed,
+            verdict => verdict,
+        };
+        if remembered(self.copy(), cancellation.task) == Verdict::Finished
+            && verdict != Verdict::Finished
+        {
+            let id = MessageId {
+                tasks: Vec::new(),
+                ..MessageId::new(key_of(cancellation.task, verdict), cancellation.task)
+            };
+            let piece = Piece::of_message_ids(vec![id]);
+            self.copy.change(context, Change::Merge(piece));
+        }
+        Some(verdict)
+    }
+
+    /// The task that stands for a committed push with this key and this id of its own.
+    pub(in crate::queues::owner) fn identify(&self, key: u128, own: TaskId) -> Verdict {
+        let copy = self.copy();
+        let twins = copy.deduplication.tasks(key).iter().copied();
+        let is_listed = twins.clone().any(|it| it == own);
+        // The key may have expired, and belong to a later task by now.
+        let mut all = Vec::from_iter((!is_listed).then_some(own));
+        all.extend(twins.filter(|it| *it != own));
+        all.push(own);
+        let is_known = |id: &&TaskId| copy.store.contains(**id) || copy.finished.contains(**id);
+        match all.iter().find(is_known) {
+            Some(id) if copy.store.state(*id) == Some(State::Uncommitted) => Verdict::Later,
+            Some(id) => Verdict::Task(*id),
+            None => Verdict::Unknown,
+        }
+    }
+
+    /// Whether the next owner has all that this copy knows.
+    pub(in crate::queues::owner) fn has_handed_off(&self) -> bool {
+        self.copy().is_empty() || self.handoff.is_complete(&self.copy)
+    }
+}
+
+/// Whether no worker has had a waiting task. A failover or a restart marks all tasks, but one that
+/// is still held back by its pusher's delay cannot have been delivered.
+fn is_untouched(task: &Task, notes: TaskNotes, now: Time) -> bool {
+    let is_held_back = matches!(task.state(), State::Delayed(until) if until > now);
+    !task.may_be_delivered() || is_held_back && failures(task.attempt) == 0 && notes.free_mark == 0
+}
+
+/// The answer that a cancellation of a finished task has got lately, if any.
+fn remembered(copy: &QueueCopy, id: TaskId) -> Verdict {
+    let mut answers = [Verdict::Removed, Verdict::Cancelled].into_iter();
+    let found = answers.find(|it| copy.deduplication.is_recent(key_of(id, *it)));
+    found.unwrap_or(Verdict::Finished)
+}
+
+fn key_of(id: TaskId, verdict: Verdict) -> u128 {
+    let purpose = match verdict {
+        Verdict::Cancelled => "zmesh v1 cancelled task",
+        _ => "zmesh v1 removed task",
+    };
+    let hash = blake3::derive_key(purpose, &id.as_key().to_be_bytes());
+    u128::from_be_bytes(std::array::from_fn(|at| hash[at]))
+}
