@@ -1,6 +1,8 @@
 //! `zmesh backup FILE` and `zmesh restore FILE`: save the tasks and last values of a mesh, and add
 //! them to a mesh.
 
+mod clock;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -14,6 +16,7 @@ use zmesh_core::disk::{Outcomes, Restored, Rows};
 use zmesh_node::disk::DataFile;
 use zmesh_node::report::current::{BackupPage, BackupPlan};
 
+use self::clock::Clock;
 use super::ask::AskArgs;
 use crate::address::Address;
 use crate::exit::Outcome;
@@ -135,13 +138,19 @@ impl Saved {
 fn save(node: &Address, partial: &Path, path: &Path, is_last: bool) -> Result<Saved> {
     let query = [("partial", if is_last { "true" } else { "false" })];
     let plan = || read::<BackupPlan>(node, http::get(node, "backup", &query)?);
-    let (before, file) = (plan()?, DataFile::create(partial)?);
+    let before = plan()?;
+    let (clock, file) = (Clock::for_backup(&before), DataFile::create(partial)?);
     let bar = progress_bar(before.nodes.iter().map(|it| it.size).sum());
     let (mut tasks, mut topics) = (0, 0);
     for owner in &before.nodes {
         let mut next = Some(String::new());
         while let Some(cursor) = next {
-            let query = [("node", &owner.name[..]), ("cursor", &cursor)];
+            let wall_ms = clock.read().as_millis().to_string();
+            let query = [
+                ("node", &owner.name[..]),
+                ("cursor", &cursor),
+                ("wall_ms", &wall_ms),
+            ];
             let page: BackupPage = read(node, http::transfer(node, "backup-page", &query, None)?)?;
             let rows = Rows::from_bytes(&BASE64.decode(page.rows)?)?;
             file.add(&rows)?;
@@ -197,7 +206,14 @@ pub(crate) fn restore(args: &RestoreArgs) -> Result<Outcome> {
     let bar = progress_bar((rows.tasks() + rows.topics()) as u64);
     let query = [("again", if args.again { "true" } else { "false" })];
     let mut all = Restored::default();
-    for part in rows.into_parts() {
+    // A node that does not answer must not prevent a restore, nor must members that change.
+    let plan = match http::get(node, "backup", &[("partial", "true")])? {
+        Answer::Yes(body) => http::read(node, &body)?,
+        Answer::No(_) => BackupPlan::default(),
+    };
+    let clock = Clock::for_restore(&plan);
+    for mut part in rows.into_parts() {
+        part.resume_at(clock.read());
         let part = part.to_bytes();
         let restored =
             patiently(|| read(node, http::transfer(node, "restore", &query, Some(&part))?));

@@ -389,10 +389,16 @@ impl Core {
         (is_settled && !is_merging).then(|| queues.owned_tasks() + kept.owned_topics())
     }
 
-    /// The page of a backup at a cursor. That of the first page is empty.
-    pub fn read_backup(&mut self, cursor: &[u8], now: Time) -> Result<BackupPage, FormatError> {
+    /// The page of a backup at a cursor. That of the first page is empty. Its rows are dated by
+    /// `wall`, or else by this node's wall clock.
+    pub fn read_backup(
+        &mut self,
+        cursor: &[u8],
+        wall: Option<Time>,
+        now: Time,
+    ) -> Result<BackupPage, FormatError> {
         self.enter(now);
-        BackupPage::read(self.queues(), self.kept(), cursor, now)
+        BackupPage::read(self.queues(), self.kept(), cursor, wall, now)
     }
 
     /// Adds what this node owns of a part of a backup. With `again`, finished tasks and values

@@ -23,6 +23,7 @@ use super::api::{Answer, Asked, Stopping, hash_text};
 use super::elsewhere::{ask_all, with_query};
 use super::missing::awaited;
 use crate::driver::Hub;
+use crate::events::wall_clock_ms;
 use crate::report::current as report;
 
 /// The largest page or part: one message of the largest size, or the messages of one topic.
@@ -30,6 +31,9 @@ pub(super) const MAX_BYTES: usize = 2 << 30;
 
 /// How long a part is repeated while its queues move, and how long a node waits for its commit.
 const TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Far beyond any wall clock, and low enough to add delays to.
+const LATEST_MS: u64 = 1 << 48;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -54,6 +58,8 @@ pub(super) struct PageQuery {
     node: Option<String>,
     #[serde(default)]
     cursor: String,
+    /// The wall clock that dates the rows, in place of the node's.
+    wall_ms: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -139,6 +145,7 @@ async fn own_plan(shared: &Shared, partial: bool) -> Result<Option<report::Backu
         members_hash: hash_text(FixedState::default().hash_one(live)),
         missing,
         not_returned,
+        wall_ms: Some(wall_clock_ms()),
     }))
 }
 
@@ -148,7 +155,10 @@ pub(super) async fn page(State(shared): Asked, Query(query): Query<PageQuery>) -
         let Some(other) = shared.others().into_iter().find(|it| it.name == name) else {
             return Ok(unavailable(format!("{name} has gone")));
         };
-        let path = with_query("/api/v1/backup-page", &[("cursor", &query.cursor)]);
+        let wall_ms = query.wall_ms.map(|it| it.to_string());
+        let mut parts = vec![("cursor", &query.cursor[..])];
+        parts.extend(wall_ms.as_deref().map(|it| ("wall_ms", it)));
+        let path = with_query("/api/v1/backup-page", &parts);
         let page = other.transfer::<report::BackupPage>(Method::GET, &path, Bytes::new());
         return Ok(page
             .await
@@ -157,7 +167,11 @@ pub(super) async fn page(State(shared): Asked, Query(query): Query<PageQuery>) -
     let Ok(cursor) = BASE64.decode(&query.cursor) else {
         return Ok(malformed("the cursor must be `next` of the last page"));
     };
-    let read = move |hub: &Hub| hub.input(|core, now| core.read_backup(&cursor, now));
+    if query.wall_ms.is_some_and(|it| it > LATEST_MS) {
+        return Ok(malformed("wall_ms must be milliseconds since 1970"));
+    }
+    let wall = query.wall_ms.map(Duration::from_millis);
+    let read = move |hub: &Hub| hub.input(|core, now| core.read_backup(&cursor, wall, now));
     let Ok(page) = shared.data.ask(read).await.ok_or(Stopping)? else {
         return Ok(malformed("the cursor must be `next` of the last page"));
     };

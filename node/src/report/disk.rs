@@ -47,6 +47,9 @@ pub struct BackupNode {
     /// Those of them that may have the last copy of something, even if they are the only one.
     #[serde(default)]
     pub not_returned: Vec<String>,
+    /// Its wall clock, in milliseconds since 1970.
+    #[serde(default)]
+    pub wall_ms: Option<u64>,
 }
 
 /// `GET /api/v1/backup-page`: some of the tasks and topics that a node owns.

@@ -46,6 +46,7 @@ impl BackupPage {
         queues: &Queues,
         kept: &Kept,
         cursor: &[u8],
+        wall: Option<Time>,
         now: Time,
     ) -> Result<Self, FormatError> {
         let cursor = match cursor {
@@ -53,7 +54,7 @@ impl BackupPage {
             _ => postcard::from_bytes(cursor).map_err(|_| FormatError::Malformed)?,
         };
         let mut rows = Rows::default();
-        rows.header.clocks = Clocks::new(kept.wall(now));
+        rows.header.clocks = Clocks::new(wall.unwrap_or_else(|| kept.wall(now)));
         let next = match cursor {
             Cursor::Tasks(after) => {
                 let next = queues.read_backup(&after, PAGE_BYTES, &mut rows, now);

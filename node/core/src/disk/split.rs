@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::{Header, QueueRows, Rows, TaskRow};
+use crate::mesh::Time;
 
 /// A part has about this many bytes, or one larger task or topic.
 const PART_BYTES: usize = 1 << 20;
@@ -28,6 +29,13 @@ impl QueueRows {
 }
 
 impl Rows {
+    /// Lets the time of a backup pass until a wall clock shows this. No node adds any by its own
+    /// clock afterwards.
+    pub fn resume_at(&mut self, wall: Time) {
+        self.header.clocks = self.header.clocks.resumed(wall);
+        self.header.clocks.wall = u64::MAX;
+    }
+
     /// The tasks and the entries of topics, in parts. Finished ids are left out, because a restore
     /// removes nothing.
     pub fn into_parts(self) -> Vec<Self> {

@@ -1,6 +1,7 @@
 //! Cores with disks: what acks wait for, and what happens over days and weeks.
 
 mod answers;
+mod backups;
 mod clocks;
 mod full;
 mod jobs;
