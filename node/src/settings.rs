@@ -180,6 +180,8 @@ impl NodeConfig {
         let text = text.replace(", max_deadline: None", "");
         let text = text.replace(&format!(", jobs: {:?}", JobRule::default()), "");
         let text = text.replace(", warn_after: None", "");
+        let text = text.replace(", notifies_expiry: false", "");
+        let text = text.replace(", is_removed: false", "");
         let hash = blake3::hash(text.replace(", is_protected: false", "").as_bytes());
         let mut first = [0; 8];
         first.copy_from_slice(&hash.as_bytes()[..8]);

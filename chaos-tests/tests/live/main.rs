@@ -60,6 +60,7 @@ mod pyzmesh;
 mod queues;
 mod relays;
 mod reload;
+mod removed_rule;
 mod requests;
 mod rolling_restart;
 mod security;

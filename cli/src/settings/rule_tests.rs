@@ -31,9 +31,11 @@ fn rules_for_topics_are_tables_of_the_file_and_short_text_elsewhere() {
     let of_flag = load("", &[], &[("topic", "ORDER.=topic")]).expect("all valid");
     assert_eq!(of_file.topic_rules.len(), 1);
     assert_eq!(of_file.topic_rules, of_flag.node.topic_rules);
-    let file = "[[topic]]\nprefix = \"A=\"\nkeep = 2\nkeep-for = \"1h\"\n";
+    let file = "[[topic]]\nprefix = \"A=\"\nkeep = 2\nkeep-for = \"1h\"\nnotify-expiry = true\n";
     let of_file = load(file, &[], &[]).expect("all valid").node;
-    let of_flag = load("", &[], &[("topic", "A==keep=2:keep-for=1h")]).expect("all valid");
+    let text = "A==keep=2:keep-for=1h:notify-expiry=true";
+    let of_flag = load("", &[], &[("topic", text)]).expect("all valid");
+    assert!(of_file.topic_rules[0].notifies_expiry);
     assert_eq!(of_file.topic_rules[0].keep, 2);
     assert_eq!(of_file.topic_rules, of_flag.node.topic_rules);
     for (rule, expected) in [
@@ -49,6 +51,10 @@ fn rules_for_topics_are_tables_of_the_file_and_short_text_elsewhere() {
         (
             "prefix = \"A\"\norder = \"topic\"\nkeep-for = \"1h\"",
             "1: keep-for needs keep, the number of messages",
+        ),
+        (
+            "prefix = \"A\"\nkeep = 1\nnotify-expiry = true",
+            "1: notify-expiry needs keep-for, the time after which values expire",
         ),
         (
             "prefix = \"$group.\"\norder = \"topic\"",

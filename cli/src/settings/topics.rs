@@ -19,7 +19,14 @@ const FORM: &str = "must be PREFIX=ORDER or PREFIX=keep=N[:keep-for=TIME], such 
                     STATE.=keep=1";
 
 /// Keys of a table in the file.
-const KEYS: [&str; 5] = ["prefix", "order", "keep", "keep-for", "when-full"];
+const KEYS: [&str; 6] = [
+    "prefix",
+    "order",
+    "keep",
+    "keep-for",
+    "when-full",
+    "notify-expiry",
+];
 
 /// The values of `when-full`, each with whether it protects the topics.
 const WHEN_FULL: [(&str, bool); 2] = [("evict", false), ("refuse", true)];
@@ -55,6 +62,7 @@ pub(super) fn show(rules: &[TopicRule]) -> Vec<Vec<(&'static str, String)>> {
             keeps.then(|| rule.keep.to_string()),
             rule.keep_for.map(units::show_duration),
             rule.is_protected.then(|| "refuse".into()),
+            rule.notifies_expiry.then(|| "true".into()),
         ];
         let keys = KEYS.into_iter().zip(values);
         keys.filter_map(|(key, value)| Some((key, value?)))
@@ -74,6 +82,7 @@ pub(super) fn of_tables(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<TopicRul
             keep: table.read("keep", read_keep)?,
             keep_for: table.read("keep-for", |it| it.duration(KEEP_FOR))?,
             is_protected: table.read("when-full", |it| it.choice(&WHEN_FULL))?,
+            notifies_expiry: table.read("notify-expiry", Given::boolean)?,
         };
         let rule = values.rule(prefix);
         rules.push(rule.map_err(|refusal| (*at, refusal))?);
@@ -89,6 +98,7 @@ struct Values {
     keep: Option<u32>,
     keep_for: Option<Duration>,
     is_protected: Option<bool>,
+    notifies_expiry: Option<bool>,
 }
 
 impl Values {
@@ -107,6 +117,9 @@ impl Values {
         if keep == 0 && self.is_protected.is_some() {
             return Err("when-full needs keep, the number of messages".into());
         }
+        if self.notifies_expiry == Some(true) && self.keep_for.is_none() {
+            return Err("notify-expiry needs keep-for, the time after which values expire".into());
+        }
         Ok(TopicRule {
             prefix,
             order: match keep {
@@ -116,6 +129,8 @@ impl Values {
             keep,
             keep_for: self.keep_for,
             is_protected: self.is_protected == Some(true),
+            notifies_expiry: self.notifies_expiry == Some(true),
+            is_removed: false,
         })
     }
 
@@ -125,7 +140,7 @@ impl Values {
         for part in text.split(':') {
             let (key, value) = match part.split_once('=') {
                 None => ("the order", part),
-                Some((key @ ("keep" | "keep-for" | "when-full"), value)) => (key, value),
+                Some((key, value)) if KEYS[2..].contains(&key) => (key, value),
                 Some(_) => return Err(FORM.into()),
             };
             let it = Given::Text(value.into());
@@ -135,6 +150,7 @@ impl Values {
                 "when-full" => it
                     .choice(&WHEN_FULL)
                     .map(|it| values.is_protected = Some(it)),
+                "notify-expiry" => it.boolean().map(|it| values.notifies_expiry = Some(it)),
                 _ => it
                     .choice(&TopicOrder::ALL)
                     .map(|it| values.order = Some(it)),

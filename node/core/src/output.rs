@@ -68,6 +68,8 @@ pub enum Output {
     DeadLettersDropped(Bytes),
     /// New values have evicted others for the first time.
     Evicting,
+    /// No member has a `keep` rule for this prefix any longer. Its values stay for this time.
+    RuleRemoved(String, Time),
     /// A client has no permission for this name.
     Denied(ClientId, Right, Bytes),
     /// A client's message was dropped for this reason, and its socket type cannot receive an error.

@@ -5,9 +5,12 @@
 //! name the settings that differ (`differences`).
 //!
 //! The rules of an absent member still count for a while, because it may be restarting. Nodes
-//! relay them to each other, and the newest version of a member's rules wins.
+//! relay them to each other, and the newest version of a member's rules wins. A `keep` rule that no
+//! member has any longer leaves its values for the same time (`former`).
 
 mod differences;
+mod flags;
+mod former;
 mod gossiped;
 mod merge;
 mod stored;
@@ -17,9 +20,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use zmesh_gossip::Member;
 
 pub use self::differences::{Difference, SettingValue};
+pub(crate) use self::flags::Flags;
+use self::former::Former;
 use crate::mesh::{Instance, Time};
-use crate::settings::{MAX_RULES, TopicRule};
-use crate::wire::rules::{MemberRules, Protected, Settings, Topic};
+use crate::settings::TopicRule;
+use crate::wire::Trailing;
+use crate::wire::rules::{FormerRules, MemberRules, Positions, RuleNotes, Settings, Topic};
 
 /// How long the rules of an absent member count. A host can reboot and be repaired in this time.
 /// It must end, because a replaced node can have a new name, so that the old one never returns.
@@ -42,7 +48,7 @@ type Id = [u8; 16];
 #[derive(Debug)]
 pub struct MeshRules {
     own: MemberRules,
-    own_protected: BTreeSet<String>,
+    own_flags: Flags,
     others: BTreeMap<Id, Known>,
     /// For each session, the members whose rules the peer still has to get.
     due: BTreeMap<Instance, Due>,
@@ -51,6 +57,9 @@ pub struct MeshRules {
     gossiping: BTreeSet<Instance>,
     /// The merge of all topic rules.
     merged: Vec<TopicRule>,
+    former: Former,
+    /// The merge, and the `keep` rules that it has lost lately.
+    applied: Vec<TopicRule>,
     /// Rises with each change that can affect the differences.
     changes: u64,
 }
@@ -59,8 +68,7 @@ pub struct MeshRules {
 #[derive(Debug)]
 struct Known {
     rules: MemberRules,
-    /// The prefixes with `when-full = refuse`.
-    protected: BTreeSet<String>,
+    flags: Flags,
     /// Until when they count, if the member is absent.
     until: Option<Time>,
 }
@@ -76,11 +84,13 @@ impl MeshRules {
     pub(crate) fn new(me: Instance) -> Self {
         Self {
             own: MemberRules::unnamed(me),
-            own_protected: BTreeSet::new(),
+            own_flags: Flags::default(),
             others: BTreeMap::new(),
             due: BTreeMap::new(),
             gossiping: BTreeSet::new(),
             merged: Vec::new(),
+            former: Former::default(),
+            applied: Vec::new(),
             changes: 0,
         }
     }
@@ -90,27 +100,21 @@ impl MeshRules {
         &self.merged
     }
 
-    /// The prefixes for which any member has `when-full = refuse`.
-    pub(crate) fn protected(&self) -> Vec<Vec<u8>> {
-        let others = self.others.values().flat_map(|it| &it.protected);
-        let all = BTreeSet::from_iter(others.chain(&self.own_protected));
-        all.into_iter().map(|it| it.clone().into_bytes()).collect()
+    /// The same, and the `keep` rules that were removed lately.
+    pub(crate) fn applied(&self) -> &[TopicRule] {
+        &self.applied
     }
 
-    /// Those of each member in a message, unless none has any.
-    pub(crate) fn protected_of(&self, members: &[MemberRules]) -> Vec<Protected> {
-        let all = Vec::from_iter(members.iter().map(|member| {
-            let known = self.others.get(&member.id);
-            let prefixes = known.map_or(&self.own_protected, |it| &it.protected);
-            let topics = (0..).zip(&member.settings.topics);
-            Vec::from_iter(
-                topics.filter_map(|(at, it)| prefixes.contains(&it.prefix).then_some(at)),
-            )
-        }));
-        match all.iter().all(Vec::is_empty) {
-            true => Vec::new(),
-            false => all,
-        }
+    /// The prefixes of the latter, each with the time left, if a warning is due.
+    pub(crate) fn take_warnings(&mut self, now: Time) -> Vec<(String, Time)> {
+        self.former.take_warnings(now)
+    }
+
+    /// The prefixes for which any member has `when-full = refuse`.
+    pub(crate) fn protected(&self) -> Vec<Vec<u8>> {
+        let others = self.others.values().flat_map(|it| &it.flags.protected);
+        let all = BTreeSet::from_iter(others.chain(&self.own_flags.protected));
+        all.into_iter().map(|it| it.clone().into_bytes()).collect()
     }
 
     /// This node's `kept-size`, which is not merged: a node cannot use another one's memory.
@@ -130,12 +134,11 @@ impl MeshRules {
     }
 
     /// Replaces this node's settings.
-    pub(crate) fn handle_settings(&mut self, settings: Settings, protected: BTreeSet<String>) {
-        if settings != self.own.settings || protected != self.own_protected {
-            self.own_protected = protected;
-            self.own.settings = settings;
+    pub(crate) fn handle_settings(&mut self, settings: Settings, flags: Flags, now: Time) {
+        if settings != self.own.settings || flags != self.own_flags {
+            (self.own.settings, self.own_flags) = (settings, flags);
             self.announce();
-            self.merge();
+            self.merge(now);
         }
     }
 
@@ -172,9 +175,13 @@ impl MeshRules {
     }
 
     /// The next message for a peer, which must go before all others.
-    pub(crate) fn take_message(&mut self, peer: Instance, now: Time) -> Option<Vec<MemberRules>> {
+    pub(crate) fn take_message(
+        &mut self,
+        peer: Instance,
+        now: Time,
+    ) -> Option<(Vec<MemberRules>, RuleNotes)> {
         let due = self.due.get_mut(&peer)?;
-        let (mut members, mut bytes) = (Vec::new(), 0);
+        let (mut members, mut notes, mut bytes) = (Vec::new(), RuleNotes::default(), 0);
         while bytes < MESSAGE_BYTES
             && let Some(id) = due.others.pop_first()
         {
@@ -182,41 +189,55 @@ impl MeshRules {
             if let Some(known) = known.filter(|it| it.rules.version.instance != peer) {
                 bytes += known.rules.settings.bytes();
                 members.push(known.relayed(now));
+                notes.positions.push(known.positions());
             }
         }
         // This goes last: if this node has dropped a rule, the peer knows first who still has it.
         if due.others.is_empty() && std::mem::take(&mut due.own) {
             members.push(self.own.clone());
+            let own = self.own_flags.positions(&self.own.settings.topics);
+            notes.positions.push(own);
+            notes.former = Trailing(self.former.export(now));
         }
-        (!members.is_empty()).then_some(members)
+        if notes.positions.iter().all(Vec::is_empty) {
+            notes.positions.clear();
+        }
+        (!members.is_empty()).then_some((members, notes))
     }
 
-    /// A peer has sent its rules, or those of other members. Returns whether the merged rules have
+    /// A peer has sent its rules, or those of other members. Returns whether the applied rules have
     /// changed.
     pub(crate) fn handle_message(
         &mut self,
         from: Instance,
         members: Vec<MemberRules>,
-        protected: &[Protected],
+        notes: RuleNotes,
         is_present: impl Fn(Instance) -> bool,
         now: Time,
     ) -> bool {
-        let (mut news, mut needs_merge) = (Vec::new(), false);
+        let (mut news, mut needs_merge) = (Vec::new(), !notes.former.is_empty());
+        for former in notes.former.0 {
+            self.former.note(former, now);
+        }
         for (at, rules) in members.into_iter().enumerate() {
-            let protected = protected.get(at).map_or(&[][..], Vec::as_slice);
-            if !self.is_new(&rules, from, &is_present) {
+            let positions = notes.positions.get(at).map_or(&[][..], Vec::as_slice);
+            let (id, instance) = (rules.id, rules.version.instance);
+            let is_new = self.is_new(&rules, from, &is_present);
+            let known = Known::new(rules, positions, is_present(instance), now);
+            // A node that has relayed this version may not know all flags.
+            let lacks = |it: &Known| it.rules == known.rules && it.flags != known.flags;
+            if !(is_new || instance == from && self.others.get(&id).is_some_and(lacks)) {
                 continue;
             }
-            let (id, instance) = (rules.id, rules.version.instance);
-            let known = Known::new(rules, protected, is_present(instance), now);
+            let matters = |it: &Known| it.differs_from(&self.own) || it.flags != self.own_flags;
             let differs = known.differs_from(&self.own);
             news.push((id, differs && instance == from));
-            let before = self.others.insert(id, known);
-            needs_merge |= differs || before.is_some_and(|it| it.differs_from(&self.own));
+            needs_merge |= matters(&known) || self.others.get(&id).is_some_and(matters);
+            self.others.insert(id, known);
             needs_merge |= self.limit_absent();
             self.changes += 1;
         }
-        let has_changed = needs_merge && self.merge();
+        let has_changed = needs_merge && self.merge(now);
         // A peer must know why this node keeps a topic before it gets the values. Other relayed
         // rules stop here, so that they cannot circulate.
         news.retain(|(_, is_first_hand)| *is_first_hand || has_changed);
@@ -251,7 +272,7 @@ impl MeshRules {
     }
 
     /// Notes which members are present, and forgets those that have been absent for too long.
-    /// Returns whether the merged rules have changed.
+    /// Returns whether the applied rules have changed.
     pub(crate) fn review(&mut self, is_present: impl Fn(Instance) -> bool, now: Time) -> bool {
         self.due.retain(|peer, _| is_present(*peer));
         let mut gone = Vec::new();
@@ -271,7 +292,7 @@ impl MeshRules {
         let counts = |known: &Known| known.until.is_none_or(|until| now < until);
         self.others.retain(|_, known| counts(known));
         self.limit_absent();
-        self.others.len() < count && self.merge()
+        (self.others.len() < count || self.former.has_expired(now)) && self.merge(now)
     }
 
     fn is_among_oldest(&self) -> bool {
@@ -309,32 +330,42 @@ impl MeshRules {
     }
 
     /// Merges the topic rules again, after a change. Returns whether the result is another one.
-    fn merge(&mut self) -> bool {
+    fn merge(&mut self, now: Time) -> bool {
         self.changes += 1;
         for due in self.due.values_mut() {
             due.others.retain(|id| self.others.contains_key(id));
         }
         let all = self.others.values().map(|it| &it.rules).chain([&self.own]);
         let distinct: BTreeSet<&[Topic]> = all.map(|it| &it.settings.topics[..]).collect();
-        let merged = merge::merge(&Vec::from_iter(distinct));
-        std::mem::replace(&mut self.merged, merged) != self.merged
+        let mut merged = merge::merge(&Vec::from_iter(distinct));
+        for rule in merged.iter_mut().filter(|it| it.keep_for.is_some()) {
+            let others = self.others.values().map(|it| (&it.rules, &it.flags));
+            let mut all = others.chain([(&self.own, &self.own_flags)]);
+            rule.notifies_expiry =
+                all.any(|(it, flags)| flags.notifies(&it.settings.topics, &rule.prefix));
+        }
+        let before = std::mem::replace(&mut self.merged, merged);
+        let topics = before.iter().map(Topic::of).collect();
+        self.former.note(FormerRules { topics, age_ms: 0 }, now);
+        let applied = self.former.apply(&self.merged, now);
+        std::mem::replace(&mut self.applied, applied) != self.applied || before != self.merged
     }
 }
 
 impl Known {
-    fn new(mut rules: MemberRules, protected: &[u32], is_present: bool, now: Time) -> Self {
+    fn new(mut rules: MemberRules, positions: &[u32], is_present: bool, now: Time) -> Self {
         rules.make_valid();
         let absent = Time::from_millis(std::mem::take(&mut rules.absent_ms).into());
         let until = (!is_present).then_some(now + REMEMBERED.saturating_sub(absent));
-        let topics = protected
-            .iter()
-            .filter_map(|at| rules.settings.topics.get(*at as usize));
-        let protected = topics.take(MAX_RULES).map(|it| it.prefix.clone()).collect();
         Self {
+            flags: Flags::read(&rules.settings.topics, positions),
             rules,
-            protected,
             until,
         }
+    }
+
+    fn positions(&self) -> Positions {
+        self.flags.positions(&self.rules.settings.topics)
     }
 
     /// Whether the member has other topic rules than this one.

@@ -70,11 +70,10 @@ impl TopicRule {
 impl From<TopicRule> for settings::TopicRule {
     fn from(rule: TopicRule) -> Self {
         Self {
-            prefix: rule.prefix,
             order: rule.order,
             keep: rule.keep,
             keep_for: rule.keep_for,
-            is_protected: false,
+            ..Self::new(&rule.prefix)
         }
     }
 }

@@ -160,7 +160,11 @@ async fn read(
     query: &ValueQuery,
 ) -> Result<Result<(Page, Vec<String>), (StatusCode, String)>, Stopping> {
     let prefix = text::bytes(query.prefix());
-    let may_keep = move |hub: &Hub| hub.input(|core, _| core.may_keep(&prefix));
+    let has_values = match query.deleting {
+        true => Core::may_store,
+        false => Core::may_keep,
+    };
+    let may_keep = move |hub: &Hub| hub.input(|core, _| has_values(core, &prefix));
     if !shared.data.ask(may_keep).await.ok_or(Stopping)? {
         return Ok(Err((StatusCode::BAD_REQUEST, format!("{NOT_KEPT}\n"))));
     }

@@ -76,6 +76,7 @@ impl Hub {
             } => log_backlog(&queue, messages, needs_room),
             Output::DeadLettersDropped(queue) => self.log_dead_letters(&queue),
             Output::Evicting => tracing::warn!("{EVICTING}"),
+            Output::RuleRemoved(prefix, left) => log_removed_rule(&prefix, left),
             Output::TaskTimeout(queue, time) => log_task_timeout(&queue, time),
             Output::Dropped(client, text) => self.log_dropped(client, &text),
             Output::Denied(client, right, name) => self.note_denied(client, right, &name),
@@ -254,6 +255,16 @@ fn log_backlog(queue: &[u8], messages: usize, needs_room: bool) {
         ?queue,
         messages,
         "a group has lost its backlog, because {why}"
+    );
+}
+
+fn log_removed_rule(prefix: &str, left: Time) {
+    tracing::warn!(
+        prefix = ?text::of(prefix.as_bytes()),
+        left = %show_duration(Time::from_secs(left.as_secs())),
+        "no member has a `keep` rule for these topics any longer, so their values cannot be read, \
+         and are erased when the time left is over. If that is a mistake, add the rule again and \
+         reload. `zmesh delete PREFIX` erases them now"
     );
 }
 

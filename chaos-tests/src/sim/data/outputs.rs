@@ -105,6 +105,7 @@ impl Data {
             | Output::Failed { .. }
             | Output::TooManyQueues(_)
             | Output::StrayQueue(_)
+            | Output::RuleRemoved(..)
             | Output::DeadLettersDropped(_)
             | Output::BacklogDropped { .. }
             | Output::RouterBlocked(_)

@@ -120,6 +120,7 @@ impl Disk {
         patterns: &mut Patterns,
         room_bytes: u64,
     ) -> Option<Batch> {
+        patterns.kept.handle_full();
         self.announce(context, patterns);
         let storage = self.storage.as_mut()?;
         storage.handle_full(context, patterns, &mut self.horizon, room_bytes)

@@ -154,6 +154,11 @@ impl Core {
         self.edge().is_some()
     }
 
+    /// Whether this is an edge that lacks the rules of its hub.
+    pub(super) fn awaits_hub_rules(&self) -> bool {
+        self.edge().is_some_and(|it| !it.knows_hub())
+    }
+
     fn edge(&self) -> Option<&Edge> {
         match &self.edges.as_ref()?.role {
             Role::Edge(edge) => Some(edge),

@@ -76,8 +76,8 @@ impl Core {
             Some(Carried::Edge(notice)) => self.take_notice(peer, &notice),
             Some(Carried::Tunnel(message)) => self.tunnels(now).handle_message(peer, message),
             Some(Carried::Core(Message::Absent(doubts))) => self.take_absent(peer, doubts),
-            Some(Carried::Core(Message::Rules(members, protected))) => {
-                self.take_member_rules(peer, members, protected.0)
+            Some(Carried::Core(Message::Rules(members, notes))) => {
+                self.take_member_rules(peer, members, notes)
             }
             Some(Carried::Core(Message::DiskNews(news))) => {
                 self.absences

@@ -3,6 +3,7 @@
 use super::Core;
 use crate::mesh::{Instance, LinkEvent, PAUSE, Time, Topology};
 use crate::wire::Carried;
+use crate::wire::rules::RuleNotes;
 
 impl Core {
     /// Sets the time of an input. After a pause, the parts learn of it before anything else.
@@ -67,8 +68,10 @@ impl Core {
         returned.into_iter().for_each(|it| self.begin_session(it));
         self.check_exposure(!before.is_subset(self.mesh().live()));
         self.announce_changes();
-        for (rules, protected) in gossiped {
-            self.take_member_rules(rules.version.instance, vec![rules], vec![protected]);
+        for (rules, positions) in gossiped {
+            let mut notes = RuleNotes::default();
+            notes.positions.push(positions);
+            self.take_member_rules(rules.version.instance, vec![rules], notes);
         }
         self.review_rules();
     }

@@ -4,12 +4,20 @@
 use super::{Core, Rules};
 use crate::mesh::Instance;
 use crate::output::Output;
+use crate::rules::Flags;
 use crate::settings::{TopicRule, WorkQueueRule};
+use crate::wire::Carried;
 use crate::wire::pubsub::Message;
-use crate::wire::rules::{MemberRules, Protected, Settings};
-use crate::wire::{Carried, Trailing};
+use crate::wire::rules::{MemberRules, RuleNotes, Settings};
 
 impl Core {
+    /// Whether some topics with this prefix can have values to delete. Unlike
+    /// [`Core::may_keep`], this includes those whose rule was removed lately.
+    pub fn may_store(&self, prefix: &[u8]) -> bool {
+        let mut rules = self.rules.applied().iter();
+        rules.any(|it| it.keep > 0 && it.overlaps(prefix))
+    }
+
     /// This node's settings have changed.
     pub(super) fn take_rules(&mut self, rules: &Rules<'_>) {
         let router = &mut self.patterns.router;
@@ -30,9 +38,8 @@ impl Core {
         queues: &[WorkQueueRule],
     ) {
         let settings = Settings::new(topics, kept_size, queues);
-        let protected = topics.iter().filter(|it| it.is_protected);
-        let protected = protected.map(|it| it.prefix.clone()).collect();
-        self.rules.handle_settings(settings, protected);
+        let now = self.context.now;
+        self.rules.handle_settings(settings, Flags::of(topics), now);
         self.finish_rules(true);
     }
 
@@ -41,13 +48,13 @@ impl Core {
         &mut self,
         from: Instance,
         members: Vec<MemberRules>,
-        protected: Vec<Protected>,
+        notes: RuleNotes,
     ) {
         let (mesh, router) = (&self.context.mesh, &self.patterns.router);
         let is_present = |it| mesh.is_live(it) || router.has_member(it);
         let has_changed =
             self.rules
-                .handle_message(from, members, &protected, is_present, self.context.now);
+                .handle_message(from, members, notes, is_present, self.context.now);
         self.finish_rules(has_changed);
     }
 
@@ -71,9 +78,8 @@ impl Core {
         if !self.context.mesh.is_live(peer) {
             return None;
         }
-        let members = self.rules.take_message(peer, self.context.now)?;
-        let protected = self.rules.protected_of(&members);
-        Some(Carried::Core(Message::Rules(members, Trailing(protected))))
+        let (members, notes) = self.rules.take_message(peer, self.context.now)?;
+        Some(Carried::Core(Message::Rules(members, notes)))
     }
 
     /// What this node's gossip record must carry: its rules while one of these members has no link
@@ -110,12 +116,19 @@ impl Core {
             .protection
             .handle_rules(&mut self.patterns, &context.mesh, &self.rules);
         if has_changed {
-            let (topics, kept_size) = (self.rules.merged(), self.rules.kept_size());
+            let (topics, kept_size) = (self.rules.applied(), self.rules.kept_size());
             self.patterns.router.handle_topic_rules(topics);
             self.patterns
                 .kept
                 .handle_rules(topics, kept_size, self.context.now);
             self.patterns.services.handle_topic_rules(topics);
+        }
+        // Until then, a rule may only be on its way.
+        if self.patterns.kept.has_joined() && !self.awaits_hub_rules() {
+            for (prefix, left) in self.rules.take_warnings(self.context.now) {
+                let output = Output::RuleRemoved(prefix, left);
+                self.context.outputs.push_back(output);
+            }
         }
     }
 }

@@ -5,18 +5,16 @@
 //! tell that no other member has a rule. The result counts as the revision before the announced
 //! one, and so lasts until a link brings the exact rules.
 
-use std::collections::BTreeSet;
-
 use zmesh_gossip::Member;
 
 use super::merge::merge;
 use super::stored::encoding;
-use super::{Known, MeshRules, RELAYING};
+use super::{Flags, Known, MeshRules, RELAYING};
 use crate::mesh::{Instance, Topology};
-use crate::wire::rules::{MemberRules, Protected, Settings, Topic, Version};
+use crate::wire::rules::{MemberRules, Positions, Settings, Topic, Version};
 
 /// The revision and the rules. The record says whose they are.
-type Field = (u64, Vec<Topic>, Protected);
+type Field = (u64, Vec<Topic>, Positions);
 
 impl MeshRules {
     /// Whether this node has a rule that is worth gossiping.
@@ -35,38 +33,33 @@ impl MeshRules {
         let (version, topics) = (self.own.version, &self.own.settings.topics);
         let precedes = |it: &&Known| {
             let is_older = it.until.is_none() && it.rules.version < version;
-            let is_alike = !it.differs_from(&self.own) && it.protected == self.own_protected;
+            let is_alike = !it.differs_from(&self.own) && it.flags == self.own_flags;
             is_older && is_alike
         };
         (self.others.values().filter(precedes).count() < RELAYING).then(|| {
-            let protected = self.protected_of(std::slice::from_ref(&self.own)).concat();
-            bincode::encode_to_vec((version.revision, topics, protected), encoding())
+            let positions = self.own_flags.positions(topics);
+            bincode::encode_to_vec((version.revision, topics, positions), encoding())
                 .expect("a vector takes any length")
         })
     }
 
     /// The rules that follow from a view. Their members count as present until the next one.
-    pub(crate) fn read_gossiped(&mut self, topology: &Topology) -> Vec<(MemberRules, Protected)> {
+    pub(crate) fn read_gossiped(&mut self, topology: &Topology) -> Vec<(MemberRules, Positions)> {
         let all = Vec::from_iter(topology.peers.iter().filter_map(|it| self.read(&it.record)));
         self.gossiping = all.iter().map(|it| it.0.version.instance).collect();
         all
     }
 
-    fn read(&self, record: &[u8]) -> Option<(MemberRules, Protected)> {
+    fn read(&self, record: &[u8]) -> Option<(MemberRules, Positions)> {
         let member = Member::decode(record).ok()?;
         let decoded = bincode::decode_from_slice::<Field, _>(member.rules(), encoding());
         let (revision, topics, positions) = decoded.ok()?.0;
         let known = self.others.get(&member.id.0);
-        let protected = positions.iter().filter_map(|at| topics.get(*at as usize));
-        let protected = protected.map(|it| &it.prefix);
-        let protected =
-            BTreeSet::from_iter(protected.chain(known.iter().flat_map(|it| &it.protected)));
+        let mut flags = Flags::read(&topics, &positions);
+        known.iter().for_each(|it| flags.extend(&it.flags));
         let before = known.map_or(&[][..], |it| &it.rules.settings.topics);
         let topics = Vec::from_iter(merge(&[before, &topics]).iter().map(Topic::of));
-        let numbered = (0..).zip(&topics);
-        let positions =
-            numbered.filter_map(|(at, it)| protected.contains(&it.prefix).then_some(at));
-        let positions = positions.collect();
+        let positions = flags.positions(&topics);
         // The other settings are only compared, and unknown ones must not show as a difference.
         let others = known.map_or(&self.own, |it| &it.rules).settings.clone();
         let rules = MemberRules {

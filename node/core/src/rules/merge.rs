@@ -44,7 +44,7 @@ pub(super) fn for_each_prefix<'a>(
 }
 
 /// The rule that does all that any of these does.
-fn strongest(prefix: &str, rules: &[Option<&Topic>]) -> TopicRule {
+pub(super) fn strongest(prefix: &str, rules: &[Option<&Topic>]) -> TopicRule {
     let rules = rules.iter().flatten();
     let keeping = rules.clone().filter(|it| it.keep > 0);
     // A rule without `keep-for` keeps for ever.

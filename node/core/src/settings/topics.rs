@@ -44,6 +44,12 @@ pub struct TopicRule {
     /// `when-full = refuse`: values are never evicted, and new ones are refused while a node is
     /// full.
     pub is_protected: bool,
+    /// `notify-expiry`: subscribers get a deletion when a value expires.
+    pub notifies_expiry: bool,
+    /// No member has this rule any longer, so its values are stored but cannot be read. Only the
+    /// core sets this.
+    #[doc(hidden)]
+    pub is_removed: bool,
 }
 
 impl TopicRule {
@@ -55,7 +61,25 @@ impl TopicRule {
             keep: 0,
             keep_for: None,
             is_protected: false,
+            notifies_expiry: false,
+            is_removed: false,
         }
+    }
+
+    /// Whether some of its topics have this prefix.
+    pub(crate) fn overlaps(&self, prefix: &[u8]) -> bool {
+        let own = self.prefix.as_bytes();
+        own.starts_with(prefix) || prefix.starts_with(own)
+    }
+
+    /// Whether the values of its topics can be read.
+    pub(crate) fn shows_values(&self) -> bool {
+        self.keep > 0 && !self.is_removed
+    }
+
+    /// `keep-for`, if subscribers get a deletion after it.
+    pub(crate) fn notifies_after(&self) -> Option<Duration> {
+        self.keep_for.filter(|_| self.notifies_expiry)
     }
 
     /// Why the rule is not valid, if it is not.

@@ -398,6 +398,12 @@ impl Copies {
         let now = context.now;
         self.check_split(context);
         self.values.expire_history(now);
+        self.values.trim(now);
+        let expired = self.values.expire_notifying(now);
+        // The subscribers' nodes then compare their values, as after a merge.
+        for partition in expired.and(self.ownership.owned()).iter() {
+            context.output(Inner::Merged(partition));
+        }
         self.slice = (self.slice + 1) % SLICES;
         let partitions = self.logs.keys();
         let searched = partitions.filter(|partition| partition % SLICES == self.slice);

@@ -178,7 +178,8 @@ impl Kept {
     }
 }
 
-/// See [`Kept::read`]. It includes the deletions that wait in `syncs`.
+/// See [`Kept::read`]. With `syncs`, it includes the deletions that wait there, and the topics
+/// whose rule was removed.
 pub(super) fn read(
     copies: &mut Copies,
     syncs: Option<&Syncs>,
@@ -198,7 +199,9 @@ pub(super) fn read(
         }
         let is_unsynced =
             |id| syncs.is_some_and(|it| it.holds_ack(Partition::of_topic(&name).get(), id));
+        let is_shown = syncs.is_some() || !copies.values_mut().is_hidden(&name);
         let entries = copies.values_mut().entries(&name, prefix, now);
+        let entries = entries.filter(|_| is_shown);
         let listed = entries.filter(|it| !it.is_deletion() || is_unsynced(it.id()));
         let messages = Vec::from_iter(listed.map(|it| it.message.clone()));
         bytes += messages.iter().map(Bytes::len).sum::<usize>();
@@ -256,7 +259,9 @@ fn read_partition(
     let mut is_pruned = copies.values().has_lost_names(partition);
     for name in names {
         let mut last = None;
+        let is_shown = !copies.values_mut().is_hidden(name);
         let entries = copies.values_mut().entries(name, &fetch.prefix, now);
+        let entries = entries.filter(|_| is_shown);
         for entry in entries.filter(|it| builder.has_deletions || !it.is_deletion()) {
             builder.body.add(&entry.message);
             (count, last) = (count + 1, Some(entry.stamp));

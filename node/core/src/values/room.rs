@@ -134,6 +134,9 @@ impl Room {
 
     /// Asks for the replicas that fit by now, and forgets the partitions that need nothing.
     pub(super) fn check(&mut self, context: &mut Context, copies: &mut Copies) {
+        if !self.skipped.is_empty() {
+            copies.values_mut().trim(Time::MAX);
+        }
         let (mut free, now) = (self.free(copies, true), context.awake_time());
         self.skipped.retain(|partition, it| {
             // Only the owner in the ring gets offers.

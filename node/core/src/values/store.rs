@@ -5,6 +5,7 @@
 //! keeps them within their limits.
 
 mod backup;
+mod expiry;
 mod forgetting;
 mod gaps;
 mod index;
@@ -37,6 +38,7 @@ use crate::mesh::{Instance, Time};
 use crate::names;
 use crate::pubsub::{Mark, Orders, for_each_message, marked, plain};
 use crate::settings::{MAX_KEEP, TopicRule};
+use crate::wire::PartitionSet;
 use crate::wire::values::Record;
 
 /// Values from other nodes can be older than this node. So the times of topics begin long before
@@ -69,6 +71,10 @@ pub(super) struct Values {
     evicted: u64,
     /// When the newest deletion that was forgotten lately had arrived, by partition.
     forgotten_at: BTreeMap<u16, Time>,
+    /// When the messages beyond a lowered `keep` are forgotten.
+    trim_at: Option<Time>,
+    /// The partitions that have lost a value with `notify-expiry`.
+    unannounced: PartitionSet,
 }
 
 /// What this node knows about one partition.
@@ -87,6 +93,8 @@ struct PartitionCopy {
     merged_at: Time,
     /// When its ids were last checked for their age.
     renewed_at: Time,
+    /// No topic with `notify-expiry` expires before this time of [`clock`].
+    expires_at: Option<Time>,
 }
 
 /// Neighbouring messages of one topic in a record.
@@ -230,6 +238,7 @@ impl Values {
         if copy.seen.cost() != copy.id_bytes {
             self.count_ids(partition, now);
         }
+        self.trim(now);
         self.evict_oversized(record, now);
         self.enforce_limits(now);
         is_last
@@ -296,6 +305,11 @@ impl Values {
             entries.range(entries.len().saturating_sub(keep)..)
         });
         entries.filter(move |it| topic::matches(&it.message, prefix))
+    }
+
+    /// Whether the rule of a topic was removed, so that its messages are only stored.
+    pub(super) fn is_hidden(&mut self, name: &[u8]) -> bool {
+        self.rules.rule_of(name).is_some_and(|it| it.is_removed)
     }
 
     /// The names of a partition's topics.
@@ -407,6 +421,9 @@ impl PartitionCopy {
         let name = names::name_of(&run.spans[0], body);
         let rule = rules.rule_of(name);
         let (keep, keep_for) = (keep_in(rule), rule.and_then(|it| it.keep_for));
+        if let Some(time) = rule.and_then(TopicRule::notifies_after) {
+            self.search_at(run.clock + time);
+        }
         let deletion = run.spans.iter().rposition(|it| names::deletes(it, body));
         let first = run.spans.len().saturating_sub(keep);
         let (origin, seen) = (run.origin, &self.seen);

@@ -34,6 +34,11 @@ impl Kept {
         self.copies.values_mut().take_forgotten(now)
     }
 
+    /// The disk is full, so a lowered `keep` must make room now.
+    pub(crate) fn handle_full(&mut self) {
+        self.copies.values_mut().trim(Time::MAX);
+    }
+
     /// Whether a stored message deletes its topic.
     pub(crate) fn is_deletion(message: &[u8]) -> bool {
         super::topic::is_deletion(message)

@@ -205,7 +205,8 @@ pub(crate) struct Terms {
     pub(crate) topics: Vec<HubRule>,
 }
 
-/// A topic rule of the hub.
+/// A topic rule of the hub. One with `notify-expiry` is listed twice, because lists of these are
+/// also stored, and edges that do not know the key must read them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct HubRule {
     pub(crate) prefix: String,

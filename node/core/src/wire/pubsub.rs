@@ -89,7 +89,7 @@ pub enum Message {
     /// Kept messages for a new subscriber.
     Page(Box<Page>),
     /// The rules of the sender, or of other members.
-    Rules(Vec<MemberRules>, Trailing<super::rules::Protected>),
+    Rules(Vec<MemberRules>, super::rules::RuleNotes),
     /// The values of these partitions of the sender have changed by a merge. Subscribers may lack
     /// them.
     Merged(PartitionSet),

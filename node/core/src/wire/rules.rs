@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use bincode::enc::Encoder;
+use bincode::error::EncodeError;
 use bincode::{Decode, Encode};
 
+use super::Trailing;
 use crate::mesh::Instance;
 use crate::names::{MAX_PREFIX_BYTES, is_reserved};
 use crate::settings::{
@@ -29,8 +32,33 @@ pub struct MemberRules {
     pub settings: Settings,
 }
 
-/// The positions of a member's topic rules that have `when-full = refuse`.
-pub type Protected = Vec<u32>;
+/// The positions of a member's topic rules that have `when-full = refuse`, and 65536 higher those
+/// with `notify-expiry`.
+pub type Positions = Vec<u32>;
+
+/// What follows the rules of members in a message.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Decode)]
+pub struct RuleNotes {
+    /// For each of the members, unless none has any.
+    pub positions: Trailing<Positions>,
+    /// The rules that the sender has applied lately.
+    pub former: Trailing<FormerRules>,
+}
+
+impl Encode for RuleNotes {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        self.positions.encode_before(&self.former, encoder)
+    }
+}
+
+/// An earlier merge of all topic rules, which has kept topics that the current one does not.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct FormerRules {
+    /// The rules.
+    pub topics: Vec<Topic>,
+    /// For how many milliseconds they have not applied.
+    pub age_ms: u32,
+}
 
 /// The version of a member's rules. Processes have the same precedence as in gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
@@ -104,16 +132,20 @@ impl MemberRules {
             self.name = Self::unnamed(self.version.instance).name;
         }
         let Settings { topics, queues, .. } = &mut self.settings;
-        topics
-            .retain(|it| it.prefix.len() <= MAX_PREFIX_BYTES && !is_reserved(it.prefix.as_bytes()));
-        topics.truncate(MAX_RULES);
-        topics.shrink_to_fit();
-        topics
-            .iter_mut()
-            .for_each(|it| it.keep = it.keep.min(MAX_KEEP));
+        make_valid(topics);
         queues.retain(|it| it.name.len() <= MAX_RULE_NAME_BYTES);
         queues.truncate(MAX_RULES);
         queues.shrink_to_fit();
+    }
+}
+
+/// Removes from received topic rules what no configuration allows.
+pub(crate) fn make_valid(topics: &mut Vec<Topic>) {
+    topics.retain(|it| it.prefix.len() <= MAX_PREFIX_BYTES && !is_reserved(it.prefix.as_bytes()));
+    topics.truncate(MAX_RULES);
+    topics.shrink_to_fit();
+    for topic in topics {
+        topic.keep = topic.keep.min(MAX_KEEP);
     }
 }
 
@@ -130,10 +162,7 @@ impl Settings {
 
     /// About how many bytes they take in a message.
     pub(crate) fn bytes(&self) -> usize {
-        let topics = self
-            .topics
-            .iter()
-            .map(|it| it.prefix.len() + size_of::<Topic>());
+        let topics = self.topics.iter().map(Topic::bytes);
         let queues = self
             .queues
             .iter()
@@ -143,6 +172,11 @@ impl Settings {
 }
 
 impl Topic {
+    /// About how many bytes it takes in a message.
+    pub(crate) fn bytes(&self) -> usize {
+        self.prefix.len() + size_of::<Self>()
+    }
+
     pub(crate) fn of(rule: &TopicRule) -> Self {
         Self {
             prefix: rule.prefix.clone(),

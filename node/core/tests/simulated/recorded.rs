@@ -19,6 +19,7 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-13-dead-nodes.txt"),
     include_str!("recorded/links-13-tunnels.txt"),
     include_str!("recorded/links-13-jobs.txt"),
+    include_str!("recorded/links-13-rules.txt"),
     include_str!("recorded/links-13-stamps.txt"),
     include_str!("recorded/links-13-disks.txt"),
     include_str!("recorded/links-13-absences.txt"),

@@ -3,6 +3,7 @@
 mod differences;
 mod gossiped;
 mod received;
+mod removed;
 mod world;
 
 use world::{TOPICS, World, keep};

@@ -83,6 +83,10 @@ pub(super) struct Edge {
 }
 
 impl Edge {
+    pub(super) fn knows_hub(&self) -> bool {
+        self.rules.knows_hub()
+    }
+
     pub(super) fn new(local: Prefixes, name: String) -> Self {
         Self {
             name,

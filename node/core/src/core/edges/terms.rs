@@ -1,5 +1,7 @@
 //! The hub's rules and limits, as both sides apply them.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use zmesh_zmtp::frames::FrameLimits;
 
@@ -63,7 +65,9 @@ impl HubRules {
             keep_for: rule.keep_for,
             is_protected: protected.iter().any(|it| it == rule.prefix.as_bytes()),
         };
-        Self::new(hub.rules.merged().iter().map(convert).collect())
+        let merged = hub.rules.merged().iter();
+        let repeated = merged.clone().filter(|it| it.notifies_expiry);
+        Self::new(merged.chain(repeated).map(convert).collect())
     }
 
     pub(super) fn all(&self) -> &[HubRule] {
@@ -96,10 +100,11 @@ impl HubRules {
 
     /// The rules of an edge. Its own apply to `local` topics, and where the hub has none.
     pub(super) fn with(&self, own: &[TopicRule], local: &Prefixes) -> Vec<TopicRule> {
-        let theirs = self
-            .all
-            .iter()
-            .filter(|it| !local.covers(it.prefix.as_bytes()));
+        let count = |rule: &HubRule| self.all.iter().filter(|it| *it == rule).count();
+        let mut seen = BTreeSet::new();
+        let theirs = self.all.iter();
+        let theirs =
+            theirs.filter(|it| !local.covers(it.prefix.as_bytes()) && seen.insert(&it.prefix));
         let theirs = theirs.map(|rule| TopicRule {
             prefix: rule.prefix.clone(),
             order: if rule.has_one_order {
@@ -110,6 +115,8 @@ impl HubRules {
             keep: rule.keep,
             keep_for: rule.keep_for,
             is_protected: rule.is_protected,
+            notifies_expiry: count(rule) > 1,
+            is_removed: false,
         });
         let applies = |rule: &&TopicRule| {
             local.covers(rule.prefix.as_bytes())

@@ -5,6 +5,7 @@
 //! its owner merges two copies, when a session begins, and while this node is paused or lacks a
 //! rule. In all these cases the node reads the partitions again, once for all its subscribers, and
 //! sends each of them what it lacks (`compare`), or a deletion if no node has the value (`lost`).
+//! An owner also asks for this when a value with `notify-expiry` has expired.
 //!
 //! Published messages keep flowing meanwhile. An owner's pages travel in the same session, so they
 //! are never older than the messages before them.
@@ -148,9 +149,9 @@ impl Refresh {
 
 /// Changes the topic rules. Subscriptions that they give kept messages get the current values.
 pub(crate) fn change_rules(context: &mut Context, change: impl FnOnce(&mut Context)) {
-    let are_kept = |context: &Context| -> Vec<bool> {
-        let all = subscriptions(context);
-        all.map(|it| context.orders.may_keep(it)).collect()
+    let are_kept = |context: &Context| {
+        let all = subscriptions(context).map(|it| context.orders.may_keep(it));
+        (Vec::from_iter(all), context.orders.hiding_or_notifying())
     };
     let before = are_kept(context);
     change(context);

@@ -1,6 +1,7 @@
 //! Which topics have one order for all publishers. Messages on others stay in the order of each
 //! publisher.
 
+use crate::mesh::Time;
 use crate::pubsub::interest::prefixes::PrefixIndex;
 use crate::settings::TopicRule;
 
@@ -37,11 +38,27 @@ impl Orders {
 
     /// Whether some topics with this prefix can have kept messages.
     pub(crate) fn may_keep(&self, prefix: &[u8]) -> bool {
-        let mut keeping = self.rules.iter().filter(|rule| rule.keep > 0);
-        keeping.any(|rule| {
-            let rule = rule.prefix.as_bytes();
-            rule.starts_with(prefix) || prefix.starts_with(rule)
-        })
+        let mut rules = self.rules.iter();
+        rules.any(|rule| rule.shows_values() && rule.overlaps(prefix))
+    }
+
+    /// The rules that hide values or report their expiry.
+    pub(crate) fn hiding_or_notifying(&self) -> Vec<TopicRule> {
+        let rules = self.rules.iter();
+        Vec::from_iter(
+            rules
+                .filter(|it| it.is_removed || it.notifies_expiry)
+                .cloned(),
+        )
+    }
+
+    pub(crate) fn notifies_any(&self) -> bool {
+        self.rules.iter().any(|it| it.notifies_expiry)
+    }
+
+    /// The `keep-for` of a topic, if its subscribers get a deletion after it.
+    pub(crate) fn notifies_after(&mut self, topic: &[u8]) -> Option<Time> {
+        self.rule_of(topic)?.notifies_after()
     }
 }
 

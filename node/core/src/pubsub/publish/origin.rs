@@ -181,7 +181,7 @@ impl Origin {
             Some(PublishError::Paused)
         } else if context.lacks_rules
             && !context.mesh.live().is_empty()
-            && !is_kept(Self::stream_of(context, &topic))
+            && !(context.orders.rule_of(&topic)).is_some_and(|it| it.shows_values())
         {
             Some(PublishError::LacksRules)
         } else if acked.is_full_for(context, &topic, rest.len(), of_topic) {

@@ -40,7 +40,8 @@ impl Values {
             outcomes.present += 1;
             return false;
         }
-        if !is_kept(&mut self.rules, &name) || !self.has_room_for(&theirs) {
+        let is_shown = is_kept(&mut self.rules, &name) && !self.is_hidden(&name);
+        if !is_shown || !self.has_room_for(&theirs) {
             outcomes.refused += 1;
             return false;
         }

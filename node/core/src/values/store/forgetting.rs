@@ -43,25 +43,45 @@ impl Values {
         before.set_rules(rules);
         std::mem::swap(&mut before, &mut self.rules);
         (self.limit, self.taken_over) = (Some(limit), 0);
-        let live = self.index.live.by_silence.iter();
-        let live = live.chain(&self.index.protected.by_silence);
-        let names: Vec<Bytes> = live.map(|(_, name)| name.clone()).collect();
-        for name in names {
-            let keep = keep_of(&mut self.rules, &name);
+        for name in self.live_names() {
             if is_kept(&mut before, &name) && !is_kept(&mut self.rules, &name) {
                 self.forget_topic(&name, now);
-            } else if keep < keep_of(&mut before, &name) {
-                let copy = self.copies.get_mut(&Partition::of_topic(&name).get());
-                let copy = copy.expect("each topic is in its partition");
-                self.index.change(&mut copy.topics, &name, |topic| {
-                    let older = topic.entries().iter().rev().skip(keep);
-                    let older = older.inspect(|it| copy.seen.remove(it.id()));
-                    topic.forgotten = older.fold(topic.forgotten, |most, it| most.max(it.stamp));
-                    topic.trim(keep);
-                });
+            } else if keep_of(&mut self.rules, &name) < keep_of(&mut before, &name) {
+                // This may be a mistake, and readers get no more than `keep` in any case.
+                self.trim_at = Some(now + AWAIT_RULE);
             }
         }
+        for (_, copy) in self.copies.iter_mut() {
+            copy.find_expiry(&mut self.rules);
+        }
+        self.trim(now);
         self.accept_size();
+    }
+
+    fn live_names(&self) -> Vec<Bytes> {
+        let live = self.index.live.by_silence.iter();
+        let live = live.chain(&self.index.protected.by_silence);
+        live.map(|(_, name)| name.clone()).collect()
+    }
+
+    /// Forgets the messages beyond a lowered `keep`, if that is due by this time, or if they
+    /// take room that others need.
+    pub(crate) fn trim(&mut self, by: Time) {
+        let lacks_room = self.limit.is_some_and(|it| self.index.bytes() > it);
+        if self.trim_at.take_if(|at| *at <= by || lacks_room).is_none() {
+            return;
+        }
+        for name in self.live_names() {
+            let keep = keep_of(&mut self.rules, &name);
+            let copy = self.copies.get_mut(&Partition::of_topic(&name).get());
+            let copy = copy.expect("each topic is in its partition");
+            self.index.change(&mut copy.topics, &name, |topic| {
+                let older = topic.entries().iter().rev().skip(keep);
+                let older = older.inspect(|it| copy.seen.remove(it.id()));
+                topic.forgotten = older.fold(topic.forgotten, |most, it| most.max(it.stamp));
+                topic.trim(keep);
+            });
+        }
     }
 
     /// Replaces the topics of restricted clients.
@@ -166,6 +186,9 @@ impl Values {
             topic.forget(&mut copy.seen);
             topic.touched = clock(now);
         });
+        if self.rules.notifies_after(name).is_some() {
+            self.unannounced.insert(partition);
+        }
         self.count_ids(partition, now);
     }
 
@@ -224,6 +247,10 @@ impl Values {
             self.count_ids(partition, now);
         }
         over.iter().for_each(|name| self.forget_topic(name, now));
+        let copy = self.copies.get_mut(&partition);
+        if let Some(copy) = copy.filter(|it| it.expires_at.is_some()) {
+            copy.find_expiry(&mut self.rules);
+        }
     }
 
     /// Forgets a whole partition, because other nodes have it.

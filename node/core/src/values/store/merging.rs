@@ -193,6 +193,9 @@ impl Values {
         copy.latest = copy.latest.max(copy.forgotten);
         self.stamps.observe(copy.latest, now);
         copy.merged_at = now;
+        if self.rules.notifies_any() {
+            copy.search_at(clock(now));
+        }
         self.count_ids(partition, now);
         is_new
     }

@@ -249,6 +249,7 @@ fn a_changed_rule_finishes_nothing() {
         write(&mut values, (1, 2), TOPICS[0], "2", 2);
         let replica = export(&values);
         values.set_rules(rules, 1 << 20, NOW);
+        values.trim(NOW + DAY);
         assert_eq!(values.stats().messages, rules.len());
         assert_eq!(read(&mut merged(2, [replica, export(&values)])), ["1", "2"]);
     }

@@ -71,6 +71,28 @@ fn the_rule_of_a_missing_member_protects_values_from_eviction() {
     assert_eq!(stored.state(node).1, ["$zmesh.value v 2"]);
 }
 
+#[test]
+fn a_restart_without_a_rule_leaves_its_values_and_stores_their_changes() {
+    for is_reloaded_first in [false, true] {
+        let mut stored = Stored::new(1);
+        set_rules(&mut stored, 1, &[keeping("s", 1)]);
+        for topic in ["s1", "s2", "s3"] {
+            stored.send(1, &["$zmesh.publish", topic, topic, "old"]);
+        }
+        if is_reloaded_first {
+            set_rules(&mut stored, 1, &[]);
+        }
+        let node = stored.restart(1);
+        stored.send(node, &["$zmesh.publish", "4", "s2", "new"]);
+        stored.send(node, &["$zmesh.publish", "5", "s3", ""]);
+        let node = stored.restart(node);
+        set_rules(&mut stored, node, &[keeping("s", 1)]);
+        let mut values = stored.send(node, &["$zmesh.get", "s"]);
+        values.sort();
+        assert_eq!(values[1..], ["$zmesh.value s1 old", "$zmesh.value s2 new"]);
+    }
+}
+
 /// Surrounds the sender's rules with those of a process that has gone, of this member or of the
 /// sender's. Their `keep` is also their epoch.
 fn add_absent(message: &mut Carried, id: Option<[u8; 16]>, keep: u32) {

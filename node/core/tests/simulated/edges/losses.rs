@@ -146,6 +146,31 @@ fn writes_wait_for_a_rule_and_for_room_and_keep_their_order() {
 }
 
 #[test]
+fn each_side_reports_an_expiry_once_and_online_or_not() {
+    for (writer, is_cut) in [(HUB, false), (A, false), (HUB, true)] {
+        let mut world = World::new(&[1, 2]);
+        let rule = TopicRule {
+            keep: 1,
+            keep_for: Some(super::Time::from_secs(5)),
+            notifies_expiry: true,
+            ..TopicRule::new("v")
+        };
+        set_rules(&mut world, &[rule], 1 << 20);
+        let subscribers = [HUB, A + 1].map(|it| world.subscriber(it, &["v"]));
+        world.pass(3);
+        world.publish(writer, "v1 online");
+        world.pass(2);
+        if is_cut {
+            world.cut(A);
+        }
+        world.pass(6);
+        for subscriber in subscribers {
+            assert_eq!(world.read(subscriber), ["v1 online", "v1 "]);
+        }
+    }
+}
+
+#[test]
 fn offline_writes_make_no_other_topics_complete() {
     let mut world = World::new(&[1, 1]);
     world.cut(A);

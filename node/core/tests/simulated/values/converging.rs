@@ -1,6 +1,7 @@
 //! Subscribers end with the current values, whatever they or their node have missed.
 
 mod dropped;
+mod expired;
 mod late;
 mod lost;
 mod returned;

@@ -32,6 +32,7 @@ pub(crate) struct PageTopics {
     spans: Vec<Span>,
     /// Of the first topics.
     stamps: Vec<u64>,
+    are_notices: bool,
 }
 
 /// The kept messages of one topic, oldest first. The first can be a deletion.
@@ -43,6 +44,8 @@ pub(crate) struct Topic<'a> {
     pub(crate) spans: &'a [Span],
     /// The stamp of the last one.
     pub(super) stamp: Stamp,
+    /// Whether it is a deletion that only reports an expiry. An uplink would make a write of it.
+    is_notice: bool,
 }
 
 /// What is decided once for a whole page.
@@ -68,7 +71,7 @@ impl PageTopics {
             partition,
             chunk,
             spans,
-            stamps: Vec::new(),
+            ..Self::default()
         })
     }
 
@@ -76,6 +79,11 @@ impl PageTopics {
     pub(crate) fn stamped<'a>(self, stamps: impl Iterator<Item = &'a u64>) -> Self {
         let stamps = self.iter().zip(stamps).map(|(_, it)| *it).collect();
         Self { stamps, ..self }
+    }
+
+    pub(super) fn into_notices(mut self) -> Self {
+        self.are_notices = true;
+        self
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = Topic<'_>> {
@@ -90,6 +98,7 @@ impl PageTopics {
                 time: self.stamps.get(at).copied().unwrap_or(0),
                 origin: None,
             },
+            is_notice: self.are_notices,
         })
     }
 }
@@ -176,6 +185,7 @@ impl<'page> Topic<'page> {
     fn is_for(&self, context: &mut Context, at: usize, client: ClientId) -> bool {
         let (span, ids) = (&self.spans[at], self.subscribers(context, at));
         ids.binary_search(&client.0).is_ok()
+            && !(self.is_notice && client.is_internal())
             && (deletes(span, self.chunk)
                 || catching_up::has_read(context, client, self.partition, span.topic(self.chunk)))
     }
@@ -221,13 +231,11 @@ pub(crate) fn handle_page(
     let pruned = BTreeSet::from_iter(page.pruned.iter());
     for partition in read.iter() {
         let kept = partitions.remove(&partition).unwrap_or_default();
-        // Subscribers keep what was evicted or has expired.
-        let lost = match !pruned.contains(&partition) {
-            true => lost::values(context, partition, &request.prefix, &kept),
-            false => PageTopics::default(),
-        };
+        let place = (partition, pruned.contains(&partition));
+        let [lost, expired] = lost::values(context, place, &request.prefix, &kept);
         let deleted = lost::deletions(context, partition, &kept);
-        if pass.compare(context, received, &heard, partition, &[kept, lost, deleted]) {
+        let topics = [kept, lost, deleted, expired];
+        if pass.compare(context, received, &heard, partition, &topics) {
             trusted.insert(partition);
         }
     }
@@ -246,17 +254,17 @@ pub(crate) fn handle_page(
 }
 
 impl Pass {
-    /// Takes the kept, lost and deleted topics of a partition, as far as they can be trusted.
-    /// Returns whether all can.
+    /// Takes the kept, lost, deleted and expired topics of a partition, as far as they can be
+    /// trusted. Returns whether all can.
     fn compare(
         &mut self,
         context: &mut Context,
         received: &mut Received,
         heard: &Heard,
         partition: u16,
-        topics: &[PageTopics; 3],
+        topics: &[PageTopics; 4],
     ) -> bool {
-        let ([kept, lost, _], now) = (topics, context.now);
+        let ([kept, lost, _, expired], now) = (topics, context.now);
         let is_older = |it: Topic<'_>| {
             it.is_behind(&context.refresh) && !it.is_known(context.refresh.latest.get(it.name))
         };
@@ -268,11 +276,13 @@ impl Pass {
         // An owner that is behind can still have later values of other topics.
         let may_spare = !is_trusted && refresh.trust.is_calm();
         let spared = may_spare.then(|| kept.iter().filter(|it| it.is_current(&refresh.latest)));
-        let spared = BTreeSet::from_iter(spared.into_iter().flatten().map(|it| it.name));
+        let mut spared = BTreeSet::from_iter(spared.into_iter().flatten().map(|it| it.name));
+        let has_current = !spared.is_empty();
+        spared.extend(expired.iter().filter(|_| may_spare).map(|it| it.name));
         let is_settled = self.take_partition(context, partition, topics, is_trusted, &spared);
         let refresh = &mut context.refresh;
         refresh.trust.note(partition, is_behind && !is_settled, now);
-        if is_trusted || !spared.is_empty() {
+        if is_trusted || has_current {
             received.include(heard, partition);
         }
         if !is_trusted && (!is_settled || !refresh.trust.is_calm()) {
@@ -407,6 +417,7 @@ pub(super) fn pass_on(
         let elsewhere = context.refresh.read_elsewhere.get(id);
         let is_unknown = elsewhere.is_some_and(|it| it.contains(topic.partition));
         let has_value = has == value || has.is_none() && is_unknown;
+        let has_value = has_value || topic.is_notice && id.is_internal();
         if has_value || !catching_up::has_read(context, *id, topic.partition, subject) {
             return false;
         }

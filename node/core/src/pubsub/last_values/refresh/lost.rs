@@ -5,24 +5,39 @@ use std::collections::BTreeSet;
 use zmesh_zmtp::frames::WIDEST;
 
 use super::compare::PageTopics;
+use crate::mesh::Time;
 use crate::pubsub::context::Context;
 use crate::pubsub::last_values::digest::for_each_topic;
 
-/// Deletions of the values with a prefix that subscribers have got, and that a page lacks.
+/// Deletions of the values with a prefix that subscribers have got, and that a page lacks: first
+/// the lost ones, then the notices for those that have expired.
+///
+/// Only its age shows that a value has expired. A younger one may be at an owner that is cut off.
 pub(super) fn values(
-    context: &Context,
-    partition: u16,
+    context: &mut Context,
+    (partition, is_pruned): (u16, bool),
     prefix: &[u8],
     page: &PageTopics,
-) -> PageTopics {
+) -> [PageTopics; 2] {
     let (latest, present) = (&context.refresh.latest, names_in(page));
-    let lost = latest
-        .names_in(partition, prefix)
-        .filter(|it| !present.contains(it));
-    topics(
-        partition,
-        lost.flat_map(|it| latest.deletion_of(it)).collect(),
-    )
+    let clock = Time::from_nanos(context.clock_start) + context.now;
+    let (mut lost, mut expired, mut stamps) = (Vec::new(), Vec::new(), Vec::new());
+    let names = latest.names_in(partition, prefix);
+    for name in names.filter(|it| !present.contains(it)) {
+        let stamp = latest.stamp_of(name).time;
+        match context.orders.notifies_after(name) {
+            Some(time) if stamp > 0 && Time::from_nanos(stamp) + time <= clock => {
+                expired.extend(latest.deletion_of(name));
+                stamps.push(stamp);
+            }
+            // Without `notify-expiry`, subscribers keep what was evicted or has expired.
+            None if is_pruned => {}
+            _ => lost.extend(latest.deletion_of(name)),
+        }
+    }
+    // A notice has the stamp of its value, so it supersedes no later message.
+    let expired = topics(partition, expired).stamped(stamps.iter());
+    [topics(partition, lost), expired.into_notices()]
 }
 
 /// The deletions that waiting subscribers have missed, unless this node or the page knows better.

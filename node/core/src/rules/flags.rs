@@ -1,0 +1,68 @@
+//! The keys of topic rules that travel beside them, as a list of positions.
+
+use std::collections::BTreeSet;
+
+use crate::settings::{MAX_RULES, TopicRule};
+use crate::wire::rules::{Positions, Topic};
+
+/// Added to the position of a rule with `notify-expiry`. Nodes that do not know this key find no
+/// rule there.
+const NOTIFYING: u32 = 1 << 16;
+
+/// The prefixes of one member's rules that have these keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Flags {
+    /// `when-full = refuse`.
+    pub(super) protected: BTreeSet<String>,
+    /// `notify-expiry`.
+    notifying: BTreeSet<String>,
+}
+
+impl Flags {
+    pub(crate) fn of(rules: &[TopicRule]) -> Self {
+        let prefixes = |has: fn(&TopicRule) -> bool| {
+            let rules = rules.iter().filter(|it| has(it));
+            rules.map(|it| it.prefix.clone()).collect()
+        };
+        Self {
+            protected: prefixes(|it| it.is_protected),
+            notifying: prefixes(|it| it.notifies_expiry),
+        }
+    }
+
+    pub(super) fn read(topics: &[Topic], positions: &[u32]) -> Self {
+        let prefixes = |offset: u32| {
+            let topic = |at: &u32| topics.get(at.checked_sub(offset)? as usize);
+            let topics = positions.iter().filter_map(topic).take(MAX_RULES);
+            topics.map(|it| it.prefix.clone()).collect()
+        };
+        Self {
+            protected: prefixes(0),
+            notifying: prefixes(NOTIFYING),
+        }
+    }
+
+    pub(super) fn positions(&self, topics: &[Topic]) -> Positions {
+        let mut positions = Vec::new();
+        for (offset, prefixes) in [(0, &self.protected), (NOTIFYING, &self.notifying)] {
+            let numbered = (offset..).zip(topics);
+            let flagged = numbered.filter(|(_, it)| prefixes.contains(&it.prefix));
+            positions.extend(flagged.map(|it| it.0));
+        }
+        positions
+    }
+
+    pub(super) fn extend(&mut self, other: &Self) {
+        self.protected.extend(other.protected.iter().cloned());
+        self.notifying.extend(other.notifying.iter().cloned());
+    }
+
+    /// Whether the longest of the member's rules that matches a prefix has `notify-expiry`.
+    pub(super) fn notifies(&self, topics: &[Topic], prefix: &str) -> bool {
+        let matching = topics.iter().filter(|it| prefix.starts_with(&it.prefix));
+        !self.notifying.is_empty()
+            && matching
+                .max_by_key(|it| it.prefix.len())
+                .is_some_and(|it| self.notifying.contains(&it.prefix))
+    }
+}

@@ -1,0 +1,119 @@
+//! The `keep` rules that no member has any longer. Their removal may be a mistake, so they count
+//! for as long as those of an absent member, but only for storing: nobody can read their values.
+//!
+//! New messages and deletions are still stored. So a rule that returns brings back no outdated
+//! value.
+
+use std::collections::BTreeMap;
+
+use super::REMEMBERED;
+use super::merge::{for_each_prefix, strongest};
+use crate::mesh::Time;
+use crate::settings::TopicRule;
+use crate::wire::rules::{FormerRules, Topic, make_valid};
+
+/// After more removals within an hour, the earliest one ends.
+const MOST_LISTS: usize = 16;
+
+/// The lists that do not fit into these bytes are not sent to other nodes.
+const MESSAGE_BYTES: usize = 64 << 10;
+
+/// How often the log repeats its warning.
+const WARN_EVERY: Time = Time::from_secs(600);
+
+/// Invariant: after [`Former::apply`], each list keeps some topic that the current rules do not.
+#[derive(Debug, Default)]
+pub(super) struct Former {
+    /// Earlier merges of all topic rules, each with the time until which it counts.
+    lists: BTreeMap<Vec<Topic>, Time>,
+    /// The prefixes that only these keep, and until when.
+    removed: BTreeMap<String, Time>,
+    warn_at: Time,
+}
+
+impl Former {
+    /// These rules have applied until a while ago.
+    pub(super) fn note(&mut self, mut rules: FormerRules, now: Time) {
+        make_valid(&mut rules.topics);
+        let until = now + REMEMBERED.saturating_sub(Time::from_millis(rules.age_ms.into()));
+        let known = self.lists.entry(rules.topics).or_default();
+        *known = until.max(*known);
+    }
+
+    pub(super) fn has_expired(&self, now: Time) -> bool {
+        self.lists.values().any(|until| *until <= now)
+    }
+
+    /// The lists for a disk or a peer, the latest first.
+    pub(super) fn export(&self, now: Time) -> Vec<FormerRules> {
+        let mut all = Vec::from_iter(self.lists.iter().map(|(topics, until)| FormerRules {
+            topics: topics.clone(),
+            age_ms: (now + REMEMBERED).saturating_sub(*until).as_millis() as u32,
+        }));
+        all.sort_by_key(|it| it.age_ms);
+        let mut bytes = 0;
+        all.retain(|it| {
+            bytes += it.topics.iter().map(Topic::bytes).sum::<usize>();
+            bytes <= MESSAGE_BYTES
+        });
+        all
+    }
+
+    /// The current rules, and the removed ones where these keep nothing.
+    pub(super) fn apply(&mut self, current: &[TopicRule], now: Time) -> Vec<TopicRule> {
+        let topics = Vec::from_iter(current.iter().map(Topic::of));
+        self.lists
+            .retain(|list, until| now < *until && keeps_more(list, &topics));
+        while self.lists.len() > MOST_LISTS {
+            let earliest = self.lists.iter().min_by_key(|it| it.1);
+            let earliest = earliest.expect("there are too many").0.clone();
+            self.lists.remove(&earliest);
+        }
+        let former = self.lists.keys().map(Vec::as_slice);
+        let lists = Vec::from_iter([&topics[..]].into_iter().chain(former));
+        let (mut applied, before) = (Vec::new(), std::mem::take(&mut self.removed));
+        for_each_prefix(&lists, |prefix, rules| {
+            let former = rules[1..].iter().zip(self.lists.values());
+            let until = former.filter(|it| keeps(*it.0)).map(|it| *it.1).max();
+            if let Some(until) = until.filter(|_| !keeps(rules[0])) {
+                self.removed.insert(prefix.into(), until);
+                return applied.push(TopicRule {
+                    is_removed: true,
+                    ..strongest(prefix, rules)
+                });
+            }
+            let rule = rules[0].and_then(|rule| current.iter().find(|it| it.prefix == rule.prefix));
+            applied.push(TopicRule {
+                prefix: prefix.into(),
+                ..rule.cloned().unwrap_or_else(|| TopicRule::new(""))
+            });
+        });
+        if self.removed.keys().any(|it| !before.contains_key(it)) {
+            self.warn_at = now;
+        }
+        applied
+    }
+
+    /// The prefixes that have lost their rule, each with the time left, if a warning is due.
+    pub(super) fn take_warnings(&mut self, now: Time) -> Vec<(String, Time)> {
+        if self.removed.is_empty() || now < self.warn_at {
+            return Vec::new();
+        }
+        self.warn_at = now + WARN_EVERY;
+        let removed = self.removed.iter();
+        Vec::from_iter(removed.map(|(prefix, until)| (prefix.clone(), until.saturating_sub(now))))
+    }
+}
+
+fn keeps(rule: Option<&Topic>) -> bool {
+    rule.is_some_and(|it| it.keep > 0)
+}
+
+/// Whether a list keeps a topic that the current one does not.
+fn keeps_more(list: &[Topic], current: &[Topic]) -> bool {
+    let mut keeps_more = false;
+    for_each_prefix(&[list, current], |_, rules| {
+        keeps_more |= keeps(rules[0]) && !keeps(rules[1]);
+    });
+    keeps_more
+}

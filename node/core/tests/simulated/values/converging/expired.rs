@@ -1,0 +1,117 @@
+//! With `notify-expiry`, subscribers get a deletion for a value that expires, and for no other.
+
+use zmesh_core::core::{ClientKind, Input, Rules};
+use zmesh_core::mesh::{ClientId, Time};
+use zmesh_core::settings::TopicRule;
+
+use super::{ALL, HERE, Nodes, PUBLISHER, Settings, State, Subscriber, TOPICS, state};
+use crate::support::{plain_rules, wide_limits};
+
+const KEEP_FOR: u32 = 6;
+
+/// Values that were written a second ago. Only the last node has `notify-expiry`.
+fn start() -> (Nodes, Subscriber) {
+    let mut mesh = Nodes::with_settings(Settings::keeping(1), 1, false);
+    for node in ALL {
+        let topics = &[TopicRule {
+            keep: 1,
+            keep_for: Some(Time::from_secs(KEEP_FOR.into())),
+            notifies_expiry: node == 3,
+            ..TopicRule::new("S.")
+        }];
+        let rules = plain_rules(&wide_limits());
+        mesh.input(node, Input::Rules(Rules { topics, ..rules }));
+    }
+    let mut subscriber = Subscriber::new(&mut mesh, 10);
+    subscriber.run(&mut mesh, 1);
+    mesh.set(2, 0..TOPICS, "old");
+    subscriber.run(&mut mesh, 1);
+    (mesh, subscriber)
+}
+
+#[test]
+fn only_silent_topics_are_deleted_and_their_memory_is_free() {
+    let (mut mesh, mut subscriber) = start();
+    subscriber.run(&mut mesh, KEEP_FOR - 2);
+    subscriber.check(&state(0..TOPICS, "old"));
+    mesh.set(3, 0..5, "new");
+    subscriber.run(&mut mesh, 2);
+    subscriber.check(&state(0..5, "new"));
+    assert_eq!(subscriber.history("S.0"), ["old", "new"]);
+    subscriber.run(&mut mesh, KEEP_FOR);
+    subscriber.check(&State::new());
+    let mut cores = mesh.nodes.values();
+    assert!(cores.all(|it| it.kept().stats().bytes == 0));
+}
+
+#[test]
+fn no_notice_follows_a_renewal_around_the_expiry() {
+    let (mut mesh, mut subscriber) = start();
+    subscriber.run(&mut mesh, KEEP_FOR - 2);
+    for topics in [0..2, 2..4, 4..6, 6..8, 8..10, 10..12, 12..14, 14..TOPICS] {
+        // The timers run before the messages arrive.
+        topics.for_each(|it| mesh.publish(2, &format!("S.{it}"), "new"));
+        mesh.step();
+    }
+    subscriber.run(&mut mesh, 2);
+    subscriber.check(&state(0..TOPICS, "new"));
+}
+
+#[test]
+fn notices_arrive_once_although_owners_die_or_drain_around_the_expiry() {
+    for (is_drained, steps) in [
+        (false, 18),
+        (false, 20),
+        (false, 21),
+        (true, 19),
+        (true, 20),
+    ] {
+        let (mut mesh, mut subscriber) = start();
+        (0..steps).for_each(|_| mesh.step());
+        let mut running = &ALL[..];
+        if !is_drained {
+            mesh.crash(3);
+            running = &ALL[..2];
+        }
+        for node in running {
+            mesh.view_of(*node, running, &ALL[..2]);
+        }
+        subscriber.run(&mut mesh, 5);
+        subscriber.check(&State::new());
+    }
+}
+
+#[test]
+fn a_node_that_is_cut_off_reports_values_when_they_expire_and_not_before() {
+    let (mut mesh, mut subscriber) = start();
+    mesh.isolate();
+    subscriber.run(&mut mesh, KEEP_FOR - 2);
+    subscriber.check(&state(0..TOPICS, "old"));
+    mesh.set(2, 0..5, "new");
+    subscriber.run(&mut mesh, 3);
+    subscriber.check(&State::new());
+    mesh.heal();
+    subscriber.run(&mut mesh, 2);
+    subscriber.check(&state(0..5, "new"));
+}
+
+#[test]
+fn a_subscriber_that_reads_late_ends_with_the_current_values() {
+    let (mut mesh, mut subscriber) = start();
+    mesh.run(KEEP_FOR + 2);
+    mesh.set(2, 0..5, "new");
+    subscriber.run(&mut mesh, 2);
+    subscriber.check(&state(0..5, "new"));
+}
+
+#[test]
+fn a_notice_has_the_form_of_its_value() {
+    let ((mut mesh, _), client) = (start(), ClientId(11));
+    mesh.open(3, client, ClientKind::Subscriber);
+    mesh.subscribe(3, client, b"S.one ");
+    mesh.run(1);
+    mesh.send_frames(HERE, PUBLISHER, &[b"S.one frame"]);
+    mesh.run(KEEP_FOR + 1);
+    let expected = [[b"S.one frame".to_vec()], [b"S.one ".to_vec()]];
+    assert_eq!(mesh.read(3, client), expected);
+}
