@@ -32,6 +32,7 @@ pub use self::endpoints::{
     Endpoint, EndpointAddress, MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS, Password, Role, SocketType,
 };
 pub use self::limits::Limits;
+pub(crate) use self::limits::TASKS_FRACTION;
 pub use self::links::LinkCompression;
 pub use self::security::{PlainClients, Security};
 pub use self::tls::Tls;
@@ -180,6 +181,7 @@ impl NodeConfig {
         let text = text.replace(", max_deadline: None", "");
         let text = text.replace(&format!(", jobs: {:?}", JobRule::default()), "");
         let text = text.replace(", warn_after: None", "");
+        let text = text.replace(", max_age: None", "");
         let text = text.replace(", notifies_expiry: false", "");
         let text = text.replace(", is_removed: false", "");
         let hash = blake3::hash(text.replace(", is_protected: false", "").as_bytes());

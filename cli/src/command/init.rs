@@ -150,6 +150,17 @@ key = ["{SECRET}"]
 # With "loopback", programs on this host need no key. With "refuse", all do.
 plain-clients = "{plain_clients}"
 data-dir = {data_dir}
+
+# Add further settings above this line, and further tables below.
+
+# A failed task is retried for about eight hours before it becomes a dead letter. A queue with
+# a rule of its own, and a group, take nothing from this one: repeat these keys there.
+[[work-queue]]
+prefix = ""
+attempts = 20
+retry-delay = "1s"
+max-retry-delay = "1h"
+outage = "6h"
 "#
     )
 }

@@ -424,8 +424,8 @@ pub(crate) const SETTINGS: [Setting; 50] = [
     Setting {
         name: WorkQueueRule::NAME,
         value_name: "NAME:KEY=VALUE…",
-        help: "Time, time-limit, attempts, retry-delay, outage, warn-after, tasks, size or \
-               pull-port of a work queue, or of prefix=PREFIX or group=GROUP; repeatable",
+        help: "Time, time-limit, attempts, retry-delay, outage, max-age, warn-after, tasks, size \
+               or pull-port of a work queue, or of prefix=PREFIX or group=GROUP; repeatable",
         heading: LIMITS,
         repeated: true,
         apply: |s, given| named::read(given).map(|rules| s.node.work_queue_rules = rules),

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use zmesh_core::names::groups::ABSENCE;
+use zmesh_core::settings::MAX_AGE;
 use zmesh_node::settings::{MAX_TASK_TIME, WorkQueueRule};
 
 use super::given::{Given, Refusal};
@@ -13,6 +14,7 @@ use super::units;
 const TIMES: RangeInclusive<Duration> = Duration::from_millis(100)..=MAX_TASK_TIME;
 const ABSENCES: RangeInclusive<Duration> = ABSENCE..=MAX_TASK_TIME;
 const OUTAGES: RangeInclusive<Duration> = Duration::ZERO..=MAX_TASK_TIME;
+const AGES: RangeInclusive<Duration> = Duration::from_millis(100)..=MAX_AGE;
 const ATTEMPTS: RangeInclusive<u64> = 1..=100;
 const TASKS: RangeInclusive<u64> = 1..=100_000_000;
 const SIZES: RangeInclusive<u64> = 1 << 10..=64 << 30;
@@ -34,6 +36,7 @@ impl Named for WorkQueueRule {
         "max-retry-delay",
         "outage",
         "warn-after",
+        "max-age",
     ];
 
     fn of_file(given: &Given) -> Option<&Vec<Self>> {
@@ -73,6 +76,7 @@ impl Named for WorkQueueRule {
                 .map(|it| jobs.max_retry_delay = Some(it)),
             "outage" => given.duration(OUTAGES).map(|it| jobs.outage = Some(it)),
             "warn-after" => given.duration(TIMES).map(|it| jobs.warn_after = Some(it)),
+            "max-age" => given.duration(AGES).map(|it| jobs.max_age = Some(it)),
             _ => return None,
         })
     }
@@ -90,6 +94,7 @@ impl Named for WorkQueueRule {
             self.jobs.max_retry_delay.map(units::show_duration),
             self.jobs.outage.map(units::show_duration),
             self.jobs.warn_after.map(units::show_duration),
+            self.jobs.max_age.map(units::show_duration),
         ]
     }
 }

@@ -57,7 +57,7 @@ pub use self::tunnels::{TunnelStatus, Tunnels};
 use crate::disk::{FormatError, Rows};
 use crate::mesh::{Absences, ClientId, Coverage, Instance, Mesh, Time};
 use crate::pubsub::{Router, SubscribeError};
-use crate::queues::{Operated, Operation, Queues};
+use crate::queues::{Operated, Operation, Queues, Retried};
 use crate::rules::MeshRules;
 use crate::services::Services;
 use crate::values::Kept;
@@ -256,11 +256,10 @@ impl Core {
         rights.subscribe(&mut self.context, router, client, prefix)
     }
 
-    /// Gives the dead letters of a queue that this node owns to workers again. Returns their
-    /// number.
-    pub fn retry_dead(&mut self, queue: &Bytes, now: Time) -> usize {
+    /// Gives the next dead letters of a queue at this node to workers again, from `after` 0 on.
+    pub fn retry_dead(&mut self, queue: &Bytes, after: u64, now: Time) -> Retried {
         self.enter(now);
-        self.patterns.queues.handle_retry(queue, now)
+        self.patterns.queues.handle_retry(queue, after, now)
     }
 
     /// Applies an operator's change to this node's copy of a queue.

@@ -122,6 +122,8 @@ pub(crate) struct TaskRow {
     pub(crate) body: Bytes,
     /// How often it was retried as a dead letter.
     pub(crate) retries: u8,
+    /// When it was first due, in elapsed time, or 0 if that is not known.
+    pub(crate) entered_at: u64,
 }
 
 /// What few tasks have.

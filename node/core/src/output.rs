@@ -64,8 +64,8 @@ pub enum Output {
         /// Whether another queue needed the room. Otherwise, its time was over.
         needs_room: bool,
     },
-    /// A queue has dropped dead letters for the first time, for newer ones or for another queue.
-    DeadLettersDropped(Bytes),
+    /// A queue has begun to drop tasks.
+    TasksDropped(Bytes, crate::queues::DropReason),
     /// New values have evicted others for the first time.
     Evicting,
     /// No member has a `keep` rule for this prefix any longer. Its values stay for this time.

@@ -5,10 +5,11 @@ use std::sync::PoisonError;
 use std::time::Instant;
 
 use axum::Json;
-use zmesh_core::mesh::Instance;
+use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::pubsub::PeerStats;
-use zmesh_core::queues::QueueStats;
+use zmesh_core::queues::{DropReason, QueueStats, Queues};
 use zmesh_core::services::Failing;
+use zmesh_core::text;
 
 use super::Shared;
 use super::api::list_members;
@@ -27,13 +28,14 @@ const SUBJECTS: usize = 20;
 pub(super) struct Sources {
     /// All of them, because the overview lists only some.
     queues: Vec<QueueStats>,
+    drops: Vec<(String, DropReason, u64)>,
     failing: Vec<Failing>,
     denials: Vec<Refusal>,
     lossy_seconds: HashMap<Instance, u32>,
     has_peer_with_disk: bool,
     differences: Vec<report::Difference>,
     edges: report::Edges,
-    now: zmesh_core::mesh::Time,
+    now: Time,
 }
 
 impl Sources {
@@ -42,6 +44,7 @@ impl Sources {
         let (denials, lossy_seconds) = (hub.lasting_denials(), hub.lossy_seconds());
         hub.read(|core| Self {
             queues: core.queues().list(usize::MAX),
+            drops: drops(core.queues(), now),
             failing: core.services().failing(now),
             denials,
             lossy_seconds,
@@ -84,6 +87,7 @@ impl Sources {
         let reload = shared.refused_reload.lock();
         let local = Local {
             refusals,
+            drops: self.drops,
             failing: self.failing,
             links: links.collect(),
             drain,
@@ -99,6 +103,15 @@ impl Sources {
             local: &local,
         })
     }
+}
+
+fn drops(queues: &Queues, now: Time) -> Vec<(String, DropReason, u64)> {
+    let of = |why| {
+        let all = queues.drops(why, now).into_iter();
+        all.map(move |(queue, tasks)| (text::of(&queue), why, tasks))
+    };
+    let all = of(DropReason::NoRoom).chain(of(DropReason::TooOld));
+    all.collect()
 }
 
 /// `GET /api/v1/findings`: the catalogue.

@@ -12,8 +12,9 @@ use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::Method;
 use axum::response::IntoResponse;
+use bytes::Bytes;
 use serde::Deserialize;
-use zmesh_core::mesh::Time;
+use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::queues::QueueStats;
 use zmesh_core::text;
 
@@ -102,17 +103,16 @@ pub(super) fn describe(
     names: &HashMap<u64, &str>,
     now: Time,
 ) -> report::Queue {
-    let workers = queue.workers.into_iter();
-    let workers: Vec<report::Worker> = workers
-        .map(|(node, client, credit, has)| report::Worker {
-            node: name_in(names, node),
-            id: client.0.into(),
-            credit,
-            outstanding: has as u32,
-        })
-        .collect();
-    let uncopied = queue.unreplicated_since;
-    let oldest = queue.oldest_since.map(|at| now.saturating_sub(at));
+    let worker = |&(node, client, credit, has): &(_, ClientId, _, usize)| report::Worker {
+        node: name_in(names, node),
+        id: client.0.into(),
+        credit,
+        outstanding: has as u32,
+    };
+    let workers = Vec::from_iter(queue.workers.iter().map(worker));
+    let broken = queue.workers.iter();
+    let broken = broken.filter(|it| queue.broken.contains(&(it.0, it.1)));
+    let (uncopied, oldest) = (queue.unreplicated_since, queue.oldest);
     report::Queue {
         name: text::of(&queue.name),
         owner: owner.into(),
@@ -138,6 +138,7 @@ pub(super) fn describe(
         again_total: queue.counts.again,
         done_total: queue.counts.done,
         dead_total: queue.counts.dead,
+        broken_workers: broken.map(worker).collect(),
         staff: staff(&workers),
         workers,
     }
@@ -171,32 +172,53 @@ pub(super) async fn retry(State(shared): Asked, Query(query): Query<QueueQuery>)
     Ok(Json(all).into_response())
 }
 
-/// This node counts as silent unless the change survives a crash.
+/// This node counts as silent unless it has retried all, and the change survives a crash.
 async fn retry_at(shared: &Shared, queue: String) -> Option<report::Retried> {
-    let name = text::bytes(&queue).into();
-    let retry = move |hub: &Hub| {
-        hub.input(|core, now| {
-            (
-                core.retry_dead(&name, now),
-                core.queues().last_change(&name),
-            )
-        })
+    let (name, end) = (
+        Bytes::from(text::bytes(&queue)),
+        Instant::now() + COMMIT_TIMEOUT,
+    );
+    let (mut tasks, mut after) = (0, 0);
+    let is_complete = loop {
+        let asked = name.clone();
+        let retry = move |hub: &Hub| {
+            hub.input(|core, now| {
+                let retried = core.retry_dead(&asked, after, now);
+                (retried, core.queues().last_change(&asked))
+            })
+        };
+        let (retried, change) = shared.data.ask(retry).await?;
+        tasks += retried.tasks as u64;
+        let is_committed = await_commit(shared, &name, change, end).await?;
+        match retried.next.filter(|_| is_committed) {
+            Some(next) => after = next,
+            None => break is_committed,
+        }
     };
-    let (tasks, change) = shared.data.ask(retry).await?;
     if tasks > 0 {
         tracing::info!(queue, tasks, "dead letters are given to workers again");
     }
-    let (start, mut uncommitted) = (Instant::now(), change);
-    while let Some(change) = uncommitted
-        && start.elapsed() < COMMIT_TIMEOUT
-    {
+    let silent = Vec::from_iter((!is_complete).then(|| shared.name.clone()));
+    Some(report::Retried { tasks, silent })
+}
+
+/// Whether the replica and the disks have a change before the `end`.
+async fn await_commit(
+    shared: &Shared,
+    queue: &Bytes,
+    change: Option<u64>,
+    end: Instant,
+) -> Option<bool> {
+    let Some(change) = change else {
+        return Some(true);
+    };
+    while Instant::now() < end {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let name = text::bytes(&queue);
+        let name = queue.clone();
         let ask = move |hub: &Hub| hub.read(|core| core.queues().is_replicated(&name, change));
-        uncommitted = (!shared.data.ask(ask).await?).then_some(change);
+        if shared.data.ask(ask).await? {
+            return Some(true);
+        }
     }
-    Some(report::Retried {
-        tasks: tasks as u64,
-        silent: Vec::from_iter(uncommitted.map(|_| shared.name.clone())),
-    })
+    Some(false)
 }

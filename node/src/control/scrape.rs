@@ -259,6 +259,7 @@ fn copy_queues(metrics: &Metrics, stats: &queues::Stats) {
         &["dead_dropped"],
         counts.dead_dropped,
     );
+    raise(&catalogue::TASKS_ENDED, &["too_old"], counts.too_old);
     raise(&catalogue::TASKS_ENDED, &["unclaimed"], counts.unclaimed);
     raise(&catalogue::TASKS_ENDED, &["refused"], counts.refused);
     raise(&catalogue::TASKS_ENDED, &["purged"], counts.purged);

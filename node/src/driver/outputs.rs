@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::output::{Output, Slow};
+use zmesh_core::queues::DropReason;
 use zmesh_core::settings::Right;
 use zmesh_core::settings::units::show_duration;
 use zmesh_core::text;
@@ -74,7 +75,7 @@ impl Hub {
                 messages,
                 needs_room,
             } => log_backlog(&queue, messages, needs_room),
-            Output::DeadLettersDropped(queue) => self.log_dead_letters(&queue),
+            Output::TasksDropped(queue, why) => log_dropped_tasks(&queue, why),
             Output::Evicting => tracing::warn!("{EVICTING}"),
             Output::RuleRemoved(prefix, left) => log_removed_rule(&prefix, left),
             Output::TaskTimeout(queue, time) => log_task_timeout(&queue, time),
@@ -152,16 +153,6 @@ impl Hub {
         let mut members = membership.members.iter().map(|it| &it.member);
         let node = members.find(|it| it.nonce == peer.0).map(|it| &it.name);
         tracing::warn!(node, instance = %format_args!("{:016x}", peer.0), "{text}");
-    }
-
-    fn log_dead_letters(&self, queue: &[u8]) {
-        if self.should_log("dead letters") {
-            tracing::warn!(
-                queue = ?text::of(queue),
-                "old dead letters are dropped to make room for new ones, or for a new queue: \
-                 save, retry or discard them with `zmesh queue`"
-            );
-        }
     }
 
     fn log_blocked_router(&self, service: &[u8]) {
@@ -277,11 +268,25 @@ fn log_task_timeout(queue: &[u8], time: Time) {
     );
 }
 
+fn log_dropped_tasks(queue: &[u8], why: DropReason) {
+    let text = match why {
+        DropReason::NoRoom => {
+            "old dead letters are dropped, because new tasks or queues need their room: save, \
+             retry or discard the others with `zmesh queue`"
+        }
+        DropReason::TooOld => {
+            "waiting tasks are dropped, because they are older than the max-age of their queue: \
+             start more workers, or raise it"
+        }
+    };
+    tracing::warn!(queue = ?text::of(queue), "{text}");
+}
+
 fn log_outage(queue: &[u8], limit: std::time::Duration) {
     tracing::warn!(
         queue = ?text::of(queue),
         limit = %show_duration(limit),
-        "all tasks of a queue fail, so it delivers only probes, and failures do not count. Check \
+        "all tasks of a queue fail, so it retries them slowly, and failures do not count. Check \
          its workers and what they depend on"
     );
 }

@@ -5,7 +5,7 @@ use zmesh_core::mesh::Time;
 use zmesh_core::names::Prefixes;
 use zmesh_core::{pubsub, queues, services};
 
-use crate::settings::{Limits, LinkCompression, NodeConfig};
+use crate::settings::{Limits, LinkCompression, NodeConfig, TASKS_FRACTION};
 use crate::zmtp::frames::{FrameLimits, WIDEST};
 
 /// How much may be read ahead from all clients together. This is enough for fifty that send as fast
@@ -26,6 +26,9 @@ pub(super) fn limits(config: &NodeConfig) -> core::Limits {
         let fitted = config.fitted(default, 16);
         default.min(fitted.max(limits.max_message_bytes))
     };
+    let queue_bytes = queues::Limits::EMPTY_QUEUE_BYTES;
+    let has_fitted_budget = config.memory_limit.is_some()
+        && limits.tasks_budget_bytes == config.fitted(tasks.all_bytes, TASKS_FRACTION);
     core::Limits {
         router: pubsub::Limits {
             frames: WIDEST,
@@ -40,7 +43,13 @@ pub(super) fn limits(config: &NodeConfig) -> core::Limits {
             ..requests
         },
         queues: queues::Limits {
+            queues: config.fitted(tasks.queues * queue_bytes, 4) / queue_bytes,
+            unused_queues: config.fitted(usize::MAX, 16) / queue_bytes,
             all_bytes: limits.tasks_budget_bytes,
+            shared_bytes: match has_fitted_budget {
+                true => config.fitted(tasks.all_bytes, 32),
+                false => tasks.shared_bytes,
+            },
             all_dead_bytes: config.fitted(tasks.all_dead_bytes, 32),
             uncommitted_bytes: config.fitted(tasks.uncommitted_bytes, 32),
             client_bytes: one_message(tasks.client_bytes),

@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use zmesh_core::queues::DropReason;
 use zmesh_core::services::Failing;
 use zmesh_core::settings::Right;
 
@@ -31,6 +32,8 @@ pub(crate) struct Local {
     /// Why its last reload was refused.
     pub(crate) refused_reload: Option<String>,
     pub(crate) has_peer_with_disk: bool,
+    /// The queues that have dropped tasks lately, why, and how many.
+    pub(crate) drops: Vec<(String, DropReason, u64)>,
 }
 
 /// Clients that a node refuses now, with an example.

@@ -62,7 +62,7 @@ pub struct Queue {
     /// Whether an operator has paused it.
     #[serde(default)]
     pub paused: bool,
-    /// For how many seconds it has delivered only probes, because all its tasks fail.
+    /// For how many seconds all its tasks have failed, if it is in an outage.
     #[serde(default)]
     pub outage_for_seconds: Option<f64>,
     /// Whether it takes no more tasks.
@@ -71,12 +71,15 @@ pub struct Queue {
     /// Whether it has only got tasks of one frame, and never a worker.
     #[serde(default)]
     pub stray: bool,
-    /// For how many seconds its oldest task has waited for a worker, at this owner.
+    /// For how many seconds its oldest task has waited for a worker.
     #[serde(default)]
     pub oldest_seconds: Option<f64>,
     /// Whether that exceeds its `warn-after`.
     #[serde(default)]
     pub behind: bool,
+    /// The workers that fail all their tasks, which other workers then do.
+    #[serde(default)]
+    pub broken_workers: Vec<Worker>,
 }
 
 /// `GET /api/v1/dead-tasks?queue=NAME`: the dead letters of a queue.

@@ -4,6 +4,10 @@ use std::time::Duration;
 
 use super::NodeConfig;
 
+/// The tasks of a node take this fraction of its memory. Its replicas take about as much, and after
+/// the loss of a node both grow by half.
+pub(crate) const TASKS_FRACTION: usize = 7;
+
 /// Limits that keep one client from harming the node or its other clients.
 // This type is released and open, so a new limit is a field of `NodeConfig`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,7 +73,7 @@ impl NodeConfig {
             (&mut limits.queue_budget_bytes, 16),
             (&mut limits.kept_bytes, 16),
             (&mut self.queue.bytes, 16),
-            (&mut limits.tasks_budget_bytes, 32),
+            (&mut limits.tasks_budget_bytes, TASKS_FRACTION),
             (&mut limits.max_message_bytes, 16),
             (&mut limits.node_budget_bytes, 32),
         ]

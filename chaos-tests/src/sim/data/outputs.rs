@@ -106,7 +106,7 @@ impl Data {
             | Output::TooManyQueues(_)
             | Output::StrayQueue(_)
             | Output::RuleRemoved(..)
-            | Output::DeadLettersDropped(_)
+            | Output::TasksDropped(..)
             | Output::BacklogDropped { .. }
             | Output::RouterBlocked(_)
             | Output::Tunnel(_)

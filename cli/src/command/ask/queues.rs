@@ -22,6 +22,9 @@ use crate::output::Align::*;
 use crate::output::{Table, printable, thousands};
 use crate::{http, output, stderr};
 
+/// Enough for a million dead letters. It ends the command if they die as fast as they are retried.
+const MAX_RETRY_ROUNDS: u32 = 100;
+
 const EXAMPLES: &str = "\
 Examples:
   zmesh queues                       all queues
@@ -169,15 +172,26 @@ pub(crate) fn one(args: &QueueArgs) -> Result<Outcome> {
 
 fn try_again(args: &AskArgs, name: &str) -> Result<Outcome> {
     let node = args.target.node();
-    let body = match http::post(node, "dead-tasks", &[("queue", name)])? {
-        Answer::Yes(body) => body,
-        Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
+    let (mut tasks, mut rounds) = (0, 0);
+    let (body, silent) = loop {
+        let body = match http::post(node, "dead-tasks", &[("queue", name)])? {
+            Answer::Yes(body) => body,
+            Answer::No(reason) => bail!("{node}: {}", printable(&reason)),
+        };
+        let answer: Retried = http::read(node, &body)?;
+        (tasks, rounds) = (tasks + answer.tasks, rounds + 1);
+        // An owner with very many runs out of time.
+        let has_more = answer.tasks >= zmesh_core::queues::Retried::MAX_TASKS as u64;
+        if answer.silent.is_empty() || !has_more || rounds == MAX_RETRY_ROUNDS {
+            break (body, answer.silent);
+        }
     };
-    let Retried { tasks, silent } = http::read(node, &body)?;
     let absent = Missing::of(&body);
+    let mut json: serde_json::Value = http::read(node, &body)?;
+    json["tasks"] = tasks.into();
     let tasks = thousands(tasks);
     output::print(&match args.json {
-        true => body,
+        true => json.to_string(),
         false => format!("dead letters put back into the queue: {tasks}"),
     })?;
     if absent.is_empty() && !silent.is_empty() {

@@ -189,7 +189,7 @@ impl Rows {
             TASK => {
                 let queue = self.queue(take_name(&mut key)?);
                 let id = (key.try_get_u64()?, key.try_get_u64()?);
-                queue.tasks.push((id, Some(decode_padded(value, 1)?)));
+                queue.tasks.push((id, Some(decode_padded(value, 2)?)));
             }
             SEEN => {
                 let partition = u16::try_from(key.try_get_u64()?);

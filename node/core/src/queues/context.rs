@@ -1,6 +1,7 @@
 //! State that the roles share: the other nodes, and the messages for them. It makes no decisions.
 
 mod abandoned;
+mod drops;
 mod outbox;
 mod rings;
 
@@ -11,17 +12,19 @@ use bytes::Bytes;
 use zmesh_partition::Partition;
 
 use self::abandoned::AbandonedJobs;
+use self::drops::Drops;
 pub(super) use self::outbox::Acks;
 use self::outbox::Outbox;
 use self::rings::FormerRings;
 pub(super) use self::rings::{HANDOFF_TIMEOUT, REGISTRATION_TIMEOUT};
-use super::Limits;
 use super::copy::{Deduplication, QueueCopy, Store};
 use super::disk::{Journal, Parked};
+use super::{DropReason, Limits};
 use crate::mesh::{ClientId, Instance, Mesh, Pause, Time};
 use crate::names::Prefixes;
 use crate::output::Output;
 use crate::settings::{RuleSet, Shares, WorkQueueRule};
+use crate::wire::Trailing;
 use crate::wire::queues::{Change, Message, TaskId};
 
 /// How often the queues are checked.
@@ -57,8 +60,7 @@ pub(super) struct Context {
     pub(super) journal: Option<Box<Journal>>,
     pub(super) abandoned: AbandonedJobs,
     pub(super) parked: Parked,
-    /// By how much this node's own dead letters have grown since the last check, without merges.
-    pub(super) new_dead_bytes: usize,
+    pub(super) drops: Drops,
     /// At an edge: the queues that may have new tasks for the hub.
     pub(super) advanced: Option<BTreeSet<Bytes>>,
     /// At an edge: the queues whose tasks stay there.
@@ -87,7 +89,7 @@ impl Context {
             journal: None,
             abandoned: AbandonedJobs::default(),
             parked: Parked::default(),
-            new_dead_bytes: 0,
+            drops: Drops::default(),
             advanced: None,
             local: None,
             forgotten_age: BTreeMap::new(),
@@ -251,6 +253,27 @@ impl Context {
         if self.mesh.is_live(to) {
             self.outbox.ack_committed((to, queue), number);
             self.wake_link(to);
+        }
+    }
+
+    /// Notifies a publisher's node that a group has no room for its messages. This acks nothing.
+    pub(super) fn report_full(&mut self, to: Instance, queue: &Bytes) {
+        let (queue, number, full) = (queue.clone(), 0, Trailing(vec![true]));
+        self.send(
+            to,
+            Message::Committed {
+                queue,
+                number,
+                full,
+            },
+        );
+    }
+
+    /// A queue drops these acked tasks.
+    pub(super) fn note_drop(&mut self, queue: &Bytes, why: DropReason, tasks: usize) {
+        if tasks > 0 && self.drops.add(queue, why, tasks as u64, self.now) {
+            let dropped = Output::TasksDropped(queue.clone(), why);
+            self.outputs.push_back(dropped);
         }
     }
 

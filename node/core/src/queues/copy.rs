@@ -3,7 +3,6 @@
 //! The owner and its replica apply the same [`Change`]s. Only the owner decides what follows from
 //! a change (`merge`), so the replica cannot keep another task than the owner does.
 
-mod buckets;
 mod deduplication;
 mod finished;
 mod notes;
@@ -11,15 +10,16 @@ mod pause;
 mod store;
 mod table;
 mod task;
+mod topics;
 
 use bytes::Bytes;
 
-pub(super) use self::buckets::{BUCKETS, Bucket, topic_of};
 pub(super) use self::deduplication::{Deduplication, key_in};
 pub(super) use self::finished::Finished;
 pub(super) use self::notes::{TaskNotes, millis_until};
 pub(super) use self::store::Store;
-pub(super) use self::task::{OVERHEAD_BYTES, Order, State, Task};
+pub(super) use self::task::{Entered, OVERHEAD_BYTES, Order, State, Task};
+pub(super) use self::topics::{Bucket, Lane, Topics, topic_of};
 use super::context::Context;
 use crate::copies::MOST_KEYS;
 use crate::mesh::Time;
@@ -85,7 +85,10 @@ impl QueueCopy {
                 self.store.set_attempt(*id, *attempt);
                 match self.store.state(*id) {
                     _ if *dead => self.store.set(*id, State::Dead),
-                    Some(State::Dead) => self.store.set(*id, State::Ready),
+                    Some(State::Dead) => {
+                        self.store.set_entered(*id, Entered::at(now));
+                        self.store.set(*id, State::Ready);
+                    }
                     _ => {}
                 }
             }
@@ -105,15 +108,27 @@ impl QueueCopy {
         for id in &piece.message_ids {
             self.deduplication.merge(id, now);
         }
+        let known = self.store.last_position();
         for entry in &piece.tasks {
             let state = match entry.task.standing {
                 Standing::Dead => State::Dead,
                 Standing::Ready | Standing::Given | Standing::Alone => State::Uncommitted,
             };
-            self.store.add(entry, state);
+            self.store.add(entry, state, Entered::at(now));
         }
         for (id, note) in piece.notes.iter() {
             self.store.note(*id, note, now);
+        }
+        // The age of a new task begins at the end of its delay, unless the sender knows better.
+        let delays = piece.notes.iter().filter_map(|(id, note)| match note {
+            Note::Delay(ms) => Some((*id, Entered::at(now + Time::from_millis(*ms)))),
+            _ => None,
+        });
+        let ages = piece.ages.iter();
+        for (id, entered) in delays.chain(ages.map(|(id, ms)| (*id, Entered::ago(*ms, now)))) {
+            if self.store.get(id).is_some_and(|it| it.position() > known) {
+                self.store.set_entered(id, entered);
+            }
         }
     }
 
@@ -132,7 +147,7 @@ impl QueueCopy {
             } else {
                 State::Uncommitted
             };
-            self.store.add(&task.entry(id), state);
+            self.store.add(&task.entry(id), state, task.entered);
             for note in store.export_notes(id, now) {
                 self.store.note(id, &note, now);
             }
@@ -195,6 +210,8 @@ pub(super) fn pieces_of(store: &Store, now: Time) -> impl Iterator<Item = Piece>
             piece
                 .notes
                 .extend(store.export_notes(id, now).map(|it| (id, it)));
+            let age = store.get(id).and_then(|it| it.entered.age_ms(now));
+            piece.ages.extend(age.map(|ms| (id, ms)));
         }
         piece
     })

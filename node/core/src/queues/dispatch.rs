@@ -28,10 +28,10 @@ impl Queues {
                 acked,
             } => owner.handle_push(context, from, &queue, after, (tasks, &acked)),
             Message::PushAgain { queue } => pushes.handle_missing(context, from, &queue),
-            Message::Committed { queue, number } => {
-                pushes.identify(context, &mut self.inquiries, &queue, number);
-                pushes.handle_ack(context, &queue, number);
+            Message::Committed { queue, full, .. } if !full.is_empty() => {
+                pushes.handle_full(context, from, &queue);
             }
+            Message::Committed { queue, number, .. } => self.handle_committed(&queue, number),
             Message::Replicate {
                 queue,
                 after,
@@ -108,6 +108,12 @@ impl Queues {
             return context.send(from, Message::Verdict { ticket, verdict });
         }
         (self.owner).handle_inquiry(context, (from, ticket), queue, inquiry);
+    }
+
+    fn handle_committed(&mut self, queue: &Bytes, number: u64) {
+        let (context, pushes) = (&mut self.context, &mut self.pushes);
+        pushes.identify(context, &mut self.inquiries, queue, number);
+        pushes.handle_ack(context, queue, number);
     }
 
     fn handle_replicas(&mut self, from: Instance, queues: &[Compat<Bytes>]) {

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::mesh::Time;
+use crate::mesh::{Time, mix};
 use crate::settings::JobRule;
-use crate::wire::queues::{FailureKind, Outcome};
+use crate::wire::queues::{FailureKind, Outcome, TaskId};
 
 /// The kind of a failure, and the text that a dead letter shows.
 #[derive(Debug)]
@@ -43,11 +43,17 @@ impl FailureKind {
         self.is_reported() || matches!(self, Self::Stuck | Self::CrashedAlone)
     }
 
-    /// The delay that the worker or the rule asks for, if the task has these failures now.
-    pub(super) fn delay(self, rule: &JobRule, failures: u8) -> Option<Time> {
+    /// The delay that the worker or the rule asks for, if a task has these failures now.
+    pub(super) fn delay(self, rule: &JobRule, id: TaskId, failures: u8) -> Option<Time> {
         match self {
             Self::Deferred(ms) => Some(Time::from_millis(ms)),
-            _ => (self.is_counted() && rule.has_delays()).then(|| rule.delay_after(failures)),
+            _ => (self.is_counted() && rule.has_delays()).then(|| backoff(rule, id, failures)),
         }
     }
+}
+
+/// How long a task waits after these failures, by its rule. Its id decides the jitter.
+pub(super) fn backoff(rule: &JobRule, id: TaskId, failures: u8) -> Time {
+    let random = mix(mix(id.origin ^ id.number) ^ u64::from(failures));
+    rule.delay_after(failures, random as u16)
 }

@@ -1,5 +1,6 @@
 //! The limits of work queues at a node, and the times that owners and workers' nodes agree on.
 
+use super::copy::OVERHEAD_BYTES;
 use crate::mesh::Time;
 
 /// How long a task waits for its worker. The worker needs up to 4 s to notice a lost host, and must
@@ -18,14 +19,20 @@ pub struct Limits {
     pub queue_bytes: usize,
     /// Queues that a node owns.
     pub queues: usize,
+    /// Queues without tasks and workers. Beyond this, the oldest are forgotten at once.
+    pub unused_queues: usize,
     /// Bytes of the tasks of all queues. Further tasks stay at their pushers, but each queue may
-    /// always have an equal share, so the total can reach twice this limit.
+    /// always have an equal share, so the total can exceed this limit.
     pub all_bytes: usize,
-    /// Dead letters of one queue. Beyond this, new ones evict the oldest.
+    /// If memory is short, only this part of `all_bytes` is divided into shares. It also limits
+    /// the number of tasks, because a small one can take several times the bytes that it counts as.
+    pub shared_bytes: usize,
+    /// Dead letters of one queue that have room of their own. Further ones take that of tasks, and
+    /// new tasks evict them.
     pub dead_tasks: usize,
-    /// Bytes of the dead letters of one queue.
+    /// The same for the bytes of the dead letters of one queue.
     pub dead_bytes: usize,
-    /// Bytes of the dead letters of all queues.
+    /// The same for those of all queues.
     pub all_dead_bytes: usize,
     /// Uncommitted tasks of one pusher. It is not read while it has this many. For a client with
     /// notices, the limit applies to each queue, and further pushes are refused.
@@ -39,6 +46,14 @@ pub struct Limits {
 }
 
 impl Limits {
+    /// About the memory of a queue without tasks.
+    pub const EMPTY_QUEUE_BYTES: usize = 8 << 10;
+
+    /// The least bytes that a task takes of `all_bytes`.
+    pub(super) fn min_task_bytes(&self) -> usize {
+        self.all_bytes.saturating_mul(OVERHEAD_BYTES) / self.shared_bytes.max(1)
+    }
+
     /// The limits for restricted pushers. They reach those of all pushers at half of them.
     pub(super) fn restricted(mut self) -> Self {
         self.uncommitted_bytes = (self.uncommitted_bytes / 2).max(1);
@@ -52,7 +67,9 @@ impl Default for Limits {
             queue_tasks: 1_000_000,
             queue_bytes: 512 << 20,
             queues: 10_000,
+            unused_queues: usize::MAX,
             all_bytes: 1 << 30,
+            shared_bytes: usize::MAX,
             dead_tasks: 10_000,
             dead_bytes: 64 << 20,
             all_dead_bytes: 256 << 20,

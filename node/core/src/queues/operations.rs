@@ -43,6 +43,21 @@ pub struct Operated {
     pub change: u64,
 }
 
+/// Dead letters that one call has given to workers again.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Retried {
+    /// Their number.
+    pub tasks: usize,
+    /// The position after which there are more.
+    pub next: Option<u64>,
+}
+
+impl Retried {
+    /// How many one call takes, so that it delays messages only for a moment.
+    pub const MAX_TASKS: usize = 10_000;
+}
+
 /// A task that waits for a worker or for its time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -85,13 +100,13 @@ impl Queues {
         operated
     }
 
-    /// Gives the dead letters of a queue to workers again. Returns their number.
-    pub fn handle_retry(&mut self, queue: &Bytes, now: Time) -> usize {
+    /// Gives the next dead letters of a queue to workers again. The first call begins `after` 0.
+    pub fn handle_retry(&mut self, queue: &Bytes, after: u64, now: Time) -> Retried {
         self.enter(now);
         let context = &mut self.context;
-        let count = self.owner.retry(context, queue);
+        let retried = self.owner.retry(context, queue, after);
         self.dispatch_local();
-        count
+        retried
     }
 
     /// The change that includes all earlier ones of a queue, if this node has it.

@@ -32,6 +32,7 @@ use super::Limits;
 use super::context::Context;
 use super::copy::{Ids, QueueCopy};
 use crate::mesh::{Instance, Pause, Time};
+use crate::names::groups::GROUP;
 use crate::settings::Shares;
 use crate::wire::queues::{AckedTask, NewEntry, Piece};
 
@@ -110,6 +111,9 @@ impl QueueOwner {
         let (admission, queues) = (&mut self.admission, &self.queues);
         if !admission.accepts_tasks(context, queues, queue, from, has_bodies) {
             // The tasks stay at their pusher's node, which then stops reading from the pusher.
+            if queue.starts_with(GROUP) {
+                context.report_full(from, queue);
+            }
             return;
         }
         let owned = self.queues.open(context, queue);
@@ -172,7 +176,7 @@ impl QueueOwner {
         for (_, owned) in self.queues.iter_mut() {
             owned.observe(context);
         }
-        admission::limit_dead_letters(context, &mut self.queues);
+        self.admission.limit_dead_letters(context, &mut self.queues);
         self.admission.count_usage(context, &self.queues);
         let victim = self.groups.victim(context, &self.queues, &self.admission);
         for queue in self.queues.due(context) {
@@ -181,6 +185,7 @@ impl QueueOwner {
             }
             self.drop_abandoned(context, &queue, victim.as_ref() == Some(&queue));
             self.advance(context, &queue);
+            self.report_full_group(context, &queue);
             if let Some(owned) = self.queues.get_mut(&queue) {
                 owned.hand_off(context);
             }
@@ -189,8 +194,20 @@ impl QueueOwner {
             self.queues.retire_if_unused(context, &queue, refused);
         }
         self.check_unconfirmed(context);
-        self.queues.limit_dormant(context);
+        self.queues.limit_unused(context);
         self.admission.ask_refused(context, &self.queues);
+    }
+
+    /// Acked messages must not wait for room in a group. This is repeated at each check, so a lost
+    /// or overtaken report does no harm.
+    fn report_full_group(&self, context: &mut Context, queue: &Bytes) {
+        let owned = self.queues.get(queue).filter(|_| queue.starts_with(GROUP));
+        if let Some(owned) = owned.filter(|it| it.store().uncommitted() > 0) {
+            let capacity = self.admission.capacity_of(context, &self.queues, queue);
+            if capacity.is_full(owned.store()) {
+                owned.report_full(context);
+            }
+        }
     }
 
     /// Moves the messages of a group without members to members of another prefix. Drops the others
@@ -203,7 +220,7 @@ impl QueueOwner {
             return;
         };
         if needs_room {
-            self.admission.note_eviction(&self.queues);
+            self.admission.note_eviction(context, &self.queues);
         }
         let mut gone = Vec::new();
         for (fallback, tasks) in abandoned {

@@ -143,9 +143,10 @@ impl Pushes {
         let mut queues = Vec::new();
         for message in messages {
             let (queue, receipt) = (&message.queue, message.receipt);
-            let size = self.queues.get(queue).map_or((0, 0), Outgoing::size);
-            let limits = &context.limits;
-            if self.budget.is_group_full(size, self.queues.len(), limits) {
+            let outgoing = self.queues.get(queue);
+            let (size, limits) = (outgoing.map_or((0, 0), Outgoing::size), &context.limits);
+            let would_wait = receipt.is_some() && outgoing.is_some_and(Outgoing::is_full);
+            if would_wait || self.budget.is_group_full(size, self.queues.len(), limits) {
                 self.counts.unclaimed += 1;
                 let answer = receipt.map(|receipt| Output::Inner(Inner::GroupHas(receipt, true)));
                 context.outputs.extend(answer);
@@ -295,6 +296,14 @@ impl Pushes {
         self.committed += committed.len() as u64;
         self.budget.release(context, committed);
         self.send(context, queue);
+    }
+
+    /// An owner has no room in a group. The messages stay, but their publishers wait no longer.
+    pub(super) fn handle_full(&mut self, context: &mut Context, from: Instance, queue: &Bytes) {
+        let outgoing = self.queues.get_mut(queue).into_iter();
+        for receipt in outgoing.flat_map(|it| it.note_full(from)) {
+            self.budget.refuse(context, receipt);
+        }
     }
 
     /// Sends an error for each task that has waited too long.

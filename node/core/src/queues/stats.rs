@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::Queues;
 use super::copy::QueueCopy;
-use crate::mesh::{ClientId, Instance, Time};
+use crate::mesh::{ClientId, Instance, Time, WorkerId};
 use crate::wire::queues::TaskId;
 use crate::workers::OutboundStats;
 
@@ -31,6 +31,17 @@ pub struct Counts {
     pub cancelled: u64,
     /// Jobs that have exceeded their time limit while they reported progress.
     pub expired: u64,
+    /// Tasks that were dropped because of their `max-age`.
+    pub too_old: u64,
+}
+
+/// Why an owner drops tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DropReason {
+    /// They were dead letters, and new tasks or queues needed their room.
+    NoRoom,
+    /// They have waited for longer than their `max-age`.
+    TooOld,
 }
 
 /// Counters and sizes of a node.
@@ -103,14 +114,16 @@ pub struct QueueStats {
     pub is_full: bool,
     /// Whether it has only got tasks of one frame, and never a worker.
     pub is_stray: bool,
-    /// Since when its oldest ready task has been waiting at this owner.
-    pub oldest_since: Option<Time>,
+    /// For how long its oldest ready task has waited.
+    pub oldest: Option<Time>,
     /// The `warn-after` of its rule.
     pub warn_after: Time,
-    /// Since when it delivers only probes, because all tasks fail.
+    /// Since when all its tasks fail.
     pub outage_since: Option<Time>,
     /// Node and client of each worker, its credit, and the number of its tasks.
     pub workers: Vec<(Instance, ClientId, u32, usize)>,
+    /// Those of them that fail all tasks, which others then do.
+    pub broken: Vec<WorkerId>,
     /// The outcomes of its tasks.
     pub counts: Counts,
 }
@@ -150,6 +163,11 @@ impl Queues {
         self.owner.oldest(max, now)
     }
 
+    /// The queues that have dropped tasks for this reason lately, and how many.
+    pub fn drops(&self, why: DropReason, now: Time) -> Vec<(Bytes, u64)> {
+        self.context.drops.recent(why, now)
+    }
+
     /// One queue.
     pub fn queue(&self, name: &[u8]) -> Option<QueueStats> {
         self.owner.queue(&self.context, name)
@@ -187,6 +205,7 @@ impl Queues {
         let mut stats = self.owner.stats();
         stats.workers = self.workers.len();
         stats.limit_bytes = self.context.limits.all_bytes;
+        stats.counts.add(self.context.drops.counts());
         self.pushes.add_to(&mut stats);
         stats
     }
@@ -214,5 +233,6 @@ impl Counts {
         self.purged += other.purged;
         self.cancelled += other.cancelled;
         self.expired += other.expired;
+        self.too_old += other.too_old;
     }
 }

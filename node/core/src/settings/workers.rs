@@ -14,6 +14,9 @@ pub const MAX_DEADLINE: Duration = Duration::from_secs(3600);
 /// The longest time that a worker may have for a task.
 pub const MAX_TASK_TIME: Duration = Duration::from_secs(24 * 3600);
 
+/// The highest `max-age`.
+pub const MAX_AGE: Duration = crate::command::MAX_DELAY;
+
 /// The default of `attempts`.
 const ATTEMPTS: u8 = 5;
 
@@ -142,6 +145,8 @@ pub struct JobRule {
     pub outage: Option<Duration>,
     /// A task that has waited this long for a free worker is a finding.
     pub warn_after: Option<Duration>,
+    /// A waiting task is dropped this long after it was first due.
+    pub max_age: Option<Duration>,
     /// Whether the rule sets `attempts`, if only to the default.
     pub has_attempts: bool,
 }
@@ -152,16 +157,18 @@ impl JobRule {
         self.retry_delay.or(self.max_retry_delay).is_some()
     }
 
-    /// How long a task waits after this number of failures.
-    pub(crate) fn delay_after(&self, failures: u8) -> Duration {
+    /// How long a task waits after this number of failures. The `random` number spreads tasks that
+    /// have failed together over a quarter more, within `retry-delay` and `max-retry-delay`.
+    pub(crate) fn delay_after(&self, failures: u8, random: u16) -> Duration {
         let (first, max) = match self.retry_delay {
             Some(first) => (first, MAX_TASK_TIME),
             None => (RETRY_DELAY, MAX_RETRY_DELAY),
         };
         let factor = 2u32.saturating_pow(failures.saturating_sub(1).into());
-        first
-            .saturating_mul(factor)
-            .min(self.max_retry_delay.unwrap_or(max))
+        let doubled = first.saturating_mul(factor);
+        let longest = (doubled / 4 * 5).min(self.max_retry_delay.unwrap_or(max));
+        let shortest = (longest / 5 * 4).max(first).min(longest);
+        shortest + (longest - shortest) * random.into() / u16::MAX.into()
     }
 
     fn problem(&self) -> Option<&'static str> {
@@ -176,6 +183,8 @@ impl JobRule {
             Some("time-limit, retry-delay, max-retry-delay, outage and warn-after are at most 24h")
         } else if self.time_limit == Some(Duration::ZERO) {
             Some("a time-limit is longer than 0")
+        } else if self.max_age.is_some_and(|it| it.is_zero() || it > MAX_AGE) {
+            Some("a max-age is longer than 0 and at most 366 days")
         } else if self.max_retry_delay.is_some() && self.max_retry_delay < self.retry_delay {
             Some("max-retry-delay is at least as long as retry-delay")
         } else {

@@ -231,6 +231,8 @@ pub enum Message {
         queue: Bytes,
         /// The number.
         number: u64,
+        /// Has one entry if the queue is a group that has no room for the next tasks.
+        full: Trailing<bool>,
     },
     /// Owner → replica.
     Replicate {

@@ -34,7 +34,7 @@ impl<T> DerefMut for Trailing<T> {
 
 impl<T: Encode> Trailing<T> {
     /// Encodes this list and the next one, which must not be mistaken for it.
-    pub(super) fn encode_before<E: Encoder>(
+    pub(in crate::wire) fn encode_before<E: Encoder>(
         &self,
         next: &Trailing<impl Encode>,
         encoder: &mut E,

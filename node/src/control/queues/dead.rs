@@ -65,8 +65,14 @@ pub(in crate::control) async fn list(
 
 async fn list_at(shared: &Shared, query: &ListQuery) -> Option<report::DeadTasks> {
     let name = text::bytes(&query.queue);
-    let ask = move |hub: &Hub| hub.read(|core| core.queues().dead_tasks(&name, usize::MAX));
-    let tasks = shared.data.ask(ask).await?;
+    let max = if query.ids { usize::MAX } else { query.limit() };
+    let ask = move |hub: &Hub| {
+        hub.read(|core| {
+            let count = core.queues().queue(&name).map_or(0, |it| it.dead);
+            (core.queues().dead_tasks(&name, max), count)
+        })
+    };
+    let (tasks, count) = shared.data.ask(ask).await?;
     let (listed, unlisted) = tasks.split_at(query.limit().min(tasks.len()));
     let shape = |task: &DeadTask| {
         let preview = Preview::of(&task.body);
@@ -80,11 +86,11 @@ async fn list_at(shared: &Shared, query: &ListQuery) -> Option<report::DeadTasks
             truncated: preview.truncated,
         }
     };
-    let ids = unlisted.iter().filter(|_| query.ids);
+    let ids = unlisted.iter();
     Some(report::DeadTasks {
         tasks: listed.iter().map(shape).collect(),
         silent: Vec::new(),
-        unlisted: unlisted.len() as u64,
+        unlisted: (count - listed.len()) as u64,
         unlisted_ids: ids.map(|it| it.id.shown(0)).collect(),
     })
 }

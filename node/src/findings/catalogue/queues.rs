@@ -14,6 +14,13 @@ pub const QUEUE_OUTAGE: Kind = Kind::new("queue_outage", Warning, "workers")
         "repair its workers before its `outage` ends, or pause the queue",
     )
     .pages("ZmeshQueueOutage", 60);
+pub const WORKER_BROKEN: Kind = Kind::new("worker_broken", Warning, "workers")
+    .about(About::Queue)
+    .says(
+        "A worker fails tasks that other workers then do",
+        "repair or stop it: `zmesh connections` at its node shows its address",
+    )
+    .ticket("ZmeshWorkerBroken", 120);
 pub const QUEUE_WITHOUT_WORKERS: Kind = Kind::new("queue_without_workers", Warning, "workers")
     .about(About::Queue)
     .says(
@@ -56,6 +63,20 @@ pub const DEAD_LETTERS: Kind = Kind::new("dead_letters", Minor, "dead_letters")
         "read them with `zmesh queue dead QUEUE`, and retry or discard them",
     )
     .ticket("ZmeshDeadLetters", 3600);
+pub const DEAD_LETTERS_DROPPED: Kind = Kind::new("dead_letters_dropped", Warning, "dead_letters")
+    .about(About::Queue)
+    .says(
+        "Dead letters were dropped to make room for new tasks",
+        "repair the workers and run `zmesh queue retry QUEUE`, or save the other dead letters",
+    )
+    .ticket("ZmeshDeadLettersDropped", 0);
+pub const TASKS_TOO_OLD: Kind = Kind::new("tasks_too_old", Minor, "workers")
+    .about(About::Queue)
+    .says(
+        "Tasks were dropped because of their age",
+        "start more workers, or raise `max-age` of the queue",
+    )
+    .ticket("ZmeshTasksTooOld", 0);
 pub const TASKS_DIED: Kind = Kind::new("tasks_died", Warning, "dead_tasks")
     .about(About::Mesh)
     .says(

@@ -1,7 +1,9 @@
 //! The findings about the work queues that a node owns.
 
+use zmesh_core::queues::DropReason;
+
 use crate::findings::catalogue::*;
-use crate::findings::words::{bytes, counted, duration, tasks, thousands};
+use crate::findings::words::{bytes, counted, duration, some_of, tasks, thousands};
 use crate::findings::{Facts, Finding};
 use crate::report::current::Queue;
 
@@ -20,8 +22,10 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     // Their names are payloads, and would hide the other findings.
     for queue in facts.queues.iter().filter(|it| !(has_many && it.stray)) {
         found.extend(workers(queue, is_outbox(facts, queue)));
+        found.extend(broken_workers(queue));
         found.extend(of_content(queue));
     }
+    found.extend(facts.local.drops.iter().map(dropped));
     if has_many {
         let text = format!(
             "{} queues have only got tasks of one frame at {name}, and never a worker: a PUSH \
@@ -67,6 +71,34 @@ fn workers(queue: &Queue, is_outbox: bool) -> Option<Finding> {
         );
         QUEUE_BEHIND.found(name, text)
     })
+}
+
+fn broken_workers(queue: &Queue) -> Option<Finding> {
+    let (name, broken) = (&queue.name, &queue.broken_workers);
+    let named = broken
+        .iter()
+        .map(|it| format!("({} at {})", it.id, it.node));
+    let named = some_of(&Vec::from_iter(named));
+    let text = match broken.len() {
+        0 => return None,
+        1 => format!("worker {named} fails all its tasks of {name}, which others then do"),
+        _ => format!("workers {named} fail all their tasks of {name}, which others then do"),
+    };
+    Some(WORKER_BROKEN.found(name, text))
+}
+
+fn dropped((name, why, count): &(String, DropReason, u64)) -> Finding {
+    match why {
+        DropReason::NoRoom => {
+            let letters = counted(*count, "dead letter");
+            let text = format!("{name} has dropped {letters} to make room for new tasks");
+            DEAD_LETTERS_DROPPED.found(name, text)
+        }
+        DropReason::TooOld => {
+            let tasks = counted(*count, "task");
+            TASKS_TOO_OLD.found(name, format!("{name} has dropped {tasks} at their max-age"))
+        }
+    }
 }
 
 fn of_content(queue: &Queue) -> impl Iterator<Item = Finding> {

@@ -23,9 +23,9 @@ pub(crate) const TASKS_ENDED: Metric = counter(
     "zmesh_tasks_ended_total",
     &["outcome"],
     "Tasks of this node's queues that were done, became dead letters (dead), were dropped as the \
-     oldest dead letters (dead_dropped), were cancelled, or were removed by an operator (purged); \
-     messages for groups that were dropped (unclaimed); and invalid or too large messages of PUSH \
-     sockets (refused).",
+     oldest dead letters (dead_dropped) or at their `max-age` (too_old), were cancelled, or were \
+     removed by an operator (purged); messages for groups that were dropped (unclaimed); and \
+     invalid or too large messages of PUSH sockets (refused).",
 );
 pub(crate) const TASKS: Metric = gauge(
     "zmesh_tasks",
@@ -63,8 +63,8 @@ pub(crate) const JOBS_EXPIRED: Metric = counter(
 pub(crate) const QUEUES_STOPPED: Metric = gauge(
     "zmesh_work_queues_stopped",
     &["reason"],
-    "Work queues of this node that an operator has paused (paused), or that deliver only probes \
-     because all their tasks fail (outage).",
+    "Work queues of this node that an operator has paused (paused), or whose tasks all \
+     fail (outage).",
 );
 pub(crate) const TASK_BYTES: Metric = gauge(
     "zmesh_tasks_bytes",

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use bytes::Bytes;
 
 use crate::mesh::{Instance, Mesh};
+use crate::wire::Trailing;
 use crate::wire::queues::{Message, TaskId};
 
 /// This many waiting messages show that a link is overloaded or down.
@@ -70,7 +71,12 @@ impl Outbox {
             return Some(Message::Replicated { queue, seq });
         }
         let (queue, number) = take_ack(&mut self.committed, to)?;
-        Some(Message::Committed { queue, number })
+        let full = Trailing::default();
+        Some(Message::Committed {
+            queue,
+            number,
+            full,
+        })
     }
 
     /// Removes and returns all waiting messages for a node.

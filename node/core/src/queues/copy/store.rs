@@ -4,17 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::buckets::Buckets;
 use super::notes::Notes;
 use super::table::{Positions, Table};
 use super::task::PUSHED;
-use super::{Order, State, Task};
+use super::{Entered, Lane, Order, State, Task, Topics};
 use crate::memory::compact;
 use crate::mesh::{Time, WorkerId};
 use crate::wire::queues::{AGAIN, Entry, FailureKind, Note, TaskId};
 
 /// How many workers of a task are remembered.
 const MAX_TRIED: usize = 8;
+
+/// How many tasks at the front are compared by their age. One that was delayed is ahead of older
+/// ones.
+const COMPARED: usize = 16;
 
 /// The tasks of one queue, with an index for each [`State`].
 ///
@@ -39,21 +42,31 @@ pub(in crate::queues) struct Store {
     dead_bytes: usize,
     /// The last position that was used.
     last: u64,
-    /// Only for groups, whose members may want the messages of a topic together.
-    buckets: Option<Buckets>,
+    /// Only for groups whose members want the messages of a topic together.
+    topics: Option<Box<Topics>>,
+    /// Dead letters often have the same reason, and then share it.
+    last_reason: Bytes,
 }
 
 impl Store {
-    /// An empty store for a group.
-    pub(in crate::queues) fn with_buckets() -> Self {
-        Self {
-            buckets: Some(Buckets::default()),
-            ..Self::default()
+    /// Indexes a group's messages by their topics, from now on.
+    pub(in crate::queues) fn index_topics(&mut self) {
+        if self.topics.is_none() {
+            let mut topics = Box::<Topics>::default();
+            for task in self.tasks.from(0) {
+                topics.change(task, State::Uncommitted, task.state());
+            }
+            self.topics = Some(topics);
         }
     }
 
-    pub(in crate::queues) fn buckets(&self) -> Option<&Buckets> {
-        self.buckets.as_ref()
+    pub(in crate::queues) fn topics(&self) -> Option<&Topics> {
+        self.topics.as_deref()
+    }
+
+    /// The next message of each topic in a lane, in order.
+    pub(in crate::queues) fn in_lane(&self, lane: Lane) -> impl Iterator<Item = (TaskId, &Task)> {
+        self.at(self.topics.iter().flat_map(move |it| it.heads(lane)))
     }
 
     pub(in crate::queues) fn len(&self) -> usize {
@@ -75,15 +88,25 @@ impl Store {
 
     /// Makes failed and delayed tasks ready when their time has come.
     pub(in crate::queues) fn end_pauses(&mut self, now: Time) {
-        while let Some((_, id)) = self.later.first().copied().filter(|(at, _)| *at <= now) {
-            self.set(id, State::Ready);
-            self.note_due(id, now);
-        }
+        self.end_later(now, now);
         while let Some((_, id)) = self.delayed.first().copied().filter(|(at, _)| *at <= now) {
             self.notes.add(id, &Note::Delay(0), now);
             self.set(id, State::Ready);
             self.note_due(id, now);
         }
+    }
+
+    /// Makes the failed tasks ready that wait until this time at most.
+    pub(in crate::queues) fn end_later(&mut self, until: Time, now: Time) {
+        while let Some((_, id)) = self.later.first().copied().filter(|it| it.0 <= until) {
+            self.set(id, State::Ready);
+            self.note_due(id, now);
+        }
+    }
+
+    /// Until when the last failed task waits.
+    pub(in crate::queues) fn last_later(&self) -> Option<Time> {
+        self.later.last().map(|it| it.0)
     }
 
     /// The time for which a ready task waits begins now.
@@ -93,21 +116,15 @@ impl Store {
         }
     }
 
-    pub(in crate::queues) fn last_position(&self) -> u64 {
+    pub(super) fn last_position(&self) -> u64 {
         self.last
     }
 
-    /// The position of the first task that has yet to be delivered for the first time.
-    pub(in crate::queues) fn front_position(&self) -> u64 {
-        let uncommitted = (self.last + 1).saturating_sub(self.uncommitted as u64);
-        self.first_fresh().map_or(uncommitted, |it| it.1.position())
-    }
-
-    /// The first ready tasks that no worker has had, and the first of the others; `max` of each.
-    pub(in crate::queues) fn first_ready(&self, max: usize) -> impl Iterator<Item = &Task> {
-        let (fresh, again) = (self.fresh.iter(), self.redelivered.iter());
-        self.at(fresh.take(max).chain(again.take(max)))
-            .map(|it| it.1)
+    /// For how long the oldest task has waited that a worker could take now.
+    pub(in crate::queues) fn longest_wait(&self, now: Time) -> Option<Time> {
+        let first = [&self.fresh, &self.redelivered].map(|it| it.iter().take(COMPARED));
+        let tasks = self.at(first.into_iter().flatten());
+        tasks.map(|it| it.1.waited(now)).max()
     }
 
     pub(in crate::queues) fn delayed(&self) -> usize {
@@ -196,7 +213,10 @@ impl Store {
         if task.state() != State::Ready && matches!(note, Note::Suspect | Note::Reason(_)) {
             let tried = task.tried.get_or_insert_default();
             if let Note::Reason(reason) = note {
-                tried.reason = compact(reason);
+                if *reason != self.last_reason {
+                    self.last_reason = compact(reason);
+                }
+                tried.reason = self.last_reason.clone();
             }
         }
     }
@@ -213,14 +233,13 @@ impl Store {
     }
 
     /// Adds a task at the end. A known one stays as it is.
-    pub(super) fn add(&mut self, entry: &Entry, state: State) {
-        let (id, body) = (entry.task.id, &entry.task.body.0);
+    pub(super) fn add(&mut self, entry: &Entry, state: State, entered: Entered) {
+        let id = entry.task.id;
         if self.contains(id) {
             return;
         }
         self.last += 1;
-        let bucket = self.buckets.as_ref().map_or(0, |_| Buckets::of(body));
-        let task = Task::new(entry, PUSHED | self.last, bucket);
+        let task = Task::new(entry, PUSHED | self.last, entered);
         self.bytes += task.cost();
         self.uncommitted += 1;
         self.uncommitted_bytes += task.cost();
@@ -299,8 +318,8 @@ impl Store {
         };
         let due_at = (state == State::Ready).then(|| self.notes.of(id).due_at);
         let state = due_at.flatten().map_or(state, State::Delayed);
-        if let Some(buckets) = &mut self.buckets {
-            buckets.change(task.bucket, task.order, id, task.state(), state);
+        if let Some(topics) = &mut self.topics {
+            topics.change(task, task.state(), state);
         }
         let ready = match task.tried {
             None => &mut self.fresh,
@@ -345,20 +364,21 @@ impl Store {
         }
     }
 
+    pub(super) fn set_entered(&mut self, id: TaskId, entered: Entered) {
+        if let Some(task) = self.tasks.get_mut(id) {
+            task.entered = entered;
+        }
+    }
+
     /// A worker has not done a task, which is not ready yet.
-    pub(in crate::queues) fn note_tried(
-        &mut self,
-        id: TaskId,
-        by: Option<WorkerId>,
-        reason: &Bytes,
-        now: Time,
-    ) {
+    pub(in crate::queues) fn note_tried(&mut self, id: TaskId, by: Option<WorkerId>, now: Time) {
         let Some(task) = self.tasks.get_mut(id) else {
             return;
         };
         let tried = task.tried.get_or_insert_default();
-        tried.at = now;
-        tried.reason = compact(reason);
+        if tried.by.is_empty() {
+            tried.since = now;
+        }
         if let Some(worker_id) = by {
             tried.by.retain(|it| *it != worker_id);
             if tried.by.len() >= MAX_TRIED {
@@ -390,15 +410,9 @@ impl Store {
         self.at(redelivered.chain(fresh))
     }
 
-    /// The first ready task that no worker has had.
-    pub(in crate::queues) fn first_fresh(&self) -> Option<(TaskId, &Task)> {
-        self.at(self.fresh.iter()).next()
-    }
-
-    /// Of the other ready tasks, the next one after a position, or else the first.
-    pub(in crate::queues) fn next_redelivered(&self, last: Order) -> Option<(TaskId, &Task)> {
-        let next = self.redelivered.after(last).into_iter();
-        self.at(next.chain(self.redelivered.iter())).next()
+    /// The ready tasks that no worker has had, in order.
+    pub(in crate::queues) fn fresh(&self) -> impl Iterator<Item = (TaskId, &Task)> {
+        self.at(self.fresh.iter())
     }
 
     /// The tasks that a worker has, or may return to.
@@ -411,10 +425,6 @@ impl Store {
         self.delayed
             .iter()
             .filter_map(|(_, id)| Some((*id, self.get(*id)?)))
-    }
-
-    pub(in crate::queues) fn first_dead(&self) -> Option<TaskId> {
-        self.dead_tasks().next().map(|(id, _)| id)
     }
 
     /// Dead letters, oldest first.

@@ -174,16 +174,7 @@ impl Positions {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = Order> {
-        self.in_pages(0)
-    }
-
-    /// The first position after this one.
-    pub(super) fn after(&self, order: Order) -> Option<Order> {
-        self.in_pages(place(order).0).find(|it| *it > order)
-    }
-
-    fn in_pages(&self, first: u64) -> impl Iterator<Item = Order> {
-        self.masks.range(first..).flat_map(|(number, mask)| {
+        self.masks.iter().flat_map(|(number, mask)| {
             let without_first = |mask: &u64| Some(mask & (mask - 1)).filter(|it| *it != 0);
             let masks = std::iter::successors(Some(*mask), without_first);
             masks.map(move |mask| number * PAGE + u64::from(mask.trailing_zeros()))
@@ -198,6 +189,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::queues::copy::Entered;
     use crate::wire::queues::{Carried, Entry, Standing};
 
     fn id(order: Order) -> TaskId {
@@ -212,7 +204,8 @@ mod tests {
             standing: Standing::Ready,
             body: bytes::Bytes::new().into(),
         };
-        Task::new(&Entry { previous: 0, task }, order, 0)
+        let entered = Entered::at(Default::default());
+        Task::new(&Entry { previous: 0, task }, order, entered)
     }
 
     fn bytes_of(table: &Table) -> usize {
@@ -224,7 +217,7 @@ mod tests {
     fn a_task_takes_little_memory_and_returns_it() {
         let (mut table, count) = (Table::default(), 100_000);
         (0..count).for_each(|order| table.insert(task(order)));
-        assert!(bytes_of(&table) <= 100 * table.len());
+        assert!(bytes_of(&table) <= 108 * table.len());
         let done = (0..count).filter(|order| order % 1000 != 0);
         done.for_each(|order| assert!(table.remove(id(order)).is_some()));
         assert!(bytes_of(&table) <= 1000 * table.len());

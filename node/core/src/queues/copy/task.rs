@@ -1,8 +1,8 @@
 //! A task in a queue, and its state.
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
-use super::Bucket;
 use crate::mesh::{Time, WorkerId};
 use crate::wire::queues::{Carried, Entry, FailureKind, Standing, TaskId};
 
@@ -36,10 +36,36 @@ pub(in crate::queues) enum State {
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Tried {
     /// The last of them, in order. Other workers are preferred.
-    pub(super) by: Vec<WorkerId>,
-    pub(in crate::queues) at: Time,
-    /// The reason that the last one gave.
+    pub(super) by: SmallVec<[WorkerId; 1]>,
+    /// When the first of them failed.
+    pub(in crate::queues) since: Time,
+    /// Why it is a dead letter.
     pub(super) reason: Bytes,
+}
+
+/// When a task was first due, in milliseconds. That can be before the start of this node.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::queues) struct Entered(i64);
+
+impl Entered {
+    /// Rounds up, so that no task seems too old.
+    pub(in crate::queues) fn at(time: Time) -> Self {
+        Self(i64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(i64::MAX))
+    }
+
+    pub(super) fn ago(ms: u64, now: Time) -> Self {
+        Self(Self::at(now).0.saturating_sub_unsigned(ms))
+    }
+
+    /// The time since then, unless it is still to come.
+    pub(in crate::queues) fn age_ms(self, now: Time) -> Option<u64> {
+        u64::try_from(Self::at(now).0.saturating_sub(self.0)).ok()
+    }
+
+    /// The same moment on another clock, which shows these milliseconds now.
+    pub(in crate::queues) fn on_clock(self, shown: u64, now: Time) -> u64 {
+        shown.saturating_add_signed(self.0.saturating_sub(Self::at(now).0))
+    }
 }
 
 /// A backlog consists of these, so what few tasks have is boxed.
@@ -57,13 +83,13 @@ pub(in crate::queues) struct Task {
     state: Option<Box<(State, Option<Time>)>>,
     /// The workers that had it and have not done it, if any.
     pub(in crate::queues) tried: Option<Box<Tried>>,
-    pub(super) bucket: Bucket,
+    pub(in crate::queues) entered: Entered,
     pub(in crate::queues) body: Bytes,
 }
 
 impl Task {
     /// An uncommitted task.
-    pub(super) fn new(entry: &Entry, order: Order, bucket: Bucket) -> Self {
+    pub(super) fn new(entry: &Entry, order: Order, entered: Entered) -> Self {
         Self {
             id: entry.task.id,
             order,
@@ -72,7 +98,7 @@ impl Task {
             is_ready: false,
             state: None,
             tried: None,
-            bucket,
+            entered,
             body: entry.task.body.0.clone(),
         }
     }
@@ -107,7 +133,7 @@ impl Task {
     }
 
     /// Since when it is ready, if it was delayed, failed or dead before.
-    pub(in crate::queues) fn due_since(&self) -> Option<Time> {
+    fn due_since(&self) -> Option<Time> {
         self.state.as_ref().filter(|_| self.is_ready)?.1
     }
 
@@ -115,6 +141,17 @@ impl Task {
         if self.is_ready {
             self.state = Some(Box::new((State::Ready, Some(time))));
         }
+    }
+
+    /// The time since it was first due, at any owner.
+    pub(in crate::queues) fn age(&self, now: Time) -> Time {
+        Time::from_millis(self.entered.age_ms(now).unwrap_or(0))
+    }
+
+    /// For how long a ready task has waited for a worker.
+    pub(in crate::queues) fn waited(&self, now: Time) -> Time {
+        let since_due = self.due_since().map(|it| now.saturating_sub(it));
+        since_due.unwrap_or(self.age(now))
     }
 
     /// Rises with each task that arrives or moves.
@@ -127,7 +164,7 @@ impl Task {
         self.tried.as_ref().map_or(&[], |tried| &tried.by)
     }
 
-    /// The reason that the last worker gave.
+    /// Why it is a dead letter.
     pub(in crate::queues) fn reason(&self) -> Bytes {
         let tried = self.tried.as_ref();
         tried.map(|tried| tried.reason.clone()).unwrap_or_default()

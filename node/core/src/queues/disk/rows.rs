@@ -31,6 +31,7 @@ pub(in crate::queues) fn task_row(
         notes: (notes != NotesRow::default()).then(|| Box::new(notes)),
         body: task.body.clone(),
         retries,
+        entered_at: task.entered.on_clock(clocks.elapsed, now),
     })
 }
 
@@ -67,6 +68,9 @@ pub(in crate::queues) fn task_pieces(
             piece
                 .notes
                 .extend(notes.chain(retries).map(|note| (id, note)));
+            let age = clocks.elapsed.checked_sub(row.entered_at);
+            let age = age.filter(|_| row.entered_at > 0);
+            piece.ages.extend(age.map(|ms| (id, ms)));
             let task = Carried {
                 id,
                 attempt: row.attempt | AGAIN,

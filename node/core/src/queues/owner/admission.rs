@@ -29,6 +29,10 @@ pub(super) struct Admission {
     free_bytes: usize,
     /// Replaces the budget while the node exceeds that: see [`Admission::note_eviction`].
     ceiling_bytes: usize,
+    /// The room for tasks and dead letters together, which includes all that the node has taken
+    /// over, and what new tasks have taken since the last check.
+    room_bytes: usize,
+    new_bytes: usize,
     /// Queues that were refused, and the nodes that have tasks or workers for them.
     refused: BTreeMap<Bytes, BTreeSet<Instance>>,
     strays: Strays,
@@ -41,6 +45,8 @@ impl Admission {
         Self {
             free_bytes: limits.all_bytes,
             ceiling_bytes: limits.all_bytes,
+            room_bytes: 0,
+            new_bytes: 0,
             refused: BTreeMap::new(),
             strays: Strays::default(),
             shared: Vec::new(),
@@ -125,6 +131,7 @@ impl Admission {
     /// A queue has committed tasks, and has left this much of its capacity.
     pub(super) fn note_left(&mut self, capacity: Capacity) {
         self.free_bytes = capacity.free;
+        self.new_bytes += capacity.taken;
     }
 
     pub(super) fn capacity_of(
@@ -143,11 +150,14 @@ impl Admission {
             Some(_) => 0,
             None => self.shared.iter().map(|it| it.saturating_sub(1)).sum(),
         };
+        let shared_bytes = limits.all_bytes.min(limits.shared_bytes);
         Capacity {
             tasks: rule.tasks.unwrap_or(limits.queue_tasks),
             bytes: rule.bytes.unwrap_or(limits.queue_bytes),
             free: self.free_bytes,
-            share: limits.all_bytes / queues.active_len().saturating_sub(extra).max(1),
+            share: shared_bytes / queues.active_len().saturating_sub(extra).max(1),
+            min_task_bytes: limits.min_task_bytes(),
+            taken: 0,
         }
     }
 
@@ -174,8 +184,8 @@ impl Admission {
 
     /// A backlog is about to be dropped. New tasks get its room even if the node still exceeds its
     /// budget then. Otherwise, they would also evict for all that the node has taken over.
-    pub(super) fn note_eviction(&mut self, queues: &Registry) {
-        self.ceiling_bytes = self.ceiling_bytes.max(queues.open_bytes());
+    pub(super) fn note_eviction(&mut self, context: &Context, queues: &Registry) {
+        self.ceiling_bytes = self.ceiling_bytes.max(queues.open_bytes(context));
     }
 
     /// Counts the free bytes, and the queues of restricted clients.
@@ -186,7 +196,7 @@ impl Admission {
             .filter_map(|it| context.shares.find(it.name()));
         shares.for_each(|share| shared[share] += 1);
         self.shared = shared;
-        let open = queues.open_bytes();
+        let open = queues.open_bytes(context);
         if open < context.limits.all_bytes {
             self.ceiling_bytes = context.limits.all_bytes;
         }
@@ -253,27 +263,34 @@ impl Admission {
             context.send(node, Message::TellRegistrations);
         }
     }
-}
 
-/// New dead letters at a full node evict from the queues with the most, for their own size at most.
-pub(super) fn limit_dead_letters(context: &mut Context, queues: &mut Registry) {
-    let sizes = queues.active().map(|it| it.store().dead_bytes());
-    let excess = sizes
-        .sum::<usize>()
-        .saturating_sub(context.limits.all_dead_bytes);
-    context.new_dead_bytes = context.new_dead_bytes.min(excess);
-    if context.new_dead_bytes == 0 {
-        return;
-    }
-    let sizes = queues
-        .active()
-        .map(|it| (it.store().dead_bytes(), it.name().clone()));
-    let mut largest = BinaryHeap::from_iter(sizes);
-    while context.new_dead_bytes > 0
-        && let Some((1.., queue)) = largest.pop()
-        && let Some(owned) = queues.get_mut(&queue)
-    {
-        owned.evict_dead_letter(context);
-        largest.push((owned.store().dead_bytes(), queue));
+    /// New tasks at a full node evict dead letters beyond the allowance, from the queues with the
+    /// most.
+    pub(super) fn limit_dead_letters(&mut self, context: &mut Context, queues: &mut Registry) {
+        let (limits, new) = (context.limits, std::mem::take(&mut self.new_bytes));
+        let stores = || queues.active().map(|it| it.store());
+        let dead = stores().map(Store::dead_bytes).sum::<usize>();
+        let mut evictable = dead.saturating_sub(limits.all_dead_bytes);
+        let counted = |it: &Store| it.dead_bytes().max(it.dead() * limits.min_task_bytes());
+        let used = queues.open_bytes(context) + stores().map(counted).sum::<usize>();
+        let limit = limits.all_bytes.saturating_add(limits.all_dead_bytes);
+        self.room_bytes = match used > limit && evictable > 0 {
+            true => self.room_bytes.max(limit).max(used.saturating_sub(new)),
+            false => return self.room_bytes = limit,
+        };
+        let mut excess = used.saturating_sub(self.room_bytes);
+        let sizes = queues.active().filter(|_| excess > 0);
+        let sizes = sizes.map(|it| (it.store().dead_bytes(), it.name().clone()));
+        let mut largest = BinaryHeap::from_iter(sizes);
+        while excess.min(evictable) > 0
+            && let Some((before @ 1.., queue)) = largest.pop()
+            && let Some(owned) = queues.get_mut(&queue)
+        {
+            owned.evict_dead_letters(context, 1);
+            let left = owned.store().dead_bytes();
+            evictable = evictable.saturating_sub(before - left);
+            excess = excess.saturating_sub(limits.min_task_bytes().max(before - left));
+            largest.push((left, queue));
+        }
     }
 }

@@ -12,6 +12,10 @@ pub(super) struct Capacity {
     pub(super) free: usize,
     /// Bytes that each queue may always have, so that queues without workers do not stop others.
     pub(super) share: usize,
+    /// The least bytes that a task takes of the free ones.
+    pub(super) min_task_bytes: usize,
+    /// How many of these bytes new tasks have taken.
+    pub(super) taken: usize,
 }
 
 impl Capacity {
@@ -20,17 +24,19 @@ impl Capacity {
         bytes: usize::MAX,
         free: usize::MAX,
         share: usize::MAX,
+        min_task_bytes: 0,
+        taken: 0,
     };
 
     /// How full a queue is, from 0 to 1, by the limit that it is closest to.
     pub(super) fn usage(&self, store: &Store) -> f64 {
         let (tasks, bytes) = store.open();
-        let most_bytes = self
-            .bytes
-            .min(self.share.max(bytes.saturating_add(self.free)));
+        let counted = bytes.max(tasks * self.min_task_bytes);
         let part = |used: usize, limit: usize| used as f64 / limit.max(1) as f64;
+        let of_node = part(counted, counted.saturating_add(self.free)).min(part(bytes, self.share));
         part(tasks, self.tasks)
-            .max(part(bytes, most_bytes))
+            .max(part(bytes, self.bytes))
+            .max(of_node)
             .min(1.0)
     }
 
@@ -44,7 +50,10 @@ impl Capacity {
         tasks >= self.tasks || bytes >= self.bytes || is_over_share
     }
 
+    /// A new task takes these bytes.
     pub(super) fn take(&mut self, bytes: usize) {
+        let bytes = bytes.max(self.min_task_bytes);
+        self.taken += bytes;
         self.free = self.free.saturating_sub(bytes);
     }
 }

@@ -170,6 +170,8 @@ impl Groups {
                 let new = TaskId { origin, number };
                 let message_id = copy.deduplication.moved(id, new, context.now);
                 piece.message_ids.extend(message_id);
+                let age = task.entered.age_ms(context.now);
+                piece.ages.extend(age.map(|ms| (new, ms)));
                 let mut moved = task.carried(new);
                 if task.may_be_delivered() {
                     moved.mark();

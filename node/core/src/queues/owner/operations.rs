@@ -9,7 +9,9 @@ use super::queue::{OwnedQueue, is_arriving, running, waiting};
 use crate::mesh::Time;
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Task};
-use crate::queues::{DeadTask, Operated, Operation, QueueStats, RunningTask, Stats, WaitingTask};
+use crate::queues::{
+    DeadTask, Operated, Operation, QueueStats, Retried, RunningTask, Stats, WaitingTask,
+};
 use crate::wire::queues::{TaskId, failures};
 
 impl QueueOwner {
@@ -29,6 +31,7 @@ impl QueueOwner {
         }
         if is_owner && operation == Operation::Delete {
             self.queues.retire_if_empty(context, queue);
+            context.drops.acknowledge(queue);
         }
         let owner = Some(context.owner_of(queue));
         Operated { owner, ..operated }
@@ -97,14 +100,27 @@ impl QueueOwner {
         owned.map_or_else(Vec::new, |it| running(it.store(), max, now))
     }
 
-    /// Gives the dead letters of a queue to workers again. Returns their number.
-    pub(in crate::queues) fn retry(&mut self, context: &mut Context, queue: &Bytes) -> usize {
+    /// Gives the next dead letters after a position to workers again.
+    pub(in crate::queues) fn retry(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        after: u64,
+    ) -> Retried {
         let Some(owned) = self.queues.get_mut(queue) else {
-            return 0;
+            return Retried::default();
         };
-        let dead: Vec<TaskId> = owned.store().dead_tasks().map(|(id, _)| id).collect();
-        owned.revive(context, &dead);
-        dead.len()
+        let dead = owned.store().dead_tasks();
+        let mut dead = dead
+            .filter(|it| it.1.order > after)
+            .map(|it| (it.0, it.1.order));
+        let (ids, orders): (Vec<_>, Vec<_>) = dead.by_ref().take(Retried::MAX_TASKS).unzip();
+        let next = dead.next().and(orders.last().copied());
+        drop(dead);
+        context.drops.acknowledge(queue);
+        owned.revive(context, &ids);
+        let tasks = ids.len();
+        Retried { tasks, next }
     }
 
     /// The dead letters of a queue, oldest first, `max` at most.
@@ -154,8 +170,7 @@ impl QueueOwner {
 
     /// The `max` queues whose oldest ready tasks have waited longest, with these times.
     pub(in crate::queues) fn oldest(&self, max: usize, now: Time) -> Vec<(Bytes, Time)> {
-        let age =
-            |it: &OwnedQueue| Some((it.name().clone(), now.saturating_sub(it.oldest_since()?)));
+        let age = |it: &OwnedQueue| Some((it.name().clone(), it.store().longest_wait(now)?));
         let mut queues = Vec::from_iter(self.queues.active().filter_map(age));
         queues.sort_by_key(|it| Reverse(it.1));
         queues.truncate(max);
@@ -183,7 +198,7 @@ impl QueueOwner {
         let mut stats = Stats {
             queues: self.queues.active_len(),
             stray_queues: self.admission.strays(),
-            open_bytes: self.queues.open_bytes(),
+            open_bytes: self.queues.active().map(|it| it.store().open().1).sum(),
             counts: self.queues.past_counts(),
             ..Stats::default()
         };

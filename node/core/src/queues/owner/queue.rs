@@ -5,22 +5,23 @@
 //! and a `merge`, and goes with a `handoff`.
 
 mod activity;
-mod ages;
 mod arrival;
 mod cancelling;
 mod claims;
 mod commits;
 mod consumers;
+mod dead_letters;
 mod delivery;
 mod feed;
 mod handoff;
 mod marks;
+mod max_age;
 mod merge;
 mod operations;
 mod outage;
-mod probes;
 mod redelivery;
 mod replicated;
+mod retry;
 mod stats;
 mod sticky;
 mod time_limit;
@@ -29,14 +30,14 @@ mod worker_pool;
 use bytes::Bytes;
 
 use self::activity::Activity;
-use self::ages::Ages;
 use self::arrival::Arrival;
 pub(super) use self::arrival::is_arriving;
 pub(super) use self::cancelling::Cancellation;
 use self::commits::Commits;
-use self::consumers::Consumers;
+use self::consumers::{Consumers, Lost};
 use self::feed::Feeds;
 use self::handoff::Handoff;
+use self::max_age::Sweep;
 use self::merge::merge_piece;
 pub(super) use self::operations::{running, waiting};
 pub(super) use self::redelivery::FailureReport;
@@ -64,7 +65,7 @@ pub(super) struct OwnedQueue {
     arrival: Arrival,
     handoff: Handoff,
     activity: Activity,
-    ages: Ages,
+    sweep: Sweep,
     /// Without those of dead letters.
     counts: Counts,
 }
@@ -79,7 +80,7 @@ impl OwnedQueue {
             arrival: Arrival::default(),
             handoff: Handoff::default(),
             activity: Activity::new(now),
-            ages: Ages::new(now),
+            sweep: Sweep::default(),
             counts: Counts::default(),
         }
     }
@@ -176,10 +177,13 @@ impl OwnedQueue {
 
     /// Acks what the replica has, as far as there is room, and gives tasks to workers.
     pub(super) fn advance(&mut self, context: &mut Context, capacity: &mut Capacity) {
-        self.ages.note(self.copy.store(), context.now);
-        let acked = self.feeds().acked_change(context);
+        let (acked, before) = (self.feeds().acked_change(context), self.store().open());
         self.commits
             .commit(context, &mut self.copy, acked, capacity);
+        if self.store().dead() > 0 {
+            let count = dead_letters::displaced(context, self.store(), capacity, before);
+            self.evict_dead_letters(context, count);
+        }
         if self.arrival.has_unacked() && context.owns(self.name()) {
             self.handoff.stop(&mut self.copy);
             let is_alone = self.feeds().replica().is_none();
@@ -200,7 +204,7 @@ impl OwnedQueue {
             return;
         }
         if !self.is_awaited(context) && !context.is_held() && !self.commits.is_held(context.now) {
-            let outage = self.redelivery.outage_mut();
+            let outage = self.redelivery.outage();
             self.consumers
                 .give(context, &mut self.copy, outage, &mut self.counts);
         }
@@ -212,16 +216,22 @@ impl OwnedQueue {
             self.activity.note_worker(!new.silent);
         }
         let lost = self.consumers.register(context, &mut self.copy, node, new);
-        self.redelivery.handle_lost(context, &mut self.copy, lost);
+        self.handle_lost(context, lost);
         self.give(context);
+    }
+
+    fn handle_lost(&mut self, context: &mut Context, lost: Lost) {
+        let (copy, workers) = (&mut self.copy, self.consumers.pool_mut());
+        self.redelivery.handle_lost(context, copy, workers, lost);
     }
 
     /// A worker has done these tasks.
     pub(super) fn handle_done(&mut self, context: &mut Context, by: WorkerId, tasks: Vec<TaskId>) {
         self.consumers.take_from(&by, &tasks);
-        self.redelivery
-            .outage_mut()
-            .note_done(self.copy.store(), &tasks, context.now);
+        let (store, workers) = (self.copy.states(), self.consumers.pool_mut());
+        workers.note_done(&by, store, &tasks);
+        let outage = self.redelivery.outage_mut();
+        outage.note_done(store, workers, &tasks, context.now);
         for id in &tasks {
             if let Some(state) = self.store().state(*id) {
                 self.consumers.release(*id, state);
@@ -369,7 +379,7 @@ impl OwnedQueue {
     pub(super) fn rebalance(&mut self, context: &mut Context, releases: &mut Releases) {
         self.choose_replica(context, releases);
         for lost in self.consumers.remove_lost(context) {
-            self.redelivery.handle_lost(context, &mut self.copy, lost);
+            self.handle_lost(context, lost);
         }
         self.give(context);
         self.hand_off(context);
@@ -432,6 +442,16 @@ impl OwnedQueue {
         self.commits.expire(context);
         self.redelivery
             .check(context, &mut self.copy, &mut self.consumers);
+        if context.owns(self.name()) && !self.is_awaited(context) {
+            self.sweep.check(context, &mut self.copy);
+        }
+    }
+
+    /// Tells the publishers' nodes that wait for room in this group.
+    pub(super) fn report_full(&self, context: &mut Context) {
+        for node in self.commits.waiting() {
+            context.report_full(node, self.name());
+        }
     }
 
     /// Removes tasks from this copy, without finishing them.
@@ -439,14 +459,15 @@ impl OwnedQueue {
         self.copy.forget(context, tasks);
     }
 
-    pub(super) fn evict_dead_letter(&mut self, context: &mut Context) {
-        self.redelivery.evict_oldest(context, &mut self.copy);
+    pub(super) fn evict_dead_letters(&mut self, context: &mut Context, count: usize) {
+        dead_letters::evict(context, &mut self.copy, count);
     }
 
     /// Drops its dead letters, and takes its counts.
     pub(super) fn clear(&mut self, context: &mut Context) -> Counts {
         let mut counts = std::mem::take(&mut self.counts);
-        counts.add(self.redelivery.clear(context, &mut self.copy));
+        dead_letters::clear(context, &mut self.copy);
+        counts.add(self.redelivery.take_counts());
         counts
     }
 

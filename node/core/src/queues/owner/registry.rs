@@ -85,8 +85,10 @@ impl Registry {
     }
 
     /// The bytes that count against the budget for tasks.
-    pub(super) fn open_bytes(&self) -> usize {
-        self.queues.values().map(|it| it.store().open().1).sum()
+    pub(super) fn open_bytes(&self, context: &Context) -> usize {
+        let min = context.limits.min_task_bytes();
+        let open = self.queues.values().map(|it| it.store().open());
+        open.map(|(tasks, bytes)| bytes.max(tasks * min)).sum()
     }
 
     /// Whether everything is handed over, so that no other node needs this one as an owner.
@@ -261,24 +263,39 @@ impl Registry {
         }
     }
 
-    /// Removes the oldest dormant queues if there are more than the node may have active ones.
-    pub(super) fn limit_dormant(&mut self, context: &mut Context) {
-        let Some(excess @ 1..) = self.dormant.checked_sub(context.limits.queues) else {
-            return;
-        };
-        let dormant = self
+    /// Removes the oldest dormant queues if there are more than the node may have active ones, and
+    /// the oldest unused ones that do not fit its memory.
+    pub(super) fn limit_unused(&mut self, context: &mut Context) {
+        let limits = context.limits;
+        if let Some(excess @ 1..) = self.dormant.checked_sub(limits.queues) {
+            let dormant = self.idle_by_age(|it| it.activity().is_dormant());
+            self.forget(context, &dormant[..excess.min(dormant.len())]);
+        }
+        if self.queues.len() > limits.unused_queues {
+            let unused = self.idle_by_age(|it| it.is_empty(false));
+            let excess = unused.len().saturating_sub(limits.unused_queues);
+            self.forget(context, &unused[..excess]);
+        }
+    }
+
+    /// The names of some idle queues. Those that were used last come last.
+    fn idle_by_age(&self, is_meant: impl Fn(&OwnedQueue) -> bool) -> Vec<Bytes> {
+        let idle = self
             .queues
             .values()
-            .filter(|it| it.activity().is_dormant() && it.is_idle());
-        let mut dormant: Vec<_> = dormant
-            .map(|it| (it.activity().used_at(), it.name().clone()))
-            .collect();
-        dormant.sort_unstable();
-        for (_, queue) in dormant.into_iter().take(excess) {
-            if let Some(age) = self.queues[&queue].copy().finished.age(context.now) {
-                context.note_forgotten(&queue, age);
+            .filter(|it| it.is_idle() && is_meant(it));
+        let mut idle = Vec::from_iter(idle.map(|it| (it.activity().used_at(), it.name())));
+        idle.sort_unstable();
+        idle.into_iter().map(|it| it.1.clone()).collect()
+    }
+
+    /// Removes queues without tasks, although they still have finished ids.
+    fn forget(&mut self, context: &mut Context, queues: &[Bytes]) {
+        for queue in queues {
+            if let Some(age) = self.queues[queue].copy().finished.age(context.now) {
+                context.note_forgotten(queue, age);
             }
-            self.drop_queue(context, &queue);
+            self.drop_queue(context, queue);
         }
     }
 

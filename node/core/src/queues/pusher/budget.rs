@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use super::acked::Waiter;
 use super::outgoing::{Push, Source};
 use crate::mesh::ClientId;
-use crate::output::{Inner, Output};
+use crate::output::{Inner, Output, Receipt};
 use crate::queues::Limits;
 use crate::queues::context::Context;
 
@@ -157,6 +157,13 @@ impl Budget {
         if let Some(pusher) = self.pushers.get_mut(&client) {
             pusher.awaited -= 1;
         }
+    }
+
+    /// The publisher of an acked message learns that a group is full.
+    pub(super) fn refuse(&mut self, context: &mut Context, receipt: Receipt) {
+        self.awaited -= 1;
+        let answer = Inner::GroupHas(receipt, true);
+        context.outputs.push_back(Output::Inner(answer));
     }
 
     /// Uncounts committed tasks, and notifies the clients that have waited for that.

@@ -65,6 +65,8 @@ pub(super) struct Outgoing {
     sent_bytes: usize,
     /// The number of the last one that was sent to this owner, or 0.
     last: u64,
+    /// It is a group, and its owner has had no room since it last committed a task.
+    is_full: bool,
 }
 
 impl Push {
@@ -93,12 +95,29 @@ impl Outgoing {
             sent: 0,
             sent_bytes: 0,
             last: 0,
+            is_full: false,
         }
     }
 
     /// The number of its tasks, and their bytes.
     pub(super) fn size(&self) -> (usize, usize) {
         (self.tasks.len(), self.bytes)
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    /// A node reports that the group is full. Takes the receipts of its acked messages.
+    pub(super) fn note_full(&mut self, from: Instance) -> Vec<Receipt> {
+        if from != self.owner || std::mem::replace(&mut self.is_full, true) {
+            return Vec::new();
+        }
+        let receipts = self.tasks.iter_mut().filter_map(|it| match &mut it.source {
+            Source::Publisher(receipt) => receipt.take(),
+            _ => None,
+        });
+        receipts.collect()
     }
 
     pub(super) fn numbers(&self) -> impl Iterator<Item = u64> {
@@ -149,6 +168,7 @@ impl Outgoing {
     pub(super) fn take_committed(&mut self, number: u64) -> Vec<Push> {
         let count = self.tasks.partition_point(|it| it.task.number <= number);
         let committed: Vec<Push> = self.tasks.drain(..count).collect();
+        self.is_full &= committed.is_empty();
         for push in &committed {
             if self.sent > 0 {
                 self.sent -= 1;
@@ -224,6 +244,7 @@ impl Outgoing {
     pub(super) fn follow_owner(&mut self, context: &mut Context, queue: &Bytes) {
         let owner = context.owner_of(queue);
         if std::mem::replace(&mut self.owner, owner) != owner {
+            self.is_full = false;
             self.send_again(context, queue);
         }
     }

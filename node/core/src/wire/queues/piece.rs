@@ -1,13 +1,15 @@
 //! A piece of a queue's copy, as nodes send it. Each piece is a valid copy, so pieces can be merged
 //! in any order, twice or late.
 
+use bincode::enc::Encoder;
+use bincode::error::EncodeError;
 use bincode::{Decode, Encode};
 
 use super::{Carried, Note, Pushed, TaskId};
 use crate::wire::{Frame, Trailing};
 
 /// Some of the finished ids, message ids and tasks of a queue.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Piece {
     /// Tasks that are done.
@@ -18,6 +20,15 @@ pub struct Piece {
     pub tasks: Vec<Entry>,
     /// Notes about tasks.
     pub notes: Trailing<(TaskId, Note)>,
+    /// How many milliseconds ago tasks were first due. New and delayed ones have no age yet.
+    pub ages: Trailing<(TaskId, u64)>,
+}
+
+impl Encode for Piece {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        (&self.finished, &self.message_ids, &self.tasks).encode(encoder)?;
+        self.notes.encode_before(&self.ages, encoder)
+    }
 }
 
 /// Finished tasks of one origin.

@@ -136,7 +136,7 @@ fn each_expired_job_counts_once() {
         let counts = jobs.stats().unwrap().counts;
         assert_eq!([counts.expired, counts.dead], [5, 1]);
         jobs.mesh
-            .at(jobs.owner, |it, now| it.retry_dead(&QUEUE.into(), now));
+            .at(jobs.owner, |it, now| it.retry_dead(&QUEUE.into(), 0, now));
         jobs.mesh.carry_all();
         let id = jobs.ids(worker).remove(0);
         assert!(jobs.hang(worker, &id, 19).is_empty());
@@ -177,7 +177,7 @@ fn a_repeated_rejection_does_not_undo_a_retry_under_any_owner() {
         jobs.send(worker, &["$zmesh.reject", &id, "no"]);
         jobs.close(worker);
         jobs.mesh
-            .at(jobs.owner, |it, now| it.retry_dead(&QUEUE.into(), now));
+            .at(jobs.owner, |it, now| it.retry_dead(&QUEUE.into(), 0, now));
         jobs.mesh.carry_all();
         change(&mut jobs);
         let returned = jobs.dealer(jobs.third);
@@ -245,7 +245,7 @@ fn a_rejection_that_is_repeated_during_a_failover_does_not_undo_a_retry() {
         jobs.send(worker, &rejection);
         jobs.close(worker);
         jobs.mesh
-            .at(jobs.owner, |it, now| it.retry_dead(&QUEUE.into(), now));
+            .at(jobs.owner, |it, now| it.retry_dead(&QUEUE.into(), 0, now));
         jobs.mesh.carry_all();
         // The worker notices the owner's death before the replica does.
         jobs.mesh.separated.insert((jobs.third, jobs.owner));

@@ -124,7 +124,7 @@ fn a_retried_task_that_is_rejected_again_stays_dead_when_an_older_copy_returns()
     reject(&mut jobs, "first");
     let owner = jobs.owner;
     jobs.mesh
-        .at(owner, |it, now| it.retry_dead(&QUEUE.into(), now));
+        .at(owner, |it, now| it.retry_dead(&QUEUE.into(), 0, now));
     jobs.mesh.carry_all();
     for other in [jobs.replica, jobs.third] {
         jobs.mesh.separated.extend([(owner, other), (other, owner)]);

@@ -142,7 +142,7 @@ fn dead_letters_that_are_retried_in_an_outage_survive_it() {
         jobs.send(worker, &["$zmesh.reject", &id, "no"]);
     }
     jobs.mesh
-        .at(jobs.owner, |it, now| it.retry_dead(&QUEUE.into(), now));
+        .at(jobs.owner, |it, now| it.retry_dead(&QUEUE.into(), 0, now));
     jobs.serve(worker, 5, true);
     assert_eq!(jobs.serve(worker, 2, false), 12);
 }

@@ -41,7 +41,7 @@ fn dead(net: &Net) -> (usize, u64, usize) {
     let logged = net
         .outputs
         .iter()
-        .filter(|it| matches!(it.1, Output::DeadLettersDropped(_)));
+        .filter(|it| matches!(it.1, Output::TasksDropped(..)));
     (
         stats().map(|it| it.dead).sum(),
         stats().map(|it| it.counts.dead_dropped).sum(),

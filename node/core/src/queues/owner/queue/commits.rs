@@ -58,6 +58,12 @@ impl Commits {
         self.unacked.len()
     }
 
+    /// The nodes that these come from.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = Instance> {
+        let origins = self.origins.iter();
+        origins.filter_map(|(node, it)| (it.committed < it.received).then_some(*node))
+    }
+
     /// Whether deliveries wait for the copy of another owner, which has replaced this node.
     pub(super) fn is_held(&self, now: Time) -> bool {
         now < self.held_until

@@ -8,8 +8,9 @@ use super::delivery;
 use super::outage::Outage;
 use super::replicated::ReplicatedCopy;
 use super::sticky::Sticky;
-use super::worker_pool::{Load, Worker, WorkerPool};
+use super::worker_pool::{Load, Record, Worker, WorkerPool};
 use crate::mesh::{Instance, WorkerId};
+use crate::names::groups::GROUP;
 use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::copy::State;
@@ -54,6 +55,10 @@ impl Consumers {
         &self.pool
     }
 
+    pub(super) fn pool_mut(&mut self) -> &mut WorkerPool {
+        &mut self.pool
+    }
+
     /// Whether any worker takes tasks, still has some, or will take some soon.
     pub(super) fn is_any_active(&self) -> bool {
         let mut leaving = self.leaving.values();
@@ -69,8 +74,14 @@ impl Consumers {
 
     /// Asks for the unwritten tasks of slow workers, if another one is idle. A single worker keeps
     /// its tasks, and so their order.
-    pub(super) fn recall(&self, context: &mut Context, queue: &Bytes, slow: BTreeSet<WorkerId>) {
+    pub(super) fn recall(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        slow: BTreeSet<WorkerId>,
+    ) {
         for (node, worker) in slow {
+            self.pool.note_late(&(node, worker), true);
             if self.pool.iter().any(|(_, it)| it.busy() == 0) {
                 let queue = queue.clone();
                 context.send(node, Message::Job(Job::Recall { queue, worker }));
@@ -98,8 +109,13 @@ impl Consumers {
             };
             self.leaving.insert(worker_id, leaving);
         }
-        let before = self.pool.remove(&worker_id).unwrap_or_default();
         let mut worker = Worker::new(credit, registration.sticky, registration.silent);
+        let before = self.pool.remove(&worker_id);
+        worker.record = before.as_ref().map_or(Record::new(now), |it| it.record);
+        let before = before.unwrap_or_default();
+        if registration.sticky && copy.name().starts_with(GROUP) {
+            copy.states().index_topics();
+        }
         let mut lost: Vec<TaskId> = had.difference(&holding).copied().collect();
         for (id, number) in before.tasks().filter(|(id, _)| !holding.contains(id)) {
             match before.is_link_new || number <= registration.heard {
@@ -175,7 +191,7 @@ impl Consumers {
         &mut self,
         context: &mut Context,
         copy: &mut ReplicatedCopy,
-        outage: &mut Outage,
+        outage: &Outage,
         counts: &mut Counts,
     ) {
         delivery::give(

@@ -2,42 +2,50 @@
 
 use std::collections::BTreeMap;
 
-use super::marks;
 use super::outage::Outage;
 use super::replicated::ReplicatedCopy;
-use super::sticky::{Round, Sticky};
+use super::retry::{MAX_EXAMINED, Retry};
+use super::sticky::Sticky;
 use super::worker_pool::{Load, WorkerPool};
-use crate::mesh::{Time, WorkerId};
+use super::{marks, max_age};
+use crate::mesh::WorkerId;
 use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Store};
 use crate::wire::queues::{BATCH_IDS, Carried, Change, Message, Piece, Standing, TaskId, batches};
 
-/// How long a redelivered task waits for a worker that has not had it.
-const OTHER_WORKER_TIMEOUT: Time = Time::from_secs(10);
+/// How many old tasks one call drops on its way. The checks of the queue drop the others.
+const MAX_DROPPED: usize = 1000;
 
-/// How many redelivered tasks are examined to find one for the free workers.
-const MAX_TRIED_TASKS: usize = 64;
-
-/// Gives ready tasks to the workers with credit left. In an outage, it gives one probe at most.
+/// Gives ready tasks to the workers with credit left.
 pub(super) fn give(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
     workers: &mut WorkerPool,
     sticky: &mut Sticky,
-    outage: &mut Outage,
+    outage: &Outage,
     counts: &mut Counts,
 ) {
     let mut given: BTreeMap<WorkerId, Vec<Carried>> = BTreeMap::new();
     let mut reserved = Vec::new();
-    let mut round = sticky.begin_round(copy.store(), workers);
-    while let Some((id, worker_id)) = next(copy.store(), workers, &mut round, outage, context.now) {
-        if let Some(probes) = outage.probes_mut() {
-            probes.note_given(copy.store(), id, context.now);
+    let (attempts, max_age) = (
+        context.rule(copy.name()).attempts,
+        max_age::limit(context, copy),
+    );
+    let mut dropped = 0;
+    sticky.end_turn();
+    while dropped < MAX_DROPPED
+        && let Some((id, worker_id)) = next(copy.store(), workers, sticky, outage, attempts)
+    {
+        let age = || copy.store().get(id).map(|it| it.age(context.now));
+        if max_age.is_some() && age() >= max_age {
+            max_age::drop_tasks(context, copy, vec![id]);
+            dropped += 1;
+            continue;
         }
         // Sequence numbers never repeat, so a worker that returns has only received lower ones.
         let (number, load) = (context.next_seq(), Load::of(copy.store(), id));
-        workers.change(&worker_id, |it| it.give(id, number, load));
+        workers.give(&worker_id, id, number, load);
         copy.states()
             .set(id, State::Given(Some(worker_id), context.now));
         if let Some(task) = copy.store().get(id) {
@@ -72,50 +80,44 @@ pub(super) fn give(
     }
 }
 
-/// The next task and its worker.
+/// The next task and its worker. A task has these `attempts`.
 fn next(
     store: &Store,
     workers: &mut WorkerPool,
-    round: &mut Option<Round<'_>>,
+    sticky: &mut Sticky,
     outage: &Outage,
-    now: Time,
+    attempts: u8,
 ) -> Option<(TaskId, WorkerId)> {
-    let probes = outage.probes();
-    if probes.is_some_and(|it| !it.is_due(store, now)) {
-        return None;
+    workers.free().next()?;
+    if let Some(topics) = store.topics().filter(|_| workers.is_any_sticky()) {
+        return sticky.next((store, topics), workers, attempts);
     }
-    if let Some(round) = round {
-        return round.next(store, workers);
-    }
-    if let Some(probe) = probes.and_then(|it| it.choose(store, workers)) {
-        return Some(probe);
-    }
-    // New tasks show whether the workers are broken, while retries only use up attempts.
+    // New tasks show whether the workers are broken, and must not wait behind bad ones.
     if outage.is_suspected()
-        && let Some((id, _)) = store.first_fresh()
-        && let Some(worker_id) = workers.pick(Load::of(store, id), &[], false)
+        && let Some((id, _)) = store.fresh().next()
+        && let Some(worker_id) = workers.choose(Load::of(store, id))
     {
         return Some((id, worker_id));
     }
     let mut is_draining = false;
-    for (id, task) in store.next_ready(MAX_TRIED_TASKS) {
-        let tried = task.tried.as_deref();
-        let waits = tried.is_some_and(|it| now < it.at + OTHER_WORKER_TIMEOUT);
+    for (id, task) in store.next_ready(MAX_EXAMINED) {
         let load = Load {
             bytes: task.cost(),
             is_suspect: store.notes().of(id).is_suspect,
         };
-        if load.is_suspect && is_draining {
+        if task.tried.is_none() && !load.is_suspect {
+            return Some((id, workers.choose(load)?));
+        } else if load.is_suspect && is_draining {
             continue;
         }
-        match workers.pick(load, task.tried_by(), waits) {
+        let retry = Retry::new(store, task, workers, attempts);
+        match retry.choose(workers, load) {
             Some(worker_id) => return Some((id, worker_id)),
             None if load.is_suspect => {
-                workers.drain_one();
+                retry.drain_one(workers);
                 is_draining = true;
             }
-            // This task waits for workers that are busy. The next one may not.
-            None if waits => {}
+            None if retry.passes_one_over(workers) => {}
             None => return None,
         }
     }

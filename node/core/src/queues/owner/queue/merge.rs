@@ -210,7 +210,7 @@ fn take_over(
         }
         let delay = failed
             .why
-            .delay(&context.rule(copy.name()).jobs, failures(attempt) + 1);
+            .delay(&context.rule(copy.name()).jobs, id, failures(attempt) + 1);
         if delay.is_some() && theirs.standing == Standing::Given {
             copy.note_delay(context, id, delay);
         }
@@ -238,6 +238,10 @@ fn take_over(
     }
     copy.states().set(id, next);
     copy.states().move_forward(id);
+    if failures(merged) > 0 {
+        // Its delays so far were no wait for a worker.
+        copy.states().note_due(id, context.now);
+    }
 }
 
 /// Leaves one task of each of these message ids, or none if one of them is done.

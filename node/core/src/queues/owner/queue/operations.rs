@@ -79,16 +79,18 @@ fn select(store: &Store, operation: Operation) -> Vec<TaskId> {
 
 /// Makes these dead letters ready again.
 fn revive(context: &mut Context, copy: &mut ReplicatedCopy, dead: &[TaskId]) {
+    let mut changed = Vec::new();
     for id in dead {
         copy.note_delay(context, *id, None);
         let (id, attempt, dead) = (*id, 1, false);
         copy.change(context, Change::Attempt { id, attempt, dead });
         copy.states().note_due(id, context.now);
         let notes = copy.store().notes().of(id);
-        copy.note(context, id, Note::Retries(notes.retries.saturating_add(1)));
-        if notes.free_mark > 0 {
-            copy.note(context, id, Note::FreeMark(0));
-        }
+        changed.push((id, Note::Retries(notes.retries.saturating_add(1))));
+        changed.extend((notes.free_mark > 0).then_some((id, Note::FreeMark(0))));
+    }
+    if !changed.is_empty() {
+        copy.change(context, Change::Merge(Piece::of_notes(changed)));
     }
 }
 

@@ -1,10 +1,10 @@
 //! Outages: if many different tasks fail and none is done, the workers are broken, not the tasks.
-//! The queue then delivers only probes, and failures do not count.
+//! Failures then do not count, and failed tasks are retried slowly.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::probes::Probes;
 use super::replicated::ReplicatedCopy;
+use super::worker_pool::WorkerPool;
 use crate::mesh::Time;
 use crate::output::Output;
 use crate::queues::context::Context;
@@ -30,18 +30,26 @@ const RELAPSE_WITHIN: Time = Time::from_secs(60);
 /// failure of each task counts, so that it causes no further one.
 const MAX_RELAPSES: u8 = 2;
 
+/// In an outage, failed tasks line up. Each gets a turn within this time, as far as the times
+/// between two of them allow.
+const ROUND: Time = Time::from_secs(10);
+const MIN_SPACING: Time = Time::from_millis(20);
+const MAX_SPACING: Time = Time::from_secs(1);
+
 /// Orders the deliveries of tasks.
 type Delivery = (Time, Order);
 
 /// Detects and ends the outages of one queue.
 ///
-/// **Invariant:** there are only `probes` within an `episode`, and the `streak` has no tasks then.
+/// **Invariant:** it is only active within an `episode`, and the `streak` has no tasks then.
 #[derive(Debug, Default)]
 pub(super) struct Outage {
     streak: Streak,
     failed_at: Time,
     episode: Option<Episode>,
-    probes: Option<Probes>,
+    is_active: bool,
+    /// The first task that has failed since any was done, and whether another one has, too.
+    failed: Option<(TaskId, bool)>,
 }
 
 /// The tasks that have failed since the workers were last known to be healthy.
@@ -73,24 +81,33 @@ struct Episode {
 impl Outage {
     /// When the current outage began, if there is one.
     pub(super) fn since(&self) -> Option<Time> {
-        self.probes.as_ref().and(self.episode).map(|it| it.began_at)
+        self.episode
+            .filter(|_| self.is_active)
+            .map(|it| it.began_at)
     }
 
-    /// Whether several new tasks have failed since any task was done.
+    /// Whether several tasks have failed since any task was done.
     pub(super) fn is_suspected(&self) -> bool {
-        self.streak.in_a_row.len() > 1
+        self.failed.is_some_and(|it| it.1)
     }
 
-    pub(super) fn probes(&self) -> Option<&Probes> {
-        self.probes.as_ref()
-    }
-
-    pub(super) fn probes_mut(&mut self) -> Option<&mut Probes> {
-        self.probes.as_mut()
+    /// In an outage: when a task that fails now gets its next turn.
+    pub(super) fn next_turn(&self, store: &Store, now: Time) -> Option<Time> {
+        let tasks = u32::try_from(store.open().0).unwrap_or(u32::MAX);
+        let spacing = (ROUND / tasks.max(1)).clamp(MIN_SPACING, MAX_SPACING);
+        let last = store.last_later().unwrap_or(now).max(now);
+        self.is_active.then_some(last + spacing)
     }
 
     /// A worker has done these tasks.
-    pub(super) fn note_done(&mut self, store: &Store, tasks: &[TaskId], now: Time) {
+    pub(super) fn note_done(
+        &mut self,
+        store: &mut Store,
+        workers: &mut WorkerPool,
+        tasks: &[TaskId],
+        now: Time,
+    ) {
+        self.failed = None;
         let failed = self.streak.deliveries.iter().max();
         let is_earlier = |id: &TaskId| delivery(store, *id).is_some_and(|it| Some(&it) < failed);
         if failed.is_some() && tasks.iter().all(is_earlier) {
@@ -98,9 +115,15 @@ impl Outage {
             (self.streak.in_a_row, self.streak.began_at) = Default::default();
             return;
         }
-        (self.streak, self.probes) = (Streak::default(), None);
+        self.streak = Streak::default();
+        self.end(store, workers, now);
         if let Some(episode) = &mut self.episode {
             episode.recovered_at.get_or_insert(now);
+            let has_failed = |id: &TaskId| store.get(*id).is_some_and(|it| it.tried.is_some());
+            if tasks.iter().any(has_failed) {
+                // So these are no bad tasks, however often the workers break again.
+                episode.relapses = 0;
+            }
         }
     }
 
@@ -116,26 +139,34 @@ impl Outage {
         &mut self,
         context: &mut Context,
         copy: &mut ReplicatedCopy,
+        workers: &WorkerPool,
         id: TaskId,
     ) -> (u8, bool) {
         let before = failures_of(copy, id);
         let is_last = before + 1 >= context.rule(copy.name()).attempts;
         self.failed_at = context.now;
-        if self.probes.is_none() && !context.rule(copy.name()).max_outage().is_zero() {
+        let (first, has_others) = self.failed.get_or_insert((id, false));
+        *has_others |= *first != id;
+        if !self.is_active && !context.rule(copy.name()).max_outage().is_zero() {
             self.streak.add(copy, id, is_last, context.now);
-            self.detect(context, copy, is_last);
+            self.detect(context, copy, workers, is_last);
         }
-        match self.probes {
-            Some(_) => (
+        match self.is_active {
+            true => (
                 failures_of(copy, id).max(min_failures(copy, id, self.is_doubted())),
                 false,
             ),
-            None => ((before + 1).min(failures(u8::MAX)), is_last),
+            false => ((before + 1).min(failures(u8::MAX)), is_last),
         }
     }
 
     /// Begins or ends an outage whose time has come.
-    pub(super) fn check(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
+    pub(super) fn check(
+        &mut self,
+        context: &mut Context,
+        copy: &mut ReplicatedCopy,
+        workers: &mut WorkerPool,
+    ) {
         let (rule, now) = (context.rule(copy.name()), context.now);
         if copy.content().finished.is_paused() {
             // The whole time of an outage is left when the queue is resumed.
@@ -143,21 +174,41 @@ impl Outage {
             self.episode.iter_mut().for_each(|it| it.began_at = now);
         }
         let is_over = match self.since() {
-            Some(since) if now >= since + rule.max_outage() => return self.probes = None,
+            Some(since) if now >= since + rule.max_outage() => {
+                return self.end(copy.states(), workers, now);
+            }
             Some(_) => copy.store().open().0 == 0,
             None if self.episode.is_none() && self.streak.tasks.is_empty() => return,
             None => now >= self.failed_at + MAX_GAP + rule.time,
         };
         if is_over || !context.owns(copy.name()) {
+            self.end(copy.states(), workers, now);
             *self = Self::default();
         }
-        self.detect(context, copy, false);
+        self.detect(context, copy, workers, false);
     }
 
-    /// Begins an outage if the streak shows one. That `is_urgent` if a task is about to die.
-    fn detect(&mut self, context: &mut Context, copy: &mut ReplicatedCopy, is_urgent: bool) {
-        let now = context.now;
-        if self.streak.in_a_row.len() < MIN_TASKS || !is_urgent && !self.streak.is_long(now) {
+    /// Ends the outage, if there is one, and with it the line of failed tasks.
+    fn end(&mut self, store: &mut Store, workers: &mut WorkerPool, now: Time) {
+        if std::mem::take(&mut self.is_active) {
+            store.end_later(Time::MAX, now);
+            workers.excuse_all(now);
+        }
+    }
+
+    /// Begins an outage if the streak shows one. That `is_urgent` if a task is about to die: a
+    /// healthy worker would have had its last attempt.
+    fn detect(
+        &mut self,
+        context: &mut Context,
+        copy: &mut ReplicatedCopy,
+        workers: &WorkerPool,
+        is_urgent: bool,
+    ) {
+        let (now, streak) = (context.now, &self.streak);
+        let is_early =
+            || !streak.is_long(now) || workers.is_mostly_healthy(streak.began_at.unwrap_or(now));
+        if streak.in_a_row.len() < MIN_TASKS || !is_urgent && is_early() {
             return;
         }
         let is_recent = |it: &Episode| it.recovered_at.is_none_or(|at| now < at + RELAPSE_WITHIN);
@@ -178,7 +229,7 @@ impl Outage {
                 .outputs
                 .push_back(Output::Outage(copy.name().clone(), limit));
         }
-        self.probes = Some(Probes::new(now));
+        self.is_active = true;
         self.streak.undo(context, copy, self.is_doubted());
     }
 

@@ -11,14 +11,14 @@ use super::consumers::{Consumers, Lost};
 use super::operations::is_waiting;
 use super::outage::Outage;
 use super::replicated::ReplicatedCopy;
-use super::worker_pool::Worker;
-use super::{marks, time_limit};
+use super::worker_pool::{Worker, WorkerPool};
+use super::{dead_letters, marks, time_limit};
 use crate::mesh::{Instance, WorkerId};
 use crate::output::Output;
 use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::copy::State;
-use crate::queues::failure::Failure;
+use crate::queues::failure::{Failure, backoff};
 use crate::wire::queues::{AGAIN, Change, FailureKind, Note, TaskId, failures};
 
 /// How many failed tasks of one queue are remembered until the former owner hands them off.
@@ -27,7 +27,7 @@ const MAX_FAILED_EARLY: usize = 100_000;
 /// Decides what becomes of the tasks of a queue that workers have not done.
 ///
 /// **Invariant:** a task that a worker may have seen becomes ready again only with a mark. Each
-/// dead letter that it makes or drops is counted.
+/// dead letter that it makes is counted.
 #[derive(Debug, Default)]
 pub(super) struct Redelivery {
     /// Tasks that workers have failed while a hand-off was on its way.
@@ -35,11 +35,13 @@ pub(super) struct Redelivery {
     outage: Outage,
     /// A task has timed out here.
     has_timed_out: bool,
-    /// See [`Counts::dead`], [`Counts::dead_dropped`] and [`Counts::expired`].
+    /// See [`Counts::dead`] and [`Counts::expired`].
     dead: u64,
-    dead_dropped: u64,
     expired: u64,
 }
+
+/// A task, and the worker that had it, if that is known.
+type Attempt = (TaskId, Option<WorkerId>);
 
 /// The failure of a task that has not arrived yet.
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +74,6 @@ impl Redelivery {
     /// These counts, with those of the dead letters.
     pub(super) fn add_to(&self, mut counts: Counts) -> Counts {
         counts.dead += self.dead;
-        counts.dead_dropped += self.dead_dropped;
         counts.expired += self.expired;
         counts
     }
@@ -128,7 +129,8 @@ impl Redelivery {
             // If a former owner gave the task, it may have gone to other workers, too.
             let is_inherited = matches!(state, Some(State::Given(None, _)));
             if !is_unseen || is_inherited {
-                self.redeliver(context, copy, id, Some(worker_id), failure);
+                let workers = consumers.pool_mut();
+                self.redeliver(context, copy, workers, (id, Some(worker_id)), failure);
             } else if matches!(state, Some(State::Given(Some(by), _)) if by == worker_id) {
                 // The task did not reach its worker, so it does not count as delivered.
                 copy.states().set(id, State::Ready);
@@ -142,6 +144,7 @@ impl Redelivery {
         &mut self,
         context: &mut Context,
         copy: &mut ReplicatedCopy,
+        workers: &mut WorkerPool,
         lost: Lost,
     ) {
         let (worker_id, first, now) = (lost.worker_id, lost.first, context.now);
@@ -153,11 +156,11 @@ impl Redelivery {
                 && (by, Some(id)) == (worker_id, first)
                 && since + almost <= now
             {
-                self.time_out(context, copy, id, Some(by), FailureKind::Stuck);
+                self.time_out(context, copy, workers, (id, Some(by)), FailureKind::Stuck);
                 continue;
             }
             let failure = Failure::new(FailureKind::Unlucky, "");
-            self.redeliver(context, copy, id, Some(worker_id), &failure);
+            self.redeliver(context, copy, workers, (id, Some(worker_id)), &failure);
         }
     }
 
@@ -172,16 +175,17 @@ impl Redelivery {
             // Unlike `HashMap::clear`, this frees its memory.
             self.failed_early = HashMap::default();
         }
-        self.outage.check(context, copy);
+        self.outage.check(context, copy, consumers.pool_mut());
         for (task, by) in time_limit::exceeded(context, copy) {
             time_limit::expire(context, copy, task, by);
             consumers.note_late(&by, task.id);
             self.expired += 1;
             let failure = Failure::new(FailureKind::Stuck, "it exceeded the time-limit");
-            self.redeliver(context, copy, task.id, Some(by), &failure);
+            let workers = consumers.pool_mut();
+            self.redeliver(context, copy, workers, (task.id, Some(by)), &failure);
         }
         self.redeliver_late(context, copy, consumers);
-        self.end_reservations(context, copy);
+        self.end_reservations(context, copy, consumers.pool_mut());
         copy.states().end_pauses(context.now);
     }
 
@@ -228,18 +232,23 @@ impl Redelivery {
             if let Some(by) = by {
                 consumers.note_late(&by, id);
             }
-            self.time_out(context, copy, id, by, why);
+            self.time_out(context, copy, consumers.pool_mut(), (id, by), why);
         }
         consumers.recall(context, copy.name(), slow);
     }
 
     /// Redelivers the tasks whose workers have not returned.
-    fn end_reservations(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
+    fn end_reservations(
+        &mut self,
+        context: &mut Context,
+        copy: &mut ReplicatedCopy,
+        workers: &mut WorkerPool,
+    ) {
         while let Some((id, why)) = copy.store().reserved_until(context.now) {
             time_limit::abandon(context, copy, id);
             copy.states().set(id, State::Given(None, context.now));
             let reason = Bytes::from_static(b"its worker was lost");
-            self.redeliver(context, copy, id, None, &Failure { why, reason });
+            self.redeliver(context, copy, workers, (id, None), &Failure { why, reason });
         }
     }
 
@@ -248,8 +257,8 @@ impl Redelivery {
         &mut self,
         context: &mut Context,
         copy: &mut ReplicatedCopy,
-        id: TaskId,
-        by: Option<WorkerId>,
+        workers: &mut WorkerPool,
+        (id, by): Attempt,
         why: FailureKind,
     ) {
         if !std::mem::replace(&mut self.has_timed_out, true) {
@@ -259,7 +268,7 @@ impl Redelivery {
         time_limit::abandon(context, copy, id);
         // The task uses the worker's credit until the worker reports something.
         let failure = Failure::new(why, "it was not done in time");
-        self.redeliver(context, copy, id, by, &failure);
+        self.redeliver(context, copy, workers, (id, by), &failure);
     }
 
     /// A worker has not done a task. Makes it ready for other workers, unless one of them already
@@ -268,11 +277,11 @@ impl Redelivery {
         &mut self,
         context: &mut Context,
         copy: &mut ReplicatedCopy,
-        id: TaskId,
-        from: Option<WorkerId>,
+        workers: &mut WorkerPool,
+        (id, from): Attempt,
         failure: &Failure,
     ) {
-        use FailureKind::{Crashed, CrashedAlone, Failed, Rejected};
+        use FailureKind::{Crashed, CrashedAlone, Deferred, Failed, Rejected};
         let (now, why) = (context.now, failure.why);
         let Some(task) = copy.store().get(id) else {
             return;
@@ -288,12 +297,14 @@ impl Redelivery {
         if let Some(reserved) = reservation(copy.store(), id, why, now).filter(|_| !is_reported) {
             return copy.states().set(id, reserved);
         }
+        let is_failure = why.is_counted() && why != Rejected;
+        let is_excused = is_failure && from.is_some_and(|it| workers.note_failure(&it, now));
         let (failed, dead) = match why {
             Rejected => {
                 self.outage.note_rejected(id);
                 ((failures(attempt) + 1).min(failures(u8::MAX)), true)
             }
-            _ if why.is_counted() => self.outage.count(context, copy, id),
+            _ if is_failure && !is_excused => self.outage.count(context, copy, workers, id),
             _ => (failures(attempt), false),
         };
         let attempt = match failed > failures(attempt) {
@@ -301,17 +312,22 @@ impl Redelivery {
             false => failed | AGAIN,
         };
         let rule = context.rule(copy.name()).jobs;
-        let delay = why.delay(&rule, failed).filter(|_| !dead);
-        let next = match why {
+        let waits = !dead && (!is_excused || matches!(why, Deferred(_)));
+        let delay = why.delay(&rule, id, failed).filter(|_| waits);
+        let next = match (self.outage.next_turn(copy.store(), now), why) {
             _ if dead => State::Dead,
+            (Some(turn), _) if is_failure => State::Later(turn),
             // The default delay is too short to be worth replicating.
-            Failed if delay.is_none() => State::Later(now + rule.delay_after(failed)),
+            (_, Failed) if waits && delay.is_none() => {
+                State::Later(now + backoff(&rule, id, failed))
+            }
             _ => State::Ready,
         };
         copy.note_delay(context, id, delay);
         copy.states().set(id, State::Uncommitted);
-        copy.states().note_tried(id, from, &failure.reason, now);
+        copy.states().note_tried(id, from, now);
         copy.states().set(id, next);
+        copy.states().note_due(id, now);
         self.dead += u64::from(dead);
         copy.change(context, Change::Attempt { id, attempt, dead });
         if is_reported && matches!(state, State::Given(..)) {
@@ -322,48 +338,15 @@ impl Redelivery {
             copy.note(context, id, Note::Suspect);
         }
         if dead {
-            copy.note(context, id, Note::Reason(failure.reason.clone()));
-            self.make_room_for(context, copy, id);
+            let reason = dead_letters::reason(context, copy.store(), &failure.reason);
+            copy.note(context, id, Note::Reason(reason));
         }
     }
 
-    /// A new dead letter evicts the oldest ones of a full queue, but only for its own size.
-    fn make_room_for(&mut self, context: &mut Context, copy: &mut ReplicatedCopy, id: TaskId) {
-        let (store, limits) = (copy.store(), context.limits);
-        let max = limits.dead_tasks.max(store.dead() - 1);
-        let max_bytes = limits.dead_bytes.max(store.dead_bytes() - store.cost(id));
-        context.new_dead_bytes += store.cost(id);
-        while copy.store().dead() > max || copy.store().dead_bytes() > max_bytes {
-            self.evict_oldest(context, copy);
-        }
-    }
-
-    /// Finishes the oldest dead letter. If it were only forgotten, each outdated copy would bring
-    /// it back, and take the queue further beyond its limits.
-    pub(super) fn evict_oldest(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
-        let id = copy.store().first_dead().expect("it has dead letters");
-        context.new_dead_bytes = context.new_dead_bytes.saturating_sub(copy.store().cost(id));
-        copy.finish(context, vec![id]);
-        self.note_dropped(context, copy.name(), 1);
-    }
-
-    fn note_dropped(&mut self, context: &mut Context, queue: &Bytes, count: usize) {
-        if self.dead_dropped == 0 && count > 0 {
-            context
-                .outputs
-                .push_back(Output::DeadLettersDropped(queue.clone()));
-        }
-        self.dead_dropped += count as u64;
-    }
-
-    /// Drops all dead letters, and takes the counts.
-    pub(super) fn clear(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) -> Counts {
-        let dead: Vec<TaskId> = copy.store().dead_tasks().map(|(id, _)| id).collect();
-        copy.forget(context, &dead);
-        self.note_dropped(context, copy.name(), dead.len());
+    /// Takes the counts.
+    pub(super) fn take_counts(&mut self) -> Counts {
         Counts {
             dead: std::mem::take(&mut self.dead),
-            dead_dropped: std::mem::take(&mut self.dead_dropped),
             expired: std::mem::take(&mut self.expired),
             ..Counts::default()
         }

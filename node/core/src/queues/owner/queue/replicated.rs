@@ -4,7 +4,6 @@ use bytes::Bytes;
 
 use super::feed::Feeds;
 use crate::mesh::{Instance, Time};
-use crate::names::groups::GROUP;
 use crate::queues::context::Context;
 use crate::queues::copy::{Ids, QueueCopy, Store};
 use crate::queues::owner::releases::Releases;
@@ -24,13 +23,9 @@ pub(super) struct ReplicatedCopy {
 
 impl ReplicatedCopy {
     pub(super) fn new(name: Bytes) -> Self {
-        let mut copy = QueueCopy::default();
-        if name.starts_with(GROUP) {
-            copy.store = Store::with_buckets();
-        }
         Self {
             name,
-            copy,
+            copy: QueueCopy::default(),
             feeds: Feeds::default(),
             merges: 0,
         }

@@ -15,16 +15,12 @@ impl OwnedQueue {
         }
     }
 
-    /// A paused queue sends no probes, so it cannot tell whether its outage goes on.
+    /// A paused queue delivers nothing, so it cannot tell whether its outage goes on.
     fn outage_since(&self) -> Option<Time> {
         self.redelivery
             .outage()
             .since()
             .filter(|_| !self.is_paused())
-    }
-
-    pub(in crate::queues::owner) fn oldest_since(&self) -> Option<Time> {
-        self.ages.oldest(self.store())
     }
 
     /// Greater for queues that need attention sooner.
@@ -61,6 +57,8 @@ impl OwnedQueue {
         let holders = self.feeds().replica().into_iter().chain([context.me]);
         let workers = self.workers().iter();
         let workers = workers.map(|((node, client), it)| (*node, *client, it.credit, it.busy()));
+        let all = self.workers().iter();
+        let broken = all.filter(|(_, it)| it.record.is_reported(context.now));
         QueueStats {
             name: self.copy.name().clone(),
             ready: self.store().ready(),
@@ -77,11 +75,12 @@ impl OwnedQueue {
             is_paused: self.is_paused(),
             is_full: false,
             is_stray: false,
-            oldest_since: self.oldest_since(),
+            oldest: self.store().longest_wait(context.now),
             warn_after: context.rule(self.name()).warn_after(),
             outage_since: self.outage_since(),
             disks: holders.filter(|it| context.mesh.has_disk(*it)).count() as u8,
             workers: workers.collect(),
+            broken: broken.map(|it| *it.0).collect(),
             counts: self.redelivery.add_to(self.counts),
         }
     }

@@ -2,52 +2,62 @@
 //! topic can only go to another member if no member has an earlier one.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included, Unbounded};
 
+use super::retry::{MAX_EXAMINED, Retry};
 use super::worker_pool::{Load, WorkerPool};
 use crate::mesh::{WorkerId, mix};
-use crate::queues::copy::{BUCKETS, Bucket, Store, Task};
+use crate::queues::copy::{Bucket, Lane, Store, Topics};
 use crate::wire::queues::TaskId;
 
-/// Which worker gets the messages of each bucket.
+/// Which member gets the messages of each topic.
 ///
-/// **Invariant:** an idle bucket keeps its worker for new messages until the pool changes.
+/// **Invariant:** an idle topic keeps its member for new messages until the pool changes.
 #[derive(Debug, Default)]
 pub(super) struct Sticky {
-    /// Where the next [`Round`] begins, so that each bucket gets its turn.
-    next: Bucket,
-    /// The worker of each idle bucket, for this version of the worker pool.
+    /// The lane of the last message, and whether its turn is over.
+    last: Option<(Lane, bool)>,
+    /// The member of each bucket, for this version of the worker pool.
     chosen: BTreeMap<Bucket, WorkerId>,
     chosen_among: u64,
 }
 
 impl Sticky {
-    /// Begins to give tasks by bucket, if a worker asks for this.
-    pub(super) fn begin_round(&mut self, store: &Store, workers: &WorkerPool) -> Option<Round<'_>> {
-        let is_wanted = workers.is_any_sticky() && store.buckets().is_some();
-        is_wanted.then_some(Round {
-            at: self.next,
-            end: self.next,
-            wrapped: false,
-            sticky: self,
+    /// The next message comes from another lane, so that each gets its turn.
+    pub(super) fn end_turn(&mut self) {
+        self.last = self.last.map(|(lane, _)| (lane, true));
+    }
+
+    /// The next message and its member. A message has these `attempts`.
+    pub(super) fn next(
+        &mut self,
+        (store, topics): (&Store, &Topics),
+        workers: &mut WorkerPool,
+        attempts: u8,
+    ) -> Option<(TaskId, WorkerId)> {
+        let start = match self.last {
+            Some((lane, true)) => Excluded(lane),
+            Some((lane, false)) => Included(lane),
+            None => Unbounded,
+        };
+        let from = |bound| topics.first_lane(bound).or(topics.first_lane(Unbounded));
+        let first = from(start)?;
+        let after = |lane: &Lane| from(Excluded(*lane)).filter(|it| *it != first);
+        std::iter::successors(Some(first), after).find_map(|lane| {
+            let next = match lane {
+                Lane::Redelivered => redelivered((store, topics), workers, attempts),
+                Lane::Idle(bucket) => {
+                    first_for(store, workers, lane, self.choose(workers, bucket)?)
+                }
+                Lane::Held(holder) => first_for(store, workers, lane, holder),
+            }?;
+            self.last = Some((lane, false));
+            Some(next)
         })
     }
 
-    /// The worker for a task of an idle bucket: the same one until the pool changes or it has
-    /// failed.
-    fn choose(
-        &mut self,
-        store: &Store,
-        workers: &WorkerPool,
-        bucket: Bucket,
-        id: TaskId,
-    ) -> Option<WorkerId> {
-        let worker_ids = workers.iter().map(|(worker_id, _)| *worker_id);
-        let tried = store.get(id).map(Task::tried_by).unwrap_or_default();
-        if !tried.is_empty() {
-            let when = |worker_id| tried.iter().position(|it| *it == worker_id);
-            let late = |worker_id: &WorkerId| workers.is_late(worker_id);
-            return worker_ids.min_by_key(|it| (late(it), when(*it), rank(*it, bucket)));
-        }
+    /// The member for the idle topics of a bucket.
+    fn choose(&mut self, workers: &WorkerPool, bucket: Bucket) -> Option<WorkerId> {
         if self.chosen_among != workers.version() {
             self.chosen_among = workers.version();
             self.chosen.clear();
@@ -55,64 +65,44 @@ impl Sticky {
         if let Some(worker_id) = self.chosen.get(&bucket) {
             return Some(*worker_id);
         }
-        let worker_id = worker_ids.max_by_key(|it| (!workers.is_late(it), rank(*it, bucket)))?;
+        let ranked = workers
+            .iter()
+            .max_by_key(|(id, it)| (!it.is_late(), rank(**id, bucket)));
+        let worker_id = *ranked?.0;
         self.chosen.insert(bucket, worker_id);
         Some(worker_id)
     }
 }
 
-/// Visits the buckets in turn, each until it has no task that a worker can take.
-#[derive(Debug)]
-pub(super) struct Round<'a> {
-    sticky: &'a mut Sticky,
-    at: Bucket,
-    end: Bucket,
-    wrapped: bool,
+/// The first message of a lane, if this member takes it.
+fn first_for(
+    store: &Store,
+    workers: &WorkerPool,
+    lane: Lane,
+    worker_id: WorkerId,
+) -> Option<(TaskId, WorkerId)> {
+    let worker = workers.get(&worker_id).filter(|it| it.has_credit())?;
+    let (id, _) = store.in_lane(lane).next()?;
+    worker.takes(Load::of(store, id)).then_some((id, worker_id))
 }
 
-impl Round<'_> {
-    /// The next task, and its worker.
-    pub(super) fn next(
-        &mut self,
-        store: &Store,
-        workers: &mut WorkerPool,
-    ) -> Option<(TaskId, WorkerId)> {
-        loop {
-            let buckets = store.buckets()?;
-            let found = buckets.first_from(self.at);
-            let Some((bucket, id)) =
-                found.filter(|(bucket, _)| !self.wrapped || *bucket < self.end)
-            else {
-                if self.wrapped {
-                    return None;
-                }
-                (self.at, self.wrapped) = (0, true);
-                continue;
-            };
-            self.at = bucket;
-            let worker_id = match (buckets.holder(bucket), store.get(id)) {
-                // Another worker should try it, once this one has no more messages of the topic.
-                (Some(Some(holder)), Some(task))
-                    if task.tried_by().contains(&holder) && workers.len() > 1 =>
-                {
-                    None
-                }
-                (Some(holder), _) => holder,
-                (None, _) => self.sticky.choose(store, workers, bucket, id),
-            };
-            let load = Load::of(store, id);
-            let takes =
-                |worker_id: &WorkerId| workers.get(worker_id).is_some_and(|it| it.takes(load));
-            if let Some(worker_id) = worker_id.filter(takes) {
-                self.sticky.next = (bucket + 1) % BUCKETS;
-                return Some((id, worker_id));
-            }
-            if let Some(worker_id) = worker_id.filter(|_| load.is_suspect) {
-                workers.drain(&worker_id);
-            }
-            self.at += 1;
+/// The first redelivered message that a member takes. If its topic is at a member that must not
+/// have it, it waits until that one has no more messages of the topic.
+fn redelivered(
+    (store, topics): (&Store, &Topics),
+    workers: &mut WorkerPool,
+    attempts: u8,
+) -> Option<(TaskId, WorkerId)> {
+    let mut tasks = store.in_lane(Lane::Redelivered).take(MAX_EXAMINED);
+    tasks.find_map(|(id, task)| {
+        let retry = Retry::new(store, task, workers, attempts).only_at(topics.holder_of(task));
+        let load = Load::of(store, id);
+        let chosen = retry.choose(workers, load);
+        if chosen.is_none() && load.is_suspect {
+            retry.drain_one(workers);
         }
-    }
+        Some((id, chosen?))
+    })
 }
 
 /// A pseudorandom number for a worker and a bucket, for rendezvous hashing.

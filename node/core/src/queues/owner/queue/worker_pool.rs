@@ -1,11 +1,14 @@
 //! The worker pool of a queue, at its owner, which chooses the worker for each task.
 
+mod record;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use foldhash::fast::FixedState;
 
-use crate::mesh::{ClientId, Instance, WorkerId};
-use crate::queues::copy::Store;
+pub(super) use self::record::Record;
+use crate::mesh::{ClientId, Instance, Time, WorkerId};
+use crate::queues::copy::{State, Store};
 use crate::wire::queues::{ReportedTask, TaskId};
 
 /// How many bytes of a queue's tasks a worker has at a time. With more, other workers would have to
@@ -54,6 +57,7 @@ pub(super) struct Worker {
     pub(super) silent: bool,
     /// It has had a task for too long, and has not reported anything since.
     is_late: bool,
+    pub(super) record: Record,
 }
 
 impl Worker {
@@ -127,10 +131,28 @@ impl Worker {
     pub(super) fn takes(&self, load: Load) -> bool {
         let shares = !load.is_suspect && !self.is_for_suspects();
         let has_room = self.tasks.is_empty() || shares && self.bytes + load.bytes <= MAX_BYTES;
-        has_room && self.tasks.len() < self.credit as usize
+        has_room && self.has_credit()
     }
 
-    fn is_for_suspects(&self) -> bool {
+    pub(super) fn has_credit(&self) -> bool {
+        self.tasks.len() < self.credit as usize
+    }
+
+    pub(super) fn is_late(&self) -> bool {
+        self.is_late
+    }
+
+    /// Whether it is late, or has only tasks that were taken from it. After a new registration or
+    /// at a new owner, these would never time out again.
+    pub(super) fn is_hung(&self, me: WorkerId, store: &Store) -> bool {
+        let is_own = |id: &TaskId| match store.state(*id) {
+            Some(State::Given(by, _)) => by.is_none_or(|it| it == me),
+            _ => false,
+        };
+        self.is_late || !self.tasks.is_empty() && !self.tasks.keys().any(is_own)
+    }
+
+    pub(super) fn is_for_suspects(&self) -> bool {
         self.suspects > 0 || self.is_draining
     }
 }
@@ -155,10 +177,6 @@ pub(in crate::queues::owner) struct WorkerPool {
 impl WorkerPool {
     pub(in crate::queues::owner) fn is_empty(&self) -> bool {
         self.workers.is_empty()
-    }
-
-    pub(super) fn len(&self) -> usize {
-        self.workers.len()
     }
 
     /// Changes whenever the workers do.
@@ -208,7 +226,7 @@ impl WorkerPool {
         if let Some(worker) = self.workers.get_mut(worker_id) {
             self.free.remove(&rank(*worker_id, worker));
             change(worker);
-            if worker.tasks.len() < worker.credit as usize {
+            if worker.has_credit() {
                 self.free.insert(rank(*worker_id, worker));
             }
         }
@@ -224,41 +242,79 @@ impl WorkerPool {
         }
     }
 
-    pub(super) fn is_late(&self, worker_id: &WorkerId) -> bool {
-        self.workers.get(worker_id).is_some_and(|it| it.is_late)
-    }
-
     /// A worker gets no task until it has none.
     pub(super) fn drain(&mut self, worker_id: &WorkerId) {
         self.change(worker_id, |it| it.is_draining = true);
     }
 
-    /// A suspect waits for an idle worker. With a backlog, none would become idle by itself.
-    pub(super) fn drain_one(&mut self) {
-        let workers = self.workers.iter().filter(|(_, it)| !it.is_late);
-        let best = workers.min_by_key(|(_, it)| (!it.is_for_suspects(), it.busy()));
-        if let Some(worker_id) = best.map(|(worker_id, _)| *worker_id) {
-            self.drain(&worker_id);
+    /// The workers with credit left. Those with the fewest tasks come first, and among them the one
+    /// that has waited longest.
+    pub(super) fn free(&self) -> impl Iterator<Item = (WorkerId, &Worker)> {
+        self.free.iter().map(|it| (it.2, &self.workers[&it.2]))
+    }
+
+    /// The first of them that takes a new task.
+    pub(super) fn choose(&self, load: Load) -> Option<WorkerId> {
+        self.free().find(|it| it.1.takes(load)).map(|it| it.0)
+    }
+
+    /// A worker gets a task under this number.
+    pub(super) fn give(&mut self, worker_id: &WorkerId, id: TaskId, number: u64, load: Load) {
+        self.picked += 1;
+        let picked = self.picked;
+        self.change(worker_id, |worker| {
+            worker.picked = picked;
+            worker.give(id, number, load);
+        });
+    }
+
+    /// A worker has done these tasks. That counts against those that have failed them, unless it
+    /// has just failed, too.
+    pub(super) fn note_done(&mut self, by: &WorkerId, store: &Store, tasks: &[TaskId]) {
+        let Some(worker) = self.workers.get_mut(by) else {
+            return;
+        };
+        let has_recovered = worker.record.is_failing();
+        worker.record.note_done();
+        if has_recovered {
+            return;
+        }
+        for task in tasks.iter().filter_map(|id| store.get(*id)) {
+            let tried = task.tried.as_ref();
+            if let Some(tried) = tried.filter(|_| !task.tried_by().contains(by)) {
+                for worker_id in task.tried_by() {
+                    let worker = self.workers.get_mut(worker_id).into_iter();
+                    worker.for_each(|it| it.record.note_done_elsewhere(tried.since));
+                }
+            }
         }
     }
 
-    /// Picks the worker with the fewest tasks. Among equals, it picks the one that has waited
-    /// longest. Workers that have `tried` the task come last, in this order, and only if there are
-    /// no others or the task no longer `waits`.
-    pub(super) fn pick(&mut self, load: Load, tried: &[WorkerId], waits: bool) -> Option<WorkerId> {
-        let free = self.free.iter().map(|(_, _, worker_id)| *worker_id);
-        let takes = |it: &WorkerId| self.workers.get(it).is_some_and(|it| it.takes(load));
-        let worker_id = free.filter(takes).find(|it| !tried.contains(it));
-        let worker_id = worker_id.or_else(|| {
-            let here = tried.iter().filter(|it| self.workers.contains_key(it));
-            let others = self.workers.len() > here.count();
-            let again = tried.iter().copied().find(takes);
-            again.filter(|_| !(others && waits))
-        })?;
-        self.picked += 1;
-        let picked = self.picked;
-        self.change(&worker_id, |worker| worker.picked = picked);
-        Some(worker_id)
+    /// A worker has failed a task. Returns whether it is to blame: it is broken, and others work.
+    pub(super) fn note_failure(&mut self, by: &WorkerId, now: Time) -> bool {
+        let Some(worker) = self.workers.get_mut(by) else {
+            return false;
+        };
+        worker.record.note_failure(now);
+        worker.record.is_broken() && self.healthy(Time::ZERO).next().is_some()
+    }
+
+    /// Whether at least half of the workers seem healthy, although tasks have failed since this
+    /// time.
+    pub(super) fn is_mostly_healthy(&self, since: Time) -> bool {
+        let failing = self.workers.values().filter(|it| it.record.is_failing());
+        self.healthy(since).count() >= failing.count().max(1)
+    }
+
+    /// An outage has ended, so no worker is to blame for its failures.
+    pub(super) fn excuse_all(&mut self, now: Time) {
+        let workers = self.workers.values_mut();
+        workers.for_each(|it| it.record.excuse(now));
+    }
+
+    fn healthy(&self, since: Time) -> impl Iterator<Item = &Worker> {
+        let workers = self.workers.values();
+        workers.filter(move |it| !it.is_late && it.record.is_trusted(since))
     }
 }
 
@@ -287,8 +343,8 @@ mod tests {
     fn picked(pool: &mut WorkerPool, sizes: &[usize]) -> Vec<Option<u32>> {
         let numbered = sizes.iter().zip(pool.picked + 1..);
         let pick = |(bytes, number): (&usize, u64)| {
-            let worker_id = pool.pick(load(*bytes), &[], false)?;
-            pool.change(&worker_id, |it| it.give(task(number), number, load(*bytes)));
+            let worker_id = pool.choose(load(*bytes))?;
+            pool.give(&worker_id, task(number), number, load(*bytes));
             Some(worker_id.1.0)
         };
         numbered.map(pick).collect()
@@ -301,28 +357,10 @@ mod tests {
         pool.insert(worker(2), Worker::new(3, false, false));
         let all = [1, 2, 1, 2, 2].map(Some);
         assert_eq!(picked(&mut pool, &[1; 5]), all);
-        assert_eq!(pool.pick(load(1), &[], false), None);
+        assert_eq!(pool.choose(load(1)), None);
         pool.change(&worker(2), |it| it.end(task(2)));
         pool.change(&worker(1), |it| it.end(task(1)));
         assert_eq!(picked(&mut pool, &[1; 3]), [Some(1), Some(2), None]);
-    }
-
-    #[test]
-    fn a_redelivered_task_goes_to_a_worker_that_has_not_had_it() {
-        let mut pool = WorkerPool::default();
-        for client in [1, 2, 3] {
-            pool.insert(worker(client), Worker::new(1, false, false));
-        }
-        let [first, second, third] = [1, 2, 3].map(worker);
-        assert_eq!(pool.pick(load(1), &[first], true), Some(second));
-        assert_eq!(pool.pick(load(1), &[first, second], true), Some(third));
-        pool.change(&third, |it| it.give(task(1), 1, load(1)));
-        assert_eq!(pool.pick(load(1), &[second, first], true), None, "it waits");
-        assert_eq!(pool.pick(load(1), &[second, first], false), Some(second));
-        assert_eq!(
-            pool.pick(load(1), &[third, second, first], true),
-            Some(second)
-        );
     }
 
     #[test]

@@ -1,0 +1,56 @@
+//! Counts the acked tasks that owners drop, and remembers in which queues.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::mesh::Time;
+use crate::queues::{Counts, DropReason};
+
+/// For how long a queue's last drop is reported: long enough for an alert to be sent.
+const REPORTED_FOR: Time = Time::from_secs(600);
+
+/// How many queues are named for each reason. The counters include the others.
+const MAX_QUEUES: usize = 100;
+
+/// The drops of one node. They outlive their queues.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Drops {
+    counts: Counts,
+    /// The time of the last drop, and the tasks that were dropped since a longer break.
+    recent: BTreeMap<DropReason, BTreeMap<Bytes, (Time, u64)>>,
+}
+
+impl Drops {
+    pub(in crate::queues) fn counts(&self) -> Counts {
+        self.counts
+    }
+
+    /// The queues that have dropped tasks lately, and how many.
+    pub(in crate::queues) fn recent(&self, why: DropReason, now: Time) -> Vec<(Bytes, u64)> {
+        let queues = self.recent.get(&why).into_iter().flatten();
+        let recent = queues.filter(|(_, (at, _))| now < *at + REPORTED_FOR);
+        recent.map(|(queue, it)| (queue.clone(), it.1)).collect()
+    }
+
+    /// An operator has dealt with a queue.
+    pub(in crate::queues) fn acknowledge(&mut self, queue: &[u8]) {
+        self.recent.values_mut().for_each(|it| _ = it.remove(queue));
+    }
+
+    /// Returns whether this is news.
+    pub(super) fn add(&mut self, queue: &Bytes, why: DropReason, tasks: u64, now: Time) -> bool {
+        match why {
+            DropReason::NoRoom => self.counts.dead_dropped += tasks,
+            DropReason::TooOld => self.counts.too_old += tasks,
+        }
+        let recent = self.recent.entry(why).or_default();
+        recent.retain(|_, it| now < it.0 + REPORTED_FOR);
+        let known = recent.remove(queue);
+        let has_room = recent.len() < MAX_QUEUES;
+        if has_room {
+            recent.insert(queue.clone(), (now, tasks + known.map_or(0, |it| it.1)));
+        }
+        has_room && known.is_none()
+    }
+}

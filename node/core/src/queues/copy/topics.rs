@@ -1,0 +1,125 @@
+//! An index of a group's messages by their topics, for members that want them in order.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
+
+use zmesh_zmtp::frames::frames;
+
+use super::{Order, State, Task};
+use crate::mesh::{WorkerId, mix};
+use crate::pubsub::subject;
+
+/// Topics are assigned to members in these buckets, so that a busy member's topics can be skipped
+/// together.
+pub(in crate::queues) type Bucket = u8;
+
+/// The hash of a topic. It is the same at all nodes.
+type Topic = u64;
+
+/// Where the next message of a topic waits for a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::queues) enum Lane {
+    /// A member has had it before.
+    Redelivered,
+    /// No member has a message of its topic.
+    Idle(Bucket),
+    /// Only this member has messages of its topic.
+    Held(WorkerId),
+}
+
+/// The topic of a group's message.
+pub(in crate::queues) fn topic_of(body: &[u8]) -> &[u8] {
+    let first = frames(body, 0..body.len()).next();
+    let topic = first.and_then(|(_, range)| body.get(range));
+    subject(topic.unwrap_or_default())
+}
+
+/// The ready messages of each topic, and who has its other ones.
+///
+/// **Invariant:** `heads` has the first ready message of each topic that need not wait.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Topics {
+    /// With whether a member has had the message.
+    ready: BTreeMap<(Topic, Order), bool>,
+    /// How many messages each member has. `None` is an unknown member, or a delay.
+    holders: BTreeMap<(Topic, Option<WorkerId>), u32>,
+    heads: BTreeSet<(Lane, Order)>,
+}
+
+impl Topics {
+    /// The state of a message changes.
+    pub(super) fn change(&mut self, task: &Task, before: State, after: State) {
+        let topic = hash(task);
+        if let Some(head) = self.head(topic) {
+            self.heads.remove(&head);
+        }
+        if before == State::Ready {
+            self.ready.remove(&(topic, task.order));
+        } else if let Some(key) = holder_in(before).map(|it| (topic, it))
+            && let Some(count @ 2..) = self.holders.remove(&key)
+        {
+            self.holders.insert(key, count - 1);
+        }
+        if after == State::Ready {
+            self.ready.insert((topic, task.order), task.tried.is_some());
+        } else if let Some(holder) = holder_in(after) {
+            *self.holders.entry((topic, holder)).or_default() += 1;
+        }
+        self.heads.extend(self.head(topic));
+    }
+
+    /// The first lane with messages from this bound on.
+    pub(in crate::queues) fn first_lane(&self, from: Bound<Lane>) -> Option<Lane> {
+        let from = match from {
+            Included(lane) => Included((lane, 0)),
+            Excluded(lane) => Excluded((lane, Order::MAX)),
+            Unbounded => Unbounded,
+        };
+        self.heads.range((from, Unbounded)).next().map(|it| it.0)
+    }
+
+    /// The positions of the messages in a lane, in order. Each has another topic.
+    pub(super) fn heads(&self, lane: Lane) -> impl Iterator<Item = Order> {
+        let heads = self.heads.range((lane, 0)..=(lane, Order::MAX));
+        heads.map(|it| it.1)
+    }
+
+    /// The member that has other messages of this one's topic.
+    pub(in crate::queues) fn holder_of(&self, task: &Task) -> Option<WorkerId> {
+        self.holders_of(hash(task)).next().flatten()
+    }
+
+    fn holders_of(&self, topic: Topic) -> impl Iterator<Item = Option<WorkerId>> {
+        let holders = self.holders.range((topic, None)..).map(|it| *it.0);
+        holders.take_while(move |it| it.0 == topic).map(|it| it.1)
+    }
+
+    fn head(&self, topic: Topic) -> Option<(Lane, Order)> {
+        let mut ready = self.ready.range((topic, 0)..=(topic, Order::MAX));
+        let ((_, order), is_redelivered) = ready.next()?;
+        let mut holders = self.holders_of(topic);
+        let lane = match (holders.next(), holders.next()) {
+            (Some(None), _) | (_, Some(_)) => return None,
+            _ if *is_redelivered => Lane::Redelivered,
+            (Some(Some(holder)), None) => Lane::Held(holder),
+            (None, None) => Lane::Idle(topic as Bucket),
+        };
+        Some((lane, *order))
+    }
+}
+
+/// For whom the later messages of a topic must wait, while one is in this state.
+fn holder_in(state: State) -> Option<Option<WorkerId>> {
+    match state {
+        State::Given(worker_id, _) => Some(worker_id),
+        State::Later(_) | State::Delayed(_) | State::Reserved(..) => Some(None),
+        State::Uncommitted | State::Ready | State::Dead => None,
+    }
+}
+
+fn hash(task: &Task) -> Topic {
+    let topic = topic_of(&task.body);
+    let word = |bytes: &[u8]| bytes.iter().fold(0, |all, it| all << 8 | u64::from(*it));
+    let words = topic.chunks(size_of::<u64>()).map(word);
+    words.fold(topic.len() as u64, |all, it| mix(mix(all) ^ it))
+}

@@ -1,0 +1,53 @@
+//! Drops the waiting tasks that are older than the `max-age` of their queue.
+
+use super::operations::is_waiting;
+use super::replicated::ReplicatedCopy;
+use crate::mesh::Time;
+use crate::names::VALUES_OUTBOX;
+use crate::queues::DropReason;
+use crate::queues::context::Context;
+use crate::queues::copy::{Order, Task};
+use crate::wire::queues::{BATCH_IDS, TaskId};
+
+/// How often a sweep goes on, and over how many tasks, so that a long queue delays no messages.
+const SWEEP_EVERY: Time = Time::from_secs(1);
+const SWEPT_TASKS: usize = 4096;
+
+/// Finds old tasks wherever they are. Delays and merges leave some behind younger ones.
+#[derive(Debug, Default)]
+pub(super) struct Sweep {
+    after: Order,
+    due_at: Time,
+}
+
+impl Sweep {
+    /// Drops the old tasks at the front, and those in the next part of the queue.
+    pub(super) fn check(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
+        let (Some(max), now) = (limit(context, copy), context.now) else {
+            return;
+        };
+        let is_old = |it: &(TaskId, &Task)| is_waiting(it.1.state()) && it.1.age(now) >= max;
+        let front = copy.store().fresh().take_while(is_old).take(BATCH_IDS);
+        let front = front.map(|it| it.0).collect();
+        drop_tasks(context, copy, front);
+        if now >= self.due_at {
+            let part = Vec::from_iter(copy.store().after(self.after).take(SWEPT_TASKS));
+            self.after = part.get(SWEPT_TASKS - 1).map_or(0, |it| it.1.order);
+            self.due_at = now + SWEEP_EVERY;
+            let old = part.into_iter().filter(is_old).map(|it| it.0).collect();
+            drop_tasks(context, copy, old);
+        }
+    }
+}
+
+/// The age at which the tasks of a queue are dropped. An edge's waiting writes are no tasks.
+pub(super) fn limit(context: &Context, copy: &ReplicatedCopy) -> Option<Time> {
+    let max = context.rule(copy.name()).jobs.max_age;
+    max.filter(|_| copy.name() != VALUES_OUTBOX)
+}
+
+/// Finishes tasks that are too old.
+pub(super) fn drop_tasks(context: &mut Context, copy: &mut ReplicatedCopy, tasks: Vec<TaskId>) {
+    context.note_drop(copy.name(), DropReason::TooOld, tasks.len());
+    copy.finish(context, tasks);
+}

@@ -1,0 +1,106 @@
+//! Which worker gets a task that others have not done.
+
+use super::worker_pool::{Load, Worker, WorkerPool};
+use crate::mesh::{Time, WorkerId};
+use crate::queues::copy::{Store, Task};
+use crate::wire::queues::failures;
+
+/// How many redelivered tasks are examined to find one for the free workers.
+pub(super) const MAX_EXAMINED: usize = 64;
+
+/// How well a worker suits a task. Less is better.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Fit {
+    has_tried: bool,
+    /// It is broken, or this is the last attempt and the worker may be.
+    is_doubtful: bool,
+}
+
+/// The choice of a worker for one task.
+///
+/// **Invariant:** the task waits for a busy worker rather than go to one that suits it less, but
+/// never waits for a hung one.
+#[derive(Debug)]
+pub(super) struct Retry<'a> {
+    tried: &'a [WorkerId],
+    /// For a last attempt: when the task first failed.
+    dying_since: Option<Time>,
+    /// The best fit among the workers that are not hung.
+    best: Option<Fit>,
+    only: Option<WorkerId>,
+}
+
+impl<'a> Retry<'a> {
+    /// For a task that has so many `attempts` in all.
+    pub(super) fn new(store: &Store, task: &'a Task, workers: &WorkerPool, attempts: u8) -> Self {
+        let is_last = failures(task.attempt) + 1 >= attempts;
+        let mut retry = Self {
+            tried: task.tried_by(),
+            dying_since: task.tried.as_ref().filter(|_| is_last).map(|it| it.since),
+            best: None,
+            only: None,
+        };
+        for (worker_id, worker) in workers.iter().filter(|_| task.tried.is_some()) {
+            let fit = retry.fit(worker_id, worker);
+            if retry.best.is_none_or(|best| fit < best) && !worker.is_hung(*worker_id, store) {
+                retry.best = Some(fit);
+            }
+            if retry.best == Some(Fit::default()) {
+                break;
+            }
+        }
+        retry
+    }
+
+    /// No other worker than this one may get the task, if one is named.
+    pub(super) fn only_at(self, only: Option<WorkerId>) -> Self {
+        Self { only, ..self }
+    }
+
+    /// The free worker that gets the task now. Of those that have had it, the earliest comes first.
+    pub(super) fn choose(&self, workers: &WorkerPool, load: Load) -> Option<WorkerId> {
+        let mut chosen = None;
+        for (id, worker) in workers.free() {
+            let when = self.tried.iter().position(|it| *it == id);
+            let rank = (worker.is_late(), self.fit(&id, worker), when);
+            let is_better = chosen.is_none_or(|(best, _)| rank < best);
+            if is_better && self.allows(&id, worker) && worker.takes(load) {
+                chosen = Some((rank, id));
+                if rank == Default::default() {
+                    break;
+                }
+            }
+        }
+        chosen.map(|it| it.1)
+    }
+
+    /// Whether a worker is free that may only get other tasks.
+    pub(super) fn passes_one_over(&self, workers: &WorkerPool) -> bool {
+        workers.free().any(|(id, it)| !self.allows(&id, it))
+    }
+
+    /// A suspect waits for an idle worker. With a backlog, none would become idle by itself.
+    pub(super) fn drain_one(&self, workers: &mut WorkerPool) {
+        let allowed = workers.iter().filter(|(id, it)| self.allows(id, it));
+        let on_time = allowed.filter(|(_, it)| !it.is_late());
+        let best = on_time.min_by_key(|(_, it)| (!it.is_for_suspects(), it.busy()));
+        if let Some(worker_id) = best.map(|it| *it.0) {
+            workers.drain(&worker_id);
+        }
+    }
+
+    fn allows(&self, worker_id: &WorkerId, worker: &Worker) -> bool {
+        self.only.is_none_or(|it| it == *worker_id)
+            && self.best.is_none_or(|it| self.fit(worker_id, worker) <= it)
+    }
+
+    fn fit(&self, worker_id: &WorkerId, worker: &Worker) -> Fit {
+        let record = &worker.record;
+        let may_be_broken = self.dying_since.is_some_and(|it| !record.is_trusted(it));
+        Fit {
+            has_tried: self.tried.contains(worker_id),
+            // A broken worker gets new tasks, because only a success can show its repair.
+            is_doubtful: may_be_broken || record.is_broken() && !self.tried.is_empty(),
+        }
+    }
+}
