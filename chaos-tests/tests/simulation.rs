@@ -218,7 +218,7 @@ fn bugs_of_jobs_are_found() {
 fn bugs_of_outages_pauses_and_time_limits_are_found() {
     use chaos_tests::sim::patterns::job_control::Control;
     for (control, planted, kind) in [
-        (Control::Outages, Planted::MissedOutage, Kind::NoProbing),
+        (Control::Outages, Planted::MissedOutage, Kind::FastRetries),
         (Control::Pauses, Planted::LostPause, Kind::PauseIgnored),
         (Control::TimeLimits, Planted::EndlessJob, Kind::JobOverran),
     ] {

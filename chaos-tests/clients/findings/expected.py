@@ -30,6 +30,7 @@ MINOR = {
     "scrape_password",
     "seeds_gone",
     "service_unknown",
+    "tasks_too_old",
     "values_nearly_full",
 }
 PAGES = {

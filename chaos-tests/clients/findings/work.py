@@ -87,6 +87,44 @@ def the_database_of_the_workers_is_down(play: Play) -> None:
         database.touch()
 
 
+@scene("worker_broken")
+def one_of_two_workers_has_a_full_disk(play: Play) -> None:
+    a = play.single()
+    disk, pusher = play.lab.folder / f"{play.title}.disk", play.peer(a)
+    play.start(a, "pull", "jobs", "--command=true")
+    lab.until("the worker", lambda: a.find("queues", "jobs").get("workers"))
+    play.start(a, "pull", "jobs", f"--command=test -e {disk.name}")
+    with play.watch("worker_broken", a) as finding:
+        with play.repeating(lambda: pusher.push("jobs", "task")):
+            finding.appears("jobs")
+        disk.touch()
+        for _ in range(10):
+            pusher.push("jobs", "task")
+
+
+@scene("dead_letters_dropped")
+def a_new_task_needs_the_room_of_dead_letters(play: Play) -> None:
+    a = play.single(memory_limit="64MiB")
+    pusher, worker = play.peer(a), play.peer(a)
+    worker.send("$zmesh.work", "jobs", "1")
+    with play.watch("dead_letters_dropped", a, beside=["dead_letters", "tasks_died"]) as finding:
+        for _ in range(14):
+            pusher.push("jobs", "x" * 1_000_000)
+            worker.send("$zmesh.reject", worker.receive()[0], "no database")
+        finding.appears("jobs")
+        play.run(a, "queue", "delete", "jobs")
+
+
+@scene("tasks_too_old")
+def a_task_waits_beyond_its_max_age(play: Play) -> None:
+    a = play.single(work_queue=[{"name": "jobs", "max-age": "100ms"}])
+    with play.watch("tasks_too_old", a, beside=["queue_without_workers"]) as finding:
+        play.run(a, "push", "jobs", "one")
+        finding.appears("jobs")
+        assert a.metric("zmesh_tasks_ended_total", 'outcome="too_old"') == 1
+        play.run(a, "queue", "delete", "jobs")
+
+
 @scene("queue_without_workers")
 def nobody_works_for_a_queue(play: Play) -> None:
     a = play.single()

@@ -65,7 +65,7 @@ pub enum Output {
         needs_room: bool,
     },
     /// A queue has begun to drop tasks.
-    TasksDropped(Bytes, crate::queues::DropReason),
+    TasksDropped(Bytes, DropReason),
     /// New values have evicted others for the first time.
     Evicting,
     /// No member has a `keep` rule for this prefix any longer. Its values stay for this time.
@@ -280,4 +280,13 @@ pub enum Slow {
         /// How long the episode was.
         after: Time,
     },
+}
+
+/// Why an owner drops tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DropReason {
+    /// They were dead letters, and new tasks or queues needed their room.
+    NoRoom,
+    /// They have waited for longer than their `max-age`.
+    TooOld,
 }

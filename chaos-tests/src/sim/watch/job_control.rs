@@ -17,7 +17,10 @@ const SETTLING: Time = Time::from_secs(2);
 /// After this many new tasks have failed, the owner must know of the outage.
 const NEW_TASKS: usize = 10;
 
-/// Failures that may exceed one a second, because workers take their time.
+/// The most retries a second in an outage.
+const RETRY_RATE: u64 = 50;
+
+/// Failures that may exceed that, because workers take their time.
 const SPARE_FAILURES: u64 = 5;
 
 /// The pauses and the failures of each queue.
@@ -41,9 +44,9 @@ struct Streak {
     owner: Option<Instance>,
     since: Time,
     new_tasks: usize,
-    /// From when on there may only be probes, and the failures since.
-    probes_from: Option<Time>,
-    probes: u64,
+    /// From when on retries must be slow, and their failures since.
+    slow_from: Option<Time>,
+    retries: u64,
 }
 
 impl Watch {
@@ -68,14 +71,14 @@ impl Watch {
         if streak.new_tasks < NEW_TASKS {
             return;
         }
-        let from = *streak.probes_from.get_or_insert(now + SETTLING);
-        streak.probes += u64::from(now > from);
-        if streak.probes > now.saturating_sub(from).as_secs() + SPARE_FAILURES {
+        let from = *streak.slow_from.get_or_insert(now + SETTLING);
+        streak.retries += u64::from(now > from && task.given > 1);
+        if streak.retries > (now.saturating_sub(from).as_secs() + 1) * RETRY_RATE + SPARE_FAILURES {
             let (streak, nodes) = (std::mem::take(streak), task.nodes());
             self.judge(
-                Kind::NoProbing,
+                Kind::FastRetries,
                 self.why_unknown(&nodes, streak.since),
-                |watch| format!("{} is no probe: {streak:?}", watch.name_of(tag)),
+                |watch| format!("{} is retried too soon: {streak:?}", watch.name_of(tag)),
             );
         }
     }

@@ -99,8 +99,8 @@ pub enum Kind {
     EarlyTask,
     /// A task was redelivered although its worker reported progress.
     JobRepeated,
-    /// A queue delivered more than probes although all its tasks failed.
-    NoProbing,
+    /// A queue did not slow its retries although all its tasks failed.
+    FastRetries,
     /// A paused queue delivered a task.
     PauseIgnored,
     /// A worker did not learn that its job had exceeded the time limit.
@@ -230,7 +230,7 @@ pub enum Planted {
     LostProgress,
     /// A purge removes nothing.
     LostPurge,
-    /// Failures in an outage make dead letters.
+    /// Tasks that fail in an outage are retried at once.
     MissedOutage,
     /// A pause has no effect.
     LostPause,

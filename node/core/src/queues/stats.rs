@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use super::Queues;
 use super::copy::QueueCopy;
+use super::{DropReason, Queues};
 use crate::mesh::{ClientId, Instance, Time, WorkerId};
 use crate::wire::queues::TaskId;
 use crate::workers::OutboundStats;
@@ -33,15 +33,6 @@ pub struct Counts {
     pub expired: u64,
     /// Tasks that were dropped because of their `max-age`.
     pub too_old: u64,
-}
-
-/// Why an owner drops tasks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum DropReason {
-    /// They were dead letters, and new tasks or queues needed their room.
-    NoRoom,
-    /// They have waited for longer than their `max-age`.
-    TooOld,
 }
 
 /// Counters and sizes of a node.

@@ -15,7 +15,7 @@ pub const MAX_DEADLINE: Duration = Duration::from_secs(3600);
 pub const MAX_TASK_TIME: Duration = Duration::from_secs(24 * 3600);
 
 /// The highest `max-age`.
-pub const MAX_AGE: Duration = crate::command::MAX_DELAY;
+pub const MAX_AGE: Duration = Duration::from_secs(366 * 24 * 3600);
 
 /// The default of `attempts`.
 const ATTEMPTS: u8 = 5;

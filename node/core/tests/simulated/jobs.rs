@@ -4,10 +4,12 @@
 mod absences;
 mod ages;
 mod backlogs;
+mod broken_workers;
 mod cancelling;
 mod control;
 mod crashes;
 mod full_queues;
+mod isolation;
 mod notices;
 mod operations;
 mod outages;

@@ -200,3 +200,13 @@ fn members_learn_the_running_time_regularly_and_after_each_pause() {
         }
     }
 }
+
+#[test]
+fn the_age_of_a_task_includes_the_time_before_a_restart() {
+    let mut stored = Stored::new(1);
+    stored.send(1, &["$zmesh.push", "1", "jobs", "task"]);
+    stored.pass(100);
+    let node = stored.restart(1);
+    let ages = stored.mesh.nodes[&node].queues().oldest(1, stored.mesh.now);
+    assert!((105..=115).contains(&ages[0].1.as_secs()), "{ages:?}");
+}

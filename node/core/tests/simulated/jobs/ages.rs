@@ -1,4 +1,7 @@
-//! The age of a queue's oldest waiting task.
+//! The age of a queue's oldest waiting task, and its limit.
+
+use zmesh_core::mesh::Time;
+use zmesh_core::settings::JobRule;
 
 use super::{Jobs, QUEUE};
 
@@ -40,11 +43,35 @@ fn a_delay_does_not_count() {
 }
 
 #[test]
-fn a_new_owner_counts_from_its_takeover() {
+fn a_new_owner_knows_the_age() {
     let mut jobs = Jobs::new();
     jobs.push(QUEUE, &["a"]);
     jobs.pass(50);
     jobs.kill(jobs.owner);
     jobs.pass(20);
-    assert!(matches!(jobs.age(), Some(15..=30)), "{:?}", jobs.age());
+    assert_eq!(jobs.age(), Some(70));
+    jobs.kill(jobs.replica);
+    jobs.pass(10);
+    assert_eq!(jobs.age(), Some(80));
+}
+
+#[test]
+fn tasks_are_dropped_at_their_max_age_but_not_while_they_run_or_before_they_are_due() {
+    let mut jobs = Jobs::with_rule(JobRule {
+        max_age: Some(Time::from_secs(10)),
+        ..JobRule::default()
+    });
+    let (worker, pusher) = (jobs.worker(jobs.third, "1"), jobs.dealer(jobs.third));
+    jobs.send(pusher, &["$zmesh.push-later", "1", QUEUE, "20000", "late"]);
+    jobs.push(QUEUE, &["running", "old"]);
+    jobs.pass(9);
+    assert_eq!(jobs.counts(), [1, 1, 1, 0]);
+    jobs.pass(3);
+    assert_eq!(jobs.counts(), [0, 1, 1, 0]);
+    let queues = jobs.mesh.nodes[&jobs.owner].queues();
+    assert_eq!(queues.stats().counts.too_old, 1);
+    jobs.pass(15);
+    let id = jobs.ids(worker).remove(0);
+    jobs.send(worker, &["$zmesh.done", &id]);
+    assert_eq!(jobs.bodies(worker), ["late"]);
 }

@@ -65,12 +65,15 @@ fn the_delays_of_a_rule_double_up_to_their_limit_under_any_owner() {
             ..JobRule::default()
         });
         let (worker, mut id) = jobs.begin_job("1");
-        for delay in [15, 30, 40] {
+        for (shortest, longest) in [(15, 19), (30, 38), (32, 40)] {
             jobs.send(worker, &["$zmesh.failed", &id, "no"]);
-            if delay == 30 {
+            if shortest == 30 {
                 change(&mut jobs);
             }
-            id = jobs.next_after(worker, delay);
+            jobs.pass(shortest - 1);
+            assert_eq!(jobs.ids(worker), NONE);
+            jobs.pass(longest - shortest + 2);
+            id = jobs.ids(worker).remove(0);
         }
     }
 }
@@ -265,4 +268,24 @@ fn a_rejection_that_is_repeated_during_a_failover_does_not_undo_a_retry() {
         let given = usize::from(works_at_once);
         assert_eq!(jobs.counts(), [1 - given, 0, given, 0], "mark {mark}");
     }
+}
+
+#[test]
+fn tasks_that_fail_together_return_at_different_times() {
+    let mut jobs = Jobs::with_rule(JobRule {
+        retry_delay: Some(Time::from_secs(40)),
+        outage: Some(Time::ZERO),
+        ..JobRule::default()
+    });
+    let worker = jobs.worker(jobs.third, "50");
+    jobs.push(QUEUE, &["task"; 50]);
+    for id in jobs.ids(worker) {
+        jobs.send(worker, &["$zmesh.failed", &id, "no"]);
+    }
+    let [early, first, second] = [39, 6, 6].map(|seconds| {
+        jobs.pass(seconds);
+        jobs.ids(worker).len()
+    });
+    assert_eq!((early, first + second), (0, 50));
+    assert!(first.min(second) >= 10, "{first} and {second}");
 }

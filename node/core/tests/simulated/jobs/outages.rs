@@ -39,10 +39,10 @@ fn start(rule: JobRule, tasks: &[&str]) -> (Jobs, At) {
 }
 
 #[test]
-fn an_outage_slows_the_queue_to_probes_and_uses_no_attempts_under_any_owner() {
+fn an_outage_slows_retries_and_uses_no_attempts_under_any_owner() {
     let (mut jobs, worker) = start(JobRule::default(), &["good"; 12]);
     jobs.serve(worker, 1, true);
-    assert!((60..=70).contains(&jobs.serve(worker, 70, true)));
+    assert!((70..=96).contains(&jobs.serve(worker, 70, true)));
     jobs.kill(jobs.owner);
     jobs.serve(worker, 10, true);
     assert!(jobs.is_in_outage());
@@ -98,6 +98,16 @@ fn a_batch_of_bad_tasks_lets_good_ones_pass_and_then_dies() {
         assert_eq!(jobs.stats().unwrap().counts.done, done);
     }
     assert_eq!(jobs.counts(), [0, 0, 0, 30]);
+}
+
+#[test]
+fn good_tasks_behind_a_bad_batch_do_not_wait() {
+    let (mut jobs, worker) = start(JobRule::default(), &["bad"; 200]);
+    jobs.serve(worker, 1, false);
+    assert!(jobs.is_in_outage());
+    jobs.push(QUEUE, &[["bad"; 100], ["good"; 100]].concat());
+    jobs.serve(worker, 1, false);
+    assert_eq!(jobs.stats().unwrap().counts.done, 100);
 }
 
 #[test]

@@ -153,6 +153,7 @@ fn dead_letters_do_not_keep_new_queues_out() {
 fn the_dead_tasks_of_all_queues_have_a_limit_that_they_share() {
     let limits = Limits {
         all_dead_bytes: 100 * OVERHEAD,
+        all_bytes: 100 * OVERHEAD,
         ..Limits::default()
     };
     let mut net = Net::new(1, limits);
@@ -168,12 +169,15 @@ fn the_dead_tasks_of_all_queues_have_a_limit_that_they_share() {
         for [id, _] in net.receive(1, 7) {
             net.send(1, 7, &["$zmesh.failed", &id, "no"]);
         }
+        net.pass(seconds(1));
     }
+    assert_eq!(net.nodes[&1].stats().dead, 185);
+    (0..100).for_each(|_| net.push(1, 1, "new", b"a"));
     net.pass(seconds(1));
     let dead = queues.map(|queue| net.nodes[&1].dead_tasks(queue.as_bytes(), 1000).len());
     assert_eq!(dead[0], 5, "a queue with few keeps them");
     assert!(
-        dead[1..].iter().all(|it| (30..=31).contains(it)),
+        dead[1..].iter().all(|it| (30..=32).contains(it)),
         "{dead:?}"
     );
 }

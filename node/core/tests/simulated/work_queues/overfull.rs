@@ -50,9 +50,10 @@ fn dead(net: &Net) -> (usize, u64, usize) {
 }
 
 #[test]
-fn dead_letters_survive_a_takeover_and_a_new_one_evicts_one() {
+fn dead_letters_survive_a_takeover_and_a_new_task_evicts_one() {
     let (mut small, mut few) = (Limits::default(), Limits::default());
     (small.all_dead_bytes, few.queues) = (3 * LETTER_BYTES, 3);
+    small.all_bytes = LETTER_BYTES;
     for limits in [small, few] {
         let mut net = Net::new(2, limits);
         names("q", "").iter().for_each(|it| reject(&mut net, 1, it));
@@ -67,7 +68,8 @@ fn dead_letters_survive_a_takeover_and_a_new_one_evicts_one() {
 #[test]
 fn a_merged_queue_keeps_its_dead_letters_without_the_evicted_ones() {
     let (mut small, mut few) = (Limits::default(), Limits::default());
-    (small.dead_bytes, few.dead_tasks) = (3 * LETTER_BYTES, 3);
+    (small.dead_bytes, few.dead_tasks) = (2 * LETTER_BYTES, 2);
+    (small.queue_bytes, few.queue_tasks) = (LETTER_BYTES, 1);
     for limits in [small, few] {
         let (mut net, queue) = (Net::new(2, limits), &names("q", "")[0]);
         reject(&mut net, 1, queue);
@@ -85,6 +87,39 @@ fn a_merged_queue_keeps_its_dead_letters_without_the_evicted_ones() {
         reject(&mut net, 1, queue);
         assert_eq!(dead(&net), (5, 2, 1));
     }
+}
+
+#[test]
+fn a_backlog_that_dies_keeps_its_room_until_new_tasks_need_it() {
+    let mut limits = Limits::default();
+    (limits.queue_tasks, limits.dead_tasks) = (10, 2);
+    let mut net = Net::new(1, limits);
+    (0..10).for_each(|_| net.push(1, 1, "jobs", b"a"));
+    net.send(1, 7, &["$zmesh.work", "jobs", "10"]);
+    for [id, _] in net.receive(1, 7) {
+        net.send(1, 7, &["$zmesh.reject", &id, "no"]);
+    }
+    (0..2).for_each(|_| net.push(1, 1, "jobs", b"a"));
+    assert_eq!(dead(&net), (10, 0, 0));
+    (0..20).for_each(|_| net.push(1, 1, "jobs", b"a"));
+    assert_eq!(dead(&net), (2, 8, 1));
+}
+
+#[test]
+fn unused_queues_beyond_their_limit_are_forgotten_at_once() {
+    let limits = Limits {
+        unused_queues: 3,
+        ..Limits::default()
+    };
+    let mut net = Net::new(1, limits);
+    net.push(1, 1, "waiting", b"a");
+    for queue in (0..20).map(|it| format!("job.{it}")) {
+        net.send(1, 7, &["$zmesh.work", &queue, "1"]);
+        net.send(1, 7, &["$zmesh.unwork", &queue]);
+    }
+    pass(&mut net, 1);
+    let stats = net.nodes[&1].stats();
+    assert_eq!((stats.queues, stats.ready), (4, 1));
 }
 
 #[test]

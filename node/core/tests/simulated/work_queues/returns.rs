@@ -115,7 +115,8 @@ fn a_task_waits_longer_after_each_failure() {
         }
         net.pass(ms(100));
     }
-    assert_eq!(times, [0, 100, 300, 700, 1500]);
+    // With jitter, and rounded up to the next check.
+    assert_eq!(times, [0, 200, 500, 1000, 1900]);
     assert_eq!(net.nodes[&1].dead_tasks(b"jobs", 9).len(), 1);
 }
 
