@@ -585,6 +585,14 @@ groups:
           summary: 'cluster {{ $labels.cluster }}: All tasks of a work queue fail{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: repair its workers before its `outage` ends, or pause the queue.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshqueueoutage'
+      - alert: ZmeshWorkerBroken
+        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="worker_broken"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        for: 2m
+        labels: { severity: ticket, finding: worker_broken, queue: '{{ $labels.subject }}' }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}: A worker fails tasks that other workers then do{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: repair or stop it: `zmesh connections` at its node shows its address.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshworkerbroken'
       - alert: ZmeshStrayQueues
         expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="stray_queues"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m
@@ -632,6 +640,20 @@ groups:
           summary: 'cluster {{ $labels.cluster }}: A work queue has dead letters{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: read them with `zmesh queue dead QUEUE`, and retry or discard them.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdeadletters'
+      - alert: ZmeshDeadLettersDropped
+        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="dead_letters_dropped"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        labels: { severity: ticket, finding: dead_letters_dropped, queue: '{{ $labels.subject }}' }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}: Dead letters were dropped to make room for new tasks{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: repair the workers and run `zmesh queue retry QUEUE`, or save the other dead letters.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdeadlettersdropped'
+      - alert: ZmeshTasksTooOld
+        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="tasks_too_old"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        labels: { severity: ticket, finding: tasks_too_old, queue: '{{ $labels.subject }}' }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}: Tasks were dropped because of their age{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: start more workers, or raise `max-age` of the queue.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshtaskstooold'
       - alert: ZmeshTasksOverBudget
         expr: zmesh_finding{finding="tasks_over_budget"} > 0
         for: 5m

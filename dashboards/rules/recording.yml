@@ -278,6 +278,9 @@ groups:
         labels: { finding: queue_outage, runbook: zmeshqueueoutage, title: 'All tasks of a work queue fail', remedy: 'repair its workers before its `outage` ends, or pause the queue' }
       - record: zmesh:finding_info
         expr: vector(1)
+        labels: { finding: worker_broken, runbook: zmeshworkerbroken, title: 'A worker fails tasks that other workers then do', remedy: 'repair or stop it: `zmesh connections` at its node shows its address' }
+      - record: zmesh:finding_info
+        expr: vector(1)
         labels: { finding: stray_queues, runbook: zmeshstrayqueues, title: 'A PUSH socket probably sends no queue name', remedy: 'add an [[endpoint]] with socket = "PUSH" and a queue, and connect the program to it' }
       - record: zmesh:finding_info
         expr: vector(1)
@@ -296,7 +299,13 @@ groups:
         labels: { finding: dead_letters, runbook: zmeshdeadletters, title: 'A work queue has dead letters', remedy: 'read them with `zmesh queue dead QUEUE`, and retry or discard them' }
       - record: zmesh:finding_info
         expr: vector(1)
+        labels: { finding: dead_letters_dropped, runbook: zmeshdeadlettersdropped, title: 'Dead letters were dropped to make room for new tasks', remedy: 'repair the workers and run `zmesh queue retry QUEUE`, or save the other dead letters' }
+      - record: zmesh:finding_info
+        expr: vector(1)
         labels: { finding: tasks_died, runbook: zmeshtasksdead, title: 'Tasks have become dead letters', remedy: '`zmesh queue dead QUEUE` shows why they failed' }
+      - record: zmesh:finding_info
+        expr: vector(1)
+        labels: { finding: tasks_too_old, runbook: zmeshtaskstooold, title: 'Tasks were dropped because of their age', remedy: 'start more workers, or raise `max-age` of the queue' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: tasks_over_budget, runbook: zmeshtasksoverbudget, title: 'The tasks of a node exceed their budget', remedy: 'raise tasks-budget, or add workers or a node' }

@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn one_wrong_clock_counts_only_where_no_majority_contradicts_it() {
-        let cases: [(&[Option<u64>], u64, [u64; 2]); 5] = [
+        let cases: [(&[Option<u64>], _, _); 5] = [
             (&[Some(1), Some(5), Some(5)], 5, [5, 5]),
             (&[Some(9), Some(5)], 5, [5, 5]),
             (&[Some(5), Some(5)], 1, [5, 5]),

@@ -127,10 +127,9 @@ impl Inquiries {
         let now = context.now;
         let is_late = |it: &Open| it.since + TIMEOUT <= now;
         let is_gone = |node: &Instance| !context.mesh.is_live(*node);
-        let is_due = |_: &u64, it: &mut Open| {
-            is_late(it) || it.asked.is_empty() || it.asked.iter().any(is_gone)
-        };
-        for (_, open) in Vec::from_iter(self.open.extract_if(.., is_due)) {
+        let is_due = |it: &Open| is_late(it) || it.asked.is_empty() || it.asked.iter().any(is_gone);
+        let due = Vec::from_iter(self.open.iter().filter(|it| is_due(it.1)).map(|it| *it.0));
+        for open in Vec::from_iter(due.iter().filter_map(|it| self.open.remove(it))) {
             match is_late(&open) {
                 true => self.end(context, open, Err(InquiryError::Late)),
                 false => self.ask(context, open, Round::Owner),
