@@ -58,7 +58,9 @@ fn broken_workers_kill_no_task_and_are_named() {
             jobs.finish_one(healthy);
         }
         assert_eq!(jobs.counts(), [0; 4]);
-        let named = broken.iter().map(|it| (Instance(it.0), ClientId(it.1)));
+        // A task fails twice, and the first two workers read first. The others fail too few.
+        let named = broken.iter().take(2);
+        let named = named.map(|it| (Instance(it.0), ClientId(it.1)));
         assert_eq!(jobs.stats().unwrap().broken, Vec::from_iter(named));
     }
 }
