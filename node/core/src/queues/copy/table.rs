@@ -217,7 +217,7 @@ mod tests {
     fn a_task_takes_little_memory_and_returns_it() {
         let (mut table, count) = (Table::default(), 100_000);
         (0..count).for_each(|order| table.insert(task(order)));
-        assert!(bytes_of(&table) <= 108 * table.len());
+        assert!(bytes_of(&table) <= 100 * table.len());
         let done = (0..count).filter(|order| order % 1000 != 0);
         done.for_each(|order| assert!(table.remove(id(order)).is_some()));
         assert!(bytes_of(&table) <= 1000 * table.len());

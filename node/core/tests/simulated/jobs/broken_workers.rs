@@ -6,11 +6,16 @@ use zmesh_core::settings::{JobRule, WorkQueueRule};
 use super::{At, Jobs, NONE, QUEUE};
 
 impl Jobs {
+    /// The workers take turns, so that each gets its share of the tasks.
     fn fail_all(&mut self, workers: &[At], seconds: u64) {
         for _ in 0..10 * seconds {
-            for worker in workers {
-                while let Some(id) = self.ids(*worker).pop() {
-                    self.send(*worker, &["$zmesh.failed", &id, "no space left"]);
+            let mut has_failed = true;
+            while std::mem::take(&mut has_failed) {
+                for worker in workers {
+                    for id in self.ids(*worker) {
+                        self.send(*worker, &["$zmesh.failed", &id, "no space left"]);
+                        has_failed = true;
+                    }
                 }
             }
             self.mesh.pass(Time::from_millis(100));
@@ -58,9 +63,7 @@ fn broken_workers_kill_no_task_and_are_named() {
             jobs.finish_one(healthy);
         }
         assert_eq!(jobs.counts(), [0; 4]);
-        // A task fails twice, and the first two workers read first. The others fail too few.
-        let named = broken.iter().take(2);
-        let named = named.map(|it| (Instance(it.0), ClientId(it.1)));
+        let named = broken.iter().map(|it| (Instance(it.0), ClientId(it.1)));
         assert_eq!(jobs.stats().unwrap().broken, Vec::from_iter(named));
     }
 }
