@@ -271,12 +271,15 @@ impl Admission {
         let stores = || queues.active().map(|it| it.store());
         let dead = stores().map(Store::dead_bytes).sum::<usize>();
         let mut evictable = dead.saturating_sub(limits.all_dead_bytes);
+        let limit = limits.all_bytes.saturating_add(limits.all_dead_bytes);
+        if evictable == 0 {
+            return self.room_bytes = limit;
+        }
         let counted = |it: &Store| it.dead_bytes().max(it.dead() * limits.min_task_bytes());
         let used = queues.open_bytes(context) + stores().map(counted).sum::<usize>();
-        let limit = limits.all_bytes.saturating_add(limits.all_dead_bytes);
-        self.room_bytes = match used > limit && evictable > 0 {
+        self.room_bytes = match used > limit {
             true => self.room_bytes.max(limit).max(used.saturating_sub(new)),
-            false => return self.room_bytes = limit,
+            false => limit,
         };
         let mut excess = used.saturating_sub(self.room_bytes);
         let sizes = queues.active().filter(|_| excess > 0);

@@ -11,9 +11,11 @@ impl Values {
     /// the last call, also by eviction.
     pub(crate) fn expire_notifying(&mut self, now: Time) -> PartitionSet {
         let is_due = |it: &PartitionCopy| it.expires_at.is_some_and(|at| at <= clock(now));
-        let due = self.copies.iter_mut().filter(|it| is_due(it.1));
-        for partition in Vec::from_iter(due.map(|it| it.0)) {
-            self.expire(partition, now);
+        if self.rules.notifies_any() {
+            let due = self.copies.iter_mut().filter(|it| is_due(it.1));
+            for partition in Vec::from_iter(due.map(|it| it.0)) {
+                self.expire(partition, now);
+            }
         }
         std::mem::take(&mut self.unannounced)
     }
