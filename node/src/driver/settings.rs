@@ -105,3 +105,18 @@ pub(crate) fn frame_limits(limits: &Limits) -> FrameLimits {
         frames: limits.max_frames,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn half_a_gibibyte_holds_60_000_tasks_of_a_kibibyte_and_all_queues() {
+        let mut config = NodeConfig::named("a");
+        config.fit_to_memory(512 << 20);
+        let queues = limits(&config).queues;
+        assert!(queues.all_bytes >= 60_000 * (1024 + 9 + 128));
+        let others = (queues.shared_bytes, queues.queues, queues.unused_queues);
+        assert_eq!(others, (16 << 20, 10_000, 4096));
+    }
+}

@@ -75,3 +75,17 @@ fn tasks_are_dropped_at_their_max_age_but_not_while_they_run_or_before_they_are_
     jobs.send(worker, &["$zmesh.done", &id]);
     assert_eq!(jobs.bodies(worker), ["late"]);
 }
+
+#[test]
+fn a_task_that_has_grown_too_old_in_flight_is_not_redelivered() {
+    let mut jobs = Jobs::with_rule(JobRule {
+        max_age: Some(Time::from_secs(10)),
+        ..JobRule::default()
+    });
+    let first = jobs.worker(jobs.third, "1");
+    jobs.push(QUEUE, &["task"]);
+    let second = jobs.worker(jobs.third, "1");
+    jobs.pass(12);
+    jobs.close(first);
+    assert_eq!((jobs.read(second).len(), jobs.counts()), (0, [0; 4]));
+}

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use zmesh_core::mesh::{Instance, LinkEvent, Time};
 use zmesh_core::output::Output;
-use zmesh_core::queues::Limits;
+use zmesh_core::queues::{Limits, Retried};
 
 use super::net::{Net, nodes, owners};
 
@@ -103,6 +103,39 @@ fn a_backlog_that_dies_keeps_its_room_until_new_tasks_need_it() {
     assert_eq!(dead(&net), (10, 0, 0));
     (0..20).for_each(|_| net.push(1, 1, "jobs", b"a"));
     assert_eq!(dead(&net), (2, 8, 1));
+}
+
+#[test]
+fn dead_letters_beyond_the_allowance_have_short_reasons_and_are_retried_in_parts() {
+    let (mut net, count) = (Net::new(1, Limits::default()), Retried::MAX_TASKS + 1);
+    net.send(1, 7, &["$zmesh.work", "jobs", "1"]);
+    for _ in 0..count {
+        net.push(1, 1, "jobs", b"a");
+        let [id, _] = net.receive(1, 7).remove(0);
+        net.send(1, 7, &["$zmesh.reject", &id, &"x".repeat(500)]);
+    }
+    let letters = net.nodes[&1].dead_tasks(b"jobs", count);
+    let reasons = [count - 2, count - 1].map(|at| letters[at].reason.len());
+    assert_eq!(reasons, [500, 128]);
+    let (mut after, mut parts) = (Some(0), Vec::new());
+    while let Some(position) = after {
+        net.at(1, |it, now| {
+            let retried = it.handle_retry(&"jobs".into(), position, now);
+            after = retried.next;
+            parts.push(retried.tasks);
+        });
+    }
+    assert_eq!((parts, dead(&net).0), (vec![count - 1, 1], 0));
+}
+
+#[test]
+fn with_little_memory_small_tasks_count_as_larger_ones() {
+    let mut limits = Limits::default();
+    (limits.all_bytes, limits.shared_bytes) = (400 * 128, 100 * 128);
+    let mut net = Net::new(1, limits);
+    (0..400).for_each(|_| net.push(1, 1, "jobs", b"a"));
+    pass(&mut net, 1);
+    assert_eq!(net.nodes[&1].stats().ready, 100);
 }
 
 #[test]
