@@ -451,7 +451,7 @@ impl Plan {
             topics: &topics,
             kept_size: kept_size.unwrap_or(16 << 20),
             services: &self.requests.node_rules(self.planted),
-            queues: &self.tasks.rules(),
+            queues: &self.tasks.rules(self.planted),
         };
         core.handle(Input::Rules(rules), now);
     }

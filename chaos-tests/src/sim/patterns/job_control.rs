@@ -65,16 +65,9 @@ pub(super) fn fail_in_outage(node: &mut Node<'_, '_>, id: &[u8], tag: u32) -> bo
     let queue = QUEUES[watch.queue_of(tag)].as_bytes();
     let owner = node.core.mesh().owner_of(Partition::of_topic(queue));
     watch.failed_in_outage((node.process, node.client), tag, owner);
-    match watch.planted {
-        Some(Planted::MissedOutage) => {
-            // As if the owner delivered the task again at once, for a whole second.
-            for _ in 0..200 {
-                watch.failed_in_outage((node.process, node.client), tag, owner);
-            }
-            node.send(&[b"$zmesh.failed", id, b"no database"]);
-        }
-        _ if tag.is_multiple_of(4) => node.send(&[b"$zmesh.retry", id, b"1500", b"no database"]),
-        _ => node.send(&[b"$zmesh.failed", id, b"no database"]),
+    match tag.is_multiple_of(4) {
+        true => node.send(&[b"$zmesh.retry", id, b"1500", b"no database"]),
+        false => node.send(&[b"$zmesh.failed", id, b"no database"]),
     }
     true
 }

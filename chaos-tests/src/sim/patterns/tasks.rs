@@ -13,6 +13,7 @@ use super::{Node, Program, Socket, message};
 use crate::sim::Time;
 use crate::sim::clients::spans;
 use crate::sim::dice::Dice;
+use crate::sim::watch::Planted;
 
 /// The queues. They have different owners.
 pub const QUEUES: [&str; 3] = ["orders", "mails", "thumbs"];
@@ -106,11 +107,15 @@ impl TaskPlan {
     }
 
     /// The settings of each queue.
-    pub fn rules(&self) -> Vec<WorkQueueRule> {
+    pub fn rules(&self, planted: Option<Planted>) -> Vec<WorkQueueRule> {
+        let mut jobs = self.job_rule();
+        if planted == Some(Planted::MissedOutage) {
+            jobs.outage = Some(Time::ZERO);
+        }
         let rule = |name| WorkQueueRule {
             time: self.time,
             attempts: self.attempts,
-            jobs: self.job_rule(),
+            jobs,
             ..WorkQueueRule::named(name)
         };
         QUEUES.map(rule).into()

@@ -17,8 +17,10 @@ const SETTLING: Time = Time::from_secs(2);
 /// After this many new tasks have failed, the owner must know of the outage.
 const NEW_TASKS: usize = 10;
 
-/// The most retries a second in an outage.
-const RETRY_RATE: u64 = 50;
+/// In an outage, each task is retried within so many seconds, at these rates.
+const ROUND_SECONDS: u64 = 10;
+const MIN_RATE: u64 = 1;
+const MAX_RATE: u64 = 50;
 
 /// Failures that may exceed that, because workers take their time.
 const SPARE_FAILURES: u64 = 5;
@@ -73,7 +75,16 @@ impl Watch {
         }
         let from = *streak.slow_from.get_or_insert(now + SETTLING);
         streak.retries += u64::from(now > from && task.given > 1);
-        if streak.retries > (now.saturating_sub(from).as_secs() + 1) * RETRY_RATE + SPARE_FAILURES {
+        let open = self
+            .tasks
+            .tasks
+            .iter()
+            .filter(|it| it.queue == task.queue && !it.is_done);
+        let rate = (open.count() as u64)
+            .div_ceil(ROUND_SECONDS)
+            .clamp(MIN_RATE, MAX_RATE);
+        let allowed = now.saturating_sub(from).as_millis() as u64 * rate / 1000;
+        if streak.retries > allowed + SPARE_FAILURES + rate - MIN_RATE {
             let (streak, nodes) = (std::mem::take(streak), task.nodes());
             self.judge(
                 Kind::FastRetries,

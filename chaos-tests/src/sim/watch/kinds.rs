@@ -230,7 +230,7 @@ pub enum Planted {
     LostProgress,
     /// A purge removes nothing.
     LostPurge,
-    /// Tasks that fail in an outage are retried at once.
+    /// Queues detect no outage.
     MissedOutage,
     /// A pause has no effect.
     LostPause,
