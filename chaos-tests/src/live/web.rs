@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
+use std::time::Instant;
 
 use serde_json::Value;
 
@@ -163,7 +164,10 @@ impl Response {
     /// The opcode and the data of the next WebSocket message, apart from pings.
     pub fn frame(&mut self) -> (u8, Vec<u8>) {
         let (mut opcode, mut data) = (0, Vec::new());
+        // Each ping restarts the timeout of the socket.
+        let deadline = Instant::now() + TIMEOUT;
         loop {
+            assert!(Instant::now() < deadline, "only pings came");
             let first = self.number(1) as u8;
             let length = match self.number(1) {
                 126 => self.number(2),

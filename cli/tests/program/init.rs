@@ -23,7 +23,7 @@ fn nodes_accept_the_settings_and_a_second_run_keeps_the_key() {
         let file = format!("{out}/{host}.toml");
         let printed = run(&["node", "--config", &file, "--print-config"]);
         assert_eq!((printed.code, &*printed.stderr), (Some(0), ""));
-        assert!(printed.stdout.contains("attempts = 20"));
+        assert!(printed.stdout.contains(r#"attempts = "20""#));
         let accepts_ipv6 = printed.stdout.contains(r#"bind = "::""#);
         assert_eq!(accepts_ipv6, host != hosts[0]);
         let mut lines = printed.stdout.lines();

@@ -63,7 +63,7 @@ pub const DEAD_LETTERS: Kind = Kind::new("dead_letters", Minor, "dead_letters")
         "read them with `zmesh queue dead QUEUE`, and retry or discard them",
     )
     .ticket("ZmeshDeadLetters", 3600);
-pub const DEAD_LETTERS_DROPPED: Kind = Kind::new("dead_letters_dropped", Warning, "dead_letters")
+pub const DEAD_LETTERS_DROPPED: Kind = Kind::new("dead_letters_dropped", Warning, "dead_tasks")
     .about(About::Queue)
     .says(
         "Dead letters were dropped to make room for new tasks",

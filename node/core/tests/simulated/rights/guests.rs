@@ -128,6 +128,8 @@ fn every_command_of_a_dealer_needs_the_right_for_what_it_affects() {
         // Both are still there, so they return when the worker fails.
         for id in [task, message] {
             send(mesh, (NODE, WORKER), "$zmesh.failed ID why", &id);
+            // Jitter can move the retry into the next tick.
+            mesh.pass(mesh.tick);
             assert_eq!(mesh.read(NODE, WORKER).len(), 1);
         }
     }
