@@ -1,8 +1,8 @@
 """What the programs have sent and received, and what the operator has done meanwhile.
 
 A program prints one line for each event: `TIME EVENT KIND ID TEXT`. The sender's events are `sent`,
-`answered` and `failed`, and the receiver's `received` and `finished`. A shop also reports when it
-is `ready` and `closed`. An instance of a program is named `PROGRAM.NUMBER`.
+`answered` and `failed`, and the receiver's `received`, `refused` and `finished`. A shop also
+reports when it is `ready` and `closed`. An instance of a program is named `PROGRAM.NUMBER`.
 """
 
 import math
@@ -25,6 +25,7 @@ class Operation:
     # The instance and the time of each delivery.
     received: list[tuple[str, float]] = field(default_factory=list)
     is_finished: bool = False
+    refusals: int = 0
 
 
 @dataclass
@@ -67,6 +68,8 @@ class History:
                     it.failed, it.error = float(stamp), text
                 case "received":
                     it.received.append((instance, float(stamp)))
+                case "refused":
+                    it.refusals += 1
                 case "finished":
                     it.is_finished = True
 

@@ -36,6 +36,9 @@ PROMISES = {
     "job": Promise(receivers=(ANYONE,), is_finished=True),
     # These go to the full queue, where they must wait.
     "report": Promise(receivers=(ANYONE,), is_timed=False),
+    "mail": Promise(receivers=(ANYONE,)),
+    # No worker can send these before a repair.
+    "failing-mail": Promise(receivers=(ANYONE,), is_timed=False),
     # docs/delivery.md: a PUB or PUSH socket loses what it begins to write just as its node closes
     # the connection. These programs write one message at a time. docs/failover.md: a subscriber at
     # two nodes loses nothing, and one with a name gets each message once.

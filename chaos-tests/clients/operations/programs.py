@@ -87,6 +87,13 @@ class Launcher:
         on_line = functools.partial(self._history.add, name)
         return Instance(program, name, nodes, self._lab.start(name, command, variables, on_line))
 
+    def start_mailer(self, mesh: Sequence[Node], key: str) -> Process:
+        name, nodes = f"mailer.{next(self._numbers)}", ",".join(it.address for it in mesh)
+        command = [sys.executable, str(HERE / "mailer.py"), name, str(self._load.pause_seconds)]
+        variables = {"ZMESH_SERVER_KEY": f"{key}.key", "ZMESH_NODE": nodes}
+        on_line = functools.partial(self._history.add, name)
+        return self._lab.start(name, command, variables, on_line)
+
     def stop(self, instance: Instance) -> None:
         assert instance.process.runs(), f"{instance.name} has ended: {instance.process.errors()}"
         with during(self._history.stops, instance.name):

@@ -1,13 +1,14 @@
 """The installation that the operator looks after: its nodes, key, programs and Prometheus."""
 
 import itertools
+import json
 import signal
 from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
-from lab import Lab, Node, until, wait_for_mesh
+from lab import Lab, Node, Process, until, wait_for_mesh
 
 from .history import History, during
 from .judge import is_complete
@@ -32,6 +33,11 @@ class Site:
         self.nodes: list[Node] = []
         self.instances: dict[Program, Instance] = {}
         self.key = self.password = ""
+        lab.run("init", "example.org")
+        rule = (lab.folder / "mesh/example.org.toml").read_text().split("[[work-queue]]\n")[1]
+        keys = (line.split(" = ") for line in rule.splitlines())
+        retries = {key: json.loads(value) for key, value in keys}
+        self.queue_rules = [retries, {"prefix": "report.", "tasks": QUEUE_ROOM}]
         self._launcher = Launcher(lab, self.history, load)
         self._hosts, self._keys = itertools.count(1), itertools.count(1)
 
@@ -40,7 +46,7 @@ class Site:
         settings = {
             "key": [f"{self.key}.key_secret"],
             "topic": [{"prefix": "stock.", "keep": 1}],
-            "work-queue": [{"prefix": "report.", "tasks": QUEUE_ROOM}],
+            "work-queue": self.queue_rules,
         }
         self.nodes = [self.new_node(settings) for _ in range(3)]
         for node in self.nodes:
@@ -77,6 +83,9 @@ class Site:
 
     def running(self) -> list[Instance]:
         return list(self.instances.values())
+
+    def start_mailer(self) -> Process:
+        return self._launcher.start_mailer(self.nodes, self.key)
 
     def new_key(self) -> str:
         self.lab.run("key", key := f"key{next(self._keys)}")

@@ -3,10 +3,12 @@
 import json
 import time
 from collections.abc import Callable
+from typing import Any
 
 import zmq.auth
 from lab import Node, until, wait_for_mesh
 
+from .history import Operation
 from .judge import MAX_SECONDS, is_complete
 from .programs import PROGRAMS, SHOPS
 from .site import QUEUE_ROOM, Site
@@ -36,7 +38,7 @@ def deployment(site: Site) -> str:
 def reload(site: Site) -> str:
     """docs/configuration.md, "Reload". It changes rules that are in use."""
     seconds = 30 + len(site.history.steps)
-    rules = [{"prefix": "report.", "tasks": QUEUE_ROOM}, {"prefix": "job.", "time": f"{seconds}s"}]
+    rules = [*site.queue_rules, {"prefix": "job.", "time": f"{seconds}s"}]
     services = [{"prefix": "price.", "deadline": f"{5000 + seconds}ms"}]
     site.reload({"work-queue": rules, "service": services})
     return f"{len(site.nodes)} nodes applied new rules"
@@ -105,6 +107,39 @@ def full_queue(site: Site) -> str:
     return f"{held} pushes waited for room"
 
 
+def failing_jobs(site: Site) -> str:
+    """docs/failing-jobs.md: a broken worker, a bad batch and an outage, one after the other."""
+    mailer, start = site.start_mailer(), site.history.mark()
+
+    def mails(kind: str, mark: int = start) -> list[Operation]:
+        return [it for it in site.history.since(mark) if it.kind == kind]
+
+    def wait_for_mails() -> None:
+        mark = site.history.mark()
+        until("good mails", lambda: sum(map(is_complete, mails("mail", mark))) >= 10)
+
+    def queue() -> dict[str, Any]:
+        return site.nodes[0].find("queues", "mail")
+
+    wait_for_mails()
+    mailer.tell("broken")
+    until("failures of the broken worker", lambda: sum(it.refusals for it in mails("mail")) >= 6)
+    wait_for_mails()
+    mailer.tell("batch")
+    until("the failure of the batch", lambda: sum(it.refusals for it in mails("failing-mail")) > 30)
+    wait_for_mails()
+    mailer.tell("outage")
+    until("the outage", lambda: len(mails("failing-mail")) > 45 and "outage_for_seconds" in queue())
+    mailer.tell("repair")
+    wait_for_mails()
+    mailer.tell("close")
+    until("all mails", lambda: all(map(is_complete, mails("failing-mail") + mails("mail"))))
+    until("the last reports", lambda: not any(queue().get(it) for it in ("ready", "given")))
+    assert not queue().get("dead"), f"mails have died: {queue()}"
+    mailer.popen.kill()
+    return f"{len(mails('mail'))} mails flowed, and {len(mails('failing-mail'))} after the repair"
+
+
 def new_host(site: Site) -> str:
     """docs/operations.md, "Move a node to another host", steps 1 and 2."""
     node = site.new_node(site.nodes[0].settings)
@@ -139,6 +174,7 @@ STEPS: list[Callable[[Site], str]] = [
     new_key,
     backup,
     full_queue,
+    failing_jobs,
     new_host,
     retired_host,
 ]
