@@ -14,7 +14,7 @@ use crate::mesh::Time;
 use crate::names::Prefixes;
 
 /// The newest version of this format.
-pub const UPLINK_PROTOCOL: u16 = 1;
+pub const UPLINK_PROTOCOL: u16 = 2;
 
 /// The longest list in a frame. An item can take far more memory than it takes on the line.
 pub(crate) const MAX_ITEMS: usize = 8192;
@@ -167,6 +167,8 @@ pub(crate) enum Frame {
     Idle,
     /// For how many milliseconds the hub's clock has not stepped. Older measurements date no write.
     Steady(u64),
+    /// The first frame of the edge, from version 2 on. Its nodes can have different versions.
+    Version(u16),
 }
 
 impl Frame {

@@ -61,6 +61,8 @@ struct Connection {
     rule: Option<Arc<ClientRule>>,
     /// Set by its hello.
     edge: Option<KnownEdge>,
+    /// The version in its hello. It applies to packets, and each session has its own for frames.
+    protocol: u16,
     heard_at: Time,
     /// When it may open its next session for topics.
     next_topics: Time,
@@ -124,6 +126,7 @@ impl Hub {
         let connection = Connection {
             rule,
             edge: None,
+            protocol: 1,
             heard_at: context.now,
             next_topics: Time::ZERO,
             sessions: BTreeSet::new(),
@@ -167,9 +170,15 @@ impl Hub {
         }
         connection.heard_at = context.now;
         match (packet, &mut connection.edge) {
-            (Packet::Hello { name, version, .. }, None)
-                if name.len().max(version.len()) <= MAX_NAME_BYTES =>
-            {
+            (
+                Packet::Hello {
+                    protocol,
+                    name,
+                    version,
+                },
+                None,
+            ) if name.len().max(version.len()) <= MAX_NAME_BYTES => {
+                connection.protocol = protocol;
                 let rule = connection.rule.as_ref();
                 connection.edge = Some(KnownEdge {
                     name,

@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::Broken;
 use super::inbox::Inbox;
 use crate::mesh::Time;
-use crate::wire::edges::{Frame, Step, encode_into, encoded_bytes};
+use crate::wire::edges::{Frame, Step, UPLINK_PROTOCOL, encode_into, encoded_bytes};
 
 /// Sessions take turns in pieces of at most this size, so that a large message delays no other.
 pub(super) const PIECE_BYTES: usize = 32 << 10;
@@ -48,9 +48,26 @@ pub(super) struct Stream {
     received: u64,
     reported: u64,
     must_report: bool,
+    /// The version that both ends speak, if that is not the first.
+    version: Option<u16>,
 }
 
 impl Stream {
+    /// The stream of an edge, to a hub with this version.
+    pub(super) fn open(hub: u16) -> Self {
+        let mut stream = Self::default();
+        if let version @ 2.. = hub.min(UPLINK_PROTOCOL) {
+            stream.send(&Frame::Version(version));
+            stream.version = Some(version);
+        }
+        stream
+    }
+
+    /// Whether both ends know the frames of this version. The hub learns it with the first frame.
+    pub(super) fn speaks(&self, version: u16) -> bool {
+        self.version.unwrap_or(1) >= version
+    }
+
     pub(super) fn send(&mut self, frame: &Frame) {
         let length = encoded_bytes(frame);
         self.unsent.reserve(4 + length);
@@ -177,11 +194,24 @@ impl Stream {
     }
 
     pub(super) fn take(&mut self) -> Result<Option<Frame>, Broken> {
-        self.inbox.take()
+        self.take_with(Inbox::take)
     }
 
     pub(super) fn take_part(&mut self) -> Result<Option<Frame>, Broken> {
-        self.inbox.take_part()
+        self.take_with(Inbox::take_part)
+    }
+
+    fn take_with(
+        &mut self,
+        take: fn(&mut Inbox) -> Result<Option<Frame>, Broken>,
+    ) -> Result<Option<Frame>, Broken> {
+        match take(&mut self.inbox)? {
+            Some(Frame::Version(version)) if self.version.is_none() => {
+                self.version = Some(version);
+                take(&mut self.inbox)
+            }
+            other => Ok(other),
+        }
     }
 }
 

@@ -106,7 +106,9 @@ impl Sessions {
                 number: self.last,
                 not_before: now + REOPEN_AFTER,
             };
-            self.streams.insert(self.last, Stream::default());
+            let version = self.terms().map_or(1, |it| it.protocol);
+            self.streams.insert(self.last, Stream::open(version));
+            self.touched.insert(self.last);
             self.steps.push((self.last, Step::Open(kind.clone())));
         }
         opens
