@@ -13,6 +13,7 @@ mod edge;
 mod hub;
 mod inbox;
 mod interest;
+mod lanes;
 mod members;
 mod steady;
 mod stream;

@@ -244,6 +244,11 @@ impl Queues {
         self.workers.works(client)
     }
 
+    /// Whether a client works for several queues.
+    pub(crate) fn has_several(&self, client: ClientId) -> bool {
+        self.workers.queues_of(client).nth(1).is_some()
+    }
+
     /// Whether a client is a worker that does not report outcomes.
     pub fn is_silent(&self, client: ClientId) -> bool {
         self.workers.is_silent(client)

@@ -169,6 +169,12 @@ pub(crate) enum Frame {
     Steady(u64),
     /// The first frame of the edge, from version 2 on. Its nodes can have different versions.
     Version(u16),
+    /// The next bytes of a long frame. Those of other lanes can come in between.
+    Part {
+        lane: u64,
+        missing: u32,
+        bytes: Bytes,
+    },
 }
 
 impl Frame {

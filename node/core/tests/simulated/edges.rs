@@ -10,6 +10,7 @@ mod requests;
 mod rights;
 mod site;
 mod tasks;
+mod thin;
 mod topics;
 mod values;
 

@@ -2,12 +2,13 @@
 
 use std::collections::VecDeque;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 
 use super::Broken;
 use super::inbox::Inbox;
+use super::lanes::{Lanes, Parts, append};
 use crate::mesh::Time;
-use crate::wire::edges::{Frame, Step, UPLINK_PROTOCOL, encode_into, encoded_bytes};
+use crate::wire::edges::{Frame, Step, UPLINK_PROTOCOL, encoded_bytes};
 
 /// Sessions take turns in pieces of at most this size, so that a large message delays no other.
 pub(super) const PIECE_BYTES: usize = 32 << 10;
@@ -30,9 +31,10 @@ const FAST_RATE: f64 = 20e6;
 const MIN_PACKED_BYTES: usize = 200;
 
 /// Invariant: each byte stays until it is acked, and a whole frame is only acked when it is taken.
-/// So the window limits the memory at both ends.
+/// So the window and the limit of the lanes bound the memory at both ends.
 #[derive(Debug, Default)]
 pub(super) struct Stream {
+    lanes: Lanes,
     unsent: BytesMut,
     /// Each piece with its offset, and when it was sent.
     unacked: VecDeque<(u64, Bytes, Time)>,
@@ -45,6 +47,7 @@ pub(super) struct Stream {
     fastest: Option<Time>,
     delay: Time,
     inbox: Inbox,
+    parts: Parts,
     received: u64,
     reported: u64,
     must_report: bool,
@@ -68,14 +71,28 @@ impl Stream {
         self.version.unwrap_or(1) >= version
     }
 
+    /// Sends a frame that no later one overtakes. It can overtake those in lanes.
     pub(super) fn send(&mut self, frame: &Frame) {
-        let length = encoded_bytes(frame);
-        self.unsent.reserve(4 + length);
-        self.unsent.put_u32_le(length as u32);
-        encode_into(&mut self.unsent, frame);
+        append(&mut self.unsent, frame);
     }
 
-    /// The offset after the last frame.
+    /// Sends a frame that keeps its order only with those of its lane.
+    pub(super) fn send_in(&mut self, lane: &[u8], frame: &Frame) {
+        let is_next = self.has_empty_lanes() && self.has_room();
+        match !self.speaks(2) || is_next && encoded_bytes(frame) <= self.piece() {
+            true => self.send(frame),
+            false => self.lanes.add(lane, frame),
+        }
+    }
+
+    /// Sends a frame whose order does not matter. Those of a similar length share a lane, because
+    /// all of them would be late if they took turns.
+    pub(super) fn send_by_length(&mut self, frame: &Frame) {
+        let class = encoded_bytes(frame).max(PIECE_BYTES).ilog2() / 2;
+        self.send_in(&[b'$', class as u8], frame);
+    }
+
+    /// The offset after the last frame outside the lanes.
     pub(super) fn end(&self) -> u64 {
         self.sent + self.unsent.len() as u64
     }
@@ -86,16 +103,34 @@ impl Stream {
 
     /// The bytes that the other end has not taken.
     pub(super) fn backlog(&self) -> usize {
-        (self.end() - self.acked) as usize
+        (self.end() - self.acked) as usize + self.lanes.bytes()
     }
 
     pub(super) fn memory(&self) -> usize {
-        self.backlog() + self.inbox.memory()
+        self.backlog() + self.inbox.memory() + self.parts.memory()
     }
 
-    /// Whether a new frame would leave at once.
+    /// Whether a new frame would leave at once, or with the first turn of a new lane.
     pub(super) fn has_room(&self) -> bool {
-        self.backlog() < PIECE_BYTES + self.window
+        match self.has_empty_lanes() {
+            true => self.backlog() < PIECE_BYTES + self.window,
+            // They keep the window full.
+            false => self.lanes.has_room_for(0),
+        }
+    }
+
+    /// Whether a lane has less than a window, and all lanes have room for so many more bytes.
+    pub(super) fn has_room_in(&self, lane: &[u8], bytes: usize) -> bool {
+        self.lanes.bytes_in(lane) < PIECE_BYTES + self.window && self.lanes.has_room_for(bytes)
+    }
+
+    /// Whether a frame of [`Self::send`] would overtake none.
+    pub(super) fn has_empty_lanes(&self) -> bool {
+        self.lanes.bytes() == 0
+    }
+
+    fn piece(&self) -> usize {
+        PIECE_BYTES.min((PIECE_BYTES + self.window) / MIN_PIECES)
     }
 
     /// The line has changed, and may have lost data and acks.
@@ -113,8 +148,10 @@ impl Stream {
             return Some(Step::Ack(taken));
         }
         let is_open = self.sent - self.acked < (PIECE_BYTES + self.window) as u64;
-        if self.in_flight == self.unacked.len() && is_open && !self.unsent.is_empty() {
-            let piece = PIECE_BYTES.min((PIECE_BYTES + self.window) / MIN_PIECES);
+        let has_more = !self.unsent.is_empty() || !self.has_empty_lanes();
+        if self.in_flight == self.unacked.len() && is_open && has_more {
+            let piece = self.piece();
+            self.lanes.fill(&mut self.unsent, piece);
             let length = self.unsent.len().min(piece);
             self.unacked
                 .push_back((self.sent, split(&mut self.unsent, length), now));
@@ -184,9 +221,9 @@ impl Stream {
         }
     }
 
-    /// The length of the frame that is arriving.
+    /// The length of the longest frame that is arriving.
     pub(super) fn next_length(&self) -> Option<usize> {
-        self.inbox.next_length()
+        self.inbox.next_length().max(self.parts.longest())
     }
 
     pub(super) fn has_frame(&self) -> bool {
@@ -205,12 +242,22 @@ impl Stream {
         &mut self,
         take: fn(&mut Inbox) -> Result<Option<Frame>, Broken>,
     ) -> Result<Option<Frame>, Broken> {
-        match take(&mut self.inbox)? {
-            Some(Frame::Version(version)) if self.version.is_none() => {
-                self.version = Some(version);
-                take(&mut self.inbox)
+        loop {
+            match take(&mut self.inbox)? {
+                Some(Frame::Version(version)) if self.version.is_none() => {
+                    self.version = Some(version);
+                }
+                Some(Frame::Part {
+                    lane,
+                    missing,
+                    bytes,
+                }) => {
+                    if let Some(frame) = self.parts.add(lane, missing, &bytes)? {
+                        return Ok(Some(frame));
+                    }
+                }
+                other => return Ok(other),
             }
-            other => Ok(other),
         }
     }
 }

@@ -40,6 +40,14 @@ struct Window {
     after: u64,
 }
 
+/// What has become of a queue's turn.
+enum Turn {
+    Used,
+    /// The stream has no room for its next task. It goes first when there is.
+    Kept,
+    Over,
+}
+
 impl Outboxes {
     /// A merge or a retry can put tasks before those that were sent.
     pub(super) fn handle_tick(&mut self) {
@@ -73,13 +81,18 @@ impl Outboxes {
         if self.receive(context, stream).is_err() {
             return sessions.close(self.slot);
         }
+        let mut waiting = VecDeque::new();
         while stream.has_room()
             && let Some(queue) = self.turns.pop_front()
         {
-            self.due.remove(&queue);
-            if self.send(context, stream, &queue, &terms) {
-                self.schedule(queue);
+            match self.send(context, stream, &queue, &terms) {
+                Turn::Used => self.turns.push_back(queue),
+                Turn::Kept => waiting.push_back(queue),
+                Turn::Over => _ = self.due.remove(&queue),
             }
+        }
+        for queue in waiting.into_iter().rev() {
+            self.turns.push_front(queue);
         }
     }
 
@@ -111,21 +124,22 @@ impl Outboxes {
         Ok(())
     }
 
-    /// Sends the next tasks of a queue. Returns whether there were any.
+    /// Sends the next tasks of a queue.
     fn send(
         &mut self,
         context: &mut Context<'_>,
         stream: &mut Stream,
         queue: &Bytes,
         terms: &Terms,
-    ) -> bool {
+    ) -> Turn {
         let (queues, window) = (
             &mut context.core.patterns.queues,
             self.windows.entry(queue.clone()).or_default(),
         );
         if !queues.may_deliver(queue) {
-            return false;
+            return Turn::Over;
         }
+        let mut turn = Turn::Over;
         let (mut tasks, mut refused, end) = (
             Vec::new(),
             Vec::new(),
@@ -133,6 +147,10 @@ impl Outboxes {
         );
         for (position, is_committed, task) in queues.outbox(queue, window.after) {
             if !is_committed || window.bytes >= end {
+                break;
+            }
+            if !self.sent.contains_key(&task.id) && !stream.has_room_in(queue, task.body.len()) {
+                turn = Turn::Kept;
                 break;
             }
             window.after = position;
@@ -149,11 +167,11 @@ impl Outboxes {
             }
         }
         queues.end_in_outbox(queue, &refused, Some(TOO_LARGE), context.now);
-        let has_any = !tasks.is_empty();
-        if has_any {
-            stream.send(&Frame::Push(queue.clone(), tasks));
+        if tasks.is_empty() {
+            return turn;
         }
-        has_any
+        stream.send_in(queue, &Frame::Push(queue.clone(), tasks));
+        Turn::Used
     }
 }
 

@@ -125,7 +125,7 @@ impl Requests {
                 let id = Bytes::from(encode(&(request.number, request.attempt)));
                 // The question for a worker is repeated under one id.
                 if self.sent.insert(id.clone(), request).is_none() {
-                    stream.send(&Frame::Request { id, service, body });
+                    stream.send_in(&service.clone(), &Frame::Request { id, service, body });
                 }
             }
         }
@@ -138,7 +138,7 @@ impl Requests {
                         format!("the reply was dropped: {TOO_LARGE}"),
                     ));
                 }
-                stream.send(&Frame::Reply(id, reply));
+                stream.send_by_length(&Frame::Reply(id, reply));
             });
         }
     }

@@ -1,6 +1,6 @@
 //! Stands for one client of an edge: a worker, a member of a group, or one that reads values.
 
-use zmesh_zmtp::frames::WIDEST;
+use zmesh_zmtp::frames::{Span, WIDEST};
 
 use crate::core::edges::Broken;
 use crate::core::edges::context::{Context, Owner, spans};
@@ -18,6 +18,8 @@ pub(super) struct Proxy {
     is_retiring: bool,
     /// Its get has overtaken deferred writes, so it runs only if it ends with an error anyway.
     lacks_writes: bool,
+    /// It must follow the tasks that wait in lanes.
+    held: Option<Frame>,
 }
 
 impl Proxy {
@@ -27,6 +29,7 @@ impl Proxy {
             undelivered: 0,
             is_retiring: false,
             lacks_writes: false,
+            held: None,
         }
     }
 
@@ -80,16 +83,44 @@ impl Proxy {
             }
         }
         while stream.has_room() {
-            let Some(frame) = self.take(context) else {
-                if self.is_retiring && context.core.is_idle(client) {
+            let Some(frame) = self.held.take().or_else(|| self.take(context)) else {
+                if self.is_retiring && context.core.is_idle(client) && stream.has_empty_lanes() {
                     self.is_retiring = false;
                     stream.send(&Frame::Idle);
                 }
                 break;
             };
+            if self.send_by_queue(context, stream, &frame).is_some() {
+                continue;
+            } else if !stream.has_empty_lanes() {
+                self.held = Some(frame);
+                break;
+            }
             stream.send(&frame);
         }
         Ok(())
+    }
+
+    /// Gives each queue of a worker its lane, if it has several. The tasks of a silent worker keep
+    /// their order, because they are done when so many bytes are delivered.
+    fn send_by_queue(
+        &self,
+        context: &Context<'_>,
+        stream: &mut Stream,
+        frame: &Frame,
+    ) -> Option<()> {
+        let (queues, client) = (context.core.queues(), self.client);
+        let tasks = match frame {
+            Frame::Tasks(tasks) if queues.has_several(client) && !queues.is_silent(client) => tasks,
+            _ => return None,
+        };
+        let find = |it: Span| Some((queues.queue_of(client, it.topic(tasks))?, it.range()));
+        let all = spans(tasks, WIDEST).ok()?.into_iter().map(find);
+        for run in all.collect::<Option<Vec<_>>>()?.chunk_by(|a, b| a.0 == b.0) {
+            let run_bytes = tasks.slice(run[0].1.start..run[run.len() - 1].1.end);
+            stream.send_in(run[0].0, &Frame::Tasks(run_bytes));
+        }
+        Some(())
     }
 
     fn take(&mut self, context: &mut Context<'_>) -> Option<Frame> {

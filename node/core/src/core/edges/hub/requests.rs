@@ -75,18 +75,19 @@ impl Requests {
         }
         context.read(self.requester, |message| {
             let (id, reply) = answer_in(message);
-            stream.send(&Frame::Reply(id, reply));
+            stream.send_by_length(&Frame::Reply(id, reply));
         });
         self.workers.retain(|service, (worker, credit)| {
             context.read(*worker, |message| {
                 if message.first() != b"$zmesh.error" {
                     let id = Bytes::copy_from_slice(message.first());
                     self.given.insert(id.clone(), *worker);
-                    stream.send(&Frame::Request {
+                    let request = Frame::Request {
                         id,
                         service: service.clone(),
                         body: message.from(1),
-                    });
+                    };
+                    stream.send_in(service, &request);
                 }
             });
             let stays = *credit > 0 || context.core.services().in_flight_of(*worker) > 0;

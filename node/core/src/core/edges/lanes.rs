@@ -1,0 +1,200 @@
+//! Lets the frames of one session overtake each other. A *lane*, such as a queue, keeps the order
+//! of its frames. Lanes take turns, and a frame that is longer than a turn crosses in parts.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::{BufMut, Bytes, BytesMut};
+
+use super::Broken;
+use crate::wire::edges::{Frame, MAX_ITEMS, encode, encode_into, encoded_bytes};
+
+/// The bytes in all lanes, beside their longest frame. This also limits the receiver's parts.
+const MAX_BYTES: usize = 16 << 20;
+
+/// The memory of an incomplete frame, without its bytes.
+const FRAME_BYTES: usize = 64;
+
+/// The frames that wait for their turn.
+///
+/// Invariant: each lane has a frame and one place in `turns`. A frame counts in full until its last
+/// part has left.
+#[derive(Debug, Default)]
+pub(super) struct Lanes {
+    all: BTreeMap<Bytes, Lane>,
+    turns: VecDeque<Bytes>,
+    bytes: usize,
+    last: u64,
+}
+
+#[derive(Debug, Default)]
+struct Lane {
+    number: u64,
+    frames: VecDeque<Bytes>,
+    bytes: usize,
+    /// The bytes of the first frame that have left.
+    offset: usize,
+}
+
+impl Lanes {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn bytes_in(&self, lane: &[u8]) -> usize {
+        self.all.get(lane).map_or(0, |it| it.bytes)
+    }
+
+    pub(super) fn has_room_for(&self, bytes: usize) -> bool {
+        let first = self.all.values().map(|it| it.frames[0].len());
+        let total = self.bytes + bytes;
+        total <= MAX_BYTES || total - first.fold(bytes, usize::max) <= MAX_BYTES
+    }
+
+    pub(super) fn add(&mut self, name: &[u8], frame: &Frame) {
+        let lane = match self.all.entry(Bytes::copy_from_slice(name)) {
+            Entry::Occupied(lane) => lane.into_mut(),
+            Entry::Vacant(place) => {
+                self.turns.push_back(place.key().clone());
+                self.last += 1;
+                place.insert(Lane {
+                    number: self.last,
+                    ..Lane::default()
+                })
+            }
+        };
+        let encoded = encode(frame);
+        self.bytes += encoded.len();
+        lane.bytes += encoded.len();
+        lane.frames.push_back(encoded.into());
+    }
+
+    /// Appends turns of about this length to a stream, until that has as much.
+    pub(super) fn fill(&mut self, stream: &mut BytesMut, turn: usize) {
+        while stream.len() < turn
+            && let Some(name) = self.turns.pop_front()
+        {
+            let lane = self.all.get_mut(&name).expect("it has a turn");
+            let (before, end) = (lane.bytes, stream.len() + turn);
+            while stream.len() < end && !lane.frames.is_empty() {
+                lane.write(stream, turn);
+            }
+            self.bytes -= before - lane.bytes;
+            match lane.frames.is_empty() {
+                true => _ = self.all.remove(&name),
+                false => self.turns.push_back(name),
+            }
+        }
+        if self.all.is_empty() {
+            *self = Self::default();
+        }
+    }
+}
+
+impl Lane {
+    /// Appends the first frame, or its next part.
+    fn write(&mut self, stream: &mut BytesMut, most: usize) {
+        let frame = &self.frames[0];
+        let end = frame.len().min(self.offset + most);
+        if end - self.offset == frame.len() {
+            stream.put_u32_le(frame.len() as u32);
+            stream.put_slice(frame);
+        } else {
+            let part = Frame::Part {
+                lane: self.number,
+                missing: (frame.len() - end) as u32,
+                bytes: frame.slice(self.offset..end),
+            };
+            append(stream, &part);
+        }
+        self.offset = end;
+        if end == frame.len() {
+            (self.bytes, self.offset) = (self.bytes - end, 0);
+            self.frames.pop_front();
+        }
+    }
+}
+
+/// Appends a frame after its length.
+pub(super) fn append(stream: &mut BytesMut, frame: &Frame) {
+    let length = encoded_bytes(frame);
+    stream.reserve(4 + length);
+    stream.put_u32_le(length as u32);
+    encode_into(stream, frame);
+}
+
+/// The frames that have arrived in part, by their lanes.
+///
+/// Invariant: `memory` is that of all frames. It grows with the bytes that arrive, not with those
+/// that are announced.
+#[derive(Debug, Default)]
+pub(super) struct Parts {
+    /// Each with the length that it will have.
+    frames: BTreeMap<u64, (Vec<u8>, usize)>,
+    memory: usize,
+}
+
+impl Parts {
+    pub(super) fn memory(&self) -> usize {
+        self.memory
+    }
+
+    pub(super) fn longest(&self) -> Option<usize> {
+        self.frames.values().map(|it| it.1).max()
+    }
+
+    /// Returns the frame that this part completes.
+    pub(super) fn add(
+        &mut self,
+        lane: u64,
+        missing: u32,
+        part: &[u8],
+    ) -> Result<Option<Frame>, Broken> {
+        let rest = part.len().saturating_add(missing as usize);
+        let known = self.frames.remove(&lane);
+        self.memory -= known.as_ref().map_or(0, |it| FRAME_BYTES + it.0.capacity());
+        let (mut frame, length) = known.unwrap_or((Vec::new(), rest));
+        if length - frame.len() != rest || self.frames.len() >= MAX_ITEMS {
+            return Err(Broken);
+        }
+        if frame.spare_capacity_mut().len() < part.len() {
+            frame.reserve_exact(rest.min(frame.len().max(part.len())));
+        }
+        frame.extend_from_slice(part);
+        if missing == 0 {
+            return Frame::decode(&frame.into()).map(Some).map_err(|_| Broken);
+        }
+        self.memory += FRAME_BYTES + frame.capacity();
+        self.frames.insert(lane, (frame, length));
+        Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn frame(bytes: usize) -> Frame {
+        Frame::Messages(vec![7; bytes].into())
+    }
+
+    #[test]
+    fn a_second_huge_frame_waits_but_a_small_one_does_not() {
+        let mut lanes = Lanes::default();
+        assert!(lanes.has_room_for(2 * MAX_BYTES));
+        lanes.add(b"a", &frame(MAX_BYTES + 1));
+        let fits = [100, MAX_BYTES + 1].map(|it| lanes.has_room_for(it));
+        assert_eq!(fits, [true, false]);
+    }
+
+    #[test]
+    fn a_part_must_continue_its_frame() {
+        let (mut parts, encoded) = (Parts::default(), encode(&frame(8)));
+        for lane in [1, 2] {
+            assert_eq!(parts.add(lane, 6, &encoded[..4]).unwrap(), None);
+        }
+        assert_eq!(parts.add(1, 0, &encoded[4..]).unwrap(), Some(frame(8)));
+        assert!(parts.add(2, 1, &encoded[4..]).is_err());
+        assert_eq!(parts.memory(), 0);
+    }
+}
