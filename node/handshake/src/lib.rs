@@ -1,9 +1,10 @@
-//! The start of a ZMTP connection: greeting, keys, handshake, and the cipher that results.
+//! The start of a ZMTP connection: addresses, greeting, keys, handshake, and the cipher.
 //!
 //! It is a part of `zmesh-node` and `zmesh-client`, and follows their needs. It is separate from
 //! `zmesh-zmtp`, because the core must not depend on a runtime or on random numbers.
 
 pub mod curve;
+pub mod dial;
 pub mod greeting;
 pub mod handshake;
 pub mod keys;

@@ -1,26 +1,24 @@
 //! The search for a node that accepts a connection, and is ready.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
+use zmesh_handshake::dial::{Outcome, Round, Start, Target};
 use zmesh_handshake::greeting::{self, ENDPOINT, INSTANCE, MAX_NAME_BYTES};
 
 use super::Notice;
-use super::nodes::{Nodes, Target};
+use super::nodes::Nodes;
 use super::open::{Attempt, Connection, DEALER};
 use crate::ErrorKind::{Denied, Timeout};
 use crate::{Error, Result};
 
 /// A node that hangs or joins accepts connections, but does not greet.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
-/// After this time, the next address is tried beside one that has not answered (RFC 8305).
-const HEAD_START: Duration = Duration::from_millis(500);
 /// The pause between the rounds of a link that has a connection, and looks for a better one.
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
 /// A node that dies in a handshake looks like one that refuses the key, but only once.
@@ -33,18 +31,6 @@ pub(super) struct Opened {
     pub(super) connection: Connection,
     /// A DEALER connection to the same node, for the notices that other socket types lack.
     pub(super) monitor: Option<Connection>,
-}
-
-/// A step of a search.
-enum Step {
-    LookUp(usize),
-    /// The flag says whether the link knows another node.
-    Open(Target, bool),
-}
-
-enum Progress {
-    Found(Vec<SocketAddr>),
-    Opened(Box<Opened>),
 }
 
 /// How a link connects.
@@ -160,52 +146,32 @@ impl Dialer {
     /// Tries each socket address of each node once. Prefers a ready node. If none has accepted,
     /// it returns one error for each.
     async fn round(&self, last: Option<Target>, patience: Duration) -> Result<Opened, Vec<Error>> {
-        let (count, skip) = (self.choice.len(), usize::from(last.is_some()));
-        let start = last.unwrap_or_else(|| *self.nodes.preferred());
-        let indices = (0..count).map(|it| self.choice.start + (start.index + skip + it) % count);
-        let mut steps =
-            VecDeque::from_iter(indices.map(
-                |index| match self.nodes.addresses[index].ipc_path() {
-                    Some(_) => Step::Open(
-                        Target {
-                            index,
-                            socket: None,
-                        },
-                        count > 1,
-                    ),
-                    None => Step::LookUp(index),
-                },
-            ));
-        let (mut running, mut errors) = (JoinSet::new(), BTreeMap::<_, Error>::new());
-        let (mut unreachable, mut is_taken) = (None, false);
-        while !steps.is_empty() || !running.is_empty() {
-            if let Some(step) = steps.pop_front() {
-                running.spawn(self.clone().take(step, patience));
-            }
-            let Ok(Some(Ok((index, progress)))) = timeout(HEAD_START, running.join_next()).await
-            else {
-                continue;
+        let start = Start {
+            target: last.unwrap_or_else(|| *self.nodes.preferred()),
+            is_last: last.is_some(),
+            shift: self.slot,
+        };
+        let open = |target, has_choice| self.clone().open(target, has_choice, patience);
+        let mut round = Round::new(&self.nodes.addresses, self.choice.clone(), start);
+        let (mut errors, mut unreachable, mut is_taken) =
+            (BTreeMap::<_, Error>::new(), None, false);
+        while let Some((Target { index, .. }, outcome)) = round.next(open).await {
+            let address = &self.nodes.addresses[index].text;
+            let opened = match outcome {
+                Outcome::Unknown(why) => Err(Timeout.because(format!("{address}: {why}"))),
+                Outcome::Tried(opened) => opened,
             };
-            match progress {
-                Ok(Progress::Found(mut sockets)) => {
-                    let known = sockets.iter().position(|it| Some(*it) == start.socket);
-                    let first = (known.map_or(0, |it| it + skip) + self.slot) % sockets.len();
-                    sockets.rotate_left(first);
-                    let has_choice = count > 1 || sockets.len() > 1;
-                    for socket in sockets.into_iter().rev().map(Some) {
-                        steps.push_front(Step::Open(Target { index, socket }, has_choice));
-                    }
-                }
-                Ok(Progress::Opened(it)) if it.connection.outbox.notice() == Notice::Ready => {
+            match opened {
+                Ok(it) if it.connection.outbox.notice() == Notice::Ready => {
                     let peer = &it.connection.outbox.peer;
                     if self.claim(&peer.metadata) {
-                        return Ok(*it);
+                        return Ok(it);
                     }
                     let text = format!("{}: another address leads to the same node", peer.address);
                     errors.insert(index, Timeout.because(text));
                     is_taken = true;
                 }
-                Ok(Progress::Opened(it)) => unreachable = unreachable.or(Some(*it)),
+                Ok(it) => unreachable = unreachable.or(Some(it)),
                 // A refusal says more than an address of the same name where nothing listens.
                 Err(_) if errors.get(&index).is_some_and(|it| it.kind() != Timeout) => {}
                 Err(error) => drop(errors.insert(index, error)),
@@ -217,23 +183,7 @@ impl Dialer {
         unreachable.ok_or_else(|| errors.into_values().collect())
     }
 
-    /// Returns the index of the address, too.
-    async fn take(self, step: Step, patience: Duration) -> (usize, Result<Progress>) {
-        match step {
-            Step::LookUp(index) => {
-                let address = &self.nodes.addresses[index];
-                let failed = |why| Timeout.because(format!("{}: {why}", address.text));
-                let sockets = address.sockets().await.map_err(failed);
-                (index, sockets.map(Progress::Found))
-            }
-            Step::Open(target, has_choice) => {
-                let opened = self.open(target, has_choice, patience).await;
-                (target.index, opened.map(Box::new).map(Progress::Opened))
-            }
-        }
-    }
-
-    async fn open(&self, target: Target, has_choice: bool, patience: Duration) -> Result<Opened> {
+    async fn open(self, target: Target, has_choice: bool, patience: Duration) -> Result<Opened> {
         let attempt = Attempt {
             nodes: &self.nodes,
             target,

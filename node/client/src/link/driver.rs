@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
+use zmesh_handshake::dial::Target;
 
 use super::dial::{Opened, pause};
 use super::inbox::Inbox;
-use super::nodes::Target;
 use super::open::Connection;
 use super::outbox::SILENT_TICKS;
 use super::{Dialer, Loss, Notice, Outbox, Phase, Protocol, Shared, State, TICKS_PER_SECOND};

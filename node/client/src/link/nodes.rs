@@ -1,13 +1,13 @@
 //! The nodes of a client, and what else its links share.
 
-use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use zmesh_handshake::dial::{Address, Target};
 use zmesh_handshake::handshake::Keys;
 
-use super::address::Address;
+use super::address;
 use crate::options::Observer;
 use crate::{Error, ErrorKind, Result};
 
@@ -18,15 +18,6 @@ pub(crate) enum Phase {
     /// Workers accept nothing new.
     Stopped,
     Closed,
-}
-
-/// Where a node listens.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Target {
-    /// The position in the list of addresses.
-    pub(super) index: usize,
-    /// One result of its look-up. IPC has none.
-    pub(super) socket: Option<SocketAddr>,
 }
 
 /// What the links of a client share. Invariant: there is an address, and the phase only advances.
@@ -51,7 +42,7 @@ impl Nodes {
     pub(crate) fn new(list: &str, keys: Option<Keys>, observer: Observer) -> Result<Self> {
         let mut addresses: Vec<Address> = Vec::new();
         for given in list.split(',').map(str::trim) {
-            let address = Address::parse(given)?;
+            let address = address::parse(given)?;
             if addresses.iter().all(|it| it.text != address.text) {
                 addresses.push(address);
             }

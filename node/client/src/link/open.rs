@@ -7,15 +7,14 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
+use zmesh_handshake::dial::{Address, Target};
 use zmesh_handshake::greeting;
 use zmesh_handshake::handshake::{HandshakeError, connect_with};
 use zmesh_zmtp::frames::{FrameLimits, WIDEST};
 
-use super::address::Address;
 use super::inbox::Inbox;
-use super::nodes::{Nodes, Target};
+use super::nodes::Nodes;
 use super::{Notice, Outbox};
 use crate::ErrorKind::{Denied, Timeout, WrongKey};
 use crate::{Error, Result};
@@ -140,13 +139,7 @@ impl Attempt<'_> {
             let (reader, writer) = tokio::net::UnixStream::connect(path).await?.into_split();
             return Ok((Box::new(reader), Box::new(writer)));
         }
-        let socket = self.target.socket.ok_or(io::ErrorKind::Unsupported)?;
-        let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(socket)).await??;
-        // TCP can connect a socket to itself while nothing listens on a local port.
-        if stream.local_addr()? == socket {
-            return Err(io::ErrorKind::ConnectionRefused.into());
-        }
-        stream.set_nodelay(true)?;
+        let stream = self.target.connect(CONNECT_TIMEOUT).await?;
         let (reader, writer) = stream.into_split();
         Ok((Box::new(reader), Box::new(writer)))
     }

@@ -1,0 +1,284 @@
+//! Looks up the names of nodes, and tries their addresses side by side.
+
+use std::collections::VecDeque;
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::ops::Range;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// After this time, the next address is tried beside one that has not answered (RFC 8305).
+const HEAD_START: Duration = Duration::from_millis(500);
+/// How long a search waits for the first look-up of a name. A later result serves the next search.
+const FIRST_LOOKUP: Duration = Duration::from_secs(2);
+/// The same if an earlier look-up has a result.
+const LATER_LOOKUP: Duration = Duration::from_millis(250);
+
+/// What the look-ups of a name have found.
+#[derive(Debug, Default)]
+struct Found {
+    /// From the last look-up that worked. While the name service is down, nodes rarely move.
+    sockets: Vec<SocketAddr>,
+    error: Option<String>,
+    is_pending: bool,
+}
+
+/// An entry of a list of nodes. Its clones share their look-ups.
+#[derive(Clone, Debug)]
+pub struct Address {
+    /// `HOST:PORT` or `ipc://PATH`.
+    pub text: String,
+    found: watch::Sender<Found>,
+}
+
+impl Address {
+    /// An address that has not been looked up.
+    pub fn new(text: String) -> Self {
+        let found = watch::Sender::default();
+        Self { text, found }
+    }
+
+    /// The path, unless it is an address of TCP.
+    pub fn ipc_path(&self) -> Option<&str> {
+        self.text.strip_prefix("ipc://")
+    }
+
+    /// Looks the name up each time, because a node can return with another address.
+    pub async fn sockets(&self) -> Result<Vec<SocketAddr>, String> {
+        if let Ok(socket) = self.text.parse() {
+            return Ok(vec![socket]);
+        }
+        let (mut found, mut patience) = (self.found.subscribe(), FIRST_LOOKUP);
+        let is_due = self.found.send_if_modified(|it| {
+            if !it.sockets.is_empty() || it.error.is_some() {
+                patience = LATER_LOOKUP;
+            }
+            !std::mem::replace(&mut it.is_pending, true)
+        });
+        if is_due {
+            self.begin_lookup();
+        }
+        if timeout(patience, found.wait_for(|it| !it.is_pending))
+            .await
+            .is_err()
+        {
+            let late = || "the look-up of its name has no answer".into();
+            (self.found).send_modify(|it| _ = it.error.get_or_insert_with(late));
+        }
+        let found = found.borrow();
+        match (&found.sockets[..], &found.error) {
+            ([], Some(error)) => Err(error.clone()),
+            ([], None) => Err("the name has no address".into()),
+            (sockets, _) => Ok(sockets.to_vec()),
+        }
+    }
+
+    /// It has a thread of its own, because a runtime that ends waits for its blocking tasks.
+    fn begin_lookup(&self) {
+        let (text, found) = (self.text.clone(), self.found.clone());
+        let thread = std::thread::Builder::new().name("zmesh look-up".into());
+        let started = thread.spawn(move || {
+            let sockets = text.to_socket_addrs();
+            found.send_modify(|it| it.note(sockets.map(Vec::from_iter)));
+        });
+        if let Err(error) = started {
+            self.found.send_modify(|it| it.note(Err(error)));
+        }
+    }
+}
+
+impl Found {
+    fn note(&mut self, result: io::Result<Vec<SocketAddr>>) {
+        self.is_pending = false;
+        match result {
+            Ok(sockets) => (self.sockets, self.error) = (sockets, None),
+            Err(error) => self.error = Some(error.to_string()),
+        }
+    }
+}
+
+/// Where a node listens.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Target {
+    /// The position in the list of addresses.
+    pub index: usize,
+    /// One result of its look-up. IPC has none.
+    pub socket: Option<SocketAddr>,
+}
+
+impl Target {
+    /// Opens a TCP connection within this time.
+    pub async fn connect(self, patience: Duration) -> io::Result<TcpStream> {
+        let socket = self.socket.ok_or(io::ErrorKind::Unsupported)?;
+        let stream = timeout(patience, TcpStream::connect(socket)).await??;
+        // TCP can connect a socket to itself while nothing listens on a local port.
+        if stream.local_addr()? == socket {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
+        stream.set_nodelay(true)?;
+        Ok(stream)
+    }
+}
+
+/// Where a round begins.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Start {
+    /// The first target, unless it is tried last.
+    pub target: Target,
+    /// Whether it is tried last, because it has just failed.
+    pub is_last: bool,
+    /// So many further hosts of each name are tried last.
+    pub shift: usize,
+}
+
+/// How an attempt has ended.
+#[derive(Debug)]
+pub enum Outcome<T> {
+    /// The name has no address, for this reason.
+    Unknown(String),
+    /// The result of the caller's attempt.
+    Tried(T),
+}
+
+enum Step {
+    LookUp(usize, Address),
+    /// The flag says whether there is another node to choose.
+    Open(Target, bool),
+}
+
+enum Progress<T> {
+    Found(Vec<SocketAddr>),
+    Ended(Outcome<T>),
+}
+
+/// Tries each host of each address once. Its attempts end with it.
+///
+/// Invariant: a look-up or a host that hangs delays the next by no more than a head start.
+pub struct Round<T> {
+    start: Start,
+    has_choice: bool,
+    steps: VecDeque<Step>,
+    running: JoinSet<(Target, Progress<T>)>,
+}
+
+impl<T: Send + 'static> Round<T> {
+    /// A round of the addresses in a range of the list.
+    pub fn new(addresses: &[Address], choice: Range<usize>, start: Start) -> Self {
+        let (count, first) = (
+            choice.len(),
+            start.target.index + usize::from(start.is_last),
+        );
+        let step = |index: usize| match addresses[index].ipc_path() {
+            Some(_) => Step::Open(
+                Target {
+                    index,
+                    socket: None,
+                },
+                count > 1,
+            ),
+            None => Step::LookUp(index, addresses[index].clone()),
+        };
+        let indices = (0..count).map(|it| choice.start + (first + it) % count);
+        Self {
+            start,
+            has_choice: count > 1,
+            steps: indices.map(step).collect(),
+            running: JoinSet::new(),
+        }
+    }
+
+    /// The next attempt that ends. `open` makes one, and learns whether there are other nodes.
+    pub async fn next<F>(
+        &mut self,
+        open: impl Fn(Target, bool) -> F,
+    ) -> Option<(Target, Outcome<T>)>
+    where
+        F: Future<Output = T> + Send + 'static,
+    {
+        while !self.steps.is_empty() || !self.running.is_empty() {
+            match self.steps.pop_front() {
+                Some(Step::LookUp(index, address)) => drop(self.running.spawn(async move {
+                    let unknown = |why| Progress::Ended(Outcome::Unknown(why));
+                    let progress = address
+                        .sockets()
+                        .await
+                        .map_or_else(unknown, Progress::Found);
+                    (
+                        Target {
+                            index,
+                            socket: None,
+                        },
+                        progress,
+                    )
+                })),
+                Some(Step::Open(target, has_choice)) => {
+                    let attempt = open(target, has_choice);
+                    self.running.spawn(async move {
+                        (target, Progress::Ended(Outcome::Tried(attempt.await)))
+                    });
+                }
+                None => {}
+            }
+            match timeout(HEAD_START, self.running.join_next()).await {
+                Ok(Some(Ok((target, Progress::Ended(outcome))))) => return Some((target, outcome)),
+                Ok(Some(Ok((target, Progress::Found(sockets))))) => self.add(target.index, sockets),
+                _ => {}
+            }
+        }
+        None
+    }
+
+    fn add(&mut self, index: usize, mut sockets: Vec<SocketAddr>) {
+        let Start {
+            target,
+            is_last,
+            shift,
+        } = self.start;
+        let known = sockets.iter().position(|it| Some(*it) == target.socket);
+        let first = (known.map_or(0, |it| it + usize::from(is_last)) + shift) % sockets.len();
+        sockets.rotate_left(first);
+        let has_choice = self.has_choice || sockets.len() > 1;
+        for socket in sockets.into_iter().rev().map(Some) {
+            self.steps
+                .push_front(Step::Open(Target { index, socket }, has_choice));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn neither_a_look_up_nor_a_host_that_hangs_keeps_a_round_from_the_next_host() {
+        let addresses = ["dead", "mesh"].map(|it| Address::new(it.into()));
+        let sockets = [1, 2].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        for (address, known) in addresses.iter().zip([&[][..], &sockets]) {
+            // No look-up begins beside one that is pending.
+            (address.found).send_modify(|it| (it.sockets, it.is_pending) = (known.to_vec(), true));
+        }
+        let open = |target: Target, _| async move {
+            if target.socket == Some(sockets[0]) {
+                std::future::pending::<()>().await;
+            }
+        };
+        let mut round = Round::new(&addresses, 0..2, Start::default());
+        while let Some((target, outcome)) = round.next(open).await {
+            if matches!(outcome, Outcome::Tried(())) {
+                return assert_eq!(target.socket, Some(sockets[1]));
+            }
+        }
+        panic!("no host was reached");
+    }
+
+    #[tokio::test]
+    async fn the_result_of_a_slow_look_up_serves_the_next_round() {
+        let (address, socket) = (Address::new("\0".into()), ([127, 0, 0, 1], 1).into());
+        address.found.send_modify(|it| it.note(Ok(vec![socket])));
+        assert_eq!(address.sockets().await, Ok(vec![socket]));
+    }
+}
