@@ -10,6 +10,7 @@ mod due;
 mod facts;
 mod flushes;
 mod keeper;
+mod lingering;
 mod mirror;
 mod outboxes;
 mod profile;
@@ -35,6 +36,7 @@ use self::clock::HubClock;
 use self::facts::Facts;
 use self::flushes::Flushes;
 use self::keeper::Keeper;
+use self::lingering::Lingering;
 use self::outboxes::Outboxes;
 use self::proxies::Proxies;
 use self::requests::Requests;
@@ -78,6 +80,7 @@ pub(super) struct Edge {
     withheld: BTreeMap<(ClientId, Bytes), Time>,
     /// The prefixes that operators read, and until when their values are kept.
     fetched: BTreeMap<Bytes, Time>,
+    lingering: Lingering,
     review: Review,
     is_due: bool,
 }
@@ -240,6 +243,7 @@ impl Edge {
         let fetched = self.fetched.len();
         self.fetched.retain(|_, until| context.now < *until);
         self.review.is_needed |= self.fetched.len() < fetched;
+        self.review.is_needed |= self.lingering.handle_tick(context.now);
         self.review.is_needed |=
             self.keeper
                 .handle_tick(context, &mut self.sessions, &mut self.rules, &self.clock);
@@ -305,12 +309,18 @@ impl Edge {
             .share(context, Fact::Wanted(own.limited(MAX_PREFIXES)));
         self.requests
             .review(context, &mut self.facts, &self.sessions, local);
+        let wanted = self.facts.wanted();
+        let [subscribed, kept] = [&wanted, &self.keeper.kept()].map(|all| {
+            let unfetched = all.iter().filter(|it| !self.fetched.contains_key(*it));
+            Prefixes::from_iter(unfetched.cloned())
+        });
+        let lingering = self.lingering.review(subscribed, &kept, context.now);
         if let Some(terms) = self.sessions.terms() {
-            let wanted = self.facts.wanted();
             let plain = wanted.iter().filter(|it| !self.rules.hub().keeps_all(it));
             self.topics
                 .set_wanted(permitted(&plain.cloned().collect(), terms));
-            self.keeper.set_wanted(&wanted, terms, self.rules.hub());
+            self.keeper
+                .set_wanted(&wanted.or(&lingering), terms, self.rules.hub());
         }
         self.keeper.share(context, &mut self.facts);
         self.facts

@@ -184,3 +184,26 @@ fn a_get_of_one_topic_returns_no_other_at_hub_or_edge() {
         assert_eq!(world.ask(node, "$zmesh.get-topic v2"), ["$zmesh.end v2 0"]);
     }
 }
+
+#[test]
+fn an_edge_that_stops_after_its_subscriber_answers_gets_offline() {
+    let mut world = World::new(&[1, 1]);
+    world.publish(HUB, "v1 a");
+    let subscriber = world.subscriber(A, &["v"]);
+    assert_eq!(world.receive(subscriber), ["v1 a"]);
+    world.close(subscriber);
+    world.pass(2);
+    // It also starts before its programs.
+    let edge = world.restart(A);
+    world.pass(4);
+    world.connect(edge, HUB);
+    world.publish(HUB, "v1 b");
+    world.pass(3);
+    let edge = world.restart(edge);
+    world.pass(4);
+    assert_eq!(world.get(edge, "v"), ["v1 b"]);
+    world.connect(edge, HUB);
+    (0..1250).for_each(|_| world.step(4 * STEP));
+    world.cut(edge);
+    assert_error(&world.ask(edge, "$zmesh.get v"), "timeout");
+}

@@ -55,6 +55,11 @@ impl Keeper {
         self.profile.as_ref().and_then(|it| it.offset).unwrap_or(0)
     }
 
+    pub(super) fn kept(&self) -> Prefixes {
+        let profile = self.profile.as_ref();
+        profile.map(|it| it.kept.clone()).unwrap_or_default()
+    }
+
     /// Whether the edge has all values with this prefix, or has written it and cannot ask the hub.
     pub(super) fn keeps(&self, prefix: &[u8], sessions: &Sessions) -> bool {
         let may_ask = sessions

@@ -1,0 +1,45 @@
+//! Keeps values up to date for a while after their last subscriber has gone.
+//!
+//! A computer stops its programs before the edge, and starts them after it. The edge would
+//! otherwise give their values up in between, and could answer no get if the line is down next.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::MAX_PREFIXES;
+use crate::mesh::Time;
+use crate::names::Prefixes;
+
+const LINGER: Time = Time::from_secs(600);
+
+/// Invariant: a prefix ends only in this node's run time, so a restart renews all that are kept.
+#[derive(Debug, Default)]
+pub(super) struct Lingering {
+    subscribed: Prefixes,
+    until: BTreeMap<Bytes, Time>,
+    knows_kept: bool,
+}
+
+impl Lingering {
+    /// Returns the prefixes that linger. The edge has the values of those that are `kept`.
+    pub(super) fn review(&mut self, subscribed: Prefixes, kept: &Prefixes, now: Time) -> Prefixes {
+        if !self.knows_kept && !kept.is_empty() {
+            (self.subscribed, self.knows_kept) = (kept.clone(), true);
+        }
+        let before = std::mem::replace(&mut self.subscribed, subscribed).and(kept);
+        self.until.retain(|it, _| !self.subscribed.covers(it));
+        let room = MAX_PREFIXES.saturating_sub(self.until.len() + self.subscribed.iter().count());
+        let gone = before.iter().filter(|it| !self.subscribed.covers(it));
+        self.until
+            .extend(gone.take(room).map(|it| (it.clone(), now + LINGER)));
+        self.until.keys().cloned().collect()
+    }
+
+    /// Returns whether a prefix has ended.
+    pub(super) fn handle_tick(&mut self, now: Time) -> bool {
+        let before = self.until.len();
+        self.until.retain(|_, until| now < *until);
+        self.until.len() < before
+    }
+}
