@@ -10,7 +10,7 @@ use crate::settings::catalogue::SETTINGS;
 use crate::settings::{Settings, Sources, print};
 
 /// Settings that a running node can change. All others need a restart.
-pub(crate) const RELOADED: [&str; 25] = [
+pub(crate) const RELOADED: [&str; 27] = [
     "seed",
     "queue-size",
     "queue-budget",
@@ -35,6 +35,8 @@ pub(crate) const RELOADED: [&str; 25] = [
     "http-origin",
     "tls-cert",
     "tls-key",
+    "uplink-key",
+    "uplink-server-key",
     "log",
 ];
 
@@ -113,8 +115,9 @@ fn compare(old: &Settings, new: &Settings) -> Result<String, String> {
         let changes = changes.into_iter().map(|(_, change)| change);
         changes.collect::<Vec<String>>().join(", ")
     };
-    let have_files_changed =
-        old.node.security != new.node.security || old.node.endpoints != new.node.endpoints;
+    let have_files_changed = old.node.security != new.node.security
+        || old.node.endpoints != new.node.endpoints
+        || old.node.uplink != new.node.uplink;
     if fixed.is_empty() && free.is_empty() && have_files_changed {
         return Ok("the files of keys and clients".into());
     }
@@ -164,22 +167,25 @@ mod tests {
     }
 
     #[test]
-    fn a_new_key_in_the_file_of_an_endpoint_is_a_change() {
+    fn a_new_key_in_the_file_of_an_endpoint_or_the_hub_is_a_change() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let path = folder.path().join("feed.key");
-        let endpoint = "connect=tcp://feed:1,socket=PUB,server-key";
-        let text = format!("endpoint = '{endpoint}={}'", path.display());
-        let [old, new] = [7, 8].map(|byte| {
-            let pair = zmesh_node::keys::KeyPair::of_secret([byte; 32]);
-            std::fs::write(&path, pair.public_file()).expect("written");
-            let mut settings = settings(&text);
-            settings.read_files().expect("read");
-            settings
-        });
-        assert_eq!(
-            compare(&old, &new),
-            Ok("the files of keys and clients".into())
-        );
+        for start in [
+            "endpoint = 'connect=tcp://feed:1,socket=PUB,server-key=",
+            "uplink = 'hub:1'\nuplink-server-key = '",
+        ] {
+            let [old, new] = [7, 8].map(|byte| {
+                let pair = zmesh_node::keys::KeyPair::of_secret([byte; 32]);
+                std::fs::write(&path, pair.public_file()).expect("written");
+                let mut settings = settings(&format!("{start}{}'", path.display()));
+                settings.read_files().expect("read");
+                settings
+            });
+            assert_eq!(
+                compare(&old, &new),
+                Ok("the files of keys and clients".into())
+            );
+        }
     }
 
     #[test]

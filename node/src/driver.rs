@@ -270,6 +270,7 @@ impl Hub {
             tunnels: Default::default(),
             uplink: RefCell::new(edges::UplinkState {
                 settings: config.uplink.clone(),
+                joined: Rc::default(),
                 last_error: None,
             }),
             permits: Arc::new(Semaphore::new(config.limits.max_connections)),

@@ -68,6 +68,21 @@ def test_another_node_of_the_edge_takes_the_uplink_over(lab: Lab) -> None:
     assert len(hub.edges()["edges"]) == 1
 
 
+def test_a_starting_edge_serves_its_first_call_and_reloads_the_key_of_its_hub(lab: Lab) -> None:
+    for name in ["old", "new"]:
+        lab.run("key", name)
+    hub = Node(lab, "hub", "--key=new.key_secret", *RULES)
+    shutil.copy(lab.folder / "old.key", lab.folder / "hub.key")
+    edge = Node(lab, "edge", uplink([hub]), "--uplink-server-key=hub.key")
+    assert "check uplink-server-key" in edge.uplink()["last_error"]
+    shutil.copy(lab.folder / "new.key", lab.folder / "hub.key")
+    edge.process.send_signal(signal.SIGHUP)
+    edge.wait("online")
+    edge.kill()
+    edge.start()
+    assert edge.values("v")[-1].startswith("$zmesh.end")
+
+
 def test_an_edge_has_the_rights_of_its_key_until_that_is_removed(lab: Lab) -> None:
     for name in ["hub", "shop"]:
         lab.run("key", name)

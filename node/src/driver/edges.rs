@@ -1,5 +1,8 @@
 //! The state of an edge's uplink, and the reports about uplinks.
 
+use std::rc::Rc;
+
+use tokio::sync::Notify;
 use zmesh_core::core::{ClientKind, UplinkStatus};
 use zmesh_core::text;
 use zmesh_core::wire::edges::{Backlog, KnownEdge};
@@ -12,12 +15,26 @@ use crate::{report, settings};
 pub(crate) struct UplinkState {
     pub(crate) settings: settings::Uplink,
     pub(crate) last_error: Option<String>,
+    /// The node has joined its mesh. At an edge, it is ready only when it has tried the uplink.
+    pub(crate) joined: Rc<Notify>,
 }
 
 impl Hub {
     /// Whether a client of this kind is the connection that this node has dialed to its hub.
     pub(crate) fn is_own_uplink(&self, kind: &ClientKind) -> bool {
         *kind == ClientKind::Uplink && self.uplink.borrow().settings.is_edge()
+    }
+
+    /// An open uplink connects again with the new keys, so that the hub can drop the old ones.
+    pub(crate) fn set_uplink_keys(&self, new: settings::Uplink) {
+        let mut state = self.uplink.borrow_mut();
+        let own = &mut state.settings;
+        let has_changed = (&own.key, &own.server_key) != (&new.key, &new.server_key);
+        (own.key, own.server_key) = (new.key, new.server_key);
+        drop(state);
+        if has_changed {
+            self.close_uplink();
+        }
     }
 
     pub(crate) fn close_uplink(&self) {

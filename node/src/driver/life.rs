@@ -48,6 +48,9 @@ impl Hub {
                     }
                 }
                 Event::Rules => self.gossip.set_rules(life.rules()),
+                Event::Ready if self.uplink.borrow().settings.is_edge() => {
+                    self.uplink.borrow().joined.notify_one();
+                }
                 Event::Ready => self.become_ready(),
                 Event::Drain(Act::AnnounceHandOff) => self.gossip.set_handed_off(),
                 Event::Drain(Act::Withdraw) => self.enter(DrainPhase::Withdrawn),
@@ -57,7 +60,7 @@ impl Hub {
         }
     }
 
-    fn become_ready(&self) {
+    pub(crate) fn become_ready(&self) {
         self.phase_sender.send_if_modified(|phase| {
             let is_joining = *phase == Phase::Joining;
             if is_joining {

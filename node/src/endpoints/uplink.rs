@@ -1,119 +1,182 @@
 //! Keeps an edge connected to one of its hub's addresses, while this node is the one to connect.
 
-use std::cell::Cell;
+mod open;
+
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
-use tokio_util::io::InspectReader;
-use zmesh_core::core::{ClientKind, UPLINK_ELECTION as CONTESTED, UPLINK_RESUMABLE};
+use zmesh_core::core::{UPLINK_ELECTION as CONTESTED, UPLINK_RESUMABLE};
+use zmesh_handshake::dial::{Address, Outcome, Round, Start, Target};
 
-use super::dial::{Hosts, dial};
-use crate::clients::{self, Shaken, UPLINK};
+use self::open::{Opened, open};
+use crate::clients;
 use crate::driver::{DrainPhase, Hub, Phase};
-use crate::keys::KeyPair;
-use crate::settings::EndpointAddress;
 use crate::zmtp::CloseReason;
-use crate::zmtp::greeting::property_of;
-use crate::zmtp::handshake::{self, HandshakeError, Keys};
 
 /// How often a node asks whether it is the one to connect.
 const ELECTION_EVERY: Duration = Duration::from_millis(250);
 
-/// An attempt follows a random part of the pause, so that the edges of a lost node do not all
-/// return at once. Once no session can resume, the pause doubles with each round of all addresses.
+/// How long clients wait for the first attempt to connect, and how often its result is checked.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
+const STARTING_EVERY: Duration = Duration::from_millis(20);
+
+/// A round follows a random part of the pause, so that the edges of a lost node do not all return
+/// at once. Once no session can resume, the pause doubles with each round.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LAST_PAUSE: Duration = Duration::from_secs(10);
 
 /// How long the former node has to answer, once another one has.
 const LAST_CHANCE: Duration = Duration::from_secs(2);
 
-const OLDER_HUB: &str = "this port accepts no uplinks: use the hub's client port, and upgrade the \
-                         hub if it is older than 0.2.0";
-
-const NO_ANSWER: &str = "no node answers: check that this is a client address, and on a slow line \
-                         raise handshake-timeout at the edge and the hub";
-
-const TOO_SLOW: &str = "the handshake took too long: on a slow line, raise handshake-timeout at \
-                        the edge and the hub";
-
-/// By default, a hub closes the connection if the handshake takes this long.
-const HUB_GIVES_UP: Duration = Duration::from_secs(5);
-
 /// Runs until the node has drained.
 pub(crate) async fn keep_uplink(hub: Rc<Hub>) {
-    let addresses = hub.uplink.borrow().settings.addresses.clone();
-    if addresses.is_empty() {
+    let texts = hub.uplink.borrow().settings.addresses.clone();
+    if texts.is_empty() {
         return;
     }
     hub.input(|core, now| core.endpoints(now).stand(CONTESTED));
-    // An error means that the node ends.
-    let _ = hub.phase.clone().wait_for(|it| *it != Phase::Joining).await;
-    let (mut turn, mut failures, mut known) =
-        (usize::from(rand::random::<u16>()), 0, BTreeMap::new());
-    // Sessions resume only at the node that they were at, and only for a while.
-    let mut former: Option<(usize, Instant)> = None;
+    let (joined, mut phase) = (Rc::clone(&hub.uplink.borrow().joined), hub.phase.clone());
+    tokio::select! {
+        () = joined.notified() => {}
+        _ = phase.wait_for(|it| *it != Phase::Joining) => {}
+    }
+    spawn_local(become_ready(Rc::clone(&hub)));
+    let mut dialer = Dialer::new(Rc::clone(&hub), texts);
     while hub.drain_phase.get() != DrainPhase::Withdrawn {
-        if !holds(&hub) {
-            sleep(ELECTION_EVERY).await;
-            continue;
-        }
-
-        former.take_if(|it| it.1.elapsed() >= UPLINK_RESUMABLE);
-        turn %= addresses.len();
-        let mut opened = open(&hub, &addresses[turn], known.entry(turn).or_default()).await;
-        if let Some((at, _)) = former.filter(|it| opened.is_ok() && it.0 != turn)
-            && let again = open(&hub, &addresses[at], known.entry(at).or_default())
-            && let Ok(Ok(shaken)) = timeout(LAST_CHANCE, again).await
-        {
-            (turn, opened, former) = (at, Ok(shaken), None);
-        }
-        let address = &addresses[turn];
-        let (was_online, error) = match opened {
-            Ok(shaken) => serve(&hub, shaken, address).await,
-            Err(error) => (false, error),
+        let pause = match holds(&hub) {
+            true => dialer.connect().await,
+            false if *phase.borrow() == Phase::Joining => STARTING_EVERY,
+            false => ELECTION_EVERY,
         };
-        if !was_online {
-            known.entry(turn).or_default().skip_last();
-        }
-        let is_news = was_online || failures < addresses.len();
-        if is_news && hub.drain_phase.get() == DrainPhase::Running {
-            tracing::warn!(hub = address, error, "the uplink is down");
-        }
-        hub.uplink.borrow_mut().last_error = Some(format!("{address}: {error}"));
-        (turn, failures) = if was_online {
-            former = Some((turn, Instant::now()));
-            (turn, 0)
-        } else {
-            (turn + 1, failures + 1)
-        };
-        if failures >= addresses.len() {
-            hub.input(|core, now| core.endpoints(now).note_failure(CONTESTED));
-        }
-        let rounds = former.map_or(failures / addresses.len(), |_| 0);
-        let pause = LAST_PAUSE.min(FIRST_PAUSE * (1 << rounds.min(4)));
-        sleep(pause.mul_f64(rand::random())).await;
+        sleep(pause).await;
     }
     hub.input(|core, now| core.endpoints(now).resign(CONTESTED));
+}
+
+/// Programs that start with the edge would fail their first calls, although the line works.
+async fn become_ready(hub: Rc<Hub>) {
+    let is_online = || hub.read(|core| core.uplink().is_some_and(|it| it.route.is_some()));
+    let has_failed = || hub.uplink.borrow().last_error.is_some();
+    let until = Instant::now() + START_TIMEOUT;
+    while !is_online() && !has_failed() && Instant::now() < until {
+        sleep(STARTING_EVERY).await;
+    }
+    hub.become_ready();
 }
 
 fn holds(hub: &Hub) -> bool {
     hub.input(|core, now| core.endpoints(now).may_connect(CONTESTED))
 }
 
+struct Dialer {
+    hub: Rc<Hub>,
+    addresses: Vec<Address>,
+    start: Start,
+    /// Sessions resume only at the node that they were at, and only for a while.
+    former: Option<(Target, Instant)>,
+    /// The rounds since the edge was last online.
+    failures: u32,
+}
+
+impl Dialer {
+    fn new(hub: Rc<Hub>, texts: Vec<String>) -> Self {
+        let [index, shift] = rand::random::<[u16; 2]>().map(usize::from);
+        Self {
+            hub,
+            addresses: texts.into_iter().map(Address::new).collect(),
+            start: Start {
+                target: Target {
+                    index,
+                    socket: None,
+                },
+                is_last: false,
+                shift,
+            },
+            former: None,
+            failures: 0,
+        }
+    }
+
+    /// Finds a node, and uses it for as long as possible. Returns the pause until the next round.
+    async fn connect(&mut self) -> Duration {
+        self.former.take_if(|it| it.1.elapsed() >= UPLINK_RESUMABLE);
+        let (was_online, error) = match self.search().await {
+            Ok(_) if !holds(&self.hub) => return Duration::ZERO,
+            Ok((target, opened)) => {
+                let address = &self.addresses[target.index].text;
+                let (was_online, error) = serve(&self.hub, opened, address).await;
+                self.start = Start {
+                    target,
+                    is_last: !was_online,
+                    shift: 0,
+                };
+                if was_online {
+                    self.former = Some((target, Instant::now()));
+                }
+                (was_online, format!("{address}: {error}"))
+            }
+            Err(error) => (false, error),
+        };
+        let hub = &self.hub;
+        if (was_online || self.failures == 0) && hub.drain_phase.get() == DrainPhase::Running {
+            tracing::warn!(error, "the uplink is down");
+        }
+        hub.uplink.borrow_mut().last_error = Some(error);
+        self.failures = if was_online {
+            0
+        } else {
+            self.failures.saturating_add(1)
+        };
+        if !was_online {
+            hub.input(|core, now| core.endpoints(now).note_failure(CONTESTED));
+        }
+        let rounds = self.former.map_or(self.failures, |_| 0);
+        let pause = LAST_PAUSE.min(FIRST_PAUSE * (1 << rounds.min(4)));
+        pause.mul_f64(rand::random())
+    }
+
+    /// The first node that accepts the edge, or the error of each address.
+    async fn search(&self) -> Result<(Target, Opened), String> {
+        let attempt = |target, _| {
+            let settings = self.hub.uplink.borrow().settings.clone();
+            open(target, settings, self.hub.limits.handshake_timeout)
+        };
+        let mut round = Round::new(&self.addresses, 0..self.addresses.len(), self.start);
+        let mut errors = BTreeMap::new();
+        while let Some((target, outcome)) = round.next(attempt).await {
+            let error = match outcome {
+                Outcome::Tried(Ok(opened)) => {
+                    drop(round);
+                    if let Some((former, _)) = self.former.filter(|it| it.0 != target)
+                        && let Ok(Ok(again)) = timeout(LAST_CHANCE, attempt(former, true)).await
+                    {
+                        return Ok((former, again));
+                    }
+                    return Ok((target, opened));
+                }
+                Outcome::Tried(Err(error)) => error,
+                Outcome::Unknown(why) => format!("{why}: check the name, and the name servers"),
+            };
+            let address = &self.addresses[target.index].text;
+            errors.insert(target.index, format!("{address}: {error}"));
+        }
+        Err(Vec::from_iter(errors.into_values()).join("; "))
+    }
+}
+
 /// Returns whether the hub has accepted the connection, and why it has ended.
-async fn serve(hub: &Hub, shaken: Shaken, address: &str) -> (bool, String) {
-    let (mut session, mut was_online) = (std::pin::pin!(clients::serve_dialed(hub, shaken)), false);
+async fn serve(hub: &Hub, opened: Opened, address: &str) -> (bool, String) {
+    let mut session = std::pin::pin!(clients::serve_dialed(hub, opened.into_shaken()));
+    let mut was_online = false;
     let reason = loop {
         if let Ok(reason) = timeout(ELECTION_EVERY, &mut session).await {
             break reason;
         }
-        if !was_online
-            && hub
-                .read(|core| core.uplink())
-                .is_some_and(|it| it.round_trip.is_some())
-        {
+        let status = || hub.read(|core| core.uplink());
+        if !was_online && status().is_some_and(|it| it.round_trip.is_some()) {
             was_online = true;
             hub.uplink.borrow_mut().last_error = None;
             tracing::info!(hub = address, "the uplink is up");
@@ -130,72 +193,4 @@ async fn serve(hub: &Hub, shaken: Shaken, address: &str) -> (bool, String) {
         _ => format!("the connection was lost ({})", reason.name()),
     });
     (was_online, error)
-}
-
-async fn open(hub: &Hub, address: &str, known: &mut Hosts) -> Result<Shaken, String> {
-    let (host, port) = address.rsplit_once(':').unwrap_or_default();
-    let (host, port) = (
-        host.trim_matches(['[', ']']).into(),
-        port.parse().unwrap_or_default(),
-    );
-    let connected = dial(&EndpointAddress::Tcp { host, port }, known).await;
-    let (mut stream, peer) =
-        connected.map_err(|error| format!("{error}: check the hub, and the network to it"))?;
-    // The uplink has pings of its own, and the probes of TCP would double its idle traffic.
-    let _ = stream.socket().set_keepalive(false);
-    let settings = hub.uplink.borrow().settings.clone();
-    let keys = settings.server_key.map(|server| Keys {
-        own: settings.key.unwrap_or_else(KeyPair::generate),
-        server,
-    });
-    let (is_encrypted, properties) = (keys.is_some(), [(UPLINK, &b"1"[..])]);
-    let (limit, has_answered) = (hub.limits.handshake_timeout, Cell::new(false));
-    let (remote, cipher, metadata) = {
-        let note = |bytes: &[u8]| has_answered.set(has_answered.get() || !bytes.is_empty());
-        let mut stream = InspectReader::new(&mut stream, note);
-        let shaken = handshake::connect_with(&mut stream, "DEALER", &properties, keys);
-        let mut shaken = std::pin::pin!(shaken);
-        let (began, mut result) = (Instant::now(), timeout(limit, &mut shaken).await);
-        if result.is_err() && has_answered.get() {
-            // The handshake needs up to two more round trips.
-            result = timeout(limit.saturating_mul(2), shaken).await;
-        }
-        match result {
-            Ok(Err(HandshakeError::Closed(_))) if began.elapsed() >= HUB_GIVES_UP => {
-                return Err(format!("{TOO_SLOW}, or else check the keys and any proxy"));
-            }
-            Ok(shaken) => shaken.map_err(|error| explain(error, is_encrypted))?,
-            Err(_) if has_answered.get() => return Err(TOO_SLOW.into()),
-            Err(_) => return Err(NO_ANSWER.into()),
-        }
-    };
-    property_of(&metadata, UPLINK).ok_or(OLDER_HUB)?;
-    if !holds(hub) {
-        return Err("another node of this edge has taken over".into());
-    }
-    Ok(Shaken {
-        stream: stream.into(),
-        peer,
-        endpoint: None,
-        cipher,
-        remote,
-        kind: ClientKind::Uplink,
-        is_lossy: false,
-        told: None,
-        web: None,
-        successor: None,
-    })
-}
-
-fn explain(error: HandshakeError, is_encrypted: bool) -> String {
-    match error {
-        HandshakeError::Refused(why) => why,
-        _ if is_encrypted => format!(
-            "{error}: check uplink-server-key, and that the hub's clients include uplink-key"
-        ),
-        HandshakeError::Closed(_) => "the connection was closed: check the hub and any proxy, \
-            and if the hub has a key, set uplink-server-key"
-            .into(),
-        _ => format!("{error}: if the hub has a key, set uplink-server-key"),
-    }
 }

@@ -133,6 +133,7 @@ async fn take_over(shared: &Shared, config: NodeConfig, changes: String) {
             hub.input(|core, now| settings::apply(&config, core, now));
             hub.compression.set(config.link_compression);
             hub.check_connections();
+            hub.set_uplink_keys(config.uplink);
             hub.gossip.set_seeds(config.seeds);
         })
         .await;

@@ -1,0 +1,116 @@
+//! One attempt to connect to a node of the hub: TCP and the handshake.
+
+use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout};
+use tokio_util::io::InspectReader;
+use zmesh_core::core::ClientKind;
+use zmesh_handshake::dial::Target;
+
+use crate::clients::{Shaken, UPLINK};
+use crate::keys::KeyPair;
+use crate::settings::Uplink;
+use crate::zmtp::curve::cipher::Cipher;
+use crate::zmtp::greeting::property_of;
+use crate::zmtp::handshake::{self, HandshakeError, Keys, Remote};
+use crate::zmtp::stream::{Peer, Stream};
+
+/// The longest round trip that an uplink supports.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+const OLDER_HUB: &str = "this port accepts no uplinks: use the hub's client port, and upgrade the \
+                         hub if it is older than 0.2.0";
+
+const NO_ANSWER: &str = "no node answers: check that this is a client address, and on a slow line \
+                         raise handshake-timeout at the edge and the hub";
+
+const TOO_SLOW: &str = "the handshake took too long: on a slow line, raise handshake-timeout at \
+                        the edge and the hub";
+
+/// By default, a hub closes the connection if the handshake takes this long.
+const HUB_GIVES_UP: Duration = Duration::from_secs(5);
+
+/// A connection after its handshake.
+pub(super) struct Opened {
+    stream: TcpStream,
+    peer: SocketAddr,
+    remote: Remote,
+    cipher: Option<Cipher>,
+}
+
+impl Opened {
+    pub(super) fn into_shaken(self) -> Shaken {
+        Shaken {
+            stream: Stream::from(self.stream).into(),
+            peer: Peer::Tcp(self.peer),
+            endpoint: None,
+            cipher: self.cipher,
+            remote: self.remote,
+            kind: ClientKind::Uplink,
+            is_lossy: false,
+            told: None,
+            web: None,
+            successor: None,
+        }
+    }
+}
+
+/// The connection has no probes of TCP, which would double the idle traffic of its pings.
+pub(super) async fn open(
+    target: Target,
+    settings: Uplink,
+    limit: Duration,
+) -> Result<Opened, String> {
+    let failed = |error| format!("{error}: check the hub, and the network to it");
+    let mut stream = target.connect(CONNECT_TIMEOUT).await.map_err(failed)?;
+    let peer = stream.peer_addr().map_err(failed)?;
+    let keys = settings.server_key.map(|server| Keys {
+        own: settings.key.unwrap_or_else(KeyPair::generate),
+        server,
+    });
+    let (is_encrypted, properties) = (keys.is_some(), [(UPLINK, &b"1"[..])]);
+    let has_answered = AtomicBool::new(false);
+    let (remote, cipher, metadata) = {
+        let note = |bytes: &[u8]| _ = has_answered.fetch_or(!bytes.is_empty(), Relaxed);
+        let mut stream = InspectReader::new(&mut stream, note);
+        let shaken = handshake::connect_with(&mut stream, "DEALER", &properties, keys);
+        let mut shaken = std::pin::pin!(shaken);
+        let (began, mut result) = (Instant::now(), timeout(limit, &mut shaken).await);
+        if result.is_err() && has_answered.load(Relaxed) {
+            // The handshake needs up to two more round trips.
+            result = timeout(limit.saturating_mul(2), shaken).await;
+        }
+        match result {
+            Ok(Err(HandshakeError::Closed(_))) if began.elapsed() >= HUB_GIVES_UP => {
+                return Err(format!("{TOO_SLOW}, or else check the keys and any proxy"));
+            }
+            Ok(shaken) => shaken.map_err(|error| explain(error, is_encrypted))?,
+            Err(_) if has_answered.load(Relaxed) => return Err(TOO_SLOW.into()),
+            Err(_) => return Err(NO_ANSWER.into()),
+        }
+    };
+    property_of(&metadata, UPLINK).ok_or(OLDER_HUB)?;
+    Ok(Opened {
+        stream,
+        peer,
+        remote,
+        cipher,
+    })
+}
+
+fn explain(error: HandshakeError, is_encrypted: bool) -> String {
+    match error {
+        HandshakeError::Refused(why) => why,
+        _ if is_encrypted => format!(
+            "{error}: check uplink-server-key, and that the hub's clients include uplink-key"
+        ),
+        HandshakeError::Closed(_) => "the connection was closed: check the hub and any proxy, \
+            and if the hub has a key, set uplink-server-key"
+            .into(),
+        _ => format!("{error}: if the hub has a key, set uplink-server-key"),
+    }
+}
