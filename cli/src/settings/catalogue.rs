@@ -69,7 +69,7 @@ const LIMITS: &str = "Limits";
 const LOGGING: &str = "Logging";
 
 /// Every setting, in the order of the help text and of `--print-config`.
-pub(crate) const SETTINGS: [Setting; 50] = [
+pub(crate) const SETTINGS: [Setting; 51] = [
     Setting {
         name: "name",
         value_name: "NAME",
@@ -208,6 +208,7 @@ pub(crate) const SETTINGS: [Setting; 50] = [
     uplink::UPLINK,
     uplink::KEY,
     uplink::SERVER_KEY,
+    uplink::PING,
     uplink::LOCAL,
     security::KEY,
     security::CLIENTS,

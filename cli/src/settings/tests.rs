@@ -65,6 +65,7 @@ fn every_setting_can_be_given_by_file_variable_and_flag() {
             "seed" | "uplink" => "10.0.0.1:5556",
             "advertise" | "http-host" => "node1.example",
             name if name.ends_with("timeout") => "7s",
+            "uplink-ping" => "7s",
             "memory-limit" => "1.5GiB",
             "queue" => "STOCK.=drop-oldest:2MiB,FX=block",
             "topic" => "=topic,FX=publisher",

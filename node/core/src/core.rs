@@ -46,7 +46,8 @@ use self::disk::Disk;
 pub use self::disk::{Batch, START_WAIT};
 use self::edges::Edges;
 pub use self::edges::{
-    EdgeSettings, RESUMABLE as UPLINK_RESUMABLE, UPLINK_ELECTION, UPLINK_LIMITS, UplinkStatus,
+    EdgeSettings, RESUMABLE as UPLINK_RESUMABLE, UPLINK_ELECTION, UPLINK_LIMITS, UPLINK_PING,
+    UPLINK_PINGS, UplinkStatus,
 };
 use self::endpoints::Candidacies;
 pub use self::endpoints::Endpoints;

@@ -226,6 +226,10 @@ async fn shake_hands(
         let waits = pending.property(TOPIC).is_some();
         let told = pending.property(ENDPOINT);
         let (mut remote, cipher, kind) = answer(hub, pending, &mut stream, endpoint).await?;
+        if kind == ClientKind::Uplink {
+            // It has pings of its own, whose rate the edge chooses.
+            let _ = stream.socket().set_keepalive(false);
+        }
         // Such a connection outlasts a change of the mesh's keys.
         remote.server_key.take_if(|_| own_key.is_some());
         guard.note_use(remote.server_key.as_ref());

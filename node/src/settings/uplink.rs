@@ -1,5 +1,8 @@
 //! Settings of an edge.
 
+use std::time::Duration;
+
+use zmesh_core::core::{UPLINK_PING, UPLINK_PINGS};
 use zmesh_core::names::{MAX_PREFIX_BYTES, is_reserved};
 
 use super::ConfigError;
@@ -16,11 +19,19 @@ pub struct Uplink {
     pub key: Option<KeyPair>,
     /// The public key of the hub, if that has one.
     pub server_key: Option<PublicKey>,
+    /// The time between pings; 4.5 s if unset. A longer one saves traffic, but a break is noticed
+    /// only after three of them, and a NAT may forget the connection.
+    pub ping: Option<Duration>,
     /// Topics, services and queues with these prefixes stay at the edge.
     pub local: Vec<String>,
 }
 
 impl Uplink {
+    /// The time between pings, also if it is unset.
+    pub fn ping_every(&self) -> Duration {
+        self.ping.unwrap_or(UPLINK_PING)
+    }
+
     pub(crate) fn is_edge(&self) -> bool {
         !self.addresses.is_empty()
     }
@@ -28,6 +39,8 @@ impl Uplink {
     pub(super) fn check(&self) -> Result<(), ConfigError> {
         let addresses = self.addresses.iter().all(|it| is_host_and_port(it));
         require("uplink", addresses, "HOST:PORT of a hub's client address")?;
+        let is_within = UPLINK_PINGS.contains(&self.ping_every());
+        require("uplink-ping", is_within, "from 1s to 1h")?;
         let is_prefix =
             |it: &String| (1..=MAX_PREFIX_BYTES).contains(&it.len()) && !is_reserved(it.as_bytes());
         require(

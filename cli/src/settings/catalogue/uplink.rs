@@ -1,6 +1,8 @@
 //! Settings of an edge.
 
-use super::{Setting, Shown, text};
+use std::time::Duration;
+
+use super::{Setting, Shown, text, units};
 
 const EDGE: &str = "Edge";
 
@@ -32,6 +34,23 @@ pub(super) const SERVER_KEY: Setting = Setting {
     repeated: false,
     apply: |s, given| given.path().map(|it| s.key_files.hub = Some(it)),
     show: |s| text(&s.key_files.hub.as_ref()?.to_string_lossy()),
+};
+
+pub(super) const PING: Setting = Setting {
+    name: "uplink-ping",
+    value_name: "DURATION",
+    help: "Time between the pings of an idle uplink; a break is noticed after three",
+    heading: EDGE,
+    repeated: false,
+    apply: |s, given| {
+        let every = given.duration(Duration::from_secs(1)..=Duration::from_secs(3600))?;
+        // Printed settings must read back as equal ones.
+        if every != s.node.uplink.ping_every() {
+            s.node.uplink.ping = Some(every);
+        }
+        Ok(())
+    },
+    show: |s| text(&units::show_duration(s.node.uplink.ping_every())),
 };
 
 pub(super) const LOCAL: Setting = Setting {

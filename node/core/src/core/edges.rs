@@ -15,6 +15,7 @@ mod inbox;
 mod interest;
 mod lanes;
 mod members;
+mod pings;
 mod steady;
 mod stream;
 mod terms;
@@ -26,6 +27,8 @@ use self::context::{Common, Context};
 use self::edge::Edge;
 pub use self::edge::UplinkStatus;
 use self::hub::Hub;
+use self::pings::Pings;
+pub use self::pings::{UPLINK_PING, UPLINK_PINGS};
 use super::{ClientKind, ClientMessages, Core, Input, Segment};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::Prefixes;
@@ -42,9 +45,6 @@ pub const UPLINK_LIMITS: FrameLimits = FrameLimits {
 
 /// What the nodes of an edge compete for. No endpoint has this address.
 pub const UPLINK_ELECTION: &str = "uplink";
-
-/// A connection is closed after this time without a packet: three pings.
-const SILENCE: Time = Time::from_secs(15);
 
 /// For how long sessions wait for the next connection.
 pub const RESUMABLE: Time = Time::from_secs(30);
@@ -106,6 +106,13 @@ impl Core {
             common: Common::new(settings),
             role,
         }));
+    }
+
+    /// Sets the time between the pings of this node's next uplinks, within [`UPLINK_PINGS`].
+    pub fn set_uplink_ping(&mut self, every: Time) {
+        if let Some(edges) = &mut self.edges {
+            edges.common.pings = Pings::new(every);
+        }
     }
 
     /// The state of the uplink, at an edge.

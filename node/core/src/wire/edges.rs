@@ -52,6 +52,8 @@ pub(crate) enum Packet {
     Session(u64, u64, Step),
     /// See [`KnownEdge::aliases`].
     Aliases(#[serde(deserialize_with = "list")] Vec<String>),
+    /// The time between the edge's pings, if that is not the default.
+    Pings(Time),
 }
 
 impl Packet {

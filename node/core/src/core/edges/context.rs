@@ -9,6 +9,7 @@ use zmesh_zmtp::frames::{FrameLimits, Span, WIDEST, put_header};
 use zmesh_zmtp::parts::Parts;
 
 use super::members::Members;
+use super::pings::Pings;
 use super::steady::Steady;
 use super::{Broken, EdgeSettings};
 use crate::core::{ClientKind, ClientMessages, Core, Input};
@@ -26,6 +27,7 @@ pub(super) type SessionId = (u64, u64);
 #[derive(Debug)]
 pub(super) struct Common {
     pub(super) settings: EdgeSettings,
+    pub(super) pings: Pings,
     pub(super) members: Members,
     pub(super) steady: Steady,
     owners: BTreeMap<ClientId, SessionId>,
@@ -41,6 +43,7 @@ impl Common {
     pub(super) fn new(settings: EdgeSettings) -> Self {
         Self {
             settings,
+            pings: Pings::default(),
             members: Members::default(),
             steady: Steady::default(),
             owners: BTreeMap::new(),

@@ -17,8 +17,9 @@ use self::roster::Roster;
 use self::session::Session;
 use super::carriers::Carriers;
 use super::context::{Context, Owner, SessionId};
+use super::pings::Pings;
 use super::terms::{HubRules, allowed};
-use super::{Broken, MAX_ALIASES, RESUMABLE, Review, SILENCE};
+use super::{Broken, MAX_ALIASES, RESUMABLE, Review};
 use crate::core::Input;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
@@ -64,6 +65,7 @@ struct Connection {
     /// The version in its hello. It applies to packets, and each session has its own for frames.
     protocol: u16,
     heard_at: Time,
+    pings: Pings,
     /// When it may open its next session for topics.
     next_topics: Time,
     sessions: BTreeSet<SessionId>,
@@ -128,6 +130,7 @@ impl Hub {
             edge: None,
             protocol: 1,
             heard_at: context.now,
+            pings: Pings::default(),
             next_topics: Time::ZERO,
             sessions: BTreeSet::new(),
         };
@@ -165,7 +168,7 @@ impl Hub {
     ) -> Result<(), Broken> {
         let connection = self.connections.get_mut(&client).ok_or(Broken)?;
         // After a long pause of this node, the edge has moved on, and its packets are outdated.
-        if connection.heard_at + SILENCE <= context.now {
+        if connection.is_silent(context.now) {
             return Err(Broken);
         }
         connection.heard_at = context.now;
@@ -201,6 +204,7 @@ impl Hub {
                 names.retain(|it| it.len() <= MAX_NAME_BYTES);
                 edge.aliases = names.iter().take(MAX_ALIASES).cloned().collect();
             }
+            (Packet::Pings(every), Some(_)) => connection.pings = Pings::new(every),
             (Packet::Gone(node), Some(_)) => {
                 let sessions = connection.sessions.range((node, 0)..=(node, u64::MAX));
                 for id in Vec::from_iter(sessions.copied()) {
@@ -404,10 +408,7 @@ impl Hub {
         self.roster.handle_tick(context);
         self.carriers.handle_tick(context);
         self.follow_rules(context);
-        let silent = self
-            .connections
-            .iter()
-            .filter(|it| it.1.heard_at + SILENCE <= now);
+        let silent = self.connections.iter().filter(|it| it.1.is_silent(now));
         silent.for_each(|it| context.output(Output::CloseClient(*it.0)));
         let patience = if context.common.is_leaving {
             Time::ZERO
@@ -443,6 +444,10 @@ impl Hub {
 }
 
 impl Connection {
+    fn is_silent(&self, now: Time) -> bool {
+        self.heard_at + self.pings.silence() <= now
+    }
+
     fn welcome(&self, context: &mut Context<'_>, client: ClientId, rules: &HubRules) {
         let settings = &context.common.settings;
         let terms = Terms {

@@ -3,17 +3,15 @@
 use std::collections::BTreeSet;
 
 use super::clock::{HubClock, Probe};
+use crate::core::edges::Broken;
 use crate::core::edges::context::Context;
-use crate::core::edges::{Broken, SILENCE};
+use crate::core::edges::pings::Pings;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::wire::edges::{Backlog, Notice, Packet, Step, Terms, UPLINK_PROTOCOL};
 
-/// Pings keep the mapping of a NAT.
-const PING_EVERY: Time = Time::from_millis(4500);
-
-/// A changed backlog is reported this much sooner.
-const HURRY: Time = Time::from_millis(3500);
+/// A changed backlog is reported so soon after the last ping.
+const NEWS_AFTER: Time = Time::from_secs(1);
 
 /// Invariant: the terms count only once the hub's clock is known.
 #[derive(Debug, Default)]
@@ -24,7 +22,9 @@ pub(super) struct Uplink {
     /// The round trips so far, while they do not tell the clock.
     probe: Option<Probe>,
     heard_at: Time,
-    next_ping: Time,
+    pings: Pings,
+    /// Unset if a ping is due at once.
+    pinged_at: Option<Time>,
     reported: Backlog,
     aliases: Vec<String>,
     /// The nodes that have sessions on it.
@@ -103,7 +103,10 @@ impl Uplink {
         self.heard_at = context.now;
         match packet {
             _ if self.connection != Some(client) => return Err(Broken),
-            Packet::Welcome(terms) => self.terms = Some(terms),
+            Packet::Welcome(terms) => {
+                self.choose_pings(context, client, terms.protocol);
+                self.terms = Some(terms);
+            }
             Packet::Pong(sent, reading, steady) => {
                 let (sent, now) = (Time::from_nanos(sent), context.now);
                 let probe = Probe::new(sent, now, reading, Time::from_millis(steady));
@@ -112,7 +115,7 @@ impl Uplink {
                     self.round_trip = Some(now.saturating_sub(sent));
                     clock.measure(context, &probe);
                 } else {
-                    (self.probe, self.next_ping) = (Some(probe), now);
+                    (self.probe, self.pinged_at) = (Some(probe), None);
                 }
             }
             Packet::Session(node, number, step) if node == context.core.mesh().me().0 => {
@@ -134,6 +137,16 @@ impl Uplink {
         Ok(None)
     }
 
+    /// A hub of version 1 has a fixed limit of silence.
+    fn choose_pings(&mut self, context: &mut Context<'_>, client: ClientId, hub: u16) {
+        let wanted = context.common.pings;
+        if hub < 2 {
+            self.pings = wanted.at_most_default();
+        } else if std::mem::replace(&mut self.pings, wanted) != wanted {
+            context.write(client, &Packet::Pings(wanted.every()));
+        }
+    }
+
     /// Sends a step of any node's session.
     pub(super) fn send(
         &mut self,
@@ -152,12 +165,18 @@ impl Uplink {
         let Some(connection) = self.connection else {
             return;
         };
-        if self.heard_at + SILENCE <= context.now {
+        if self.heard_at + self.pings.silence() <= context.now {
             return context.output(Output::CloseClient(connection));
         }
         let news = (backlog != self.reported).then_some(backlog);
-        if self.next_ping <= context.now + news.map_or(Time::ZERO, |_| HURRY) {
-            (self.next_ping, self.reported) = (context.now + PING_EVERY, backlog);
+        let pause = match news {
+            Some(_) => NEWS_AFTER,
+            // After a step of the hub's clock, writes wait for the next measurement.
+            None if backlog.values > 0 => self.pings.at_most_default().every(),
+            None => self.pings.every(),
+        };
+        if self.pinged_at.is_none_or(|at| at + pause <= context.now) {
+            (self.pinged_at, self.reported) = (Some(context.now), backlog);
             context.write(
                 connection,
                 &Packet::Ping(context.now.as_nanos() as u64, news),

@@ -100,7 +100,8 @@ impl Roster {
 
 fn current((edge, until): &(KnownEdge, Time), core: &Core) -> KnownEdge {
     let silence = (core.context.now + REMEMBERED).saturating_sub(*until);
-    let is_heard = core.mesh().is_live(Instance(edge.instance)) && silence < 2 * super::SILENCE;
+    let is_heard = core.mesh().is_live(Instance(edge.instance))
+        && silence < 2 * super::Pings::default().silence();
     KnownEdge {
         is_online: edge.is_online && is_heard,
         silence,
