@@ -2,7 +2,9 @@
 //! (docs/protocol.md, "Uplinks"). All of it is encoded with postcard.
 
 pub(crate) mod clocks;
+pub(crate) mod comparison;
 pub(crate) mod guard;
+pub(crate) mod offers;
 
 use bytes::{BufMut, Bytes};
 use postcard::ser_flavors::{Flavor, Size};
@@ -10,6 +12,7 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use self::clocks::{Era, Readings};
+use self::comparison::Compare;
 use crate::mesh::Time;
 use crate::names::Prefixes;
 
@@ -177,6 +180,9 @@ pub(crate) enum Frame {
         missing: u32,
         bytes: Bytes,
     },
+    Compare(Compare),
+    /// A write that counts as one with [`IF_LOST`], with the time at which it was first made.
+    Offer(OutboxId, u64, Bytes),
 }
 
 impl Frame {

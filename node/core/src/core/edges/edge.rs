@@ -6,6 +6,7 @@
 
 mod clients;
 mod clock;
+mod comparison;
 mod due;
 mod facts;
 mod flushes;

@@ -2,6 +2,7 @@
 
 mod budget;
 mod demand;
+mod known;
 mod proxy;
 mod pushes;
 mod requests;

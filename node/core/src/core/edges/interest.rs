@@ -33,13 +33,22 @@ impl Interest {
         &self.confirmed
     }
 
-    /// Asks for what has changed. It is cheap if `wanted` is the same object as before.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.is_waiting
+    }
+
+    /// Whether a change can be asked for. It is cheap if `wanted` is the same object as before.
+    pub(super) fn is_behind(&mut self, wanted: &Rc<Prefixes>) -> bool {
+        if !self.is_waiting && !Rc::ptr_eq(&self.asked, wanted) && self.asked == *wanted {
+            self.asked = Rc::clone(wanted);
+        }
+        !self.is_waiting && !Rc::ptr_eq(&self.asked, wanted)
+    }
+
+    /// Asks for what has changed.
     pub(super) fn update(&mut self, wanted: &Rc<Prefixes>, stream: &mut Stream) {
-        if !self.is_waiting && !Rc::ptr_eq(&self.asked, wanted) {
-            match self.asked == *wanted {
-                true => self.asked = Rc::clone(wanted),
-                false => self.ask(wanted, stream),
-            }
+        if self.is_behind(wanted) {
+            self.ask(wanted, stream);
         }
     }
 

@@ -39,6 +39,12 @@ impl Router {
             .filter(|it| !is_reserved(it))
     }
 
+    /// The stamp of a topic's value, if this node's subscribers have that message.
+    pub(crate) fn stamp_of(&self, name: &[u8], message: &[u8]) -> Option<u64> {
+        let latest = &self.context.refresh.latest;
+        Some(latest.stamp_of(name).time).filter(|it| *it > 0 && latest.is_known(message))
+    }
+
     /// Whether a client subscribes to exactly this prefix.
     pub fn subscribes(&self, client: ClientId, prefix: &[u8]) -> bool {
         self.context.clients.subscribes(client, prefix)

@@ -10,6 +10,7 @@ use crate::mesh::Time;
 use crate::values::context::Context;
 use crate::values::log::Log;
 use crate::values::store::{Values, key_of};
+use crate::wire::edges::offers::date_in;
 use crate::wire::edges::{IF_LOST, URGENT, stamp_in};
 use crate::wire::values::Record;
 
@@ -29,9 +30,12 @@ pub(super) fn place(
     let written = claimed.min(entered);
     let (last, _) = last_since(written, name, log, u32::MAX).max(values.last_of(name));
     let delay = Time::from_nanos(entered - written);
+    let incomplete_since = context.mesh.incomplete_since();
     let stamp = if claimed == IF_LOST {
         let may_be_deleted = values.has_lost_names(Partition::of_topic(name).get());
-        (last == 0 && !may_be_deleted).then_some(1)
+        // The time is only an estimate, and must not beat a value that an absent node still has.
+        let time = date_in(key, name).filter(|_| incomplete_since.is_none());
+        (last == 0 && !may_be_deleted).then(|| time.map_or(1, |it| it.min(entered).max(1)))
     } else {
         let is_concurrent = delay < CONCURRENT && values.has_history(name);
         (last < written || is_concurrent).then(|| written.max(last.saturating_add(1)))
@@ -40,7 +44,6 @@ pub(super) fn place(
         return Some((record.clone().emptied(), entered));
     };
     let age = Time::from_nanos(values.clock().read(now).saturating_sub(written));
-    let incomplete_since = context.mesh.incomplete_since();
     let may_have_lost = last == 0 && incomplete_since.is_some_and(|it| it + age > now);
     if may_have_lost && delay >= TRANSIT && may_postpone(record, values) {
         // It fails as the record of a client does, so the edge sends it again.

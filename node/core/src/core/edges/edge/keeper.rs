@@ -22,7 +22,7 @@ use crate::settings::Right;
 use crate::wire::edges::{Fact, Kind, Profile, Terms};
 
 /// Invariant: only the owner of the outbox has `values`, and stores the profile. Each session has
-/// new `values`, so it begins with a full comparison.
+/// new `values`, so it begins with a comparison of both sides.
 #[derive(Debug, Default)]
 pub(super) struct Keeper {
     profile: Option<Profile>,
@@ -156,7 +156,7 @@ impl Keeper {
             sessions.is_flowing(self.slot),
             sessions.stream(self.slot),
         ) {
-            values.handle_tick(context, stream, &self.wanted, &profile.written);
+            values.handle_tick(context, stream, &self.wanted, &profile.written, clock);
         }
         has_changed
     }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::{Span, WIDEST};
 
 use super::clock::HubClock;
+use super::comparison::Comparison;
 use super::mirror::Mirror;
 use super::rules::EdgeRules;
 use super::write::{self, Stamp};
@@ -15,13 +16,17 @@ use crate::core::edges::context::{Context, Owner, spans};
 use crate::core::edges::interest::{Interest, Subscriber};
 use crate::core::edges::stream::{PIECE_BYTES, Stream};
 use crate::core::{ClientKind, Core};
-use crate::mesh::{ClientId, Time};
+use crate::mesh::{ClientId, Time, mix};
 use crate::names::{Prefixes, VALUES_OUTBOX, name_of};
 use crate::wire::edges::clocks::{Era, Nanos, nanos};
+use crate::wire::edges::comparison::Salt;
 use crate::wire::edges::{Frame, Terms};
 
 /// How often the hub is asked again for what it could not do.
 const RETRY_EVERY: Time = Time::from_secs(2);
+
+/// An offer counts as at least so old. It must lose against a write that is on its way.
+const OFFER_AGE: Time = Time::from_secs(1);
 
 /// Invariant: it takes nothing from the hub before it has read the edge's values and outbox. What
 /// it publishes for the hub does not enter the outbox.
@@ -35,6 +40,9 @@ pub(super) struct Values {
     mirror: Mirror,
     writes: Writes,
     interest: Interest,
+    comparison: Comparison,
+    /// The prefixes to ask for once the hub knows which of their values the edge has.
+    compared: Option<Rc<Prefixes>>,
     /// By then, the hub's clock had made its last step.
     stepped_by: Option<Nanos>,
     next_retry: Time,
@@ -72,6 +80,8 @@ impl Values {
             mirror: Mirror::default(),
             writes: Writes::default(),
             interest: Interest::default(),
+            comparison: Comparison::default(),
+            compared: None,
             stepped_by: None,
             next_retry: context.now + RETRY_EVERY,
         }
@@ -144,6 +154,7 @@ impl Values {
         stream: &mut Stream,
         wanted: &Rc<Prefixes>,
         written: &Prefixes,
+        clock: &HubClock,
     ) {
         if self.phase != Phase::Running || !context.core.may_read(self.publisher) {
             return;
@@ -154,13 +165,36 @@ impl Values {
             written,
             context.now,
         );
-        self.publish(context, written);
+        self.publish(context, written, clock);
         if self.next_retry <= context.now {
             self.next_retry = context.now + RETRY_EVERY;
             self.writes.retry(context, stream);
             if self.interest.confirmed() != self.interest.asked() {
-                self.interest.ask(wanted, stream);
+                self.ask(context, stream, wanted);
             }
+        }
+    }
+
+    /// Asks for a change of the subscriptions, or for their confirmation.
+    fn ask(&mut self, context: &Context<'_>, stream: &mut Stream, wanted: &Rc<Prefixes>) {
+        if self.interest.is_waiting() || self.compared.is_some() {
+            return;
+        }
+        let asked = self.interest.asked();
+        let added = Vec::from_iter(wanted.iter().filter(|it| !asked.covers(it)).cloned());
+        if stream.speaks(2) && !added.is_empty() {
+            let values = self.mirror.values();
+            let values = values.filter(|it| wanted.covers(it.0) && !asked.covers(it.0));
+            let salt = Salt(mix(context.core.mesh().me().0 ^ context.clock()));
+            self.comparison = Comparison::begin(salt, added, values, stream);
+        }
+        self.compared = Some(Rc::clone(wanted));
+        self.ask_if_compared(stream);
+    }
+
+    fn ask_if_compared(&mut self, stream: &mut Stream) {
+        if let Some(wanted) = self.compared.take_if(|_| !self.comparison.is_asking()) {
+            self.interest.ask(&wanted, stream);
         }
     }
 
@@ -176,13 +210,14 @@ impl Values {
         match self.phase {
             Phase::Reading => return,
             Phase::Read => {
-                self.interest.ask(wanted, stream);
+                self.ask(context, stream, wanted);
                 self.phase = Phase::Running;
             }
-            Phase::Running => self.interest.update(wanted, stream),
-            Phase::Storing => {}
+            Phase::Running if self.interest.is_behind(wanted) => self.ask(context, stream, wanted),
+            Phase::Running | Phase::Storing => {}
         }
-        if self.knows_time(context, clock) {
+        // Writes follow the subscriptions, so that their answers follow the values.
+        if self.knows_time(context, clock) && self.compared.is_none() {
             self.writes.send(context, stream, terms, clock, eras);
         }
     }
@@ -213,20 +248,12 @@ impl Values {
                 }
                 // The next measurement must find the whole step.
                 Frame::Clock(_) => {}
-                Frame::Messages(chunk) => {
-                    let name = |span: &Span| name_of(span, &chunk);
-                    for run in spans(&chunk, WIDEST)?.chunk_by(|a, b| name(a) == name(b)) {
-                        if let keep @ 1.. = rules.keep_of(run[0].topic(&chunk)) {
-                            self.writes.note_known(name(&run[0]));
-                            self.mirror.handle_run(
-                                &chunk,
-                                run,
-                                self.writes.is_moving(name(&run[0])),
-                                keep,
-                                context.now,
-                            );
-                        }
+                Frame::Messages(chunk) => self.take_values(&chunk, rules, context.now)?,
+                Frame::Compare(step) => {
+                    if let Some(value) = self.comparison.handle(step, stream)? {
+                        self.take_values(&value, rules, context.now)?;
                     }
+                    self.ask_if_compared(stream);
                 }
                 Frame::Echo(id) => {
                     let message = &self.writes.sent(id).ok_or(Broken)?.message;
@@ -236,6 +263,9 @@ impl Values {
                 }
                 Frame::Written(id, answer) => self.writes.handle_answer(context, id, answer),
                 Frame::Subscribed(is_complete) => {
+                    for value in self.comparison.finish() {
+                        self.take_values(&value, rules, context.now)?;
+                    }
                     self.interest.handle_answer(is_complete);
                     self.mirror.handle_subscribed(self.interest.asked());
                     self.mirror.settle(
@@ -252,20 +282,37 @@ impl Values {
                 }
                 _ => return Err(Broken),
             }
-            self.publish(context, written);
+            self.publish(context, written, clock);
         }
         Ok(())
     }
 
-    fn publish(&mut self, context: &mut Context<'_>, written: &Prefixes) {
-        for (_, value) in self
-            .mirror
-            .take_offers()
-            .iter()
-            .filter(|it| written.covers(&it.0))
-        {
-            write::append(context, value, Stamp::IfLost);
+    fn take_values(&mut self, chunk: &[u8], rules: &EdgeRules, now: Time) -> Result<(), Broken> {
+        let name = |span: &Span| name_of(span, chunk);
+        for run in spans(chunk, WIDEST)?.chunk_by(|a, b| name(a) == name(b)) {
+            if let keep @ 1.. = rules.keep_of(run[0].topic(chunk)) {
+                self.writes.note_known(name(&run[0]));
+                let is_written = self.writes.is_moving(name(&run[0]));
+                self.mirror.handle_run(chunk, run, is_written, keep, now);
+            }
+        }
+        Ok(())
+    }
+
+    fn publish(&mut self, context: &mut Context<'_>, written: &Prefixes, clock: &HubClock) {
+        for (name, value) in self.mirror.take_offers() {
+            if written.covers(&name) {
+                let time = time_of(context, &name, &value, clock);
+                write::offer(context, &value, time);
+            }
         }
         self.mirror.take_due().publish(context, self.publisher);
     }
+}
+
+/// When the edge has stored a value, in the hub's time.
+fn time_of(context: &Context<'_>, name: &[u8], value: &[u8], clock: &HubClock) -> Option<u64> {
+    let stamp = context.core.router().stamp_of(name, value)?;
+    let latest = context.clock().saturating_sub(OFFER_AGE.as_nanos() as u64);
+    stamp.min(latest).checked_add_signed(clock.offset(context)?)
 }

@@ -116,12 +116,17 @@ pub(super) fn redirect(
 }
 
 /// Adds a value that the edge has stored before.
-pub(super) fn append(context: &mut Context<'_>, message: &Bytes, stamp: Stamp) {
+pub(super) fn append(context: &mut Context<'_>, message: &Bytes, stamp: impl Serialize) {
     let (queues, body) = (&mut context.core.patterns.queues, task(message, stamp).body);
     queues.append_to_outbox(&OUTBOX, body, Time::ZERO, context.now);
 }
 
-fn task(message: &Bytes, stamp: Stamp) -> Grouped {
+/// Adds a value that the hub may have lost. Older nodes ignore the time after its stamp.
+pub(super) fn offer(context: &mut Context<'_>, message: &Bytes, time: Option<u64>) {
+    append(context, message, (Stamp::IfLost, time));
+}
+
+fn task(message: &Bytes, stamp: impl Serialize) -> Grouped {
     let (topic, mut body) = (first_frame(message), Vec::new());
     for frame in [
         &topic[..topic.len() - subject(topic).len()],
@@ -150,6 +155,8 @@ pub(super) struct Write {
     pub(super) position: u64,
     pub(super) id: OutboxId,
     pub(super) stamp: Stamp,
+    /// For an offer: when its value was written, in the hub's time.
+    pub(super) first_written: Option<u64>,
     pub(super) name: Bytes,
     pub(super) message: Bytes,
 }
@@ -160,10 +167,12 @@ impl Write {
         let message = body.slice_ref(body.get(stamp.end..)?);
         let name =
             Bytes::copy_from_slice(name_of(spans(&message, WIDEST).ok()?.first()?, &message));
+        let (stamp, rest) = postcard::take_from_bytes(&body[stamp]).ok()?;
         Some(Self {
             position,
             id,
-            stamp: postcard::from_bytes(&body[stamp]).ok()?,
+            stamp,
+            first_written: postcard::from_bytes(rest).unwrap_or(None),
             name,
             message,
         })

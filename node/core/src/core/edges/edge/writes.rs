@@ -281,8 +281,12 @@ impl Writes {
         let topic = self.topics.get_mut(&write.name).expect("it has a write");
         // A history is never deferred, and the hub recognises its resends by their stamps.
         let is_urgent = !can_wait && topic.keep == 1;
-        let stamp = time.min(URGENT - 1) | if is_urgent { URGENT } else { 0 };
-        stream.send(&Frame::Write(write.id, stamp, write.message.clone()));
+        let stamp = |time: u64| time.min(URGENT - 1) | if is_urgent { URGENT } else { 0 };
+        let (id, message) = (write.id, write.message.clone());
+        stream.send(&match write.first_written.filter(|_| stream.speaks(2)) {
+            Some(first) => Frame::Offer(id, stamp(first), message),
+            None => Frame::Write(id, stamp(time), message),
+        });
         (topic.sent, topic.is_known) = (topic.sent + 1, false);
         self.sent.insert(write.id, (time, write));
     }

@@ -89,7 +89,10 @@ impl Session {
     }
 
     pub(super) fn memory(&self) -> usize {
-        self.stream.memory()
+        match &self.part {
+            Part::Values(values) => self.stream.memory() + values.known().memory(),
+            _ => self.stream.memory(),
+        }
     }
 
     /// Whether it waits for something that may not wake it.
@@ -97,6 +100,7 @@ impl Session {
         self.stream.has_frame()
             || match &self.part {
                 Part::Topics(topics, _) => topics.has_gap(),
+                Part::Values(values) => values.known().is_comparing(),
                 Part::Proxy(proxy) => proxy.is_retiring(),
                 _ => false,
             }
@@ -171,7 +175,7 @@ impl Session {
                 };
                 has_changed = topics.advance(context, stream, wanted, filter)?;
             }
-            Part::Values(values) => values.advance(context, stream, rules)?,
+            Part::Values(values) => values.advance(context, stream, &self.owner, rules)?,
             Part::Requests(requests) => requests.advance(context, stream, &self.owner)?,
             Part::Pushes(pushes) => pushes.advance(context, stream, &self.owner)?,
             Part::Proxy(proxy) => proxy.advance(context, stream)?,

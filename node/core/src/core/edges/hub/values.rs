@@ -6,6 +6,7 @@ use bytes::Bytes;
 use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::WIDEST;
 
+use super::known::Known;
 use crate::core::ClientKind;
 use crate::core::edges::Broken;
 use crate::core::edges::context::{Context, Owner, answer_in, spans};
@@ -14,9 +15,10 @@ use crate::core::edges::stream::Stream;
 use crate::core::edges::terms::HubRules;
 use crate::core::protection::REFUSAL;
 use crate::mesh::{ClientId, Coverage, Time};
-use crate::names::is_reserved;
+use crate::names::{is_reserved, name_of};
 use crate::settings::Right;
 use crate::wire::edges::guard::GUARDED;
+use crate::wire::edges::offers::dated_key;
 use crate::wire::edges::{DEFERRED, Frame, IF_LOST, OutboxId, URGENT, encode, stamped_key};
 
 /// No further write is taken while so many have no answer.
@@ -33,6 +35,7 @@ type Digest = [u8; 32];
 pub(super) struct Values {
     publisher: ClientId,
     subscriber: Subscriber,
+    known: Known,
     /// The writes without an answer, and the last one with each message.
     writes: BTreeMap<OutboxId, Digest>,
     by_message: BTreeMap<Digest, OutboxId>,
@@ -45,16 +48,22 @@ impl Values {
         Self {
             publisher: context.open(ClientKind::Dealer, owner),
             subscriber: Subscriber::open(context, owner),
+            known: Known::default(),
             writes: BTreeMap::new(),
             by_message: BTreeMap::new(),
             stepped_at: None,
         }
     }
 
+    pub(super) fn known(&self) -> &Known {
+        &self.known
+    }
+
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
         stream: &mut Stream,
+        owner: &Owner,
         rules: &HubRules,
     ) -> Result<(), Broken> {
         let steady = &context.common.steady;
@@ -69,10 +78,17 @@ impl Values {
             && let Some(frame) = stream.take()?
         {
             match frame {
-                Frame::Subscribe { added, removed } => {
+                Frame::Subscribe { added, removed } if !self.known.is_surveying() => {
                     self.subscriber.change(context, &added, removed)?
                 }
-                Frame::Write(id, stamp, message) => self.write(context, id, stamp, &message)?,
+                Frame::Write(id, stamp, message) => {
+                    self.write(context, id, stamp, None, &message)?
+                }
+                Frame::Offer(id, stamp, message) => {
+                    let time = Some(stamp & !URGENT);
+                    self.write(context, id, IF_LOST | stamp & URGENT, time, &message)?
+                }
+                Frame::Compare(step) => self.known.handle(context, owner, step)?,
                 _ => return Err(Broken),
             }
         }
@@ -89,13 +105,29 @@ impl Values {
                 self.subscriber.answer(Frame::Written(id, answer.map(drop)));
             }
         });
+        self.known.advance(context, stream, rules)?;
+        self.send(context, stream, rules)
+    }
+
+    fn send(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        rules: &HubRules,
+    ) -> Result<(), Broken> {
         while stream.has_room()
+            && (!self.known.is_comparing() || self.known.has_turn(context.now))
             && let Some(frame) = self.subscriber.take(context, FRAME_BYTES)
         {
             match &frame {
                 Frame::Messages(chunk) => {
                     stream.send(&Frame::Clock(context.clock()));
-                    self.send_values(stream, chunk, rules)?;
+                    let chunk = self.known.filter(chunk, stream, context.now)?;
+                    self.send_values(stream, &chunk, rules)?;
+                }
+                Frame::Subscribed(_) => {
+                    self.known.finish(stream);
+                    stream.send(&frame);
                 }
                 Frame::Written(id, _) => {
                     if let Some(digest) = self.writes.remove(id)
@@ -122,6 +154,7 @@ impl Values {
         context: &mut Context<'_>,
         id: OutboxId,
         stamp: u64,
+        first_written: Option<u64>,
         message: &[u8],
     ) -> Result<(), Broken> {
         let digest = blake3::hash(message).into();
@@ -144,11 +177,14 @@ impl Values {
             } else {
                 let id = Address::NONE.join(&encode(&id));
                 let stamp = stamp.min(GUARDED - 1);
-                let key = stamped_key(rights.message_key(self.publisher, b"", &id), stamp);
+                let key = match first_written {
+                    Some(time) => dated_key(time, name_of(&span, message)),
+                    None => rights.message_key(self.publisher, b"", &id),
+                };
                 context.core.patterns.router.handle_acked_publish(
                     self.publisher,
                     id,
-                    key,
+                    stamped_key(key, stamp),
                     (topic, rest),
                     context.now,
                 );
@@ -188,5 +224,6 @@ impl Values {
     pub(super) fn close(self, context: &mut Context<'_>) {
         context.close(self.publisher);
         context.close(self.subscriber.client());
+        self.known.close(context);
     }
 }
