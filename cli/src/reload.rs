@@ -10,7 +10,7 @@ use crate::settings::catalogue::SETTINGS;
 use crate::settings::{Settings, Sources, print};
 
 /// Settings that a running node can change. All others need a restart.
-pub(crate) const RELOADED: [&str; 27] = [
+pub(crate) const RELOADED: [&str; 28] = [
     "seed",
     "queue-size",
     "queue-budget",
@@ -22,6 +22,7 @@ pub(crate) const RELOADED: [&str; 27] = [
     "work-queue",
     "link-compression",
     "drain-timeout",
+    "edge-warn-after",
     "http-host",
     "endpoint",
     "tunnel",

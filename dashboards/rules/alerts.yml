@@ -713,9 +713,17 @@ groups:
         for: 1m
         labels: { severity: ticket, finding: edge_away }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: Edges have had no contact for 15 minutes{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}: Edges have had no contact for too long{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: `zmesh edges` lists them, and --forget removes one that is gone for good.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshedgeaway'
+      - alert: ZmeshEdgeDuplicate
+        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="edge_duplicate"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        for: 1m
+        labels: { severity: ticket, finding: edge_duplicate }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}: Several edges use one name, so the loss of one would go unnoticed{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: give each a name or a key of its own, as `zmesh init --edge` does.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshedgeduplicate'
       - alert: ZmeshUplinkOffline
         expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="uplink_offline"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 5m

@@ -329,7 +329,10 @@ groups:
         labels: { finding: certificate_expired, runbook: zmeshcertificateexpired, title: 'A TLS certificate has expired', remedy: 'renew tls-cert and tls-key, and send SIGHUP' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: edge_away, runbook: zmeshedgeaway, title: 'Edges have had no contact for 15 minutes', remedy: '`zmesh edges` lists them, and --forget removes one that is gone for good' }
+        labels: { finding: edge_away, runbook: zmeshedgeaway, title: 'Edges have had no contact for too long', remedy: '`zmesh edges` lists them, and --forget removes one that is gone for good' }
+      - record: zmesh:finding_info
+        expr: vector(1)
+        labels: { finding: edge_duplicate, runbook: zmeshedgeduplicate, title: 'Several edges use one name, so the loss of one would go unnoticed', remedy: 'give each a name or a key of its own, as `zmesh init --edge` does' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: uplink_offline, runbook: zmeshuplinkoffline, title: 'An edge cannot reach its hub', remedy: 'check its uplink, its key and the network; it keeps trying, and its backlog waits' }

@@ -167,6 +167,7 @@ impl From<Config> for NodeConfig {
             drain_timeout: config.drain_timeout,
             link_compression: config.link_compression,
             uplink: Default::default(),
+            edge_warn_after: crate::settings::EDGE_WARN_AFTER,
         }
     }
 }

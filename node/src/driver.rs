@@ -186,6 +186,7 @@ pub(crate) struct Hub {
     pub(crate) endpoints: RefCell<Vec<Rc<EndpointState>>>,
     pub(crate) tunnels: tunnels::TunnelTasks,
     pub(crate) uplink: RefCell<edges::UplinkState>,
+    pub(crate) edge_warn_after: Cell<Time>,
     /// Permits for connections on the client address, whatever their protocol.
     pub(crate) permits: Arc<Semaphore>,
     /// Permits for HTTP connections when there are no `permits`.
@@ -273,6 +274,7 @@ impl Hub {
                 joined: Rc::default(),
                 last_error: None,
             }),
+            edge_warn_after: Cell::new(config.edge_warn_after),
             permits: Arc::new(Semaphore::new(config.limits.max_connections)),
             http_permits: Arc::new(Semaphore::new(HTTP_PERMITS)),
             idle_connections: Arc::default(),

@@ -37,6 +37,7 @@ pub use self::links::LinkCompression;
 pub use self::security::{PlainClients, Security};
 pub use self::tls::Tls;
 pub use self::trust::{TlsStream, Trust};
+pub(crate) use self::uplink::EDGE_WARN_AFTER;
 pub use self::uplink::Uplink;
 
 /// All settings of a node. [`NodeConfig::named`] gives the defaults.
@@ -113,6 +114,9 @@ pub struct NodeConfig {
     /// The hub of this mesh, if it is an edge. A change needs a restart.
     #[doc(hidden)]
     pub uplink: Uplink,
+    /// After this time without contact, an offline edge is a finding. With a shorter time, it is
+    /// missed sooner, but its restarts and short outages raise alerts, too.
+    pub edge_warn_after: Duration,
 }
 
 impl NodeConfig {
@@ -145,6 +149,7 @@ impl NodeConfig {
             drain_timeout: Duration::from_secs(30),
             link_compression: LinkCompression::default(),
             uplink: Uplink::default(),
+            edge_warn_after: EDGE_WARN_AFTER,
         }
     }
 }

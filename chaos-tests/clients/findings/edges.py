@@ -20,14 +20,26 @@ def hub_and_edge(play: Play, **settings_of_hub: Any) -> tuple[Node, Node]:
     return hub, edge
 
 
-@scene("edge_away", seconds=920)
+@scene("edge_away", seconds=15)
 def an_edge_is_switched_off(play: Play) -> None:
     hub, edge = hub_and_edge(play)
     play.scraped = [hub]
     with play.watch("edge_away", hub) as finding:
         edge.kill()
-        finding.appears(None, after=15 * 60)
+        hub.reload(edge_warn_after="2s")
+        finding.appears(None, says="for 2 s")
         edge.start()
+
+
+@scene("edge_duplicate", seconds=20)
+def two_edges_have_one_name(play: Play) -> None:
+    hub, edge = hub_and_edge(play)
+    play.scraped = [hub]
+    clone = play.node("clone", False, False, uplink=[hub.address], name=edge.name)
+    with play.watch("edge_duplicate", hub) as finding:
+        clone.start()
+        finding.appears(None, says=edge.name)
+        clone.kill()
 
 
 @scene("uplink_offline", seconds=15)

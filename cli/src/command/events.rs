@@ -23,8 +23,9 @@ Examples:
   zmesh events --json member.dead | while read -r event; do page-me \"$event\"; done
 
 Kinds: member.discovered .restarted .suspected .alive .dead .left, owner.moved, link.up .down,
-slow.full .relieved .disconnected, node.ready .reloaded .leaving. Times are in UTC, by the
-clock of the node that reports the event. With --mesh, each node reports a death.
+slow.full .relieved .disconnected, node.ready .reloaded .leaving, edge.online .offline
+.duplicate. Times are in UTC, by the clock of the node that reports the event. With --mesh, each
+node reports a death.
 Any ZeroMQ program can receive events, with a SUB socket that subscribes to \"$zmesh.event.\".";
 
 /// `zmesh events`

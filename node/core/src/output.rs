@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::mesh::{ClientId, Instance, Time};
 use crate::settings::{QueuePolicy, Right};
+use crate::wire::edges::KnownEdge;
 use crate::wire::queues::Verdict;
 use crate::wire::services::{Code, RequestId};
 use crate::wire::values::{Fetch, Page, Record};
@@ -97,6 +98,8 @@ pub enum Output {
     DialTunnel(TunnelId, String, String),
     /// A ROUTER socket of this service gets no requests until it answers one that nobody waits for.
     RouterBlocked(Bytes),
+    /// Something has happened to an edge, at any node of this hub.
+    Edge(EdgeChange, Box<KnownEdge>),
     /// For another part of the core, which never passes it to the driver.
     Inner(Inner),
 }
@@ -280,6 +283,17 @@ pub enum Slow {
         /// How long the episode was.
         after: Time,
     },
+}
+
+/// What has happened to an edge.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EdgeChange {
+    /// It has an uplink.
+    Online,
+    /// It has none any longer.
+    Offline,
+    /// Another edge with its name and rule is connected at the same time.
+    Duplicate,
 }
 
 /// Why an owner drops tasks.

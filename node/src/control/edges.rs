@@ -84,6 +84,7 @@ pub(super) fn copy_metrics(metrics: &Metrics, report: &Edges, members: &[Member]
         backlog,
         edges,
         uplink,
+        ..
     } = report;
     metrics.clear(&EDGE_INFO);
     if let Some(uplink) = uplink {

@@ -4,10 +4,13 @@ use std::rc::Rc;
 
 use tokio::sync::Notify;
 use zmesh_core::core::{ClientKind, UplinkStatus};
+use zmesh_core::output::EdgeChange;
 use zmesh_core::text;
 use zmesh_core::wire::edges::{Backlog, KnownEdge};
 
 use super::Hub;
+use crate::findings::words::printable;
+use crate::report::EventKind;
 use crate::zmtp::CloseReason;
 use crate::{report, settings};
 
@@ -54,12 +57,14 @@ impl Hub {
         all.sort_by_key(|it| (it.is_online, it.backlog.refused == 0));
         let count = |is_such: fn(&&KnownEdge) -> bool| all.iter().filter(is_such).count() as u64;
         let sum = |of: fn(&KnownEdge) -> u64| all.iter().map(of).fold(0, u64::saturating_add);
+        let warn_after = self.edge_warn_after.get();
+        let is_away = |it: &&KnownEdge| !it.is_online && it.silence >= warn_after;
         report::Edges {
             online: count(|it| it.is_online),
             offline: count(|it| !it.is_online),
-            away: count(|it| {
-                !it.is_online && it.silence.as_secs_f64() >= report::Edge::AWAY_SECONDS
-            }),
+            away: all.iter().filter(is_away).count() as u64,
+            warn_after_seconds: warn_after.as_secs_f64(),
+            duplicates: self.read(|core| core.duplicate_edges()),
             backlog: report::EdgeBacklog {
                 tasks: sum(|it| it.backlog.tasks),
                 values: sum(|it| it.backlog.values),
@@ -68,6 +73,26 @@ impl Hub {
             edges: all.into_iter().take(max).map(describe).collect(),
             uplink: uplink.map(|it| self.describe_uplink(it)),
         }
+    }
+
+    pub(super) fn report_edge(&self, change: EdgeChange, edge: KnownEdge) {
+        // The edge has chosen its name and version.
+        let [name, version] = [edge.name, edge.version].map(|it| printable(&it));
+        let (kind, what) = match change {
+            EdgeChange::Online => (EventKind::EdgeOnline, format!("is online at {}", edge.node)),
+            EdgeChange::Offline => (EventKind::EdgeOffline, "is offline".into()),
+            EdgeChange::Duplicate => (
+                EventKind::EdgeDuplicate,
+                "is connected twice: give each edge a name or a key of its own".into(),
+            ),
+        };
+        let fields = [
+            ("client", edge.client),
+            ("hub_node", edge.node),
+            ("version", version),
+        ];
+        let text = format!("edge {name} {what}");
+        self.events.emit(kind, &name, &text, &fields);
     }
 
     fn describe_uplink(&self, status: UplinkStatus) -> report::Uplink {

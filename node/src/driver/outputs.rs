@@ -43,6 +43,7 @@ impl Hub {
                 self.metrics.observe(&SUBSCRIPTION_READY, waited);
             }
             Output::Slow(client, change) => self.report_slow(client, &change),
+            Output::Edge(change, edge) => self.report_edge(change, *edge),
             Output::Hop(id, hop) => self.note_hop(id, hop),
             Output::Tunnel(id) => self.tunnels.wake(id),
             Output::DialTunnel(id, name, client) => self.tunnels.dial(id, name, client),

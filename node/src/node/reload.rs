@@ -132,6 +132,7 @@ async fn take_over(shared: &Shared, config: NodeConfig, changes: String) {
         .ask(move |hub| {
             hub.input(|core, now| settings::apply(&config, core, now));
             hub.compression.set(config.link_compression);
+            hub.edge_warn_after.set(config.edge_warn_after);
             hub.check_connections();
             hub.set_uplink_keys(config.uplink);
             hub.gossip.set_seeds(config.seeds);

@@ -10,8 +10,14 @@ pub struct Edges {
     pub online: u64,
     /// The number of the others.
     pub offline: u64,
-    /// Of these, the ones without contact for 15 minutes.
+    /// Of these, the ones without contact for `edge-warn-after`.
     pub away: u64,
+    /// That setting of the answering node.
+    #[serde(default)]
+    pub warn_after_seconds: f64,
+    /// The names that several edges with the same rule use at the same time.
+    #[serde(default)]
+    pub duplicates: Vec<String>,
     /// The sum of their backlogs.
     pub backlog: EdgeBacklog,
     /// Those with problems first, and otherwise by name.
@@ -38,10 +44,6 @@ pub struct Edge {
     pub last_contact_seconds: f64,
     /// Its backlog then.
     pub backlog: EdgeBacklog,
-}
-
-impl Edge {
-    pub(crate) const AWAY_SECONDS: f64 = 900.0;
 }
 
 /// What an edge has not moved to its hub.

@@ -20,11 +20,14 @@ pub(crate) enum EventKind {
     NodeLeaving,
     SettingsDiffer,
     SettingsAgree,
+    EdgeOnline,
+    EdgeOffline,
+    EdgeDuplicate,
 }
 
 impl EventKind {
     /// Every kind with its name: what follows `$zmesh.event.` in its topic.
-    pub(crate) const ALL: [(&'static str, Self); 17] = [
+    pub(crate) const ALL: [(&'static str, Self); 20] = [
         ("member.discovered", Self::MemberDiscovered),
         ("member.restarted", Self::MemberRestarted),
         ("member.suspected", Self::MemberSuspected),
@@ -42,6 +45,9 @@ impl EventKind {
         ("node.leaving", Self::NodeLeaving),
         ("settings.differ", Self::SettingsDiffer),
         ("settings.agree", Self::SettingsAgree),
+        ("edge.online", Self::EdgeOnline),
+        ("edge.offline", Self::EdgeOffline),
+        ("edge.duplicate", Self::EdgeDuplicate),
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -52,7 +58,11 @@ impl EventKind {
     pub(crate) fn is_warning(self) -> bool {
         matches!(
             self,
-            Self::MemberDead | Self::SlowFull | Self::SlowDisconnected | Self::SettingsDiffer
+            Self::MemberDead
+                | Self::SlowFull
+                | Self::SlowDisconnected
+                | Self::SettingsDiffer
+                | Self::EdgeDuplicate
         )
     }
 }

@@ -9,6 +9,9 @@ use super::ConfigError;
 use super::checks::{is_host_and_port, require};
 use crate::keys::{KeyPair, PublicKey};
 
+/// The default of `edge-warn-after`. It outlasts the restart of a computer or its router.
+pub(crate) const EDGE_WARN_AFTER: Duration = Duration::from_secs(15 * 60);
+
 /// The connection to a hub. With an address, the node is part of an edge.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

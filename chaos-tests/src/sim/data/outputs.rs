@@ -109,6 +109,7 @@ impl Data {
             | Output::TasksDropped(..)
             | Output::BacklogDropped { .. }
             | Output::RouterBlocked(_)
+            | Output::Edge(..)
             | Output::Tunnel(_)
             | Output::DialTunnel(..)
             | Output::TaskTimeout(..)

@@ -1,4 +1,4 @@
-//! Settings of an edge.
+//! Settings of an edge, and of its hub.
 
 use std::time::Duration;
 
@@ -61,4 +61,18 @@ pub(super) const LOCAL: Setting = Setting {
     repeated: true,
     apply: |s, given| given.prefixes().map(|it| s.node.uplink.local = it),
     show: |s| Some(Shown::List(s.node.uplink.local.clone())),
+};
+
+pub(super) const WARN_AFTER: Setting = Setting {
+    name: "edge-warn-after",
+    value_name: "DURATION",
+    help: "At a hub: time without contact after which an offline edge raises an alert",
+    heading: EDGE,
+    repeated: false,
+    apply: |s, given| {
+        // A hub forgets an edge after a week.
+        let time = given.duration(Duration::from_secs(1)..=Duration::from_secs(6 * 24 * 3600));
+        time.map(|it| s.node.edge_warn_after = it)
+    },
+    show: |s| text(&units::show_duration(s.node.edge_warn_after)),
 };

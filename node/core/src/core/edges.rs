@@ -128,6 +128,14 @@ impl Core {
         }
     }
 
+    /// The names that several edges of the hub use at the same time.
+    pub fn duplicate_edges(&self) -> Vec<String> {
+        match self.edges.as_ref().map(|it| &it.role) {
+            Some(Role::Hub(hub)) => hub.roster().shared_names(),
+            _ => Vec::new(),
+        }
+    }
+
     /// Forgets the offline edges of this name at all members. Returns their number.
     pub fn forget_edge(&mut self, name: &str, now: Time) -> usize {
         self.enter(now);

@@ -266,6 +266,23 @@ pub struct KnownEdge {
     pub aliases: Vec<String>,
 }
 
+/// A node of a hub has heard from an uplink, or closed it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Contact {
+    /// See [`KnownEdge`].
+    pub(crate) name: String,
+    pub(crate) client: String,
+    pub(crate) is_alias: bool,
+    /// The instance of the node, and the number of its client.
+    pub(crate) uplink: (u64, u32),
+    /// See [`Epoch::edge`].
+    pub(crate) edge: Option<u64>,
+    /// Another edge with this name, which the node knew of at that time.
+    pub(crate) namesake: Option<u64>,
+    /// For how long the uplink counts as open without a further contact; zero if it is closed.
+    pub(crate) lasts: Time,
+}
+
 /// What an edge must know to work offline. Its disks have it, too.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Profile {
@@ -304,6 +321,7 @@ pub(crate) enum Notice {
     /// Also says whether the hub has deferred some.
     Flushed(u64, bool),
     Carriers(Vec<Carrier>),
+    Contacts(Vec<Contact>),
 }
 
 /// A part of the state of an edge's node.

@@ -8,6 +8,7 @@ mod order;
 mod recorded;
 mod requests;
 mod rights;
+mod roster;
 mod site;
 mod tasks;
 mod thin;

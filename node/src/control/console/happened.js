@@ -13,7 +13,7 @@ const SEEN = {
 };
 
 const BAD = new Set(["member.dead", "member.suspected", "link.down", "slow.full"]);
-BAD.add("slow.disconnected").add("settings.differ");
+BAD.add("slow.disconnected").add("settings.differ").add("edge.offline").add("edge.duplicate");
 
 function key(event) {
   if (event.event === "owner.moved") {
@@ -25,7 +25,7 @@ function key(event) {
 }
 
 /// Whether several nodes may report the same event.
-const shared = (event) => /^(member|link|owner|settings)\./.test(event.event);
+const shared = (event) => /^(member|link|owner|settings|edge)\./.test(event.event);
 
 function say({ event, subject, text, fields, nodes }) {
   const by = [...nodes].sort();

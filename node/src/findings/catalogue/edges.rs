@@ -6,10 +6,17 @@ use crate::findings::{About, Kind};
 pub const EDGE_AWAY: Kind = Kind::new("edge_away", Warning, "edges")
     .about(About::Mesh)
     .says(
-        "Edges have had no contact for 15 minutes",
+        "Edges have had no contact for too long",
         "`zmesh edges` lists them, and --forget removes one that is gone for good",
     )
     .ticket("ZmeshEdgeAway", 60);
+pub const EDGE_DUPLICATE: Kind = Kind::new("edge_duplicate", Warning, "edges")
+    .about(About::Mesh)
+    .says(
+        "Several edges use one name, so the loss of one would go unnoticed",
+        "give each a name or a key of its own, as `zmesh init --edge` does",
+    )
+    .ticket("ZmeshEdgeDuplicate", 60);
 pub const UPLINK_OFFLINE: Kind = Kind::new("uplink_offline", Warning, "edges")
     .about(About::Edge)
     .says(

@@ -1,7 +1,7 @@
 //! The findings about uplinks, at an edge and at a hub. Each side works without the other.
 
 use crate::findings::catalogue::*;
-use crate::findings::words::{counted, thousands, uplink_state};
+use crate::findings::words::{counted, duration, some_of, thousands, uplink_state};
 use crate::findings::{Facts, Finding};
 use crate::report::current::Member;
 
@@ -15,7 +15,12 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let (mut found, uplink) = (Vec::new(), facts.overview.uplink.as_ref());
     if facts.edges.away > 0 {
         let edges = counted(facts.edges.away, "edge");
-        found.push(EDGE_AWAY.found("away", format!("no contact with {edges} for 15 minutes")));
+        let time = duration(facts.edges.warn_after_seconds);
+        found.push(EDGE_AWAY.found("away", format!("no contact with {edges} for {time}")));
+    }
+    if !facts.edges.duplicates.is_empty() {
+        let names = some_of(&facts.edges.duplicates);
+        found.push(EDGE_DUPLICATE.found("names", format!("several edges are called {names}")));
     }
     let edge = uplink.map_or("", |_| edge_name(facts.members));
     if let Some(uplink) = uplink.filter(|it| it.hub_node.is_none()) {

@@ -5,7 +5,7 @@ use crate::metrics::metric::{Metric, gauge};
 pub(crate) const EDGES: Metric = gauge(
     "zmesh_edges",
     &["state"],
-    "Edges of the whole hub: online, offline, or without contact for 15 minutes (away).",
+    "Edges of the whole hub: online, offline, or without contact for edge-warn-after (away).",
 );
 pub(crate) const EDGES_OTHER_VERSION: Metric = gauge(
     "zmesh_edges_other_version",

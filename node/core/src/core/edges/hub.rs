@@ -3,6 +3,7 @@
 mod budget;
 mod demand;
 mod known;
+mod presence;
 mod proxy;
 mod pushes;
 mod requests;
@@ -63,6 +64,8 @@ struct Connection {
     rule: Option<Arc<ClientRule>>,
     /// Set by its hello.
     edge: Option<KnownEdge>,
+    /// The id in its last epoch, which tells edges with the same name apart.
+    edge_id: Option<u64>,
     /// The version in its hello. It applies to packets, and each session has its own for frames.
     protocol: u16,
     heard_at: Time,
@@ -91,7 +94,10 @@ impl Hub {
         match notice {
             Notice::Edges(edges) => edges
                 .into_iter()
-                .for_each(|it| self.roster.merge(it, context.now)),
+                .for_each(|it| self.roster.merge(context, it)),
+            Notice::Contacts(contacts) => contacts
+                .into_iter()
+                .for_each(|it| self.roster.merge_contact(it, context.now)),
             Notice::Forget(name) => _ = self.roster.forget(context, &name),
             Notice::Carriers(carriers) => {
                 let fenced = self.carriers.merge(context, carriers);
@@ -129,6 +135,7 @@ impl Hub {
         let connection = Connection {
             rule,
             edge: None,
+            edge_id: None,
             protocol: 1,
             heard_at: context.now,
             pings: Pings::default(),
@@ -148,17 +155,7 @@ impl Hub {
                 session.detach(context);
             }
         }
-        if let Some(edge) = connection.edge {
-            let silence = context.now.saturating_sub(connection.heard_at);
-            self.roster.note(
-                KnownEdge {
-                    is_online: false,
-                    silence,
-                    ..edge
-                },
-                context.now,
-            );
-        }
+        self.roster.note(context, client, &connection, false);
     }
 
     pub(super) fn handle_packet(
@@ -197,7 +194,7 @@ impl Hub {
             }
             (Packet::Ping(sent, backlog), Some(edge)) => {
                 edge.backlog = backlog.unwrap_or(edge.backlog);
-                self.roster.note(edge.clone(), context.now);
+                self.roster.note(context, client, connection, true);
                 let steady = context.common.steady.millis(context.now);
                 context.write(client, &Packet::Pong(sent, context.clock(), steady));
             }
@@ -205,7 +202,10 @@ impl Hub {
                 names.retain(|it| it.len() <= MAX_NAME_BYTES);
                 edge.aliases = names.iter().take(MAX_ALIASES).cloned().collect();
             }
-            (Packet::Pings(every), Some(_)) => connection.pings = Pings::new(every),
+            (Packet::Pings(every), Some(_)) => {
+                connection.pings = Pings::new(every);
+                self.roster.note(context, client, connection, true);
+            }
             (Packet::Gone(node), Some(_)) => {
                 let sessions = connection.sessions.range((node, 0)..=(node, u64::MAX));
                 for id in Vec::from_iter(sessions.copied()) {
@@ -277,6 +277,8 @@ impl Hub {
         connection.sessions.insert(id);
         if let Some((epoch, carrier)) = carrier {
             connection.next_topics = context.now + TOPICS_PAUSE;
+            connection.edge_id = Some(epoch.edge);
+            self.roster.note(context, client, connection, true);
             let rule = connection
                 .rule
                 .as_ref()

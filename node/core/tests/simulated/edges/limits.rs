@@ -11,22 +11,22 @@ use zmesh_zmtp::frames::last_frame;
 use super::{Client, HUB, World};
 
 // The numbers of the variants in docs/protocol.md.
-const HELLO: u8 = 0;
+pub(super) const HELLO: u8 = 0;
 const REFUSED: u8 = 1;
-const PING: u8 = 3;
-const SESSION: u8 = 6;
-const ALIASES: u8 = 7;
-const OPEN: u8 = 0;
+pub(super) const PING: u8 = 3;
+pub(super) const SESSION: u8 = 6;
+pub(super) const ALIASES: u8 = 7;
+pub(super) const OPEN: u8 = 0;
 const CLOSE: u8 = 2;
 const DATA: u8 = 3;
 const CLOSE_FROM: u8 = 6;
-const TOPICS: u8 = 0;
+pub(super) const TOPICS: u8 = 0;
 const DEALER: u8 = 4;
 const RETIRE: u8 = 15;
 
-fn send(world: &mut World, edge: Client, packet: impl Serialize) {
+pub(super) fn send(world: &mut World, edge: Client, packet: impl Serialize) {
     let packet = last_frame(&postcard::to_allocvec(&packet).unwrap());
-    world.mesh(HUB).send_chunk(HUB, edge.1, &packet);
+    world.mesh(HUB).send_chunk(edge.0, edge.1, &packet);
 }
 
 fn connect(world: &mut World, name: &str) -> Client {

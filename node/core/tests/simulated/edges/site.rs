@@ -100,9 +100,12 @@ impl Site {
                 self.mesh.input(node, Input::Joined);
             }
         }
-        self.mesh
-            .outputs
-            .retain(|it| matches!(it.1, Output::Disk | Output::CloseClient(_)));
+        self.mesh.outputs.retain(|it| {
+            matches!(
+                it.1,
+                Output::Disk | Output::CloseClient(_) | Output::Edge(..)
+            )
+        });
         if self.are_disks_stuck {
             return;
         }

@@ -1,0 +1,110 @@
+//! The open uplinks of the whole hub, by the names of their edges. A name has several while its
+//! edge moves to another node, or if several edges use it.
+
+use std::collections::BTreeMap;
+
+use super::roster::Key;
+use crate::core::Core;
+use crate::mesh::{Instance, Time};
+use crate::wire::edges::Contact;
+
+/// Further contacts are ignored. An uplink has one for each name of its edge.
+const MAX_CONTACTS: usize = 100_000;
+
+/// A node of the hub, and its client.
+type UplinkId = (u64, u32);
+
+/// Invariant: no name is without contacts, and `count` is the number of all.
+#[derive(Debug, Default)]
+pub(super) struct Presence {
+    names: BTreeMap<Key, BTreeMap<UplinkId, Open>>,
+    count: usize,
+    /// What the other members have yet to learn.
+    news: BTreeMap<(Key, UplinkId), Contact>,
+}
+
+#[derive(Debug)]
+struct Open {
+    contact: Contact,
+    until: Time,
+    /// Whether its node is. One that is reported dead can return long before the next ping.
+    is_live: bool,
+}
+
+impl Presence {
+    /// This node has heard from one of its uplinks, or closed it.
+    pub(super) fn note(&mut self, mut contact: Contact, now: Time) {
+        let key = (contact.name.clone(), contact.client.clone());
+        contact.namesake = self.other_than(&key, contact.edge).and_then(|it| it.edge);
+        if self.news.len() < MAX_CONTACTS {
+            self.news.insert((key, contact.uplink), contact.clone());
+        }
+        self.merge(contact, now);
+    }
+
+    pub(super) fn merge(&mut self, contact: Contact, now: Time) {
+        let key = (contact.name.clone(), contact.client.clone());
+        let uplinks = self.names.entry(key.clone()).or_default();
+        self.count -= usize::from(uplinks.remove(&contact.uplink).is_some());
+        if !contact.lasts.is_zero() && self.count < MAX_CONTACTS {
+            let until = now.saturating_add(contact.lasts);
+            uplinks.insert(
+                contact.uplink,
+                Open {
+                    contact,
+                    until,
+                    is_live: true,
+                },
+            );
+            self.count += 1;
+        } else if uplinks.is_empty() {
+            self.names.remove(&key);
+        }
+    }
+
+    /// Returns the news for the other members.
+    pub(super) fn handle_tick(&mut self, core: &Core) -> Vec<Contact> {
+        self.names.retain(|_, uplinks| {
+            uplinks.retain(|(node, _), it| {
+                it.is_live = core.mesh().is_live(Instance(*node));
+                core.context.now < it.until
+                    && (it.is_live || core.router().has_member(Instance(*node)))
+            });
+            !uplinks.is_empty()
+        });
+        self.count = self.names.values().map(BTreeMap::len).sum();
+        std::mem::take(&mut self.news).into_values().collect()
+    }
+
+    /// The uplinks of this node, for a member that may have missed them.
+    pub(super) fn own(&self, core: &Core) -> Vec<Contact> {
+        let all = self.names.values().flat_map(BTreeMap::values);
+        let own = all.filter(|it| it.contact.uplink.0 == core.mesh().me().0);
+        own.map(|it| it.contact.clone()).collect()
+    }
+
+    /// Whether an edge is connected under this name.
+    pub(super) fn is_connected(&self, key: &Key) -> bool {
+        self.of(key).any(|it| !it.is_alias)
+    }
+
+    /// Whether two edges use this name. An edge that restarts gets a new id, and its former uplink
+    /// can seem open for a while. So each must have been heard after its node knew of the other.
+    pub(super) fn is_shared(&self, key: &Key) -> bool {
+        let first = self.other_than(key, None);
+        let second = first.and_then(|it| self.other_than(key, it.edge));
+        first
+            .zip(second)
+            .is_some_and(|(one, other)| one.namesake == other.edge && other.namesake == one.edge)
+    }
+
+    /// The first uplink with this name whose edge is known, and is another one.
+    fn other_than(&self, key: &Key, edge: Option<u64>) -> Option<&Contact> {
+        self.of(key).find(|it| it.edge.is_some() && it.edge != edge)
+    }
+
+    fn of(&self, key: &Key) -> impl Iterator<Item = &Contact> + use<'_> {
+        let uplinks = self.names.get(key).into_iter().flat_map(BTreeMap::values);
+        uplinks.filter(|it| it.is_live).map(|it| &it.contact)
+    }
+}
