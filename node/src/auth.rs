@@ -45,7 +45,8 @@ pub struct Guard {
     boxes: Vec<SecretBox>,
     token_keys: Vec<ring::hmac::Key>,
     link_tls: OnceLock<Option<LinkTls>>,
-    rules: Vec<Arc<ClientRule>>,
+    /// By the name of the client.
+    rules: BTreeMap<String, Arc<ClientRule>>,
     /// When each key of the mesh was last used, in seconds since 1970; 0 if not since the start.
     used: BTreeMap<PublicKey, AtomicU64>,
 }
@@ -71,10 +72,12 @@ impl Guard {
         let keys = settings.keys.iter();
         let boxes = keys.map(|key| SecretBox::new(key.derive(FOR_GOSSIP)));
         let token_keys = settings.keys.iter().map(token_key);
+        // Of two rules with one name, the first applies.
+        let rules = settings.expanded_rules().into_iter().rev();
         Self {
             boxes: boxes.collect(),
             token_keys: token_keys.map(|it| tokens::hmac_key(&it)).collect(),
-            rules: settings.rules.iter().cloned().map(Arc::new).collect(),
+            rules: rules.map(|it| (it.name.clone(), Arc::new(it))).collect(),
             link_tls: OnceLock::new(),
             used,
             settings,
@@ -151,9 +154,9 @@ impl Guard {
             return None;
         }
         let name = key.and_then(|key| self.client_name(key));
-        let own = self.rules.iter().find(|rule| name == Some(&rule.name));
+        let own = name.and_then(|name| self.rules.get(name));
         own.cloned().or_else(|| {
-            let any = self.rules.iter().find(|rule| rule.name == ANY_CLIENT)?;
+            let any = self.rules.get(ANY_CLIENT)?;
             // Each name has its own share of the limits, and its own message ids.
             Some(name.map_or(Arc::clone(any), |name| {
                 let (name, any) = (name.into(), ClientRule::clone(any));
@@ -163,7 +166,7 @@ impl Guard {
     }
 
     pub(crate) fn has_rule(&self, name: &str) -> bool {
-        self.rules.iter().any(|rule| rule.name == name)
+        self.rules.contains_key(name)
     }
 
     /// The permissions of a client at an endpoint, or on the client port. The endpoint's rule
@@ -179,7 +182,7 @@ impl Guard {
         match endpoint.and_then(|it| it.client.as_ref()) {
             // After a reload, the rule can go before its endpoint does.
             Some(name) if connects || !is_known => {
-                let rule = self.rules.iter().find(|it| it.name == *name).cloned();
+                let rule = self.rules.get(name).cloned();
                 rule.or_else(|| Some(Arc::new(ClientRule::nothing(name))))
             }
             None if connects => None,

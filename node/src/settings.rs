@@ -4,6 +4,7 @@
 //! the module `config` re-exports.
 
 mod checks;
+mod client_rules;
 mod endpoints;
 mod limits;
 mod links;
@@ -27,6 +28,7 @@ pub use zmesh_core::settings::{
 
 pub(crate) use self::checks::bracketed;
 use self::checks::{NAME_RULE, check_table, is_advertisable, is_host_and_port, is_name, require};
+pub use self::client_rules::{NAME_PLACEHOLDER, client_prefix, is_plain_name};
 use self::endpoints::check_endpoints;
 pub use self::endpoints::{
     Endpoint, EndpointAddress, MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS, Password, Role, SocketType,

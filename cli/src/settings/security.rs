@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use zmesh_node::keys::{KeyError, KeyPair, PublicKey, public_key};
-use zmesh_node::settings::{ANY_CLIENT, ClientRule, NodeConfig, Right, Security, Tls};
+use zmesh_node::settings::{
+    ANY_CLIENT, ClientRule, NodeConfig, Right, Security, Tls, client_prefix,
+};
 
 use super::given::{Given, Refusal};
 use super::named::Named;
@@ -171,7 +173,7 @@ impl Named for ClientRule {
     const NAME: &'static str = "client";
     const THING: &'static str = "a client";
     const EXAMPLE: &'static str = "trader:publish=ORDER.:subscribe=STOCK.";
-    const SUBJECTS: &'static [&'static str] = &["name"];
+    const SUBJECTS: &'static [&'static str] = &["name", "prefix"];
     const KEYS: &'static [&'static str] =
         &["publish", "subscribe", "request", "serve", "push", "work"];
 
@@ -251,7 +253,7 @@ fn prefixes(given: &Given) -> Result<Vec<String>, Refusal> {
 pub(super) fn check_rules(config: &NodeConfig, folder: Option<&Path>) {
     let security = &config.security;
     let named = security.rules.iter().filter(|rule| rule.name != ANY_CLIENT);
-    let mut named = named.filter(|rule| !config.is_endpoint_rule(rule));
+    let mut named = named.filter(|it| !config.is_endpoint_rule(it) && client_prefix(it).is_none());
     let known = BTreeSet::from_iter(security.clients.iter().flat_map(BTreeMap::values));
     // Without a key, the rule is refused later.
     let Some(rule) = named.find(|it| !known.contains(&it.name) && !security.keys.is_empty()) else {

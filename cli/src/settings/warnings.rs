@@ -1,9 +1,13 @@
 //! Warnings about settings that are valid, but probably not what was meant.
 
+use std::collections::BTreeSet;
+
 use zmesh_core::settings::RuleSubject;
 use zmesh_core::text::wildcard_hint;
 use zmesh_node::settings::NodeConfig;
-use zmesh_node::settings::{ANY_CLIENT, ClientRule, Right, Security};
+use zmesh_node::settings::{
+    ANY_CLIENT, ClientRule, NAME_PLACEHOLDER, Right, Security, client_prefix,
+};
 
 use super::{DATA_DIR, Origin};
 
@@ -26,11 +30,13 @@ pub(super) fn of(config: &NodeConfig) -> Vec<String> {
         });
     let open = rules
         .iter()
-        .flat_map(|it| [open_rights(it), open_names(it)]);
+        .flat_map(|it| [open_rights(it), open_names(it), literal_placeholder(it)]);
     let open = open.chain([without_rule(&config.security)]);
     let services = config.service_rules.iter().map(|it| ("service", &it.name));
     let work = config.work_queue_rules.iter();
     let names = services.chain(work.map(|it| ("work-queue", &it.name)));
+    let clients = rules.iter().filter(|it| it.name != ANY_CLIENT);
+    let names = names.chain(clients.map(|it| ("client", &it.name)));
     let patterns = names.filter(|(_, name)| wildcard_hint(name.as_bytes()).is_some());
     let patterns = patterns.map(|(setting, name)| {
         let (key, text) = RuleSubject::of(name).setting();
@@ -67,7 +73,7 @@ fn open_rights(rule: &ClientRule) -> Option<String> {
     Some(format!(
         "client: the rule for {} does not restrict {}: list the prefixes that it needs, or write \
          {first} = [] to allow nothing",
-        rule.name,
+        clients_of(rule),
         open.join(", ")
     ))
 }
@@ -78,12 +84,35 @@ fn open_names(rule: &ClientRule) -> Option<String> {
     Some(format!(
         "client: \"{wide}\" lets {} take the name of any subscriber, and its messages: list \
          the system topics that it needs, such as \"$zmesh.ready\" and \"{NAMES}NAME\"",
-        rule.name
+        clients_of(rule)
     ))
 }
 
+fn literal_placeholder(rule: &ClientRule) -> Option<String> {
+    let mut prefixes = Right::ALL
+        .into_iter()
+        .filter_map(|it| rule.prefixes(it))
+        .flatten();
+    let prefix = prefixes.find(|it| it.contains(NAME_PLACEHOLDER))?;
+    client_prefix(rule).is_none().then(|| {
+        format!(
+            "client: the rule for {} takes {prefix:?} literally: to fill in the names of its \
+             clients, give it a `prefix` instead of a `name`",
+            rule.name
+        )
+    })
+}
+
+fn clients_of(rule: &ClientRule) -> String {
+    client_prefix(rule).map_or_else(
+        || rule.name.clone(),
+        |it| format!("clients with the prefix {it:?}"),
+    )
+}
+
 fn without_rule(security: &Security) -> Option<String> {
-    let has_rule = |name: &str| security.rules.iter().any(|it| it.name == name);
+    let names = BTreeSet::from_iter(security.expanded_rules().into_iter().map(|it| it.name));
+    let has_rule = |name: &str| names.contains(name);
     let clients = security
         .clients
         .as_ref()
@@ -112,6 +141,7 @@ mod tests {
                 "publish = []\nsubscribe = [\"$zmesh.\"]",
                 Some("take the name of any"),
             ),
+            ("publish = [\"{name}.\"]\nsubscribe = []", Some("literally")),
             ("publish = [\"A.>\"]\nsubscribe = []", Some("no wildcards")),
         ] {
             let text = format!("[[client]]\nname = \"*\"\n{rule}\n{rest}");

@@ -99,7 +99,7 @@ impl Guard {
         if claims.nbf > now.as_secs_f64() + LEEWAY {
             return refuse("the token is not valid yet: check `nbf` and the clocks");
         }
-        let Some(rule) = self.rules.iter().find(|it| it.name == claims.client()) else {
+        let Some(rule) = self.rules.get(claims.client()) else {
             let name = name();
             return Err(format!(
                 "this node has no rule for {name}: add a [[client]] of this name"

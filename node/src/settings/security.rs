@@ -80,6 +80,7 @@ impl Security {
                 .into();
             return Err(ConfigError { setting, problem });
         }
+        self.check_prefix_rules()?;
         self.check_origins()?;
         let token = self.http_token.as_ref();
         if token

@@ -1,5 +1,7 @@
 //! The names that a restricted client may affect, for nodes that do not know the client.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bincode::{Decode, Encode};
 
 use super::rights::{ClientRule, Right};
@@ -37,32 +39,76 @@ impl Scope {
 /// Attributes names to the restricted clients that may create them. An owner does not know who has
 /// created a queue or a value, but must keep one client from taking all its room.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Shares(Vec<Scope>);
+pub(crate) struct Shares {
+    names: Claims,
+    groups: Claims,
+    len: usize,
+}
+
+/// Prefixes, each with the first share that lists it. A hub can have one for each of its edges.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Claims {
+    shares: BTreeMap<Vec<u8>, usize>,
+    lengths: BTreeSet<usize>,
+}
 
 impl Shares {
     /// One share for each rule, with the names that it lists for these rights. A right without a
     /// list says nothing about a name.
     pub(crate) fn of(rules: &[ClientRule], rights: &[Right]) -> Self {
-        let share = |rule: &ClientRule| {
-            let listed = |right: &Right| rule.prefixes(*right).unwrap_or_default().to_vec();
-            let (groups, names): (Vec<Right>, _) =
-                rights.iter().partition(|it| **it == Right::Subscribe);
-            let all = |rights: Vec<Right>| {
-                let prefixes = rights.iter().flat_map(listed);
-                Some(prefixes.filter(|it| !it.is_empty()).collect())
-            };
-            let (names, groups) = (all(names), all(groups));
-            Scope { names, groups }
-        };
-        Self(rules.iter().map(share).collect())
+        let mut all = Self::default();
+        for rule in rules {
+            let mut has_names = false;
+            for right in rights {
+                let claims = match right {
+                    Right::Subscribe => &mut all.groups,
+                    _ => &mut all.names,
+                };
+                let prefixes = rule.prefixes(*right).unwrap_or_default().iter();
+                for prefix in prefixes.filter(|it| !it.is_empty()) {
+                    let share = claims.shares.entry(prefix.clone().into());
+                    has_names |= *share.or_insert(all.len) == all.len;
+                    claims.lengths.insert(prefix.len());
+                }
+            }
+            all.len += usize::from(has_names);
+        }
+        all
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.len
     }
 
     /// The number of the first share that has a name.
     pub(crate) fn find(&self, name: &[u8]) -> Option<usize> {
-        self.0.iter().position(|it| it.allows(name))
+        let (claims, name) = match parts(name) {
+            Some((_, topics)) => (&self.groups, topics),
+            None => (&self.names, name),
+        };
+        let prefixes = claims.lengths.iter().map_while(|it| name.get(..*it));
+        prefixes
+            .filter_map(|it| claims.shares.get(it))
+            .min()
+            .copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_belongs_to_the_first_rule_that_covers_it() {
+        let rules = [&["ab"][..], &["ab"], &["a", ""], &["abc", "b"]].map(|prefixes| ClientRule {
+            push: Some(prefixes.iter().map(|it| it.to_string()).collect()),
+            ..ClientRule::ANY
+        });
+        let shares = Shares::of(&rules, &[Right::Push]);
+        let found = ["abc", "ax", "b", "c"].map(|it| shares.find(it.as_bytes()));
+        assert_eq!(
+            (found, shares.len()),
+            ([Some(0), Some(1), Some(2), None], 3)
+        );
     }
 }

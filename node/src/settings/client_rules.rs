@@ -1,0 +1,202 @@
+//! Rules for all clients whose names begin with a prefix. Each of these clients gets a copy, with
+//! its name in place of a placeholder.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use super::{ClientRule, ConfigError, Right, RuleSubject, Security};
+
+/// Stands for the client's name. In a rule with a `name`, it is ordinary text.
+pub const NAME_PLACEHOLDER: &str = "{name}";
+
+/// Whether a name can replace the placeholder. It has none of the characters that may follow that,
+/// so the prefix of one client never covers that of another.
+pub fn is_plain_name(name: &str) -> bool {
+    !name.is_empty() && name.chars().all(is_plain)
+}
+
+fn is_plain(it: char) -> bool {
+    it.is_ascii_alphanumeric() || it == '-' || it == '_'
+}
+
+/// How the names of its clients begin, if a rule is for several.
+pub fn client_prefix(rule: &ClientRule) -> Option<&str> {
+    match RuleSubject::of(&rule.name) {
+        RuleSubject::Prefix(prefix) => Some(prefix),
+        RuleSubject::Name(_) | RuleSubject::Group(_) => None,
+    }
+}
+
+impl Security {
+    /// The rules by the names of single clients, and that for all others.
+    pub fn expanded_rules(&self) -> Vec<ClientRule> {
+        let named = self.named_by_prefix().into_iter();
+        let mut copies = Vec::from_iter(named.map(|(index, name)| {
+            let copy = for_client(&self.rules[index], name);
+            (index, copy)
+        }));
+        let single = self.rules.iter().cloned().enumerate();
+        copies.extend(single.filter(|it| client_prefix(&it.1).is_none()));
+        // A name that several rules cover belongs to the share of the first.
+        copies.sort_by_key(|it| it.0);
+        copies.into_iter().map(|it| it.1).collect()
+    }
+
+    /// The clients without a rule of their own, each after the index of its longest prefix.
+    fn named_by_prefix(&self) -> BTreeSet<(usize, &str)> {
+        let own = BTreeSet::from_iter(self.rules.iter().map(|it| &it.name));
+        let rules = self.rules.iter().enumerate();
+        let mut prefixes =
+            Vec::from_iter(rules.filter_map(|it| Some((it.0, client_prefix(it.1)?))));
+        prefixes.sort_by_key(|it| Reverse(it.1.len()));
+        let names = self.clients.iter().flat_map(|it| it.values());
+        let matching = names.filter(|it| !own.contains(it)).filter_map(|name| {
+            let (index, _) = prefixes.iter().find(|it| name.starts_with(it.1))?;
+            Some((*index, name.as_str()))
+        });
+        matching.collect()
+    }
+
+    pub(super) fn check_prefix_rules(&self) -> Result<(), ConfigError> {
+        let refuse = |setting, problem| Err(ConfigError { setting, problem });
+        for rule in self.rules.iter().filter(|it| client_prefix(it).is_some()) {
+            if self.clients.is_none() {
+                let problem = "a rule with a prefix needs the names of the clients: set clients \
+                               to the folder with their keys";
+                return refuse("client", problem.into());
+            }
+            if let Some(problem) = prefixes(rule).find_map(|it| misuse(it)) {
+                return refuse("client", problem);
+            }
+        }
+        let mut named = self.named_by_prefix().into_iter();
+        match named.find(|(index, name)| !fits(&self.rules[*index], name)) {
+            None => Ok(()),
+            Some((_, name)) => refuse(
+                "clients",
+                format!(
+                    "{name:?} cannot replace {NAME_PLACEHOLDER} in its rule: rename its file to \
+                     ASCII letters, digits, - and _, or give it a rule of its own"
+                ),
+            ),
+        }
+    }
+}
+
+fn prefixes(rule: &ClientRule) -> impl Iterator<Item = &String> {
+    let lists = Right::ALL.into_iter().filter_map(|it| rule.prefixes(it));
+    lists.flatten()
+}
+
+fn misuse(prefix: &str) -> Option<String> {
+    let mut parts = prefix.split(NAME_PLACEHOLDER);
+    if parts.clone().any(|it| it.contains(['{', '}'])) {
+        return Some(format!(
+            "{prefix:?} has an unknown placeholder: write {NAME_PLACEHOLDER}"
+        ));
+    }
+    parts.next();
+    let is_open = parts.any(|it| it.chars().next().is_none_or(is_plain));
+    is_open.then(|| {
+        format!(
+            "{prefix:?} would also give shop1 the names of clients such as shop10 or shop1-b: let \
+             a separator such as . or / follow {NAME_PLACEHOLDER}"
+        )
+    })
+}
+
+fn fits(rule: &ClientRule, name: &str) -> bool {
+    is_plain_name(name) || !prefixes(rule).any(|it| it.contains(NAME_PLACEHOLDER))
+}
+
+fn for_client(rule: &ClientRule, name: &str) -> ClientRule {
+    if !fits(rule, name) {
+        return ClientRule::nothing(name);
+    }
+    let [publish, subscribe, request, serve, push, work] = Right::ALL.map(|right| {
+        let prefixes = rule.prefixes(right)?.iter();
+        let replaced = prefixes.map(|it| it.replace(NAME_PLACEHOLDER, name));
+        Some(replaced.collect())
+    });
+    ClientRule {
+        name: name.into(),
+        publish,
+        subscribe,
+        request,
+        serve,
+        push,
+        work,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::RuleSubject::{Name, Prefix};
+    use super::*;
+    use crate::auth::Guard;
+    use crate::keys::KeyPair;
+
+    fn security(rules: &[(RuleSubject<'_>, &str)], names: &[&str]) -> Security {
+        let rules = rules.iter().map(|(subject, prefix)| ClientRule {
+            publish: Some(vec![prefix.to_string()]),
+            ..ClientRule::nothing(&subject.rule_name())
+        });
+        let keys = names.iter().map(|it| (KeyPair::generate().public, it));
+        Security {
+            rules: rules.collect(),
+            clients: Some(keys.map(|(key, name)| (key, name.to_string())).collect()),
+            ..Security::default()
+        }
+    }
+
+    #[test]
+    fn a_client_gets_its_own_rule_or_that_of_the_longest_prefix_with_its_name() {
+        let rules = [
+            (Name("*"), "other.{name}"),
+            (Prefix("shop"), "{name}."),
+            (Prefix("shop-eu"), "eu/{name}/"),
+            (Name("shop2"), "{name}"),
+        ];
+        for (name, expected) in [
+            ("shop1", &["shop1."][..]),
+            ("shop10", &["shop10."]),
+            ("shop-eu1", &["eu/shop-eu1/"]),
+            ("shop2", &["{name}"]),
+            ("office", &["other.{name}"]),
+            ("shop1.b", &[]),
+        ] {
+            let security = security(&rules, &[name]);
+            let key = *security.clients.iter().flatten().next().unwrap().0;
+            let rule = Guard::new(security).rule(Some(&key)).unwrap();
+            assert_eq!(rule.name, name);
+            assert_eq!(rule.prefixes(Right::Publish).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn a_name_cannot_reach_into_the_prefixes_of_another() {
+        for (prefix, name, expected) in [
+            ("a.{name}.{name}/", "shop-1_b", ""),
+            ("a", "shop1.b", ""),
+            ("{name}", "shop1", "separator"),
+            ("{name}-", "shop1", "separator"),
+            ("{name}{name}.", "shop1", "separator"),
+            ("{client}.", "shop1", "unknown placeholder"),
+            ("{name}.", "shop1.b", "rename its file"),
+            ("{name}.", "$zmesh", "rename its file"),
+        ] {
+            let checked = security(&[(Prefix(""), prefix)], &[name]).check_prefix_rules();
+            let problem = checked.err().map(|it| it.problem).unwrap_or_default();
+            let is_expected =
+                problem.contains(expected) && problem.is_empty() == expected.is_empty();
+            assert!(is_expected, "{prefix} for {name}: {problem}");
+        }
+    }
+
+    #[test]
+    fn a_rule_with_a_prefix_needs_the_folder_of_clients() {
+        let mut security = security(&[(Prefix("shop"), "a")], &[]);
+        security.clients = None;
+        assert!(security.check_prefix_rules().is_err());
+    }
+}
