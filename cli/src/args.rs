@@ -40,7 +40,7 @@ pub(crate) enum Verb {
     Service(crate::windows::Action),
     /// Run a whole mesh on this machine
     Dev(dev::DevArgs),
-    /// Write the key and the settings for a mesh of several hosts
+    /// Write the key and the settings for a mesh of several hosts, or for an edge
     Init(init::InitArgs),
     /// Generate the keys of a mesh or a client
     Key(key::KeyArgs),

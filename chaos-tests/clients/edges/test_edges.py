@@ -101,6 +101,26 @@ def test_an_edge_has_the_rights_of_its_key_until_that_is_removed(lab: Lab) -> No
     until(lambda: "include uplink-key" in edge.run("status"))
 
 
+def test_a_new_edge_takes_three_steps(lab: Lab) -> None:
+    lab.run("key", "hub")
+    (lab.folder / "clients").mkdir()
+    flags = ["--clients=clients", "--client=prefix=shop:push={name}.", "--plain-clients=loopback"]
+    hub = Node(lab, "hub", "--key=hub.key_secret", *flags)
+    host, port = hub.address.split(":")
+    lab.run("init", "--edge=shop1", "--hub-key=hub.key", f"--port={port}", host)
+    shutil.copy(lab.folder / "shop1/shop1.key", lab.folder / "clients")
+    hub.process.send_signal(signal.SIGHUP)
+    events = hub.subscriber("$zmesh.event.edge.")
+    edge = Node(lab, "shop1", "--config=shop1/edge.toml", "--data-dir=data")
+    until(lambda: "edge shop1 is online at hub" in events.receive())
+    for queue in ["shop10.orders", "shop1.orders"]:
+        edge.socket().ask(f"$zmesh.push 1 {queue} task")
+    until(lambda: "shop1.orders" in hub.run("queues"))
+    assert edge.uplink()["denied"] == ["push shop10.orders"]
+    edge.kill()
+    assert "edge shop1 is offline" in events.receive()
+
+
 def test_an_older_hub_and_an_edge_refuse_with_a_reason(lab: Lab) -> None:
     # Like an older node, it answers a DEALER socket and ignores its properties.
     older = Socket(lab.context.socket(zmq.ROUTER))

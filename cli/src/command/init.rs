@@ -1,4 +1,6 @@
-//! `zmesh init`: writes the key and the settings for a mesh of several hosts.
+//! `zmesh init`: writes the key and the settings for a mesh of several hosts, or for an edge.
+
+mod edge;
 
 use std::fs;
 use std::io::ErrorKind;
@@ -13,12 +15,14 @@ use zmesh_node::keys::KeyPair;
 use super::key::write;
 use crate::exit::Outcome;
 use crate::output;
+use crate::settings::security::read_public;
 
 const EXAMPLES: &str = "\
 Examples:
   zmesh init 10.0.0.5 10.0.0.6 10.0.0.7
   zmesh init --plain-clients loopback 10.0.0.5 10.0.0.6 10.0.0.7
   zmesh init --out staging --port 6000 mq1.example.com mq2.example.com
+  zmesh init --edge shop51 10.0.0.5 10.0.0.6 10.0.0.7
 
 It writes only to a new folder, and does not connect to the hosts.";
 
@@ -32,13 +36,19 @@ const INSTALLER: &str = "install-zmesh";
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct InitArgs {
-    /// Names or IP addresses at which the hosts reach each other
+    /// Names or IP addresses at which the hosts reach each other, or an edge reaches its hub
     #[arg(required = true, value_name = "HOST", value_parser = host)]
     hosts: Vec<String>,
-    /// The new folder
-    #[arg(long, value_name = "FOLDER", default_value = "mesh")]
-    out: PathBuf,
-    /// Port for clients and HTTP. Nodes also use the next two
+    /// Write the files of a new edge with this name, whose hub is on the hosts
+    #[arg(long, value_name = "NAME", value_parser = edge::name, conflicts_with = "plain_clients")]
+    edge: Option<String>,
+    /// Public key of the edge's hub [default: mesh/mesh.key]
+    #[arg(long, value_name = "FILE", requires = "edge")]
+    hub_key: Option<String>,
+    /// The new folder [default: mesh, or the name of the edge]
+    #[arg(long, value_name = "FOLDER")]
+    out: Option<PathBuf>,
+    /// Port of the hosts for clients and HTTP. Nodes also use the next two
     #[arg(long, default_value_t = 5555, value_parser = clap::value_parser!(u16).range(1..=65533))]
     port: u16,
     /// Folder for tasks and last values on each host
@@ -63,25 +73,52 @@ pub(crate) fn run(args: &InitArgs) -> Result<Outcome> {
         let mut earlier = args.hosts[..index].iter();
         let is_new = !earlier.any(|it| it.eq_ignore_ascii_case(host));
         ensure!(is_new, "{host} is listed twice: name each host once");
+        // An edge can be tried on the machine of its hub.
+        ensure!(
+            args.edge.is_some() || !is_own(host),
+            "other hosts cannot reach {host}. For one machine, use `zmesh dev`"
+        );
     }
-    let shown = args.out.display();
-    match fs::create_dir(&args.out) {
+    let default = Path::new(args.edge.as_deref().unwrap_or("mesh"));
+    let out = args.out.as_deref().unwrap_or(default);
+    let steps = match &args.edge {
+        Some(name) => {
+            let hub = read_public(args.hub_key.as_deref().unwrap_or("mesh/mesh.key"))
+                .context("an edge needs the public key of its hub: name it with --hub-key")?;
+            create(out, || edge::write_files(args, out, name, hub))?;
+            edge::next_steps(out, name)
+        }
+        None => {
+            create(out, || write_files(args, out))?;
+            next_steps(args, out)
+        }
+    };
+    output::print(&steps)?;
+    Ok(Outcome::Done)
+}
+
+/// Creates a new folder, and fills it.
+fn create(out: &Path, fill: impl FnOnce() -> Result<()>) -> Result<()> {
+    let shown = out.display();
+    match fs::create_dir(out) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-            bail!("{shown} exists, and may have the key of a mesh: name a new folder with --out")
+            bail!("{shown} exists, and may have a key: name a new folder with --out")
         }
         created => created.with_context(|| format!("cannot create {shown}"))?,
     }
     // Half a folder would block the next attempt.
-    write_files(args).inspect_err(|_| drop(fs::remove_dir_all(&args.out)))?;
-    output::print(&next_steps(args))?;
-    Ok(Outcome::Done)
+    fill().inspect_err(|_| drop(fs::remove_dir_all(out)))
+}
+
+fn is_own(host: &str) -> bool {
+    let ip = host.parse::<IpAddr>();
+    ip.is_ok_and(|it| it.is_loopback()) || host.eq_ignore_ascii_case("localhost")
 }
 
 /// Parses a host. The result is safe in file names, TOML, YAML and shell commands.
 fn host(text: &str) -> Result<String, String> {
     let ip = text.parse::<IpAddr>().ok();
-    let is_own = ip.is_some_and(|it| it.is_loopback() || it.is_unspecified());
-    if is_own || text.eq_ignore_ascii_case("localhost") {
+    if ip.is_some_and(|it| it.is_unspecified()) {
         return Err("other hosts cannot reach it. For one machine, use `zmesh dev`".into());
     }
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
@@ -108,18 +145,20 @@ fn addresses<'a>(hosts: impl Iterator<Item = &'a String>, port: u16) -> Value {
     Value::Array(hosts.map(|it| address(it, port).into()).collect())
 }
 
-fn write_files(args: &InitArgs) -> Result<()> {
-    let (out, pair) = (&args.out, KeyPair::generate());
+/// Writes the script that installs a node with these key files.
+fn write_installer(out: &Path, keys: &[&str]) -> Result<()> {
+    let script = include_str!("init/install-zmesh").replace(SECRET, &keys.join(" "));
+    write(&out.join(INSTALLER), &script, false)
+}
+
+fn write_files(args: &InitArgs, out: &Path) -> Result<()> {
+    let pair = KeyPair::generate();
     write(&out.join("mesh.key"), &pair.public_file(), false)?;
     write(&out.join(SECRET), &pair.secret_file(), true)?;
     let password = read_only_password(&http_token(&pair));
     write(&out.join("read-only-password"), &(password + "\n"), true)?;
     write(&out.join("prometheus.yml"), &scrape_config(args), false)?;
-    write(
-        &out.join(INSTALLER),
-        include_str!("init/install-zmesh"),
-        false,
-    )?;
+    write_installer(out, &[SECRET])?;
     for host in &args.hosts {
         let path = out.join(format!("{host}.toml"));
         write(&path, &settings(args, host), false)?;
@@ -190,8 +229,8 @@ fn quoted(path: &Path) -> String {
     shlex::try_quote(&text).map_or_else(|_| text.to_string(), String::from)
 }
 
-fn next_steps(args: &InitArgs) -> String {
-    let (out, port, count) = (quoted(&args.out), args.port, args.hosts.len());
+fn next_steps(args: &InitArgs, out: &Path) -> String {
+    let (out, port, count) = (quoted(out), args.port, args.hosts.len());
     let (last_port, first) = (port + 2, address(&args.hosts[0], port));
     let programs = match args.plain_clients {
         PlainClients::Refuse => format!(

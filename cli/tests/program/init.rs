@@ -71,3 +71,36 @@ fn a_wrong_host_is_named_before_anything_is_written() {
         assert!(!out.exists());
     }
 }
+
+#[test]
+fn an_edge_gets_only_the_public_key_of_its_hub() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| format!("{}/{name}", folder.path().display());
+    run(&["key", &path("mesh")]);
+    let init = |name, key| {
+        let (key, out) = (path(key), path("edge"));
+        run(&[
+            "init",
+            "--edge",
+            name,
+            "--hub-key",
+            &key,
+            "--out",
+            &out,
+            "::1",
+        ])
+    };
+    for (name, key, expected) in [
+        ("shop.1", "mesh.key", "letters"),
+        ("hub", "mesh.key", "another name"),
+        ("shop1", "none", "--hub-key"),
+    ] {
+        let refused = init(name, key);
+        assert!(refused.code == Some(2) && refused.stderr.contains(expected));
+    }
+    assert_eq!(init("shop1", "mesh.key_secret").code, Some(0));
+    let read = |name| fs::read_to_string(path(name)).unwrap();
+    assert_eq!(read("edge/hub.key"), read("mesh.key"));
+    assert!(read("edge/edge.toml").contains(r#"uplink = ["[::1]:5555"]"#));
+    assert!(read("edge/install-zmesh").contains(r#"keys="edge.key_secret hub.key""#));
+}

@@ -110,11 +110,7 @@ impl KeyPair {
 
     /// The text of the file that clients get.
     pub fn public_file(&self) -> String {
-        format!(
-            "# ZeroMQ CURVE public key, written by zmesh. It may be known to others.\n\n\
-             metadata\ncurve\n    public-key = \"{}\"\n",
-            self.public
-        )
+        self.public.file()
     }
 
     /// The text of the file that stays secret.
@@ -124,6 +120,16 @@ impl KeyPair {
              metadata\ncurve\n    public-key = \"{}\"\n    secret-key = \"{}\"\n",
             self.public,
             encode(self.secret.as_bytes())
+        )
+    }
+}
+
+impl PublicKey {
+    /// The text of a file with this key.
+    pub fn file(&self) -> String {
+        format!(
+            "# ZeroMQ CURVE public key, written by zmesh. It may be known to others.\n\n\
+             metadata\ncurve\n    public-key = \"{self}\"\n"
         )
     }
 }
