@@ -186,6 +186,7 @@ fn both_limits_of_silence_follow_the_time_between_pings() {
     world.bytes = [0; 2];
     pass(&mut world, 30);
     assert_eq!(world.bytes, [0; 2]);
+    assert!(world.core(HUB + 1).known_edges()[0].is_online);
     world.line(A).is_stalled = [true; 2];
     pass(&mut world, 80);
     assert!(!world.lines.is_empty());
