@@ -56,6 +56,32 @@ def test_the_backlog_survives_a_kill_and_moves_to_the_next_address(lab: Lab) -> 
     until(lambda: other.values("v")[:-1] == ["v1 offline"])
 
 
+def test_a_drain_of_the_hubs_node_fails_no_call_and_loses_no_message(lab: Lab) -> None:
+    hub = lab.mesh("hub", 2, *RULES)
+    edge = Node(lab, "edge", uplink(hub), *RULES[1:])
+    name = until(lambda: edge.uplink()["hub_node"])
+    other, used = sorted(hub, key=lambda it: it.name == name)
+    ways = []
+    for here, there, topic in [(edge, other, "h"), (other, edge, "e")]:
+        publisher, subscriber = here.socket(zmq.PUB), there.subscriber(topic)
+        reach(publisher, subscriber, topic)
+        dealer, worker = here.socket(), there.socket(zmq.REP, f"serve:{topic}")
+        until(lambda: dealer.ask(f"mmi.service {topic}") == "200")  # noqa: B023
+        ways.append((topic, publisher, subscriber, dealer, worker))
+    used.process.terminate()
+    count = 0
+    while used.process.poll() is None:
+        for topic, publisher, _, dealer, worker in ways:
+            publisher.send(f"{topic} {count}")
+            dealer.send(f"{topic} {count}")
+            worker.send(worker.receive())
+            assert dealer.receive() == str(count)
+        count += 1
+    assert (used.process.returncode, edge.uplink()["hub_node"]) == (0, other.name)
+    for topic, _, subscriber, _, _ in ways:
+        assert all(subscriber.receive() == f"{topic} {it}" for it in range(count))
+
+
 def test_another_node_of_the_edge_takes_the_uplink_over(lab: Lab) -> None:
     hub = Node(lab, "hub")
     edge = lab.mesh("edge", 2, uplink([hub]))

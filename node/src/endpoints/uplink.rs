@@ -3,12 +3,14 @@
 mod open;
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
-use zmesh_core::core::{UPLINK_ELECTION as CONTESTED, UPLINK_RESUMABLE};
+use zmesh_core::core::{Core, UPLINK_ELECTION as CONTESTED, UPLINK_RESUMABLE};
 use zmesh_handshake::dial::{Address, Outcome, Round, Start, Target};
 
 use self::open::{Opened, open};
@@ -27,6 +29,11 @@ const STARTING_EVERY: Duration = Duration::from_millis(20);
 /// at once. Once no session can resume, the pause doubles with each round.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LAST_PAUSE: Duration = Duration::from_secs(10);
+
+/// The rounds in which an edge looks for the successor of a node that leaves, before it lets that
+/// node go. A load balancer may not know of the drain yet.
+const MOVE_ROUNDS: u32 = 4;
+const MOVE_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long the former node has to answer, once another one has.
 const LAST_CHANCE: Duration = Duration::from_secs(2);
@@ -79,6 +86,9 @@ struct Dialer {
     former: Option<(Target, Instant)>,
     /// The rounds since the edge was last online.
     failures: u32,
+    online_at: Option<Instant>,
+    /// Whether the log says so.
+    is_down: bool,
 }
 
 impl Dialer {
@@ -97,43 +107,68 @@ impl Dialer {
             },
             former: None,
             failures: 0,
+            online_at: None,
+            is_down: false,
         }
     }
 
     /// Finds a node, and uses it for as long as possible. Returns the pause until the next round.
     async fn connect(&mut self) -> Duration {
         self.former.take_if(|it| it.1.elapsed() >= UPLINK_RESUMABLE);
-        let (was_online, error) = match self.search().await {
+        let (target, opened) = match self.search().await {
             Ok(_) if !holds(&self.hub) => return Duration::ZERO,
-            Ok((target, opened)) => {
-                let address = &self.addresses[target.index].text;
-                let (was_online, error) = serve(&self.hub, opened, address).await;
-                self.start = Start {
-                    target,
-                    is_last: !was_online,
-                    shift: 0,
-                };
-                if was_online {
-                    self.former = Some((target, Instant::now()));
-                }
-                (was_online, format!("{address}: {error}"))
-            }
-            Err(error) => (false, error),
+            Ok(found) => found,
+            Err(error) => return self.pause(false, error),
         };
-        let hub = &self.hub;
-        if (was_online || self.failures == 0) && hub.drain_phase.get() == DrainPhase::Running {
-            tracing::warn!(error, "the uplink is down");
+        let address = self.addresses[target.index].text.clone();
+        let served = until_leaving(&self.hub, serve(Rc::clone(&self.hub), opened, address)).await;
+        let was_online = served.as_ref().is_some_and(|it| it.0);
+        self.start = Start {
+            target,
+            is_last: !was_online,
+            shift: 0,
+        };
+        let Some((_, error)) = served else {
+            tracing::info!("the hub's node leaves: connecting to another one");
+            (self.former, self.failures, self.is_down) = (None, 0, false);
+            return Duration::ZERO;
+        };
+        if was_online {
+            (self.former, self.is_down) = (Some((target, Instant::now())), false);
         }
-        hub.uplink.borrow_mut().last_error = Some(error);
+        self.pause(was_online, error)
+    }
+
+    /// Notes why a connection has ended or failed. Returns the pause until the next round.
+    fn pause(&mut self, was_online: bool, error: String) -> Duration {
+        let (hub, is_moving) = (&self.hub, self.hub.read(Core::seeks_uplink));
+        if was_online || is_moving {
+            self.online_at = Some(Instant::now());
+        }
         self.failures = if was_online {
             0
         } else {
             self.failures.saturating_add(1)
         };
-        if !was_online {
-            hub.input(|core, now| core.endpoints(now).note_failure(CONTESTED));
+        if is_moving && self.failures < MOVE_ROUNDS {
+            return MOVE_PAUSE;
+        } else if is_moving && self.failures == MOVE_ROUNDS {
+            tracing::warn!(error, "no other node of the hub accepts the uplink");
+            hub.input(Core::stay_at_hub_node);
+        } else if !is_moving {
+            let is_news = !std::mem::replace(&mut self.is_down, true);
+            if is_news && hub.drain_phase.get() == DrainPhase::Running {
+                tracing::warn!(error, "the uplink is down");
+            }
+            hub.uplink.borrow_mut().last_error = Some(error);
+            if !was_online {
+                hub.input(|core, now| core.endpoints(now).note_failure(CONTESTED));
+            }
         }
-        let rounds = self.former.map_or(self.failures, |_| 0);
+        let is_recent = self
+            .online_at
+            .is_some_and(|it| it.elapsed() < UPLINK_RESUMABLE);
+        let rounds = if is_recent { 0 } else { self.failures };
         let pause = LAST_PAUSE.min(FIRST_PAUSE * (1 << rounds.min(4)));
         pause.mul_f64(rand::random())
     }
@@ -167,16 +202,34 @@ impl Dialer {
     }
 }
 
+/// Returns `None` once the hub's node leaves. The connection then goes on beside the next one.
+async fn until_leaving<T: 'static>(
+    hub: &Hub,
+    served: impl Future<Output = T> + 'static,
+) -> Option<T> {
+    let mut served = Box::pin(served);
+    // The packet that says so wakes the connection.
+    let ended = poll_fn(|context| match served.as_mut().poll(context) {
+        Poll::Pending if hub.read(Core::seeks_uplink) => Poll::Ready(None),
+        other => other.map(Some),
+    });
+    let ended = ended.await;
+    if ended.is_none() {
+        spawn_local(served);
+    }
+    ended
+}
+
 /// Returns whether the hub has accepted the connection, and why it has ended.
-async fn serve(hub: &Hub, opened: Opened, address: &str) -> (bool, String) {
+async fn serve(hub: Rc<Hub>, opened: Opened, address: String) -> (bool, String) {
+    let hub = &*hub;
     let mut session = std::pin::pin!(clients::serve_dialed(hub, opened.into_shaken()));
     let mut was_online = false;
     let reason = loop {
         if let Ok(reason) = timeout(ELECTION_EVERY, &mut session).await {
             break reason;
         }
-        let status = || hub.read(|core| core.uplink());
-        if !was_online && status().is_some_and(|it| it.round_trip.is_some()) {
+        if !was_online && hub.read(Core::is_last_uplink_up) {
             was_online = true;
             hub.uplink.borrow_mut().last_error = None;
             tracing::info!(hub = address, "the uplink is up");
@@ -192,5 +245,5 @@ async fn serve(hub: &Hub, opened: Opened, address: &str) -> (bool, String) {
         CloseReason::HeartbeatTimeout => "the hub does not answer: check the network".into(),
         _ => format!("the connection was lost ({})", reason.name()),
     });
-    (was_online, error)
+    (was_online, format!("{address}: {error}"))
 }

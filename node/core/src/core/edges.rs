@@ -120,6 +120,26 @@ impl Core {
         self.edge().map(|it| it.status(self))
     }
 
+    /// Whether the hub's node leaves, so that the driver should open a further uplink to another.
+    pub fn seeks_uplink(&self) -> bool {
+        self.edge().is_some_and(Edge::seeks_uplink)
+    }
+
+    /// Whether the hub has accepted the last uplink that was opened.
+    pub fn is_last_uplink_up(&self) -> bool {
+        self.edge().is_some_and(Edge::is_last_uplink_up)
+    }
+
+    /// No other node has accepted an uplink, so the leaving one need not wait.
+    pub fn stay_at_hub_node(&mut self, now: Time) {
+        self.enter(now);
+        self.with_edges(|role, context| {
+            if let Role::Edge(edge) = role {
+                edge.stay(context);
+            }
+        });
+    }
+
     /// The edges of the whole hub, by name.
     pub fn known_edges(&self) -> Vec<KnownEdge> {
         match self.edges.as_ref().map(|it| &it.role) {
@@ -296,13 +316,19 @@ impl Core {
         unwritten >= Some(MAX_UNWRITTEN) && self.edge().is_none()
     }
 
-    /// Whether a client waits for the hub, or the hub for it.
+    /// Whether a client waits for the other end of an uplink, or that for the client.
     pub(super) fn is_busy_with_hub(&self, client: ClientId) -> bool {
-        self.edge().is_some_and(|it| it.is_busy_with(client))
+        self.edges.as_ref().is_some_and(|it| match &it.role {
+            Role::Hub(hub) => hub.is_finishing(client),
+            Role::Edge(edge) => edge.is_busy_with(client),
+        })
     }
 
     pub(super) fn is_uplink_drained(&self) -> bool {
-        self.edge().is_none_or(|it| it.is_drained(self))
+        self.edges.as_ref().is_none_or(|it| match &it.role {
+            Role::Hub(hub) => hub.have_edges_moved(self.context.now),
+            Role::Edge(edge) => edge.is_drained(self),
+        })
     }
 
     /// A session to a member begins. Earlier notices may be lost.
@@ -346,6 +372,7 @@ impl Core {
 
 impl Role {
     fn intercept(&mut self, context: &mut Context<'_>, input: &Input<'_>) -> bool {
+        context.common.is_leaving |= matches!(input, Input::Leaving);
         match (input, &mut *self) {
             (Input::ClientSent(client, messages), _)
                 if context.common.unwritten(*client).is_some() =>
@@ -367,7 +394,6 @@ impl Role {
                 Self::Hub(hub) => hub.disconnect(context, *client),
                 Self::Edge(edge) => edge.disconnect(context, *client),
             },
-            (Input::Leaving, _) => context.common.is_leaving = true,
             (_, Self::Hub(hub)) => hub.observe(context, input),
             (_, Self::Edge(edge)) => return edge.intercept(context, input),
         }

@@ -24,6 +24,7 @@ use super::remote::slow_links::SlowLinks;
 use super::remote::{Peer, Peers};
 use super::subscribers::client::Asked;
 use super::subscribers::clients::Clients;
+use super::subscribers::gates::Gates;
 use super::subscribers::lane::LaneId;
 use super::subscribers::queue::Segment;
 use super::system::subject;
@@ -62,6 +63,9 @@ pub(super) struct Context {
     /// Matches topics with nodes, including this one.
     pub(super) nodes: PrefixIndex,
     pub(super) clients: Clients,
+    pub(super) gates: Gates,
+    /// The last barrier that a moving subscription waits for.
+    pub(super) barrier: Option<u64>,
     pub(super) publishers: Publishers,
     /// The rules for topics.
     pub(super) orders: Orders,
@@ -98,6 +102,8 @@ impl Context {
             peers: Peers::new(),
             nodes: PrefixIndex::default(),
             clients: Clients::new(limits.queue),
+            gates: Gates::default(),
+            barrier: None,
             publishers: Publishers::new(budgets),
             orders: Orders::default(),
             catching_up: CatchingUp::default(),

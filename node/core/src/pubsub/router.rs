@@ -5,6 +5,7 @@ mod announcements;
 mod explain;
 mod last_values;
 mod links;
+mod moves;
 mod queries;
 mod uplinks;
 
@@ -259,6 +260,7 @@ impl Router {
         context.slow_links.set_lossy(client, false);
         context.catching_up.forget(client);
         context.refresh.forget(client);
+        context.gates.forget(client);
         self.named.close(context, &mut self.subscriptions, client);
         self.receiver.release(context, client);
         context.publishers.close(client);

@@ -5,6 +5,7 @@ pub(super) mod budget;
 pub(super) mod client;
 pub(super) mod clients;
 pub(super) mod delivered;
+pub(super) mod gates;
 pub(super) mod held;
 pub(super) mod lane;
 pub(crate) mod large;

@@ -208,6 +208,11 @@ impl Queues {
         self.workers.queue_of(client, TaskId::parse(id)?)
     }
 
+    /// The tasks of a client with their queues, in no order.
+    pub(crate) fn tasks_of(&self, client: ClientId) -> impl Iterator<Item = (TaskId, &Bytes)> {
+        self.workers.tasks_of(client)
+    }
+
     /// A worker has disconnected.
     pub fn handle_client_closed(&mut self, client: ClientId, now: Time) {
         self.enter(now);

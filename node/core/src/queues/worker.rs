@@ -67,6 +67,13 @@ impl Workers {
         self.clients.get(&client).map_or(0, |it| it.busy())
     }
 
+    pub(super) fn tasks_of(&self, client: ClientId) -> impl Iterator<Item = (TaskId, &Bytes)> {
+        self.clients
+            .get(&client)
+            .into_iter()
+            .flat_map(Worker::tasks)
+    }
+
     /// Whether a client gets tasks without reporting their outcomes.
     pub(super) fn is_silent(&self, client: ClientId) -> bool {
         let worker = self.clients.get(&client);

@@ -31,6 +31,9 @@ pub(crate) const URGENT: u64 = 1 << 63;
 /// The code of a write that has failed with `timeout` while the hub's data may be missing.
 pub(crate) const DEFERRED: &str = "deferred";
 
+/// The origin, partition and publisher of some records, and the number of the last one.
+pub(crate) type Passed = ((u64, u16, u32), u64);
+
 /// The origin and the number of a task in an outbox.
 pub(crate) type OutboxId = (u64, u64);
 
@@ -57,6 +60,10 @@ pub(crate) enum Packet {
     Aliases(#[serde(deserialize_with = "list")] Vec<String>),
     /// The time between the edge's pings, if that is not the default.
     Pings(Time),
+    /// The hub's node drains, and the edge should connect to another one.
+    Leaving,
+    /// The answer: whether it has. It keeps this connection for its open work.
+    Moved(bool),
 }
 
 impl Packet {
@@ -111,6 +118,8 @@ pub(crate) enum Kind {
     Dealer,
     Req,
     Puller(Bytes),
+    /// It continues the session with this epoch at a node that leaves.
+    NextTopics(Epoch),
 }
 
 /// Orders the sessions that carry the topics of one edge, whichever nodes they join.
@@ -183,6 +192,13 @@ pub(crate) enum Frame {
     Compare(Compare),
     /// A write that counts as one with [`IF_LOST`], with the time at which it was first made.
     Offer(OutboxId, u64, Bytes),
+    /// Another node gets the new work of this session. It ends when the old work is done.
+    Move,
+    /// The answer for a worker: its tasks with their queues. No others follow.
+    Holding(#[serde(deserialize_with = "list")] Vec<((u64, u64), Bytes)>),
+    /// The answer for topics: the records that have been sent, and whether the list ends here. The
+    /// edge passes it on to the next node.
+    Passed(#[serde(deserialize_with = "list")] Vec<Passed>, bool),
 }
 
 impl Frame {
@@ -322,6 +338,8 @@ pub(crate) enum Notice {
     Flushed(u64, bool),
     Carriers(Vec<Carrier>),
     Contacts(Vec<Contact>),
+    /// The receiver's sessions up to this number are at a node of the hub that leaves.
+    Former(u64),
 }
 
 /// A part of the state of an edge's node.

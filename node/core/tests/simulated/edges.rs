@@ -4,6 +4,7 @@ mod absences;
 mod handovers;
 mod limits;
 mod losses;
+mod moves;
 mod order;
 mod recorded;
 mod requests;

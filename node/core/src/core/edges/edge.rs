@@ -10,9 +10,11 @@ mod comparison;
 mod due;
 mod facts;
 mod flushes;
+mod formers;
 mod keeper;
 mod lingering;
 mod mirror;
+mod moving;
 mod outboxes;
 mod profile;
 mod proxies;
@@ -21,6 +23,7 @@ mod requests;
 mod rules;
 mod sessions;
 mod status;
+mod successor;
 mod topics;
 mod uplink;
 mod uptimes;
@@ -38,6 +41,7 @@ use self::facts::Facts;
 use self::flushes::Flushes;
 use self::keeper::Keeper;
 use self::lingering::Lingering;
+use self::moving::Moving;
 use self::outboxes::Outboxes;
 use self::proxies::Proxies;
 use self::requests::Requests;
@@ -67,6 +71,7 @@ pub(super) struct Edge {
     rules: EdgeRules,
     facts: Facts,
     uplink: Uplink,
+    moving: Moving,
     /// A new connection is not used until the members agree.
     unused: Option<ClientId>,
     clock: HubClock,
@@ -75,6 +80,8 @@ pub(super) struct Edge {
     keeper: Keeper,
     flushes: Flushes,
     requests: Requests,
+    /// They finish their open requests at nodes that leave.
+    former_requests: Vec<Requests>,
     outboxes: Outboxes,
     proxies: Proxies,
     /// The subscriptions that are not ready until the hub knows them, or until this time.
@@ -116,13 +123,13 @@ impl Edge {
             self.unused = Some(client);
             return;
         }
-        self.uplink.connect(context, client, &self.name);
+        self.add_uplink(context, client);
         self.share_uplink(context);
     }
 
     pub(super) fn disconnect(&mut self, context: &mut Context<'_>, client: ClientId) {
         self.unused.take_if(|it| *it == client);
-        self.uplink.disconnect(client);
+        self.remove_uplink(context, client);
         self.share_uplink(context);
     }
 
@@ -133,25 +140,28 @@ impl Edge {
         packet: Packet,
     ) -> Result<(), Broken> {
         let is_session = matches!(packet, Packet::Session(..));
-        if let Some((number, step)) =
-            self.uplink
-                .handle(context, client, packet, &mut self.clock)?
-        {
+        let uplink = self.moving.find(client).unwrap_or(&mut self.uplink);
+        if let Some((number, step)) = uplink.handle(context, client, packet, &mut self.clock)? {
             self.proxies.wake(number);
             self.sessions.handle(number, step, context.now);
             self.wake();
         } else if !is_session {
+            self.complete_move(context);
             self.share_uplink(context);
         }
         Ok(())
     }
 
+    fn uplink_fact(&self) -> Fact {
+        Fact::Uplink(
+            self.uplink
+                .terms()
+                .map(|it| Box::new((self.name.clone(), it.clone()))),
+        )
+    }
+
     fn share_uplink(&mut self, context: &mut Context<'_>) {
-        let uplink = self
-            .uplink
-            .terms()
-            .map(|it| Box::new((self.name.clone(), it.clone())));
-        if self.facts.share(context, Fact::Uplink(uplink)) {
+        if self.facts.share(context, self.uplink_fact()) {
             self.follow_holder(context, Some(context.core.mesh().me()));
         }
     }
@@ -208,7 +218,16 @@ impl Edge {
                     context.common.members.send(context.core, peer, notice);
                 }
             }
-            Notice::ToHub(number, step) => return self.uplink.send(context, peer, number, step),
+            Notice::ToHub(number, step) => {
+                let uplink = self
+                    .moving
+                    .former_of(peer, number)
+                    .unwrap_or(&mut self.uplink);
+                return uplink.send(context, peer, number, step);
+            }
+            Notice::Former(highest) if self.sessions.holder() == Some(peer) => {
+                self.handle_former(highest)
+            }
             Notice::FromHub(number, step) if self.sessions.holder() == Some(peer) => {
                 self.proxies.wake(number);
                 self.sessions.handle(number, step, context.now);
@@ -267,6 +286,7 @@ impl Edge {
             Some(client) => self.uplink.refuse(context, client, MEMBERS_DIFFER),
             None => self.uplink.handle_tick(context, total),
         }
+        self.moving.handle_tick(context);
         self.release_subscriptions(context);
         self.wake();
     }
@@ -280,6 +300,10 @@ impl Edge {
             return false;
         }
         let (sessions, rules) = (&mut self.sessions, &mut self.rules);
+        self.former_requests
+            .extend(self.requests.take_former(sessions));
+        self.former_requests
+            .retain_mut(|it| it.finish(context, sessions, rules.local()));
         self.requests.advance(context, sessions, rules.local());
         self.outboxes.advance(context, sessions, rules.local());
         self.review.is_needed |= self
@@ -289,7 +313,7 @@ impl Edge {
         let (last_get, writes) = (self.proxies.last_get(), self.keeper.writes());
         let flushed = self.flushes.advance(context, last_get, writes);
         self.proxies.advance(context, sessions, flushed);
-        sessions.flush(context, &mut self.uplink);
+        sessions.flush(context, &mut self.uplink, &mut self.moving);
         true
     }
 

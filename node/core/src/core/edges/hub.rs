@@ -2,7 +2,9 @@
 
 mod budget;
 mod demand;
+mod handover;
 mod known;
+mod leaving;
 mod presence;
 mod proxy;
 mod pushes;
@@ -15,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::demand::Demand;
+use self::leaving::{Departure, Leaving};
 use self::roster::Roster;
 use self::session::Session;
 use super::carriers::Carriers;
@@ -57,6 +60,7 @@ pub(super) struct Hub {
     version: u64,
     roster: Roster,
     carriers: Carriers,
+    leaving: Option<Leaving>,
 }
 
 #[derive(Debug)]
@@ -68,6 +72,7 @@ struct Connection {
     edge_id: Option<u64>,
     /// The version in its hello. It applies to packets, and each session has its own for frames.
     protocol: u16,
+    departure: Departure,
     heard_at: Time,
     pings: Pings,
     /// When it may open its next session for topics.
@@ -108,7 +113,11 @@ impl Hub {
     }
 
     pub(super) fn next_deadline(&self) -> Option<Time> {
-        self.review.deadline().filter(|_| !self.sessions.is_empty())
+        let all = [self.review.deadline(), self.leaving.map(|it| it.check_at)];
+        all.into_iter()
+            .flatten()
+            .min()
+            .filter(|_| !self.sessions.is_empty())
     }
 
     pub(super) fn note_change(&mut self) {
@@ -118,6 +127,7 @@ impl Hub {
     pub(super) fn observe(&mut self, context: &mut Context<'_>, input: &Input<'_>) {
         match input {
             Input::Unsubscribe(..) | Input::ClientClosed(_) => self.note_change(),
+            Input::Leaving => self.tell_leaving(context),
             // The edge returns with its new rights.
             Input::ClientAllowed(client, _) if self.connections.contains_key(client) => {
                 for id in self.connections[client].sessions.clone() {
@@ -137,6 +147,7 @@ impl Hub {
             edge: None,
             edge_id: None,
             protocol: 1,
+            departure: Departure::Untold,
             heard_at: context.now,
             pings: Pings::default(),
             next_topics: Time::ZERO,
@@ -191,10 +202,13 @@ impl Hub {
                     ..KnownEdge::default()
                 });
                 connection.welcome(context, client, &self.rules);
+                self.tell_leaving(context);
             }
             (Packet::Ping(sent, backlog), Some(edge)) => {
                 edge.backlog = backlog.unwrap_or(edge.backlog);
-                self.roster.note(context, client, connection, true);
+                if connection.departure != Departure::Moved {
+                    self.roster.note(context, client, connection, true);
+                }
                 let steady = context.common.steady.millis(context.now);
                 context.write(client, &Packet::Pong(sent, context.clock(), steady));
             }
@@ -206,6 +220,8 @@ impl Hub {
                 connection.pings = Pings::new(every);
                 self.roster.note(context, client, connection, true);
             }
+            (Packet::Moved(true), Some(_)) => connection.departure = Departure::Moved,
+            (Packet::Moved(false), Some(_)) => connection.departure = Departure::Stays,
             (Packet::Gone(node), Some(_)) => {
                 let sessions = connection.sessions.range((node, 0)..=(node, u64::MAX));
                 for id in Vec::from_iter(sessions.copied()) {
@@ -240,6 +256,7 @@ impl Hub {
             self.end(context, id);
             let connection = client.and_then(|it| self.connections.get_mut(&it));
             for id in connection
+                .filter(|it| it.departure != Departure::Moved)
                 .map(|it| std::mem::take(&mut it.sessions))
                 .unwrap_or_default()
             {
@@ -268,7 +285,8 @@ impl Hub {
             Kind::Topics(_) if is_behind || context.now < connection.next_topics => {
                 return Err(Broken);
             }
-            Kind::Topics(epoch) => Some(epoch),
+            Kind::NextTopics(_) if context.now < connection.next_topics => return Err(Broken),
+            Kind::Topics(epoch) | Kind::NextTopics(epoch) => Some(epoch),
             _ => None,
         };
         let session = Session::open(context, owner, kind, client)?;
@@ -377,6 +395,7 @@ impl Hub {
             self.due.clear();
             return false;
         }
+        self.check_moves(context.now);
         let version = context.core.router().interest_version();
         self.review.is_needed |= std::mem::replace(&mut self.version, version) != version;
         if self.review.is_due(context.now) {
@@ -401,6 +420,13 @@ impl Hub {
             Some(Ok(true)) => self.note_change(),
             Some(Err(Broken)) => self.end(context, id),
             Some(Ok(false)) | None => {}
+        }
+        if self
+            .sessions
+            .get(&id)
+            .is_some_and(|it| it.is_over(context.core))
+        {
+            self.end(context, id);
         }
         self.check_growth(context);
         true

@@ -47,7 +47,7 @@ impl Members {
                 *topics = Prefixes::from_iter([Bytes::new()]);
                 waiting.retain(|it| !matches!(it, Notice::Gap(_)));
             }
-            Notice::ToHub(..) | Notice::FromHub(..) | Notice::Repeat => {}
+            Notice::ToHub(..) | Notice::FromHub(..) | Notice::Former(_) | Notice::Repeat => {}
             _ if waiting.len() >= MAX_WAITING => return,
             _ => {}
         }

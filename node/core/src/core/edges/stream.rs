@@ -53,6 +53,7 @@ pub(super) struct Stream {
     must_report: bool,
     /// The version that both ends speak, if that is not the first.
     version: Option<u16>,
+    is_moving: bool,
 }
 
 impl Stream {
@@ -69,6 +70,18 @@ impl Stream {
     /// Whether both ends know the frames of this version. The hub learns it with the first frame.
     pub(super) fn speaks(&self, version: u16) -> bool {
         self.version.unwrap_or(1) >= version
+    }
+
+    /// Whether the edge has sent [`Frame::Move`], or the hub has taken it.
+    pub(super) fn is_moving(&self) -> bool {
+        self.is_moving
+    }
+
+    /// Sends that frame once, after all others. Call it until the stream is moving.
+    pub(super) fn send_move(&mut self) {
+        if self.has_empty_lanes() && !std::mem::replace(&mut self.is_moving, true) {
+            self.send(&Frame::Move);
+        }
     }
 
     /// Sends a frame that no later one overtakes. It can overtake those in lanes.
@@ -247,6 +260,7 @@ impl Stream {
                 Some(Frame::Version(version)) if self.version.is_none() => {
                     self.version = Some(version);
                 }
+                Some(Frame::Move) if !self.is_moving => self.is_moving = true,
                 Some(Frame::Part {
                     lane,
                     missing,

@@ -1,10 +1,14 @@
 //! Carries the topics without last values. It is the same at both ends.
 
+mod moving;
+
 use std::rc::Rc;
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::{FrameLimits, WIDEST};
 
+use self::moving::Moving;
+pub(super) use self::moving::send_passed;
 use super::Broken;
 use super::context::{Context, Owner, spans};
 use super::interest::{Interest, Subscriber};
@@ -83,6 +87,7 @@ pub(super) struct Topics {
     /// The gaps for this side's subscribers, and for the other side.
     incoming: Gaps,
     outgoing: Gaps,
+    moving: Moving,
 }
 
 /// Joins the gaps that follow each other within the [`GAP_PAUSE`].
@@ -111,6 +116,7 @@ impl Topics {
             is_new: true,
             incoming: Gaps::default(),
             outgoing: Gaps::default(),
+            moving: Moving::default(),
         }
     }
 
@@ -137,6 +143,7 @@ impl Topics {
         let (client, mut has_changed) = (self.client(), false);
         self.is_new &= !wanted.is_empty();
         while stream.has_frame()
+            && !self.moving.has_passed
             && context.core.may_read(client)
             && let Some(frame) = stream.take_part()?
         {
@@ -154,16 +161,24 @@ impl Topics {
                     }
                     context.send(client, &chunk, &all);
                 }
-                Frame::Subscribe { added, removed } => {
+                // The next node asks again.
+                Frame::Subscribe { .. } if self.moving.is_paused => {}
+                Frame::Subscribe { added, mut removed } => {
+                    self.moving
+                        .note_change(context, client, &added, &mut removed);
                     self.subscriber.change(context, &added, removed)?
                 }
                 Frame::Subscribed(_) => self.interest.handle_answer(true),
                 Frame::Gap => self.incoming.is_pending = true,
+                Frame::Passed(more, is_last) => self.moving.add_passed(more, is_last)?,
                 _ => return Err(Broken),
             }
             self.report_gap(context, wanted);
         }
         self.report_gap(context, wanted);
+        if self.moving.is_paused {
+            return Ok(has_changed);
+        }
         self.interest.update(wanted, stream);
         Ok(self.send(context, stream, filter) || has_changed)
     }
@@ -187,7 +202,7 @@ impl Topics {
                 }
                 Frame::Gap => self.outgoing.is_pending = true,
                 answer => {
-                    has_confirmed = true;
+                    (has_confirmed, self.moving.owes_answer) = (true, false);
                     stream.send(&answer);
                 }
             }

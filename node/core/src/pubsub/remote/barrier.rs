@@ -1,4 +1,4 @@
-//! The barrier at the end of a drain.
+//! The barriers of a drain: at its end, and before a subscription moves.
 //!
 //! A peer acks the removal of subscriptions on one link, while its last messages are still on the
 //! other. So the draining node asks for a confirmation that follows those messages.
@@ -39,6 +39,11 @@ impl Barrier {
 
     pub(super) fn handle_confirmation(&mut self, version: u64) {
         self.confirmed = Some(version);
+    }
+
+    /// Whether the peer has confirmed this barrier, or a later one.
+    pub(crate) fn has_passed(&self, version: u64) -> bool {
+        self.confirmed >= Some(version)
     }
 
     pub(super) fn is_confirmed(&self, version: u64) -> bool {

@@ -123,7 +123,8 @@ impl Router {
         let next = next.or_else(|| state.traffic.outgoing.take(now));
         let (message, on_ack) = next.or_else(|| {
             let asks = self.context.clients.is_withdrawn();
-            let version = asks.then(|| self.subscriptions.interest().version())?;
+            let version = asks.then(|| self.subscriptions.interest().version());
+            let version = version.or(self.context.barrier)?;
             Some((state.traffic.barrier.take_request(version)?, OnAck::Other))
         })?;
         state.number(Carried::Core(message), on_ack)

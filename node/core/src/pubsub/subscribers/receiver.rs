@@ -187,6 +187,9 @@ impl Receiver {
         context
             .clients
             .set_record(Some(((origin, partition), header.last())));
+        if place.is_none() {
+            context.gates.note_record(origin, header);
+        }
         let mut full = Vec::new();
         let is_resent = header.publisher & RESENT != 0;
         for range in record.ranges {
@@ -194,7 +197,8 @@ impl Receiver {
         }
         let run = self.local_run.as_ref();
         let clients = &context.clients;
-        if run.is_some_and(|run| clients.matcher.may_block(run.set) || clients.has_named(run.set)) {
+        let is_watched = |set| clients.has_named(set) || context.gates.is_any();
+        if run.is_some_and(|run| clients.matcher.may_block(run.set) || is_watched(run.set)) {
             // The run must end with the record, because the next record can have another publisher
             // and another position. Otherwise it would be unknown which publisher has to wait, and
             // up to which position a client has received the messages.
@@ -322,6 +326,7 @@ impl Receiver {
             let is_here = |instance| instance == me || peers.find(instance).is_some();
             self.received.expire(is_here, context.now);
             context.clients.forget_old(is_here);
+            context.gates.expire(context.now);
             refresh::narrow(context);
             context.peers.expire(|it| self.received.remembers(it));
         }
@@ -381,6 +386,9 @@ fn put(
     let mut ids = ids.to_vec();
     if let Some(muted) = muted {
         ids.retain(|it| *it != muted);
+    }
+    if context.gates.is_any() && place.is_none() {
+        ids.retain(|it| context.gates.admits(*it, &segment));
     }
     match place.filter(|_| !ids.is_empty()) {
         Some(place) if context.catching_up.is_any_of(&ids) => {

@@ -92,6 +92,11 @@ impl Worker {
         jobs.map(|it| &it.queue)
     }
 
+    /// Its tasks with their queues, in no order.
+    pub(super) fn tasks(&self) -> impl Iterator<Item = (TaskId, &Bytes)> {
+        self.in_flight.iter().map(|(id, it)| (*id, &it.queue))
+    }
+
     /// The queue of a task, if it has that.
     pub(super) fn queue_of(&self, id: TaskId) -> Option<&Bytes> {
         self.in_flight.get(&id).map(|it| &it.queue)

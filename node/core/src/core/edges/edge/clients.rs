@@ -253,8 +253,12 @@ impl Edge {
             Command::Unwork { queue: name } | Command::Leave { name } => {
                 proxy.unregister(sessions, &name, message)
             }
-            Command::Working { .. } => proxy.send(sessions, message),
-            _ => proxy.report(sessions, message),
+            Command::Working { id } => proxy.pass_report(sessions, &id, message, false),
+            Command::Done { id }
+            | Command::Failed { id, .. }
+            | Command::Retry { id, .. }
+            | Command::Reject { id, .. } => proxy.pass_report(sessions, &id, message, true),
+            _ => {}
         }
     }
 

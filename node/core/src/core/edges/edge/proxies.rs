@@ -27,7 +27,8 @@ const REPEAT_EVERY: Time = Time::from_secs(30);
 /// A client, and 0 or the number of one of its gets.
 type Key = (ClientId, u64);
 
-/// Invariant: `by_session` names the last session of each proxy.
+/// Invariant: `by_session` names the sessions of each proxy, and some that have ended since the
+/// last tick.
 #[derive(Debug, Default)]
 pub(in crate::core::edges) struct Proxies {
     all: BTreeMap<Key, Proxy>,
@@ -78,6 +79,10 @@ impl Proxies {
 
     pub(super) fn wake_all(&mut self) {
         self.due.extend(self.all.keys());
+        self.by_session.retain(|number, key| {
+            let proxy = self.all.get(key);
+            proxy.is_some_and(|it| it.slots().any(|it| it.number() == *number))
+        });
     }
 
     pub(super) fn worker(&mut self, client: ClientId, kind: Kind) -> &mut Proxy {
@@ -171,7 +176,6 @@ impl Proxies {
             let Some(proxy) = self.all.get_mut(&key) else {
                 continue;
             };
-            self.by_session.remove(&proxy.slot().number());
             match proxy.advance(context, sessions, key, flushed) {
                 true => _ = self.by_session.insert(proxy.slot().number(), key),
                 false => self.remove(sessions, key),
@@ -181,8 +185,7 @@ impl Proxies {
 
     fn remove(&mut self, sessions: &mut Sessions, key: Key) {
         if let Some(proxy) = self.all.remove(&key) {
-            self.by_session.remove(&proxy.slot().number());
-            sessions.close(proxy.slot());
+            proxy.slots().for_each(|it| sessions.close(it));
         }
     }
 
@@ -201,7 +204,7 @@ impl Proxies {
                 .range_mut(keys_of(client))
                 .find_map(|(key, proxy)| {
                     self.due.insert(*key);
-                    Some((proxy.take(sessions)?, Some(proxy.slot())))
+                    proxy.take(sessions).map(|it| (it.0, Some(it.1)))
                 })?,
         };
         if let Segment::Tasks(bytes) = &segment {

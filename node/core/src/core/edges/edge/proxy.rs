@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::flushes::Flushed;
+use super::formers::Formers;
 use super::sessions::{Sessions, Slot};
 use crate::command::MAX_CREDIT;
 use crate::core::Segment;
@@ -32,6 +33,7 @@ pub(super) const OFFLINE: &str = "the uplink is down, and this edge may lack val
 pub(super) struct Proxy {
     kind: Kind,
     slot: Slot,
+    formers: Formers,
     /// The command for each queue, and its credit.
     registrations: BTreeMap<Bytes, (Bytes, Option<u32>)>,
     /// Each with its end in the stream.
@@ -57,6 +59,7 @@ impl Proxy {
         Self {
             kind,
             slot: Slot::default(),
+            formers: Formers::default(),
             registrations: BTreeMap::new(),
             reports: VecDeque::new(),
             report_bytes: 0,
@@ -67,6 +70,11 @@ impl Proxy {
 
     pub(super) fn slot(&self) -> Slot {
         self.slot
+    }
+
+    /// Its session, and those at nodes that leave.
+    pub(super) fn slots(&self) -> impl Iterator<Item = Slot> {
+        self.formers.slots().chain([self.slot])
     }
 
     pub(super) fn queues(&self) -> impl Iterator<Item = &Bytes> {
@@ -82,7 +90,11 @@ impl Proxy {
     }
 
     pub(super) fn is_busy(&self) -> bool {
-        matches!(self.phase, Phase::Working | Phase::Retiring)
+        match self.phase {
+            Phase::Working | Phase::Retiring => true,
+            Phase::Idle => self.formers.slots().next().is_some(),
+            Phase::Closed => false,
+        }
     }
 
     pub(super) fn close(&mut self) {
@@ -91,12 +103,7 @@ impl Proxy {
 
     /// Sends a command that is worthless later.
     pub(super) fn send(&self, sessions: &mut Sessions, message: Bytes) {
-        if let Some(stream) = sessions
-            .stream(self.slot)
-            .filter(|it| it.backlog() < 2 * MAX_REPORT_BYTES)
-        {
-            stream.send(&Frame::Messages(message));
-        }
+        send(sessions, self.slot, message);
     }
 
     pub(super) fn register(
@@ -107,10 +114,12 @@ impl Proxy {
         credit: Option<u32>,
     ) {
         if self.phase == Phase::Working {
-            if self.registrations.len() < MAX_QUEUES || self.registrations.contains_key(&queue) {
-                self.registrations.insert(queue, (message.clone(), credit));
+            if let Some(message) = self.formers.limit(&queue, &message, credit) {
+                self.send(sessions, message);
             }
-            self.send(sessions, message);
+            if self.registrations.len() < MAX_QUEUES || self.registrations.contains_key(&queue) {
+                self.registrations.insert(queue, (message, credit));
+            }
         }
     }
 
@@ -122,10 +131,44 @@ impl Proxy {
 
     pub(super) fn unregister(&mut self, sessions: &mut Sessions, queue: &[u8], message: Bytes) {
         self.registrations.remove(queue);
-        self.send(sessions, message);
+        self.slots()
+            .for_each(|it| send(sessions, it, message.clone()));
     }
 
-    pub(super) fn report(&mut self, sessions: &mut Sessions, message: Bytes) {
+    /// Sends the registrations of these queues.
+    fn repeat(&self, sessions: &mut Sessions, is_due: impl Fn(&Bytes) -> bool) {
+        let due = self
+            .registrations
+            .iter()
+            .filter(|it| self.phase == Phase::Working && is_due(it.0));
+        for message in due.filter_map(|(queue, it)| self.formers.limit(queue, &it.0, it.1)) {
+            self.send(sessions, message);
+        }
+    }
+
+    /// Sends a report to the node that has given its task. A final one is repeated after a break.
+    pub(super) fn pass_report(
+        &mut self,
+        sessions: &mut Sessions,
+        id: &[u8],
+        message: Bytes,
+        is_final: bool,
+    ) {
+        match self
+            .formers
+            .find(id, is_final)
+            .filter(|it| sessions.is_open(it.0))
+        {
+            Some((slot, queue)) => {
+                send(sessions, slot, message);
+                self.repeat(sessions, |it| is_final && *it == queue);
+            }
+            None if is_final => self.report(sessions, message),
+            None => self.send(sessions, message),
+        }
+    }
+
+    fn report(&mut self, sessions: &mut Sessions, message: Bytes) {
         self.send(sessions, message.clone());
         self.report_bytes += message.len();
         self.reports.push_back((
@@ -196,8 +239,9 @@ impl Proxy {
             }
             None => self.reopen(sessions, context.now),
         }
+        let is_finishing = self.finish_formers(context, sessions, client);
         let Some(stream) = sessions.stream(self.slot) else {
-            return self.phase != Phase::Closed || !self.reports.is_empty();
+            return self.phase != Phase::Closed || !self.reports.is_empty() || is_finishing;
         };
         while self
             .reports
@@ -209,7 +253,32 @@ impl Proxy {
         if stream.has_frame() {
             context.output(Output::Client(client));
         }
-        self.phase != Phase::Closed || stream.backlog() > 0
+        self.phase != Phase::Closed || stream.backlog() > 0 || is_finishing
+    }
+
+    /// Returns whether a node that leaves lacks reports.
+    fn finish_formers(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        client: ClientId,
+    ) -> bool {
+        if self.get.is_none() && self.phase == Phase::Working {
+            self.formers.ask(sessions, self.slot);
+        }
+        if self.formers.forget_ended(sessions) {
+            self.repeat(sessions, |_| true);
+        }
+        let mut is_finishing = false;
+        for slot in self.formers.slots() {
+            if let Some(stream) = sessions.stream(slot) {
+                is_finishing |= stream.backlog() > 0;
+                if stream.has_frame() {
+                    context.output(Output::Client(client));
+                }
+            }
+        }
+        is_finishing
     }
 
     fn reopen(&mut self, sessions: &mut Sessions, now: Time) {
@@ -221,21 +290,33 @@ impl Proxy {
             std::mem::take(&mut self.reports)
                 .into_iter()
                 .for_each(|it| self.report(sessions, it.0));
-            for (message, _) in self.registrations.values().filter(|_| is_working) {
-                self.send(sessions, message.clone());
-            }
+            self.repeat(sessions, |_| true);
         }
     }
 
-    /// The next messages for the client.
-    pub(super) fn take(&mut self, sessions: &mut Sessions) -> Option<Segment> {
+    /// The next messages for the client, and their session.
+    pub(super) fn take(&mut self, sessions: &mut Sessions) -> Option<(Segment, Slot)> {
         loop {
+            if let Some(found) = self.formers.take(sessions) {
+                return Some(found);
+            }
             match sessions.stream(self.slot)?.take().transpose()? {
-                Ok(Frame::Messages(bytes)) => return Some(Segment::Replies(bytes)),
-                Ok(Frame::Tasks(bytes)) => return Some(Segment::Tasks(bytes)),
+                Ok(Frame::Messages(bytes)) => return Some((Segment::Replies(bytes), self.slot)),
+                Ok(Frame::Tasks(bytes)) => return Some((Segment::Tasks(bytes), self.slot)),
+                Ok(Frame::Holding(tasks)) if self.formers.is_asking() => {
+                    self.formers.add(std::mem::take(&mut self.slot), tasks);
+                    (self.reports, self.report_bytes) = Default::default();
+                }
                 Ok(Frame::Idle) if self.phase == Phase::Retiring => self.phase = Phase::Idle,
                 _ => sessions.close(self.slot),
             }
         }
+    }
+}
+
+fn send(sessions: &mut Sessions, slot: Slot, message: Bytes) {
+    let stream = sessions.stream(slot);
+    if let Some(stream) = stream.filter(|it| it.backlog() < 2 * MAX_REPORT_BYTES) {
+        stream.send(&Frame::Messages(message));
     }
 }

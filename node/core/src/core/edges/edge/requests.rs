@@ -70,19 +70,7 @@ impl Requests {
         sessions: &mut Sessions,
         local: &Prefixes,
     ) {
-        if !sessions.is_open(self.slot)
-            && let Some(requester) = self.requester.take()
-        {
-            context.close(requester);
-            for id in std::mem::take(&mut self.sent).into_values() {
-                fail(
-                    context,
-                    id,
-                    Code::WorkerLost,
-                    "the uplink has broken: it may have been executed",
-                );
-            }
-        }
+        self.end_if_closed(context, sessions);
         if sessions.open(&mut self.slot, &Kind::Requests, context.now) {
             (self.requester, self.has_offered) = (
                 Some(context.open(ClientKind::Dealer, &Owner::default())),
@@ -104,6 +92,56 @@ impl Requests {
         self.send(context, stream, &terms);
         if self.receive(context, stream, local).is_err() {
             sessions.close(self.slot);
+        }
+    }
+
+    /// Takes the open requests out, if the hub's node leaves. New ones go to the next.
+    pub(super) fn take_former(&mut self, sessions: &Sessions) -> Option<Self> {
+        if !sessions.is_former(self.slot) {
+            return None;
+        }
+        let offers = self.offers.clone();
+        Some(std::mem::replace(
+            self,
+            Self {
+                offers,
+                ..Self::default()
+            },
+        ))
+    }
+
+    /// Carries what remains of a former session, until the hub ends it. Returns whether it goes on.
+    pub(super) fn finish(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        local: &Prefixes,
+    ) -> bool {
+        if let (Some(terms), Some(stream)) = (sessions.terms().cloned(), sessions.stream(self.slot))
+        {
+            stream.send_move();
+            self.send_replies(context, stream, &terms);
+            if self.receive(context, stream, local).is_err() {
+                sessions.close(self.slot);
+            }
+        }
+        self.end_if_closed(context, sessions);
+        self.requester.is_some()
+    }
+
+    fn end_if_closed(&mut self, context: &mut Context<'_>, sessions: &Sessions) {
+        if !sessions.is_open(self.slot)
+            && let Some(requester) = self.requester.take()
+        {
+            context.close(requester);
+            for id in std::mem::take(&mut self.sent).into_values() {
+                fail(
+                    context,
+                    id,
+                    Code::WorkerLost,
+                    "the uplink has broken: it may have been executed",
+                );
+            }
         }
     }
 
@@ -129,6 +167,10 @@ impl Requests {
                 }
             }
         }
+        self.send_replies(context, stream, terms);
+    }
+
+    fn send_replies(&self, context: &mut Context<'_>, stream: &mut Stream, terms: &Terms) {
         if let Some(requester) = self.requester {
             context.read(requester, |message| {
                 let (id, mut reply) = answer_in(message);

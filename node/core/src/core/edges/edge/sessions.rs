@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use super::moving::Moving;
 use super::uplink::Uplink;
 use crate::core::edges::RESUMABLE;
 use crate::core::edges::context::Context;
@@ -24,6 +25,10 @@ pub(super) struct Sessions {
     since: Time,
     streams: BTreeMap<u64, Stream>,
     resuming: BTreeSet<u64>,
+    /// Those that lose nothing by ending, because their data waits in queues.
+    restartable: BTreeSet<u64>,
+    /// The sessions up to this number are at a node that leaves.
+    former: u64,
     /// Those that may have something to send, and other steps.
     touched: BTreeSet<u64>,
     steps: Vec<(u64, Step)>,
@@ -88,6 +93,21 @@ impl Sessions {
         }
     }
 
+    /// The next sessions begin at another node.
+    pub(super) fn handle_former(&mut self, highest: u64) {
+        self.former = self.former.max(highest);
+        let former = self.streams.range(..=highest);
+        let over = former.filter(|it| self.restartable.contains(it.0) || !it.1.speaks(2));
+        for number in Vec::from_iter(over.map(|it| *it.0)) {
+            self.end(number);
+        }
+    }
+
+    /// Whether its user must move to a new session.
+    pub(super) fn is_former(&self, slot: Slot) -> bool {
+        slot.number <= self.former && self.is_open(slot)
+    }
+
     pub(super) fn is_open(&self, slot: Slot) -> bool {
         self.streams.contains_key(&slot.number)
     }
@@ -109,6 +129,9 @@ impl Sessions {
             let version = self.terms().map_or(1, |it| it.protocol);
             self.streams.insert(self.last, Stream::open(version));
             self.touched.insert(self.last);
+            if matches!(kind, Kind::Values | Kind::Outboxes) {
+                self.restartable.insert(self.last);
+            }
             self.steps.push((self.last, Step::Open(kind.clone())));
         }
         opens
@@ -128,6 +151,7 @@ impl Sessions {
 
     fn end(&mut self, number: u64) {
         self.streams.remove(&number);
+        self.restartable.remove(&number);
         if self.resuming.remove(&number) {
             // Otherwise, the hub would act on what it still has of this session.
             self.steps.retain(|it| *it != (number, Step::Resume));
@@ -157,7 +181,12 @@ impl Sessions {
         }
     }
 
-    pub(super) fn flush(&mut self, context: &mut Context<'_>, uplink: &mut Uplink) {
+    pub(super) fn flush(
+        &mut self,
+        context: &mut Context<'_>,
+        uplink: &mut Uplink,
+        moving: &mut Moving,
+    ) {
         let Some(holder) = self.holder() else {
             return;
         };
@@ -171,7 +200,10 @@ impl Sessions {
         }
         for (number, step) in self.steps.drain(..) {
             match holder == context.core.mesh().me() {
-                true => uplink.send(context, holder, number, step),
+                true => moving
+                    .former_of(holder, number)
+                    .unwrap_or(uplink)
+                    .send(context, holder, number, step),
                 false => {
                     context
                         .common

@@ -85,10 +85,11 @@ impl Edge {
 
     pub(in crate::core::edges) fn is_busy_with(&self, client: ClientId) -> bool {
         self.sessions.terms().is_some()
-            && match self.uplink.connection() == Some(client) {
+            && match self.uplink.connection() == Some(client) || self.moving.is_former(client) {
                 true => {
                     !self.sessions.is_flushed()
                         || !self.requests.is_idle()
+                        || !self.former_requests.is_empty()
                         || self.proxies.is_any_busy()
                 }
                 false => self.proxies.is_busy(client),

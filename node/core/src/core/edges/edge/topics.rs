@@ -6,19 +6,22 @@ use zmesh_zmtp::frames::WIDEST;
 
 use super::rules::EdgeRules;
 use super::sessions::{Sessions, Slot};
+use super::successor::Successor;
 use crate::core::Core;
-use crate::core::edges::UPLINK_ELECTION;
 use crate::core::edges::carriers::Carriers;
 use crate::core::edges::context::{Context, Owner};
 use crate::core::edges::topics::{Filter, Topics};
+use crate::core::edges::{Broken, UPLINK_ELECTION};
 use crate::names::Prefixes;
-use crate::wire::edges::{Carrier, Kind};
+use crate::wire::edges::{Carrier, Epoch, Kind};
 
 /// Invariant: each session has a higher epoch than all that this node knows of. The subscribers at
 /// the edge learn of its end, unless the next one follows at once.
 #[derive(Debug, Default)]
 pub(super) struct HeldTopics {
     slot: Slot,
+    epoch: Option<Epoch>,
+    successor: Option<Successor>,
     /// It outlasts its session, so that publishers still count the hub as a receiver.
     topics: Option<Topics>,
     carriers: Carriers,
@@ -87,7 +90,7 @@ impl HeldTopics {
             return false;
         };
         if !holds {
-            sessions.close(self.slot);
+            self.close(sessions);
             if let Some(topics) = self.topics.take() {
                 if self.is_open {
                     context.report_gap(&self.wanted, topics.client());
@@ -103,7 +106,14 @@ impl HeldTopics {
             incoming: WIDEST,
             outgoing,
         };
+        let has_moved = self
+            .move_on(context, sessions, filter)
+            .inspect_err(|_| self.close(sessions));
         let has_changed = !sessions.is_open(self.slot) && self.reopen(context, sessions);
+        let has_changed = has_changed || matches!(has_moved, Ok(true));
+        if self.successor.is_some() {
+            return has_changed;
+        }
         let (Some(topics), true, Some(stream)) = (
             &mut self.topics,
             sessions.is_flowing(self.slot),
@@ -118,12 +128,46 @@ impl HeldTopics {
             || has_changed
     }
 
+    /// Carries the topics while the hub's node leaves. Returns whether the confirmed ones may have
+    /// changed.
+    fn move_on(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        filter: Filter<'_>,
+    ) -> Result<bool, Broken> {
+        let mut has_changed = false;
+        while let (Some(topics), Some(epoch)) = (&mut self.topics, self.epoch) {
+            let successor = match &mut self.successor {
+                Some(successor) => successor,
+                None if !sessions.is_former(self.slot) => break,
+                none => none.insert(Successor::open(sessions, topics, epoch, context.now)?),
+            };
+            let stream = sessions.stream(self.slot).ok_or(Broken)?;
+            has_changed |= topics.advance(context, stream, successor.wanted(), filter)?;
+            successor.advance(sessions, topics, self.slot)?;
+            if !successor.succeed(sessions, topics, &mut self.slot) {
+                break;
+            }
+            (self.successor, has_changed) = (None, true);
+        }
+        Ok(has_changed)
+    }
+
+    fn close(&mut self, sessions: &mut Sessions) {
+        sessions.close(self.slot);
+        if let Some(successor) = self.successor.take() {
+            successor.close(sessions);
+        }
+    }
+
     /// Returns whether a session has ended or begun.
     fn reopen(&mut self, context: &mut Context<'_>, sessions: &mut Sessions) -> bool {
         let epoch = self.carriers.next_epoch(context);
         let is_open = sessions.open(&mut self.slot, &Kind::Topics(epoch), context.now);
         let was_open = std::mem::replace(&mut self.is_open, is_open);
         if is_open {
+            self.epoch = Some(epoch);
             let topics = Topics::open(context, &Owner::default());
             context.core.patterns.router.set_uplink(topics.client());
             self.carriers

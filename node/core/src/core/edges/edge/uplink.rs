@@ -1,6 +1,6 @@
 //! The connection to the hub, at the node that holds it.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::clock::{HubClock, Probe};
 use crate::core::edges::Broken;
@@ -27,8 +27,10 @@ pub(super) struct Uplink {
     pinged_at: Option<Time>,
     reported: Backlog,
     aliases: Vec<String>,
-    /// The nodes that have sessions on it.
-    nodes: BTreeSet<Instance>,
+    /// The nodes that have sessions on it, each with its highest number.
+    nodes: BTreeMap<Instance, u64>,
+    /// The hub's node has said that it drains.
+    is_leaving: bool,
     /// Why either side has refused the last connection.
     refusal: Option<String>,
 }
@@ -40,6 +42,14 @@ impl Uplink {
 
     pub(super) fn terms(&self) -> Option<&Terms> {
         self.round_trip.and(self.terms.as_ref())
+    }
+
+    pub(super) fn is_leaving(&self) -> bool {
+        self.is_leaving && self.terms().is_some()
+    }
+
+    pub(super) fn nodes(&self) -> &BTreeMap<Instance, u64> {
+        &self.nodes
     }
 
     pub(super) fn round_trip(&self) -> Option<Time> {
@@ -128,6 +138,7 @@ impl Uplink {
                     Notice::FromHub(number, step),
                 );
             }
+            Packet::Leaving => self.is_leaving = true,
             Packet::Refused(text) => {
                 self.refusal = Some(text);
                 return Err(Broken);
@@ -156,7 +167,8 @@ impl Uplink {
         step: Step,
     ) {
         if let Some(connection) = self.terms().and(self.connection) {
-            self.nodes.insert(node);
+            let highest = self.nodes.entry(node).or_default();
+            *highest = number.max(*highest);
             context.write(connection, &Packet::Session(node.0, number, step));
         }
     }
@@ -182,7 +194,7 @@ impl Uplink {
                 &Packet::Ping(context.now.as_nanos() as u64, news),
             );
         }
-        self.nodes.retain(|node| {
+        self.nodes.retain(|node, _| {
             let is_live = context.core.mesh().is_live(*node);
             if !is_live {
                 context.write(connection, &Packet::Gone(node.0));

@@ -6,9 +6,9 @@ use crate::core::edges::Broken;
 use crate::core::edges::context::{Context, Owner, spans};
 use crate::core::edges::stream::Stream;
 use crate::core::edges::terms::BEHIND;
-use crate::core::{ClientKind, Input, Segment};
+use crate::core::{ClientKind, Core, Input, Segment};
 use crate::mesh::{ClientId, Coverage};
-use crate::wire::edges::Frame;
+use crate::wire::edges::{Frame, MAX_ITEMS};
 
 /// Invariant: a task counts as written only when the edge has written it to its client.
 #[derive(Debug)]
@@ -20,6 +20,7 @@ pub(super) struct Proxy {
     lacks_writes: bool,
     /// It must follow the tasks that wait in lanes.
     held: Option<Frame>,
+    has_listed_tasks: bool,
 }
 
 impl Proxy {
@@ -30,7 +31,12 @@ impl Proxy {
             is_retiring: false,
             lacks_writes: false,
             held: None,
+            has_listed_tasks: false,
         }
+    }
+
+    pub(super) fn client(&self) -> ClientId {
+        self.client
     }
 
     pub(super) fn is_retiring(&self) -> bool {
@@ -88,6 +94,12 @@ impl Proxy {
                     self.is_retiring = false;
                     stream.send(&Frame::Idle);
                 }
+                if stream.is_moving()
+                    && stream.has_empty_lanes()
+                    && !std::mem::replace(&mut self.has_listed_tasks, true)
+                {
+                    stream.send(&holding(context.core, client));
+                }
                 break;
             };
             if self.send_by_queue(context, stream, &frame).is_some() {
@@ -140,4 +152,14 @@ impl Proxy {
     pub(super) fn close(self, context: &mut Context<'_>) {
         context.close(self.client);
     }
+}
+
+/// The reports about tasks beyond the limit reach their owners through the next node.
+fn holding(core: &Core, client: ClientId) -> Frame {
+    let tasks = core.queues().tasks_of(client);
+    let mut tasks =
+        Vec::from_iter(tasks.map(|(id, queue)| ((id.origin, id.number), queue.clone())));
+    tasks.sort_unstable();
+    tasks.truncate(MAX_ITEMS);
+    Frame::Holding(tasks)
 }

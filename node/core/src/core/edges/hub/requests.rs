@@ -34,6 +34,10 @@ impl Requests {
         }
     }
 
+    pub(super) fn clients(&self) -> impl Iterator<Item = ClientId> {
+        self.workers.values().map(|it| it.0).chain([self.requester])
+    }
+
     pub(super) fn set_online(&mut self, context: &mut Context<'_>, is_online: bool) {
         for (service, (worker, credit)) in &self.workers {
             register(

@@ -4,17 +4,18 @@ use std::rc::Rc;
 
 use zmesh_zmtp::frames::WIDEST;
 
+use super::handover::Handover;
 use super::proxy::Proxy;
 use super::pushes::Pushes;
 use super::requests::Requests;
 use super::values::Values;
 use crate::command::wrong_queue_name;
-use crate::core::ClientKind;
 use crate::core::edges::Broken;
 use crate::core::edges::context::{Context, Owner};
 use crate::core::edges::stream::Stream;
 use crate::core::edges::terms::HubRules;
 use crate::core::edges::topics::{Filter, Topics};
+use crate::core::{ClientKind, Core};
 use crate::mesh::{ClientId, Time};
 use crate::names::Prefixes;
 use crate::settings::Right;
@@ -36,7 +37,7 @@ pub(super) struct Session {
 #[derive(Debug)]
 enum Part {
     /// It begins when it knows what the hub wants.
-    Topics(Topics, Option<Rc<Prefixes>>),
+    Topics(Topics, Option<Rc<Prefixes>>, Handover),
     Values(Values),
     Requests(Requests),
     Pushes(Pushes),
@@ -51,7 +52,10 @@ impl Session {
         connection: ClientId,
     ) -> Result<Self, Broken> {
         let part = match kind {
-            Kind::Topics(_) => Part::Topics(Topics::open(context, &owner), None),
+            Kind::Topics(_) => Part::Topics(Topics::open(context, &owner), None, Handover::Running),
+            Kind::NextTopics(_) => {
+                Part::Topics(Topics::open_next(context, &owner), None, Handover::Holding)
+            }
             Kind::Values => Part::Values(Values::open(context, &owner)),
             Kind::Requests => Part::Requests(Requests::open(context, &owner)),
             Kind::Outboxes => Part::Pushes(Pushes::open(context, &owner)),
@@ -98,10 +102,37 @@ impl Session {
     /// Whether it waits for something that may not wake it.
     pub(super) fn is_waiting(&self) -> bool {
         self.stream.has_frame()
+            || self.is_moving()
             || match &self.part {
-                Part::Topics(topics, _) => topics.has_gap(),
+                Part::Topics(topics, ..) => topics.has_gap(),
                 Part::Values(values) => values.known().is_comparing(),
                 Part::Proxy(proxy) => proxy.is_retiring(),
+                _ => false,
+            }
+    }
+
+    /// Whether another node gets its new work.
+    pub(super) fn is_moving(&self) -> bool {
+        self.stream.is_moving()
+    }
+
+    /// Whether a leaving node may refuse its new work. An older node of the edge does not move.
+    pub(super) fn needs_no_more(&self) -> bool {
+        match &self.part {
+            _ if !self.stream.speaks(2) => true,
+            Part::Topics(.., handover) => handover.is_shut(),
+            _ => self.is_moving(),
+        }
+    }
+
+    /// Whether it has moved, and the edge has all its answers. The edge ends that of its topics.
+    pub(super) fn is_over(&self, core: &Core) -> bool {
+        let is_quiet = self.stream.backlog() == 0 && !self.stream.has_frame();
+        self.is_moving()
+            && is_quiet
+            && match &self.part {
+                Part::Requests(requests) => requests.clients().all(|it| core.is_idle(it)),
+                Part::Proxy(proxy) => core.is_idle(proxy.client()),
                 _ => false,
             }
     }
@@ -109,7 +140,7 @@ impl Session {
     /// Its internal client, if it carries topics.
     pub(super) fn subscriber(&self) -> Option<ClientId> {
         match &self.part {
-            Part::Topics(topics, _) => Some(topics.client()),
+            Part::Topics(topics, ..) => Some(topics.client()),
             _ => None,
         }
     }
@@ -117,7 +148,7 @@ impl Session {
     /// Sets the topics that the edge must send. Returns whether they have changed.
     pub(super) fn set_wanted(&mut self, new: Rc<Prefixes>) -> bool {
         match &mut self.part {
-            Part::Topics(_, wanted) if wanted.as_ref() != Some(&new) => *wanted = Some(new),
+            Part::Topics(_, wanted, _) if wanted.as_ref() != Some(&new) => *wanted = Some(new),
             _ => return false,
         }
         true
@@ -165,15 +196,15 @@ impl Session {
             _ if stream.next_length() > Some(limits.message_bytes + MARGIN_BYTES) => {
                 return Err(Broken);
             }
-            Part::Topics(_, None) => {}
-            Part::Topics(topics, Some(wanted)) => {
+            Part::Topics(_, None, _) => {}
+            Part::Topics(topics, Some(wanted), handover) => {
                 let filter = Filter {
                     rules,
                     local: &Prefixes::default(),
                     incoming: limits,
                     outgoing: WIDEST,
                 };
-                has_changed = topics.advance(context, stream, wanted, filter)?;
+                has_changed = handover.advance(context, stream, topics, wanted, filter)?;
             }
             Part::Values(values) => values.advance(context, stream, &self.owner, rules)?,
             Part::Requests(requests) => requests.advance(context, stream, &self.owner)?,
@@ -192,7 +223,7 @@ impl Session {
     pub(super) fn close(self, context: &mut Context<'_>) {
         self.write(context, Step::Close);
         match self.part {
-            Part::Topics(topics, _) => context.close(topics.client()),
+            Part::Topics(topics, ..) => context.close(topics.client()),
             Part::Values(values) => values.close(context),
             Part::Requests(requests) => requests.close(context),
             Part::Pushes(pushes) => pushes.close(context),

@@ -1,0 +1,118 @@
+//! The sessions of a worker at nodes of the hub that leave, with the tasks that it has from them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{frames, message};
+
+use super::sessions::{Sessions, Slot};
+use crate::command::MAX_CREDIT;
+use crate::core::Segment;
+use crate::wire::edges::Frame;
+use crate::wire::queues::TaskId;
+
+/// A worker can invent reports. Beyond so many, their tasks use credit until the session ends.
+const MAX_REPORTED: usize = MAX_CREDIT as usize;
+
+/// Invariant: a report goes to the session that has brought its task, and such a task uses up the
+/// worker's credit at the next node. Each session stays until the hub ends it.
+#[derive(Debug, Default)]
+pub(super) struct Formers {
+    /// Each session, and the queue of each of its tasks.
+    all: Vec<(Slot, BTreeMap<TaskId, Bytes>)>,
+    /// The tasks that were reported since the current session was asked for its list.
+    reported: Option<BTreeSet<TaskId>>,
+}
+
+impl Formers {
+    pub(super) fn slots(&self) -> impl Iterator<Item = Slot> {
+        self.all.iter().map(|it| it.0)
+    }
+
+    /// Asks for the tasks of the `current` session, if its node leaves.
+    pub(super) fn ask(&mut self, sessions: &mut Sessions, current: Slot) {
+        if !sessions.is_former(current) {
+            self.reported = None;
+        } else if let Some(stream) = sessions.stream(current).filter(|it| !it.is_moving()) {
+            stream.send_move();
+            self.reported = Some(BTreeSet::new());
+        }
+    }
+
+    pub(super) fn is_asking(&self) -> bool {
+        self.reported.is_some()
+    }
+
+    pub(super) fn add(&mut self, slot: Slot, tasks: Vec<((u64, u64), Bytes)>) {
+        let reported = self.reported.take().unwrap_or_default();
+        let tasks = tasks
+            .into_iter()
+            .map(|((origin, number), queue)| (TaskId { origin, number }, queue));
+        self.all
+            .push((slot, tasks.filter(|it| !reported.contains(&it.0)).collect()));
+    }
+
+    /// Forgets the sessions that have ended. Returns whether that frees credit.
+    pub(super) fn forget_ended(&mut self, sessions: &Sessions) -> bool {
+        let ended = self.all.extract_if(.., |it| !sessions.is_open(it.0));
+        ended.filter(|it| !it.1.is_empty()).count() > 0
+    }
+
+    /// The session and the queue of a reported task, if it is one of these.
+    pub(super) fn find(&mut self, id: &[u8], is_final: bool) -> Option<(Slot, Bytes)> {
+        if self.all.is_empty() && self.reported.is_none() {
+            return None;
+        }
+        let id = TaskId::parse(id)?;
+        let found = self
+            .all
+            .iter_mut()
+            .find_map(|(slot, tasks)| match is_final {
+                true => Some((*slot, tasks.remove(&id)?)),
+                false => Some((*slot, tasks.get(&id)?.clone())),
+            });
+        if let Some(reported) = self
+            .reported
+            .as_mut()
+            .filter(|it| is_final && it.len() < MAX_REPORTED)
+        {
+            reported.insert(id);
+        }
+        found
+    }
+
+    /// A registration with the credit that is left for the next node, if any is.
+    pub(super) fn limit(
+        &self,
+        queue: &[u8],
+        command: &Bytes,
+        credit: Option<u32>,
+    ) -> Option<Bytes> {
+        let tasks = self.all.iter().flat_map(|it| it.1.values());
+        let (Some(credit), used @ 1..) = (credit, tasks.filter(|it| *it == queue).count()) else {
+            return Some(command.clone());
+        };
+        let left = (credit as usize)
+            .checked_sub(used)
+            .filter(|it| *it > 0)?
+            .to_string();
+        let mut parts = Vec::from_iter(frames(command, 0..command.len()).map(|it| &command[it.1]));
+        // `$zmesh.work` ends with its credit, and in `$zmesh.subscribe` it follows the group.
+        let at = parts.len().min(4) - 1;
+        parts[at] = left.as_bytes();
+        Some(message(&parts).into())
+    }
+
+    /// The next messages for the worker, and their session.
+    pub(super) fn take(&self, sessions: &mut Sessions) -> Option<(Segment, Slot)> {
+        self.slots()
+            .find_map(|slot| match sessions.stream(slot)?.take().transpose()? {
+                Ok(Frame::Messages(bytes)) => Some((Segment::Replies(bytes), slot)),
+                Ok(Frame::Tasks(bytes)) => Some((Segment::Tasks(bytes), slot)),
+                _ => {
+                    sessions.close(slot);
+                    None
+                }
+            })
+    }
+}

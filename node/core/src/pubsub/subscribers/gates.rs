@@ -1,0 +1,136 @@
+//! Moves a subscription from a node that leaves to another one, without a loss or a duplicate.
+//!
+//! For a moment, both nodes have a client with the subscription. The gate of the new one holds its
+//! messages. The leaving node waits for those that only it gets, shuts the gate of its client, and
+//! tells which records it has passed. The new gate then opens for all others.
+
+use std::collections::BTreeMap;
+
+use super::queue::Segment;
+use crate::mesh::{ClientId, Instance, Time};
+use crate::wire::edges::Passed;
+use crate::wire::{DIRECT, Header, RESENT};
+
+/// The bytes that one gate holds, and all together.
+const MAX_HELD: usize = 16 << 20;
+const MAX_ALL_HELD: usize = 256 << 20;
+
+/// The memory of a segment, without its bytes.
+const SEGMENT_BYTES: usize = 128;
+
+/// With more sources, a subscription cannot move.
+pub(crate) const MAX_SOURCES: usize = 1 << 16;
+
+/// An open gate skips records for this long. No link keeps messages for longer.
+const SKIPS_FOR: Time = Time::from_secs(120);
+
+/// The origin, partition and publisher of records that reach each node in the order of their
+/// numbers. The publisher is 0 for topics with one order.
+type Source = (u64, u16, u32);
+
+/// Invariant: `held` is the sum of the bytes that all gates hold. Last values pass every gate.
+#[derive(Debug, Default)]
+pub(crate) struct Gates {
+    all: BTreeMap<u32, Gate>,
+    held: usize,
+    /// At a node that leaves: the last record of each source.
+    passed: Option<BTreeMap<Source, u64>>,
+    /// The record that is being delivered.
+    current: Passed,
+}
+
+#[derive(Debug)]
+enum Gate {
+    Holding(Vec<(Passed, Segment)>, usize),
+    Open(BTreeMap<Source, u64>, Time),
+    Shut,
+}
+
+impl Gates {
+    pub(crate) fn is_any(&self) -> bool {
+        !self.all.is_empty()
+    }
+
+    /// Call it before another node can subscribe for a client of this one.
+    pub(crate) fn begin_counting(&mut self) {
+        self.passed.get_or_insert_default();
+    }
+
+    /// The next messages belong to this record.
+    pub(super) fn note_record(&mut self, origin: Instance, header: Header) {
+        // On a slow link, the messages of one publisher can overtake those of another.
+        let publisher = match header.partition {
+            DIRECT => header.publisher & !RESENT,
+            _ => 0,
+        };
+        self.current = ((origin.0, header.partition, publisher), header.last());
+        if let Some(passed) = self.passed.as_mut().filter(|it| it.len() <= MAX_SOURCES) {
+            let last = passed.entry(self.current.0).or_default();
+            *last = header.last().max(*last);
+        }
+    }
+
+    /// Whether these messages of the current record go into a client's queue now.
+    pub(super) fn admits(&mut self, client: u32, segment: &Segment) -> bool {
+        let bytes = SEGMENT_BYTES + segment.bytes.len();
+        match self.all.get_mut(&client) {
+            None => return true,
+            Some(Gate::Open(passed, _)) => return is_new(passed, self.current),
+            Some(Gate::Holding(segments, held)) if *held < MAX_HELD && self.held < MAX_ALL_HELD => {
+                segments.push((self.current, segment.clone()));
+                (*held, self.held) = (*held + bytes, self.held + bytes);
+            }
+            Some(Gate::Holding(..)) => self.set(client, Some(Gate::Shut)),
+            Some(Gate::Shut) => {}
+        }
+        false
+    }
+
+    pub(crate) fn hold(&mut self, client: ClientId) {
+        self.set(client.0, Some(Gate::Holding(Vec::new(), 0)));
+    }
+
+    /// The client gets nothing more. Returns what it has had, if that is known.
+    pub(crate) fn shut(&mut self, client: ClientId) -> Option<Vec<Passed>> {
+        self.set(client.0, Some(Gate::Shut));
+        let passed = self.passed.as_ref().filter(|it| it.len() <= MAX_SOURCES)?;
+        Some(passed.iter().map(|it| (*it.0, *it.1)).collect())
+    }
+
+    /// Returns the held messages that the other node has not passed, unless there were too many.
+    pub(crate) fn open(
+        &mut self,
+        client: ClientId,
+        passed: Vec<Passed>,
+        now: Time,
+    ) -> Option<Vec<Segment>> {
+        let Some(Gate::Holding(segments, _)) = self.all.get_mut(&client.0) else {
+            return None;
+        };
+        let passed = BTreeMap::from_iter(passed);
+        let new = segments.drain(..).filter(|it| is_new(&passed, it.0));
+        let new = new.map(|it| it.1).collect();
+        self.set(client.0, Some(Gate::Open(passed, now + SKIPS_FOR)));
+        Some(new)
+    }
+
+    pub(crate) fn forget(&mut self, client: ClientId) {
+        self.set(client.0, None);
+    }
+
+    pub(super) fn expire(&mut self, now: Time) {
+        self.all
+            .retain(|_, it| !matches!(it, Gate::Open(_, until) if *until <= now));
+    }
+
+    fn set(&mut self, client: u32, gate: Option<Gate>) {
+        if let Some(Gate::Holding(_, held)) = self.all.remove(&client) {
+            self.held -= held;
+        }
+        self.all.extend(gate.map(|it| (client, it)));
+    }
+}
+
+fn is_new(passed: &BTreeMap<Source, u64>, (source, number): Passed) -> bool {
+    passed.get(&source) < Some(&number)
+}
