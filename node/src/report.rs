@@ -26,7 +26,7 @@ pub use zmesh_core::stats::Amount;
 
 pub use self::differences::Differences;
 pub use self::disk::{BackupNode, BackupPage, BackupPlan, Disk};
-pub use self::edges::{Edge, EdgeBacklog, Edges, Uplink};
+pub use self::edges::{Edge, EdgeBacklog, EdgeWait, Edges, Uplink};
 pub use self::endpoints::{Endpoint, Endpoints};
 pub(crate) use self::events::EventKind;
 pub use self::mesh::{

@@ -53,6 +53,18 @@ def the_hub_is_down(play: Play) -> None:
         hub.start()
 
 
+@scene("uplink_behind", seconds=25)
+def the_queue_at_the_hub_is_full(play: Play) -> None:
+    hub, edge = hub_and_edge(play, work_queue=[{"name": "scans", "tasks": 1}])
+    with play.watch("uplink_behind", edge) as finding:
+        for _ in range(2):
+            play.peer(edge).push("scans", "x")
+        finding.appears(None, says="tasks for the hub", after=15)
+        assert hub.list("edges")[0]["waiting"][0]["reason"] == "hub"
+        assert hub.metric("zmesh_uplink_wait_seconds", "hub") > 0
+        play.run(edge, "queue", "delete", "scans")
+
+
 @scene("uplink_denied", seconds=10)
 def the_hub_denies_a_subscription(play: Play) -> None:
     hub, edge = hub_and_edge(play, key=KEY, client=[{"name": "*", "subscribe": ["prices."]}])

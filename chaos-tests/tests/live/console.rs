@@ -442,10 +442,14 @@ fn an_edge_shows_its_uplink_first() {
     let browser = looking_at(&mesh.nodes[0]);
     let (mut edge, mut uplink) = (made_up(1), report::Uplink::default());
     uplink.hub_node = Some("hub1".into());
+    let mut wait = report::EdgeWait::default();
+    (wait.kind, wait.to, wait.reason) = ("messages".into(), "hub".into(), "line".into());
+    uplink.waiting.push(wait);
     edge.edges.uplink = Some(uplink);
     edge.nodes[0].overview.as_mut().unwrap().node.version = "9.8.7".into();
     let data = json!({"mesh": edge, "findings": []});
     browser.run("render(arguments[0])", &[data]);
     browser.wait_text("#health .good", "1 member alive, uplink to hub1 online");
     browser.wait_text("#edges", "9.8.7");
+    browser.wait_text("#edges", "messages for the hub (line)");
 }

@@ -10,12 +10,14 @@ use axum::response::IntoResponse;
 use serde::Deserialize;
 use zmesh_core::pubsub::READ_TICK;
 use zmesh_core::text;
+use zmesh_core::wire::edges::waits::Reason;
 
 use super::api::{Answer, Asked, Stopping};
 use crate::driver::Hub;
 use crate::findings::edge_name;
 use crate::metrics::{
     EDGE_BACKLOG, EDGE_INFO, EDGE_SILENCE, EDGES, EDGES_OTHER_VERSION, Metrics, UPLINK_UP,
+    UPLINK_WAIT,
 };
 use crate::report::current::{Edges, Member};
 
@@ -105,10 +107,12 @@ pub(super) fn copy_metrics(metrics: &Metrics, report: &Edges, members: &[Member]
     for (kind, count) in [
         ("tasks", backlog.tasks),
         ("values", backlog.values),
+        ("messages", backlog.messages),
         ("refused", backlog.refused),
     ] {
         metrics.set(&EDGE_BACKLOG, &[kind], count as f64);
     }
+    copy_waits(metrics, report);
     let others = edges
         .iter()
         .filter(|it| it.version != env!("CARGO_PKG_VERSION"));
@@ -121,4 +125,15 @@ pub(super) fn copy_metrics(metrics: &Metrics, report: &Edges, members: &[Member]
             .map(|it| it.last_contact_seconds)
             .fold(0.0, f64::max),
     );
+}
+
+fn copy_waits(metrics: &Metrics, report: &Edges) {
+    let own = report.uplink.iter().flat_map(|it| &it.waiting);
+    let all = own.chain(report.edges.iter().flat_map(|it| &it.waiting));
+    let kinds = Reason::NAMES.map(|it| ["hub", it]).into_iter();
+    for labels in kinds.chain([["edge", Reason::Line.name()]]) {
+        let such = all.clone().filter(|it| [&*it.to, &*it.reason] == labels);
+        let longest = such.map(|it| it.seconds).fold(0.0, f64::max);
+        metrics.set(&UPLINK_WAIT, &labels, longest);
+    }
 }

@@ -6,6 +6,7 @@ use tokio::sync::Notify;
 use zmesh_core::core::{ClientKind, UplinkStatus};
 use zmesh_core::output::EdgeChange;
 use zmesh_core::text;
+use zmesh_core::wire::edges::waits::Wait;
 use zmesh_core::wire::edges::{Backlog, KnownEdge};
 
 use super::Hub;
@@ -53,24 +54,36 @@ impl Hub {
 
     /// The edges of this hub, at most `max` of them, or the uplink of this edge.
     pub(crate) fn edges_report(&self, max: usize) -> report::Edges {
-        let (mut all, uplink) = self.read(|core| (core.known_edges(), core.uplink()));
-        all.sort_by_key(|it| (it.is_online, it.backlog.refused == 0));
-        let count = |is_such: fn(&&KnownEdge) -> bool| all.iter().filter(is_such).count() as u64;
-        let sum = |of: fn(&KnownEdge) -> u64| all.iter().map(of).fold(0, u64::saturating_add);
-        let warn_after = self.edge_warn_after.get();
-        let is_away = |it: &&KnownEdge| !it.is_online && it.silence >= warn_after;
+        let (mut all, uplink) = self.read(|core| {
+            let known = core.known_edges().into_iter();
+            let all = known.map(|it| describe(&core.waits_of(&it), it));
+            (Vec::from_iter(all), core.uplink())
+        });
+        let is_online = |it: &report::Edge| it.state == "online";
+        let lag =
+            |it: &report::Edge| report::EdgeWait::behind(&it.waiting).map(|it| it.seconds as u64);
+        all.sort_by_key(|it| (is_online(it), it.backlog.refused == 0, lag(it).is_none()));
+        let offline = all.iter().filter(|it| !is_online(it));
+        let behind = all.iter().filter(|it| lag(it).is_some());
+        let sum = |of: fn(&report::Edge) -> u64| all.iter().map(of).fold(0, u64::saturating_add);
+        let warn_after_seconds = self.edge_warn_after.get().as_secs_f64();
         report::Edges {
-            online: count(|it| it.is_online),
-            offline: count(|it| !it.is_online),
-            away: all.iter().filter(is_away).count() as u64,
-            warn_after_seconds: warn_after.as_secs_f64(),
+            online: all.iter().filter(|it| is_online(it)).count() as u64,
+            offline: offline.clone().count() as u64,
+            away: offline
+                .filter(|it| it.last_contact_seconds >= warn_after_seconds)
+                .count() as u64,
+            behind: behind.clone().count() as u64,
+            furthest_behind: behind.max_by_key(|it| lag(it)).cloned(),
+            warn_after_seconds,
             duplicates: self.read(|core| core.duplicate_edges()),
             backlog: report::EdgeBacklog {
                 tasks: sum(|it| it.backlog.tasks),
                 values: sum(|it| it.backlog.values),
+                messages: sum(|it| it.backlog.messages),
                 refused: sum(|it| it.backlog.refused),
             },
-            edges: all.into_iter().take(max).map(describe).collect(),
+            edges: all.into_iter().take(max).collect(),
             uplink: uplink.map(|it| self.describe_uplink(it)),
         }
     }
@@ -105,7 +118,8 @@ impl Hub {
             hub_node,
             holder: holder == Some(self.me.instance),
             rtt_us: status.round_trip.map(|it| it.as_micros() as u64),
-            backlog: backlog(status.backlog),
+            backlog: backlog(status.backlog, status.messages),
+            waiting: status.waits.iter().map(describe_wait).collect(),
             denied: status
                 .denied
                 .iter()
@@ -121,7 +135,7 @@ impl Hub {
     }
 }
 
-fn describe(edge: KnownEdge) -> report::Edge {
+fn describe(waits: &[Wait], edge: KnownEdge) -> report::Edge {
     report::Edge {
         name: edge.name,
         client: Some(edge.client).filter(|it| !it.is_empty()),
@@ -129,7 +143,8 @@ fn describe(edge: KnownEdge) -> report::Edge {
         version: edge.version,
         node: edge.node,
         last_contact_seconds: edge.silence.as_secs_f64(),
-        backlog: backlog(edge.backlog),
+        backlog: backlog(edge.backlog, Wait::messages_to_hub(waits)),
+        waiting: waits.iter().map(describe_wait).collect(),
     }
 }
 
@@ -137,16 +152,20 @@ fn state(is_online: bool) -> String {
     if is_online { "online" } else { "offline" }.into()
 }
 
-fn backlog(
-    Backlog {
-        tasks,
-        values,
-        refused,
-    }: Backlog,
-) -> report::EdgeBacklog {
+fn backlog(backlog: Backlog, messages: u64) -> report::EdgeBacklog {
     report::EdgeBacklog {
-        tasks,
-        values,
-        refused,
+        tasks: backlog.tasks,
+        values: backlog.values,
+        messages,
+        refused: backlog.refused,
+    }
+}
+
+fn describe_wait(wait: &Wait) -> report::EdgeWait {
+    report::EdgeWait {
+        kind: wait.item.name().into(),
+        to: if wait.is_to_edge { "edge" } else { "hub" }.into(),
+        reason: wait.reason.name().into(),
+        seconds: wait.age.as_secs_f64(),
     }
 }

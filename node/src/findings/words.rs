@@ -1,6 +1,6 @@
 //! Numbers and names in the sentences of findings and commands.
 
-use crate::report::current::Uplink;
+use crate::report::current::{EdgeWait, Uplink};
 
 /// A whole number with thousands separators.
 pub fn thousands(number: u64) -> String {
@@ -91,12 +91,33 @@ pub(super) fn some_of(names: &[impl AsRef<str>]) -> String {
 pub fn uplink_state(uplink: &Uplink) -> String {
     let online = uplink.hub_node.as_ref().map(|it| format!("online at {it}"));
     let error = uplink.last_error.as_ref().map(|it| format!(" ({it})"));
+    let messages = Some(uplink.backlog.messages).filter(|it| *it > 0);
+    let messages = messages.map(|it| format!("{}, ", counted(it, "message")));
+    let oldest = uplink.waiting.first().map(|it| format!("; {}", waited(it)));
     format!(
-        "{} for {:.0} s, {} and {} wait{}",
+        "{} for {:.0} s, {}{} and {} wait{}{}",
         online.as_deref().unwrap_or("offline"),
         uplink.state_seconds,
+        messages.unwrap_or_default(),
         counted(uplink.backlog.tasks, "task"),
         counted(uplink.backlog.values, "value"),
-        error.unwrap_or_default()
+        error.unwrap_or_default(),
+        oldest.unwrap_or_default()
     )
+}
+
+/// What waits for an uplink, since when, and why.
+pub fn waited(wait: &EdgeWait) -> String {
+    let why = match &*wait.reason {
+        "offline" => "the uplink is down",
+        "line" => "the line or the receiver is too slow",
+        "hub" => "the hub has not committed them",
+        "refused" => "the hub refuses them",
+        "paused" => "their queue is paused or moves",
+        other => other,
+    };
+    let EdgeWait {
+        kind, to, seconds, ..
+    } = wait;
+    format!("{kind} for the {to} have waited up to {seconds:.0} s, because {why}")
 }

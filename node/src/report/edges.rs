@@ -18,6 +18,12 @@ pub struct Edges {
     /// The names that several edges with the same rule use at the same time.
     #[serde(default)]
     pub duplicates: Vec<String>,
+    /// The number of connected edges for which something has waited for 15 s.
+    #[serde(default)]
+    pub behind: u64,
+    /// The one of these with the longest wait.
+    #[serde(default)]
+    pub furthest_behind: Option<Edge>,
     /// The sum of their backlogs.
     pub backlog: EdgeBacklog,
     /// Those with problems first, and otherwise by name.
@@ -44,6 +50,9 @@ pub struct Edge {
     pub last_contact_seconds: f64,
     /// Its backlog then.
     pub backlog: EdgeBacklog,
+    /// What has waited for some seconds, in both directions. The oldest comes first.
+    #[serde(default)]
+    pub waiting: Vec<EdgeWait>,
 }
 
 /// What an edge has not moved to its hub.
@@ -54,8 +63,35 @@ pub struct EdgeBacklog {
     pub tasks: u64,
     /// Writes of last values that wait.
     pub values: u64,
+    /// Other messages that wait, acked or not.
+    #[serde(default)]
+    pub messages: u64,
     /// Tasks and writes that the hub does not accept.
     pub refused: u64,
+}
+
+/// The oldest of the items of one kind that wait for an uplink.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct EdgeWait {
+    /// `tasks`, `values`, `messages` or `requests`.
+    pub kind: String,
+    /// `hub` or `edge`.
+    pub to: String,
+    /// `offline`, `line`, `hub`, `refused` or `paused`.
+    pub reason: String,
+    /// Its age.
+    pub seconds: f64,
+}
+
+impl EdgeWait {
+    const BEHIND_SECONDS: f64 = 15.0;
+
+    /// The first wait that makes an edge count as behind. The other reasons have their own findings.
+    pub(crate) fn behind(all: &[Self]) -> Option<&Self> {
+        all.iter()
+            .find(|it| it.seconds >= Self::BEHIND_SECONDS && matches!(&*it.reason, "line" | "hub"))
+    }
 }
 
 /// The uplink, as one node of an edge sees it.
@@ -76,6 +112,9 @@ pub struct Uplink {
     pub rtt_us: Option<u64>,
     /// That of the whole edge.
     pub backlog: EdgeBacklog,
+    /// What has waited for some seconds, in both directions. The oldest comes first.
+    #[serde(default)]
+    pub waiting: Vec<EdgeWait>,
     /// Up to ten permissions that it lacks, such as `push orders`.
     pub denied: Vec<String>,
     /// The prefixes of the names that stay at the edge.

@@ -1,7 +1,7 @@
 //! `zmesh edges`: the edges of a hub.
 
 use anyhow::Result;
-use zmesh_node::findings::words::uplink_state;
+use zmesh_node::findings::words::{uplink_state, waited};
 use zmesh_node::report::Edges;
 
 use super::{AskArgs, answer};
@@ -16,7 +16,9 @@ RULE           the [[client]] rule with its permissions
 NODE           the node of the hub that it was last connected to
 CONTACT        the time since its last ping
 TASKS, VALUES  what waited for the hub then
-REFUSED        tasks and values that the hub does not accept";
+REFUSED        tasks and values that the hub does not accept
+MESSAGES       other messages that wait for the hub
+OLDEST, WHY    the age of the oldest item that waits in either direction, and the reason";
 
 /// `zmesh edges`
 #[derive(Debug, clap::Args)]
@@ -42,11 +44,11 @@ pub(crate) fn run(args: &EdgesArgs) -> Result<Outcome> {
 
 fn table(report: &Edges) -> String {
     if let Some(uplink) = &report.uplink {
-        return printable(&format!(
-            "this is the edge {}: {}",
-            uplink.name,
-            uplink_state(uplink)
-        ));
+        let state = format!("this is the edge {}: {}", uplink.name, uplink_state(uplink));
+        let lines = [state]
+            .into_iter()
+            .chain(uplink.waiting.iter().skip(1).map(waited));
+        return Vec::from_iter(lines.map(|it| printable(&it))).join("\n");
     }
     if report.edges.is_empty() {
         return "there are no edges: start one with `zmesh node --uplink HOST:PORT`".into();
@@ -61,6 +63,9 @@ fn table(report: &Edges) -> String {
         ("TASKS", Right),
         ("VALUES", Right),
         ("REFUSED", Right),
+        ("MESSAGES", Right),
+        ("OLDEST", Right),
+        ("WHY", Left),
     ]);
     for edge in report.edges.iter().cloned() {
         let texts = [
@@ -75,8 +80,16 @@ fn table(report: &Edges) -> String {
             edge.backlog.tasks,
             edge.backlog.values,
             edge.backlog.refused,
+            edge.backlog.messages,
         ];
-        table.row(texts.into_iter().chain(counts.map(thousands)));
+        let oldest = edge.waiting.first().map(|it| {
+            [
+                age(it.seconds),
+                format!("{}: {} for the {}", it.reason, it.kind, it.to),
+            ]
+        });
+        let oldest = oldest.unwrap_or_default();
+        table.row(texts.into_iter().chain(counts.map(thousands)).chain(oldest));
     }
     table.to_string()
 }

@@ -16,10 +16,12 @@ mod interest;
 mod lanes;
 mod members;
 mod pings;
+mod requests;
 mod steady;
 mod stream;
 mod terms;
 mod topics;
+mod waits;
 
 use zmesh_zmtp::frames::FrameLimits;
 
@@ -34,6 +36,7 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::names::Prefixes;
 use crate::output::Output;
 use crate::wire::edges::clocks::nanos;
+use crate::wire::edges::waits::Wait;
 use crate::wire::edges::{KnownEdge, Notice, Packet, encode};
 use crate::wire::{Body, Carried};
 
@@ -152,6 +155,14 @@ impl Core {
     pub fn duplicate_edges(&self) -> Vec<String> {
         match self.edges.as_ref().map(|it| &it.role) {
             Some(Role::Hub(hub)) => hub.roster().shared_names(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// What waits for the uplink of one of these edges. The oldest comes first.
+    pub fn waits_of(&self, edge: &KnownEdge) -> Vec<Wait> {
+        match self.edges.as_ref().map(|it| &it.role) {
+            Some(Role::Hub(hub)) => hub.waits().of(edge, self.context.now),
             _ => Vec::new(),
         }
     }

@@ -94,6 +94,7 @@ impl Enveloped {
             key,
             queue: push.queue,
             delay: push.delay,
+            age: Default::default(),
             body: push.body,
             previous: None,
             is_restricted: rights.rule_of(client).is_some(),

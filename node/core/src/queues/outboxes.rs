@@ -65,6 +65,7 @@ impl Queues {
                         id,
                         previous,
                         delay_ms,
+                        age_ms: task.entered.age_ms(self.context.now).unwrap_or(0),
                         body: task.body.clone(),
                     },
                 )
@@ -83,6 +84,14 @@ impl Queues {
         self.owner
             .named_copies()
             .map(|(name, it)| (name, it.store.len() - it.store.dead(), it.store.dead()))
+    }
+
+    /// Each queue with ready tasks: that number, and for how long the oldest of them has waited.
+    pub(crate) fn longest_waits(&self, now: Time) -> impl Iterator<Item = (&Bytes, u64, Time)> {
+        self.owner.named_copies().filter_map(move |(name, it)| {
+            let count = it.store.len() - it.store.dead();
+            Some((name, count as u64, it.store.longest_wait(now)?))
+        })
     }
 
     /// Finishes tasks, or makes them dead letters with a reason.

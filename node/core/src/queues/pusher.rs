@@ -203,6 +203,7 @@ impl Pushes {
                 waiters: [waiter].into(),
                 key: push.key,
                 due_at: now + push.delay,
+                age: push.age,
                 previous: push.previous,
             };
             let source = Source::Acked(client, Box::new(acked));

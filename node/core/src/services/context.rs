@@ -66,7 +66,7 @@ pub(super) struct Context {
     pub(super) links: Links,
     /// Set while an edge is online, and the requests for its hub.
     pub(super) forwarding: Option<Forwarding>,
-    pub(super) forwarded: VecDeque<(RequestId, Bytes, Bytes)>,
+    pub(super) forwarded: VecDeque<super::forwarding::Forwarded>,
     /// Messages from this node to itself.
     pub(super) inbox: VecDeque<Message>,
     pub(super) outputs: VecDeque<Output>,

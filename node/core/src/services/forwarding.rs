@@ -12,7 +12,7 @@ use super::verbs::{self, Verb};
 use crate::mesh::{ClientId, Time};
 use crate::names::Prefixes;
 use crate::output::Output;
-use crate::settings::Right;
+use crate::settings::{MAX_DEADLINE, Right};
 use crate::wire::services::{Code, RequestId};
 
 /// Which services stay at an edge, besides those of this node's workers.
@@ -43,9 +43,30 @@ impl Forwarding {
     }
 }
 
+/// A request for the hub.
+#[derive(Debug)]
+pub(crate) struct Forwarded {
+    pub(crate) id: RequestId,
+    pub(crate) service: Bytes,
+    pub(crate) body: Bytes,
+    /// Its deadline, unless it comes from an endpoint.
+    pub(crate) until: Option<Time>,
+}
+
 impl Context {
-    pub(super) fn forward(&mut self, id: RequestId, service: Bytes, body: Bytes) {
-        self.forwarded.push_back((id, service, body));
+    pub(super) fn forward(
+        &mut self,
+        id: RequestId,
+        service: Bytes,
+        body: Bytes,
+        until: Option<Time>,
+    ) {
+        self.forwarded.push_back(Forwarded {
+            id,
+            service,
+            body,
+            until,
+        });
         self.outputs.push_back(Output::Client(ClientId::INTERNAL));
     }
 }
@@ -60,9 +81,22 @@ impl Services {
         self.context.forwarding = Some(forwarding);
     }
 
-    /// The next request for the hub, with its service and body. It wakes [`ClientId::INTERNAL`].
-    pub(crate) fn take_forwarded(&mut self) -> Option<(RequestId, Bytes, Bytes)> {
+    /// The next request for the hub. It wakes [`ClientId::INTERNAL`].
+    pub(crate) fn take_forwarded(&mut self) -> Option<Forwarded> {
         self.context.forwarded.pop_front()
+    }
+
+    /// The deadline of a service, and the longest that a requester may choose.
+    pub(crate) fn deadlines(&self, service: &[u8]) -> (Time, Time) {
+        let rule = self.context.rule(service);
+        (rule.deadline, rule.max_deadline.unwrap_or(rule.deadline))
+    }
+
+    /// The deadline of a request that a worker was given, unless it comes from an endpoint.
+    pub(crate) fn deadline_at(&self, worker: ClientId, id: &[u8]) -> Option<Time> {
+        let until = RequestId::parse(id).and_then(|id| self.workers.until(worker, id));
+        // One that the worker no longer has is over.
+        Some(until.unwrap_or_default()).filter(|it| *it <= self.context.now + 2 * MAX_DEADLINE)
     }
 
     pub(crate) fn handle_hub_reply(

@@ -178,6 +178,11 @@ impl Workers {
         worker.is_some_and(|it| it.in_flight.values().any(|request| request.until > now))
     }
 
+    /// The deadline of a request that a client has.
+    pub(super) fn until(&self, client: ClientId, id: RequestId) -> Option<Time> {
+        Some(self.workers.get(&client)?.in_flight.get(&id)?.until)
+    }
+
     /// Number of requests that a client has not answered.
     pub(super) fn in_flight_of(&self, client: ClientId) -> usize {
         self.workers.get(&client).map_or(0, |it| it.in_flight.len())

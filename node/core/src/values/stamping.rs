@@ -10,6 +10,7 @@ mod guarded;
 
 use zmesh_zmtp::frames::WIDEST;
 
+pub(super) use self::edges::age_of_write;
 use super::context::Context;
 use super::log::Log;
 use super::store::{Values, key_of};

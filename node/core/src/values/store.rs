@@ -29,7 +29,7 @@ use self::keys::{Attempt, Keys};
 pub(super) use self::rows::topic_entries;
 use self::topics::Topics;
 use super::clock::{StampClock, nanos};
-use super::stamping::is_of_edge;
+use super::stamping::{age_of_write, is_of_edge};
 use super::topic::{Entry, Topic};
 use super::{Stats, topic};
 use crate::copies::{Id, Ids};
@@ -108,6 +108,8 @@ struct Run<'a> {
     /// Whether a merge may have brought them already.
     may_be_seen: bool,
     clock: Time,
+    /// For how long it has waited at an edge.
+    age: Time,
 }
 
 /// How many entries of a topic are kept. Without a rule, all are, because it may be on its way.
@@ -203,6 +205,7 @@ impl Values {
         self.stamps.observe(stamp, now);
         let (partition, header, body) = (record.partition(), record.header, &record.body);
         let numbers = header.first..=header.last();
+        let age = is_of_edge(record).then(|| age_of_write(stamp, self.stamps.read(now)));
         let copy = self.copies.get_or_default(partition);
         let mut spans = std::mem::take(&mut self.run);
         let may_be_seen = copy.seen.contains_any(record.origin, numbers.clone());
@@ -216,6 +219,7 @@ impl Values {
                 stamp: stamp.saturating_add(index),
                 may_be_seen,
                 clock: clock(now),
+                age: age.unwrap_or_default(),
             };
             is_last &= copy.store(&run, &mut self.rules, &mut self.index, &mut self.keys);
             index += spans.len() as u64;
@@ -421,8 +425,11 @@ impl PartitionCopy {
         let name = names::name_of(&run.spans[0], body);
         let rule = rules.rule_of(name);
         let (keep, keep_for) = (keep_in(rule), rule.and_then(|it| it.keep_for));
+        let written = run
+            .clock
+            .saturating_sub(keep_for.map_or(Time::ZERO, |_| run.age));
         if let Some(time) = rule.and_then(TopicRule::notifies_after) {
-            self.search_at(run.clock + time);
+            self.search_at(written + time);
         }
         let deletion = run.spans.iter().rposition(|it| names::deletes(it, body));
         let first = run.spans.len().saturating_sub(keep);
@@ -450,7 +457,11 @@ impl PartitionCopy {
                     message: Bytes::copy_from_slice(&body[span.range()]),
                 };
                 if topic.add(entry, Some(at) == deletion, keep) {
-                    topic.touched = run.clock;
+                    topic.touched = match topic.messages() {
+                        0 => run.clock,
+                        1 => written,
+                        _ => written.max(topic.touched),
+                    };
                 }
             }
             let last = (origin, run.number + run.spans.len() as u64 - 1);

@@ -5,6 +5,7 @@ pub(crate) mod clocks;
 pub(crate) mod comparison;
 pub(crate) mod guard;
 pub(crate) mod offers;
+pub mod waits;
 
 use bytes::{BufMut, Bytes};
 use postcard::ser_flavors::{Flavor, Size};
@@ -13,6 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use self::clocks::{Era, Readings};
 use self::comparison::Compare;
+use self::waits::Wait;
 use crate::mesh::Time;
 use crate::names::Prefixes;
 
@@ -64,6 +66,8 @@ pub(crate) enum Packet {
     Leaving,
     /// The answer: whether it has. It keeps this connection for its open work.
     Moved(bool),
+    /// What waits at the sender, when that has changed.
+    Waits(#[serde(deserialize_with = "list")] Vec<Wait>),
 }
 
 impl Packet {
@@ -199,6 +203,14 @@ pub(crate) enum Frame {
     /// The answer for topics: the records that have been sent, and whether the list ends here. The
     /// edge passes it on to the next node.
     Passed(#[serde(deserialize_with = "list")] Vec<Passed>, bool),
+    /// The id, the service, the deadline and the body of a request that has a deadline.
+    TimedRequest(Bytes, Bytes, Deadline, Bytes),
+    /// `Push`, with the hub's time when it was sent, and the milliseconds that each task had waited.
+    AgedPush(
+        Bytes,
+        Option<u64>,
+        #[serde(deserialize_with = "list")] Vec<(OutboxTask, u64)>,
+    ),
 }
 
 impl Frame {
@@ -212,6 +224,13 @@ impl Frame {
     }
 }
 
+/// The time that a request had left when it was sent, and the hub's time then.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Deadline {
+    pub(crate) sent: Option<u64>,
+    pub(crate) left_ms: u32,
+}
+
 /// The code and the text of a `$zmesh.error`.
 pub(crate) type Failure = (String, String);
 
@@ -221,6 +240,9 @@ pub(crate) struct OutboxTask {
     /// See [`Entry::previous`](super::queues::Entry::previous).
     pub(crate) previous: u64,
     pub(crate) delay_ms: u64,
+    /// The time since it was first due. Only [`Frame::AgedPush`] carries it.
+    #[serde(skip)]
+    pub(crate) age_ms: u64,
     pub(crate) body: Bytes,
 }
 
@@ -340,7 +362,13 @@ pub(crate) enum Notice {
     Contacts(Vec<Contact>),
     /// The receiver's sessions up to this number are at a node of the hub that leaves.
     Former(u64),
+    /// What waits at a node of an edge, and at the hub if that node holds the uplink.
+    Waits(Vec<Wait>),
+    EdgeWaits(Vec<EdgeWaits>),
 }
+
+/// The names of an edge and of its rule, the instance of its node at the hub, and what waits.
+pub(crate) type EdgeWaits = ((String, String), u64, Vec<Wait>);
 
 /// A part of the state of an edge's node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

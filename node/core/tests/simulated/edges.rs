@@ -1,6 +1,7 @@
 //! A hub with edges: several meshes of cores with disks, and lines between them that can break.
 
 mod absences;
+mod ages;
 mod handovers;
 mod limits;
 mod losses;

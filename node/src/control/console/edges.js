@@ -2,9 +2,12 @@
 
 import { byId, count, rows, seconds, setText, table } from "./draw.js";
 
-const HEADINGS = ["Edge", "State", "Version", "Node of the hub", ">Last contact", ">Tasks", ">Values", ">Refused"];
+const COUNTS = [">Tasks", ">Values", ">Messages", ">Refused"];
+const HEADINGS = ["Edge", "State", "Version", "Node of the hub", ">Last contact", ...COUNTS, "Oldest"];
 
-function cells({ name, state, version, node, last_contact_seconds: silence, backlog }) {
+const oldest = (it) => (it ? `${seconds(it.seconds)}: ${it.kind} for the ${it.to} (${it.reason})` : "–");
+
+function cells({ name, state, version, node, last_contact_seconds: silence, backlog, waiting }) {
   return [
     { text: name, class: "long" },
     state === "online" ? state : { text: `✕ ${state}`, class: "bad" },
@@ -13,7 +16,9 @@ function cells({ name, state, version, node, last_contact_seconds: silence, back
     { text: `${seconds(silence)} ago`, class: "number" },
     { text: count(backlog.tasks), class: "number" },
     { text: count(backlog.values), class: "number" },
+    { text: count(backlog.messages ?? 0), class: "number" },
     { text: count(backlog.refused), class: backlog.refused ? "number bad" : "number" },
+    oldest(waiting?.[0]),
   ];
 }
 

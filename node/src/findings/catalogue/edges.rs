@@ -24,6 +24,13 @@ pub const UPLINK_OFFLINE: Kind = Kind::new("uplink_offline", Warning, "edges")
         "check its uplink, its key and the network; it keeps trying, and its backlog waits",
     )
     .ticket("ZmeshUplinkOffline", 300);
+pub const UPLINK_BEHIND: Kind = Kind::new("uplink_behind", Warning, "edges")
+    .about(About::Edge)
+    .says(
+        "Something has waited for an uplink for 15 seconds",
+        "send less or get a faster line, or make room at the hub: `zmesh edges` says what waits",
+    )
+    .ticket("ZmeshUplinkBehind", 300);
 pub const UPLINK_DENIED: Kind = Kind::new("uplink_denied", Warning, "edges")
     .about(About::Edge)
     .says(

@@ -1,9 +1,9 @@
 //! The findings about uplinks, at an edge and at a hub. Each side works without the other.
 
 use crate::findings::catalogue::*;
-use crate::findings::words::{counted, duration, some_of, thousands, uplink_state};
+use crate::findings::words::{counted, duration, some_of, thousands, uplink_state, waited};
 use crate::findings::{Facts, Finding};
-use crate::report::current::Member;
+use crate::report::current::{EdgeWait, Member};
 
 /// A name on which the nodes of an edge agree, also while it is offline or split, or one is dead.
 pub(crate) fn edge_name(members: &[Member]) -> &str {
@@ -25,6 +25,18 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let edge = uplink.map_or("", |_| edge_name(facts.members));
     if let Some(uplink) = uplink.filter(|it| it.hub_node.is_none()) {
         found.push(UPLINK_OFFLINE.found(edge, format!("the uplink is {}", uplink_state(uplink))));
+    }
+    if let Some(wait) = uplink.and_then(|it| EdgeWait::behind(&it.waiting)) {
+        found.push(UPLINK_BEHIND.found(edge, format!("the uplink is behind: {}", waited(wait))));
+    }
+    if let Some(worst) = &facts.edges.furthest_behind
+        && let Some(wait) = EdgeWait::behind(&worst.waiting)
+    {
+        let mut text = format!("the edge {} is behind: {}", worst.name, waited(wait));
+        if let more @ 1.. = facts.edges.behind.saturating_sub(1) {
+            text += &format!(" (and {})", counted(more, "other edge"));
+        }
+        found.push(UPLINK_BEHIND.found(edge, text));
     }
     if let Some(uplink) = uplink.filter(|it| !it.denied.is_empty()) {
         let text = format!(

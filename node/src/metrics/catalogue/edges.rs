@@ -20,7 +20,7 @@ pub(crate) const EDGE_SILENCE: Metric = gauge(
 pub(crate) const EDGE_BACKLOG: Metric = gauge(
     "zmesh_edge_backlog",
     &["kind"],
-    "What all edges had not moved to the hub at their last contact: tasks, values, or refused.",
+    "What all edges had not moved to the hub at their last contact: tasks, values, messages, or refused.",
 );
 pub(crate) const EDGE_INFO: Metric = gauge(
     "zmesh_edge_info",
@@ -31,4 +31,10 @@ pub(crate) const UPLINK_UP: Metric = gauge(
     "zmesh_uplink_up",
     &[],
     "1 if the node's edge is connected to its hub. Other nodes lack it.",
+);
+pub(crate) const UPLINK_WAIT: Metric = gauge(
+    "zmesh_uplink_wait_seconds",
+    &["to", "reason"],
+    "The age of the oldest item on its way to the hub or an edge, at both sides; 0 below 2 s. It \
+     waits because the edge is offline, for the line or the hub, or is refused or paused.",
 );

@@ -18,6 +18,7 @@ use crate::names::Prefixes;
 use crate::output::Output;
 use crate::pubsub::{LAST_CLIENT, for_each_message};
 use crate::settings::ClientRule;
+use crate::wire::edges::clocks::{Nanos, nanos, stamp_of};
 use crate::wire::edges::{Failure, Notice, Packet, encode_into, encoded_bytes};
 
 /// A node of an edge, and the number of its session.
@@ -30,6 +31,8 @@ pub(super) struct Common {
     pub(super) pings: Pings,
     pub(super) members: Members,
     pub(super) steady: Steady,
+    /// At an edge that has measured it: the hub's clock at this node's uptime zero.
+    pub(super) hub_start: Option<Nanos>,
     owners: BTreeMap<ClientId, SessionId>,
     last: u32,
     /// The packets for each connection, and their bytes.
@@ -46,6 +49,7 @@ impl Common {
             pings: Pings::default(),
             members: Members::default(),
             steady: Steady::default(),
+            hub_start: None,
             owners: BTreeMap::new(),
             last: 0,
             unwritten: BTreeMap::new(),
@@ -103,6 +107,21 @@ impl Context<'_> {
             .kept()
             .clock_start()
             .saturating_add(self.now.as_nanos() as u64)
+    }
+
+    /// The hub's clock, at either side.
+    pub(super) fn hub_time(&self) -> Option<u64> {
+        match self.common.settings.local {
+            Some(_) => Some(stamp_of(self.common.hub_start? + nanos(self.now))),
+            None => Some(self.clock()),
+        }
+    }
+
+    /// The time since the other side has read [`Self::hub_time`]. A step of that clock is no time.
+    pub(super) fn since(&self, reading: Option<u64>) -> Time {
+        let both = self.hub_time().zip(reading);
+        let passed = Time::from_nanos(both.map_or(0, |(now, then)| now.saturating_sub(then)));
+        passed.min(self.now.saturating_sub(self.common.steady.since()))
     }
 
     pub(super) fn output(&mut self, output: Output) {

@@ -28,6 +28,7 @@ mod topics;
 mod uplink;
 mod uptimes;
 mod values;
+mod waits;
 mod write;
 mod writes;
 
@@ -50,6 +51,7 @@ use self::sessions::Sessions;
 pub use self::status::UplinkStatus;
 use self::topics::HeldTopics;
 use self::uplink::Uplink;
+use self::waits::Waits;
 use super::context::Context;
 use super::{Broken, MAX_ALIASES, Review};
 use crate::mesh::{ClientId, Instance, Time};
@@ -84,6 +86,7 @@ pub(super) struct Edge {
     former_requests: Vec<Requests>,
     outboxes: Outboxes,
     proxies: Proxies,
+    waits: Waits,
     /// The subscriptions that are not ready until the hub knows them, or until this time.
     withheld: BTreeMap<(ClientId, Bytes), Time>,
     /// The prefixes that operators read, and until when their values are kept.
@@ -139,6 +142,10 @@ impl Edge {
         client: ClientId,
         packet: Packet,
     ) -> Result<(), Broken> {
+        if let Packet::Waits(waits) = &packet {
+            self.waits.handle_hub(client, waits, context.now);
+            return Ok(());
+        }
         let is_session = matches!(packet, Packet::Session(..));
         let uplink = self.moving.find(client).unwrap_or(&mut self.uplink);
         if let Some((number, step)) = uplink.handle(context, client, packet, &mut self.clock)? {
@@ -214,7 +221,10 @@ impl Edge {
                     .of(context.core.mesh().me())
                     .cloned()
                     .map(Notice::Fact);
-                for notice in [clock].into_iter().chain(facts) {
+                for notice in [clock, self.waits.notice(context.now)]
+                    .into_iter()
+                    .chain(facts)
+                {
                     context.common.members.send(context.core, peer, notice);
                 }
             }
@@ -232,6 +242,7 @@ impl Edge {
                 self.proxies.wake(number);
                 self.sessions.handle(number, step, context.now);
             }
+            Notice::Waits(waits) => self.waits.handle_member(peer, waits, context.now),
             Notice::Flush(number) => self.flushes.handle_question(peer, number),
             Notice::Flushed(number, is_partial) => self.flushes.handle_answer(number, is_partial),
             Notice::Clock(readings) => self.clock.adopt(context, peer, &readings),
@@ -287,6 +298,7 @@ impl Edge {
             None => self.uplink.handle_tick(context, total),
         }
         self.moving.handle_tick(context);
+        self.watch_waits(context);
         self.release_subscriptions(context);
         self.wake();
     }
@@ -299,6 +311,7 @@ impl Edge {
         if !std::mem::take(&mut self.is_due) && !self.keeper.is_due(context.core) {
             return false;
         }
+        context.common.hub_start = self.clock.start(context);
         let (sessions, rules) = (&mut self.sessions, &mut self.rules);
         self.former_requests
             .extend(self.requests.take_former(sessions));

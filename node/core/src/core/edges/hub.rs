@@ -12,6 +12,7 @@ mod requests;
 mod roster;
 mod session;
 mod values;
+mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -59,6 +60,7 @@ pub(super) struct Hub {
     /// The version of the members' subscriptions at the last review.
     version: u64,
     roster: Roster,
+    waits: waits::Waits,
     carriers: Carriers,
     leaving: Option<Leaving>,
 }
@@ -88,6 +90,7 @@ impl Hub {
     pub(super) fn repeat_notices(&self, context: &mut Context<'_>, peer: Instance) {
         self.carriers.send_all(context, peer);
         self.roster.send_all(context, peer);
+        self.waits.send_all(context, peer);
     }
 
     pub(super) fn forget(&mut self, context: &mut Context<'_>, name: &str) -> usize {
@@ -103,6 +106,7 @@ impl Hub {
             Notice::Contacts(contacts) => contacts
                 .into_iter()
                 .for_each(|it| self.roster.merge_contact(it, context.now)),
+            Notice::EdgeWaits(all) => self.waits.handle_member(all, context.now),
             Notice::Forget(name) => _ = self.roster.forget(context, &name),
             Notice::Carriers(carriers) => {
                 let fenced = self.carriers.merge(context, carriers);
@@ -222,6 +226,7 @@ impl Hub {
             }
             (Packet::Moved(true), Some(_)) => connection.departure = Departure::Moved,
             (Packet::Moved(false), Some(_)) => connection.departure = Departure::Stays,
+            (Packet::Waits(all), Some(_)) => self.waits.handle_edge(client, all, context.now),
             (Packet::Gone(node), Some(_)) => {
                 let sessions = connection.sessions.range((node, 0)..=(node, u64::MAX));
                 for id in Vec::from_iter(sessions.copied()) {
@@ -436,6 +441,7 @@ impl Hub {
         let now = context.now;
         self.roster.handle_tick(context);
         self.carriers.handle_tick(context);
+        self.watch_waits(context);
         self.follow_rules(context);
         let silent = self.connections.iter().filter(|it| it.1.is_silent(now));
         silent.for_each(|it| context.output(Output::CloseClient(*it.0)));

@@ -15,6 +15,11 @@ impl Router {
         self.context.nodes.changes()
     }
 
+    /// The positions of what waits in a subscriber's queue. They rise with each entry.
+    pub(crate) fn client_positions(&self, client: ClientId) -> std::ops::Range<u64> {
+        self.context.clients.positions(client)
+    }
+
     /// The prefixes of each member, and whether they belong to a single client of this node.
     pub(crate) fn all_subscriptions(&self) -> impl Iterator<Item = (&[u8], bool)> {
         let own = self

@@ -304,6 +304,11 @@ impl Clients {
         queue.map_or((0, 0), |it| (it.messages(), it.payload_bytes()))
     }
 
+    pub(crate) fn positions(&self, id: ClientId) -> std::ops::Range<u64> {
+        let queue = self.clients.get(&id).map(|client| client.queue());
+        queue.map_or(0..0, |it| it.start()..it.end())
+    }
+
     pub(crate) fn stats(&self, id: ClientId, publisher: Publisher) -> Option<ClientStats> {
         Some(self.get(id)?.stats(self.matcher.rules(), publisher))
     }

@@ -21,6 +21,8 @@ pub(crate) struct AckedPush {
     pub(crate) key: u128,
     pub(crate) queue: Bytes,
     pub(crate) delay: Time,
+    /// For how long the task of an edge has been due.
+    pub(crate) age: Time,
     pub(crate) body: Bytes,
     /// Set for the task of an edge: see `AckedTask::OF_EDGE`. It waits without a time limit.
     pub(crate) previous: Option<u64>,
@@ -37,6 +39,8 @@ pub(super) struct Acked {
     pub(super) waiters: SmallVec<[Waiter; 1]>,
     pub(super) key: u128,
     pub(super) due_at: Time,
+    /// Its age at `due_at`.
+    pub(super) age: Time,
     pub(super) previous: Option<u64>,
 }
 

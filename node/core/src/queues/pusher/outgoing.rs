@@ -294,18 +294,23 @@ impl Outgoing {
         tasks
     }
 
-    /// The acked pushes among the sent tasks from this position on.
+    /// The acked pushes among the sent tasks from this position on, and the ages of those of edges.
     fn acked_from(&self, first: usize, now: Time) -> Trailing<AckedTask> {
         let sent = self.tasks.range(first..self.sent);
-        let acked = sent.filter_map(|push| match &push.source {
-            Source::Acked(_, acked) => Some(AckedTask {
-                number: push.task.number,
-                key: acked.key,
-                delay_ms: millis_until(acked.due_at, now)
-                    | acked.previous.map_or(0, |_| AckedTask::OF_EDGE),
-            }),
+        let sent = sent.filter_map(|push| match &push.source {
+            Source::Acked(_, acked) => Some((push.task.number, acked)),
             _ => None,
         });
-        Trailing(acked.collect())
+        let ages = sent.clone().filter_map(|(number, acked)| {
+            acked.previous?;
+            AckedTask::of_age(number, acked.age + now.checked_sub(acked.due_at)?)
+        });
+        let acked = sent.map(|(number, acked)| AckedTask {
+            number,
+            key: acked.key,
+            delay_ms: millis_until(acked.due_at, now)
+                | acked.previous.map_or(0, |_| AckedTask::OF_EDGE),
+        });
+        Trailing(acked.chain(ages).collect())
     }
 }

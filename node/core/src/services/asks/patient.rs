@@ -155,7 +155,7 @@ impl Asks {
                 let body = last_frame(b"200").into();
                 context.send(context.me, Message::Answer { number, body });
             } else if waits && is_at_hub && !workers.serves(service) {
-                context.forward(id, Bytes::from_static(IS_SERVED), last_frame(service));
+                context.forward(id, Bytes::from_static(IS_SERVED), last_frame(service), None);
             } else if waits {
                 context.send(context.owner_of(service), question);
             }

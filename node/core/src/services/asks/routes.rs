@@ -177,7 +177,8 @@ impl Asks {
             Route::Hub => {
                 (ask.owner, ask.worker) = (Some(me), Some(me));
                 ask.patient.iter_mut().for_each(|it| it.may_have_run = true);
-                context.forward(id, ask.service.clone(), body);
+                let until = ask.patient.is_none().then_some(ask.until);
+                context.forward(id, ask.service.clone(), body, until);
             }
             Route::Hold if routes.held_bytes >= context.limits.bytes => {
                 let text = "too many bytes wait for the workers of this node: ask later".into();

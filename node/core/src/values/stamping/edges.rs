@@ -4,18 +4,23 @@
 //! move the clock. It loses against a later value, and waits while such a value may be missing.
 
 use zmesh_partition::Partition;
+use zmesh_zmtp::frames::{Item, WIDEST, item_at};
 
 use super::{TRANSIT, last_since};
 use crate::mesh::Time;
+use crate::names::deletes;
 use crate::values::context::Context;
 use crate::values::log::Log;
-use crate::values::store::{Values, key_of};
+use crate::values::store::{Values, key_of, unmarked_body};
 use crate::wire::edges::offers::date_in;
 use crate::wire::edges::{IF_LOST, URGENT, stamp_in};
 use crate::wire::values::Record;
 
 /// A topic that keeps several messages takes a write of this age even after a later one.
 const CONCURRENT: Time = Time::from_secs(2);
+
+/// Lower stamps mark values from before an edge's first contact, and those that fill a gap.
+const FIRST_DATE: u64 = 1_000_000;
 
 /// If a record is a write: that record or an empty one, and its stamp.
 pub(super) fn place(
@@ -40,7 +45,7 @@ pub(super) fn place(
         let is_concurrent = delay < CONCURRENT && values.has_history(name);
         (last < written || is_concurrent).then(|| written.max(last.saturating_add(1)))
     };
-    let Some(stamp) = stamp else {
+    let Some(stamp) = stamp.filter(|it| !has_expired(record, name, *it, values, now)) else {
         return Some((record.clone().emptied(), entered));
     };
     let age = Time::from_nanos(values.clock().read(now).saturating_sub(written));
@@ -52,6 +57,23 @@ pub(super) fn place(
         return Some((failed, entered));
     }
     Some((record.clone(), values.give_stamp(record, stamp, now)))
+}
+
+/// For how long a write with this stamp has waited. A value without a date counts as new.
+pub(in crate::values) fn age_of_write(stamp: u64, present: u64) -> Time {
+    match stamp < FIRST_DATE {
+        true => Time::ZERO,
+        false => Time::from_nanos(present.saturating_sub(stamp)),
+    }
+}
+
+/// Whether a write has waited for longer than its topic keeps it. Deletions do not expire.
+fn has_expired(record: &Record, name: &[u8], stamp: u64, values: &mut Values, now: Time) -> bool {
+    let age = age_of_write(stamp, values.clock().read(now));
+    values.keep_for(name).is_some_and(|most| age >= most) && {
+        let message = unmarked_body(record);
+        !matches!(item_at(&message, 0, WIDEST), Ok(Item::Message(it)) if deletes(&it, &message))
+    }
 }
 
 /// Whether a record is a write that can wait. In a topic that keeps several messages, later writes

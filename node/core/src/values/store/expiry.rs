@@ -7,6 +7,10 @@ use crate::pubsub::Orders;
 use crate::wire::PartitionSet;
 
 impl Values {
+    pub(in crate::values) fn keep_for(&mut self, name: &[u8]) -> Option<Time> {
+        self.rules.rule_of(name)?.keep_for
+    }
+
     /// Forgets these values if they have expired. Returns the partitions that have lost any since
     /// the last call, also by eviction.
     pub(crate) fn expire_notifying(&mut self, now: Time) -> PartitionSet {

@@ -6,7 +6,7 @@ use bincode::{Decode, Encode};
 use bytes::Bytes;
 
 use super::{ReportedTask, TaskId};
-use crate::mesh::{ClientId, WorkerId};
+use crate::mesh::{ClientId, Time, WorkerId};
 use crate::settings::Scope;
 
 /// The id and the delay of a task from an acked push.
@@ -23,6 +23,25 @@ pub struct AckedTask {
 impl AckedTask {
     /// Such a task has its key as its id, and its `previous` number belongs to that.
     pub(crate) const OF_EDGE: u64 = 1 << 63;
+
+    /// With this bit in its number, an entry has the age of a task in place of its delay. Version
+    /// 13 finds no task for it.
+    const AGE: u64 = 1 << 63;
+
+    pub(crate) fn of_age(number: u64, age: Time) -> Option<Self> {
+        let delay_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+        (delay_ms > 0).then_some(Self {
+            number: number | Self::AGE,
+            key: 0,
+            delay_ms,
+        })
+    }
+
+    /// The milliseconds that a task has waited before, if a list has them.
+    pub(crate) fn age_in(all: &[Self], number: u64) -> Option<u64> {
+        let at = all.binary_search_by_key(&(number | Self::AGE), |it| it.number);
+        Some(all[at.ok()?].delay_ms)
+    }
 
     pub(crate) fn own_id(self) -> Option<TaskId> {
         let (origin, number) = ((self.key >> 64) as u64, self.key as u64);

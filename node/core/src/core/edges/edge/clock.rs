@@ -94,6 +94,11 @@ impl HubClock {
         Some(self.own(context)?.1)
     }
 
+    /// Its reading at this node's uptime zero.
+    pub(super) fn start(&self, context: &Context<'_>) -> Option<Nanos> {
+        Some(self.own(context)?.0.start)
+    }
+
     /// How far it is ahead of the edge's clock.
     pub(super) fn offset(&self, context: &Context<'_>) -> Option<i64> {
         let start = Saturating(context.core.kept().clock_start().into());

@@ -38,6 +38,10 @@ pub(super) struct Keeper {
 }
 
 impl Keeper {
+    pub(super) fn slot(&self) -> Slot {
+        self.slot
+    }
+
     pub(super) fn is_due(&self, core: &Core) -> bool {
         self.values.as_ref().is_some_and(|it| it.has_stored(core))
     }

@@ -13,7 +13,7 @@ use crate::core::edges::stream::{PIECE_BYTES, Stream};
 use crate::core::edges::terms::TOO_LARGE;
 use crate::names::{Prefixes, VALUES_OUTBOX, is_reserved};
 use crate::settings::Right;
-use crate::wire::edges::{Backlog, Frame, Kind, OutboxId, Terms};
+use crate::wire::edges::{Backlog, Frame, Kind, OutboxId, OutboxTask, Terms};
 
 /// The bytes of one queue that the hub may have yet to commit. This is a part of what it takes from
 /// a pusher, so that a full queue does not stop the others.
@@ -49,6 +49,10 @@ enum Turn {
 }
 
 impl Outboxes {
+    pub(super) fn slot(&self) -> Slot {
+        self.slot
+    }
+
     /// A merge or a retry can put tasks before those that were sent.
     pub(super) fn handle_tick(&mut self) {
         self.windows.retain(|_, it| it.bytes > 0);
@@ -132,6 +136,7 @@ impl Outboxes {
         queue: &Bytes,
         terms: &Terms,
     ) -> Turn {
+        let sent = context.hub_time();
         let (queues, window) = (
             &mut context.core.patterns.queues,
             self.windows.entry(queue.clone()).or_default(),
@@ -170,9 +175,24 @@ impl Outboxes {
         if tasks.is_empty() {
             return turn;
         }
-        stream.send_in(queue, &Frame::Push(queue.clone(), tasks));
+        stream.send_in(queue, &push(stream, queue, tasks, sent));
         Turn::Used
     }
+}
+
+fn push(stream: &Stream, queue: &Bytes, tasks: Vec<OutboxTask>, sent: Option<u64>) -> Frame {
+    if !stream.speaks(2) {
+        return Frame::Push(queue.clone(), tasks);
+    }
+    let with_age = |task: OutboxTask| {
+        let age_ms = task.age_ms;
+        (task, age_ms)
+    };
+    Frame::AgedPush(
+        queue.clone(),
+        sent,
+        tasks.into_iter().map(with_age).collect(),
+    )
 }
 
 pub(super) fn is_outbox(queue: &[u8], local: &Prefixes) -> bool {

@@ -1,7 +1,5 @@
 //! Sends the hub the requests that no worker of the edge takes, and passes on those of the hub.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
 use super::facts::Facts;
@@ -9,9 +7,11 @@ use super::sessions::{Sessions, Slot};
 use crate::core::ClientKind;
 use crate::core::edges::Broken;
 use crate::core::edges::context::{Context, Owner, answer_in, fits};
+use crate::core::edges::requests::{Asked, Request};
 use crate::core::edges::stream::Stream;
 use crate::core::edges::terms::TOO_LARGE;
-use crate::mesh::ClientId;
+use crate::memory::compact;
+use crate::mesh::{ClientId, Time};
 use crate::names::Prefixes;
 use crate::services::Forwarding;
 use crate::wire::edges::{Fact, Frame, Kind, MAX_ITEMS, Terms, encode};
@@ -26,7 +26,7 @@ pub(super) struct Requests {
     slot: Slot,
     /// Sends the hub's requests. It ends with the session.
     requester: Option<ClientId>,
-    sent: BTreeMap<Bytes, RequestId>,
+    asked: Asked<RequestId>,
     /// The services of this node's workers, and those that the hub knows.
     offers: Vec<(Bytes, u32)>,
     has_offered: bool,
@@ -34,7 +34,12 @@ pub(super) struct Requests {
 
 impl Requests {
     pub(super) fn is_idle(&self) -> bool {
-        self.sent.is_empty()
+        self.asked.is_empty()
+    }
+
+    /// Its session, and see [`Asked::waiting`].
+    pub(super) fn waiting(&self, now: Time) -> (Slot, (u64, Option<Time>)) {
+        (self.slot, self.asked.waiting(now))
     }
 
     /// Workers or the uplink may have come or gone.
@@ -70,6 +75,9 @@ impl Requests {
         sessions: &mut Sessions,
         local: &Prefixes,
     ) {
+        if self.is_stale(context, sessions) {
+            sessions.close(self.slot);
+        }
         self.end_if_closed(context, sessions);
         if sessions.open(&mut self.slot, &Kind::Requests, context.now) {
             (self.requester, self.has_offered) = (
@@ -77,34 +85,28 @@ impl Requests {
                 false,
             );
         }
+        let is_flowing = sessions.is_flowing(self.slot);
         let (Some(terms), Some(stream)) = (sessions.terms().cloned(), sessions.stream(self.slot))
         else {
-            while let Some((id, ..)) = context.core.patterns.services.take_forwarded() {
-                fail(
-                    context,
-                    id,
-                    Code::NoWorker,
-                    "no worker of this edge serves it, and the uplink is down",
-                );
-            }
-            return;
+            return self.wait_for_uplink(context, sessions.is_open(self.slot));
         };
-        self.send(context, stream, &terms);
+        self.send(context, stream, &terms, is_flowing);
         if self.receive(context, stream, local).is_err() {
             sessions.close(self.slot);
         }
     }
 
-    /// Takes the open requests out, if the hub's node leaves. New ones go to the next.
+    /// Takes the sent requests out, if the hub's node leaves. All others go to the next.
     pub(super) fn take_former(&mut self, sessions: &Sessions) -> Option<Self> {
         if !sessions.is_former(self.slot) {
             return None;
         }
-        let offers = self.offers.clone();
+        let (offers, asked) = (self.offers.clone(), self.asked.take_unsent());
         Some(std::mem::replace(
             self,
             Self {
                 offers,
+                asked,
                 ..Self::default()
             },
         ))
@@ -134,7 +136,7 @@ impl Requests {
             && let Some(requester) = self.requester.take()
         {
             context.close(requester);
-            for id in std::mem::take(&mut self.sent).into_values() {
+            for id in self.asked.take_sent(|_| true) {
                 fail(
                     context,
                     id,
@@ -145,28 +147,64 @@ impl Requests {
         }
     }
 
-    fn send(&mut self, context: &mut Context<'_>, stream: &mut Stream, terms: &Terms) {
+    /// Whether resuming the session could run expired requests. A hub of version 1 cannot tell.
+    fn is_stale(&self, context: &Context<'_>, sessions: &Sessions) -> bool {
+        let (now, is_offline) = (context.now, sessions.terms().is_none());
+        let is_serving = || {
+            self.requester
+                .is_some_and(|it| context.core.services().asks(it))
+        };
+        sessions.peek(self.slot).is_some_and(|stream| {
+            !sessions.is_flowing(self.slot) && self.asked.would_resend_expired(stream, now)
+                || is_offline
+                    && !self.offers.is_empty()
+                    && !is_serving()
+                    && self.asked.may_get_expired(stream, now)
+        })
+    }
+
+    /// New requests fail. Earlier ones wait while their session can be resumed.
+    fn wait_for_uplink(&mut self, context: &mut Context<'_>, has_session: bool) {
+        let mut failed = Vec::new();
+        match has_session {
+            true => _ = self.asked.send(context, None),
+            false => failed.extend(self.asked.take_all()),
+        }
+        let services = &mut context.core.patterns.services;
+        failed.extend(std::iter::from_fn(|| services.take_forwarded()).map(|it| it.id));
+        for id in failed {
+            let text = "no worker of this edge serves it, and the uplink is down";
+            fail(context, id, Code::NoWorker, text);
+        }
+    }
+
+    fn send(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        terms: &Terms,
+        is_flowing: bool,
+    ) {
         if !std::mem::replace(&mut self.has_offered, true) {
             stream.send(&Frame::Serve(self.offers.clone()));
         }
-        while let Some((request, service, body)) = context.core.patterns.services.take_forwarded() {
-            if !fits(&body, terms.limits()) {
-                fail(context, request, Code::BadRequest, TOO_LARGE);
-            } else if stream.backlog() >= MAX_BACKLOG {
-                fail(
-                    context,
-                    request,
-                    Code::Busy,
-                    "too many bytes wait for the uplink: ask later",
-                );
+        while let Some(new) = context.core.patterns.services.take_forwarded() {
+            if !fits(&new.body, terms.limits()) {
+                fail(context, new.id, Code::BadRequest, TOO_LARGE);
+            } else if stream.backlog() + self.asked.memory() >= MAX_BACKLOG {
+                let text = "too many bytes wait for the uplink: ask later";
+                fail(context, new.id, Code::Busy, text);
             } else {
-                let id = Bytes::from(encode(&(request.number, request.attempt)));
-                // The question for a worker is repeated under one id.
-                if self.sent.insert(id.clone(), request).is_none() {
-                    stream.send_in(&service.clone(), &Frame::Request { id, service, body });
-                }
+                let request = Request {
+                    id: encode(&(new.id.number, new.id.attempt)).into(),
+                    service: new.service,
+                    body: compact(&new.body),
+                };
+                self.asked.add(request, new.id, new.until, context.now);
             }
         }
+        // The requesters of those that have expired have their errors already.
+        self.asked.send(context, is_flowing.then_some(&mut *stream));
         self.send_replies(context, stream, terms);
     }
 
@@ -192,13 +230,11 @@ impl Requests {
         local: &Prefixes,
     ) -> Result<(), Broken> {
         while let Some(frame) = stream.take()? {
+            let (frame, deadline) = self.asked.receive(frame, context.now);
             match frame {
                 Frame::Request { id, service, body } if !local.covers(&service) => {
-                    context.command(
-                        self.requester.ok_or(Broken)?,
-                        &[b"$zmesh.request", &id, &service],
-                        &body,
-                    );
+                    let requester = self.requester.ok_or(Broken)?;
+                    Request { id, service, body }.submit(context, stream, requester, deadline);
                 }
                 Frame::Reply(id, reply) => {
                     let code = |name: &str| {
@@ -208,7 +244,7 @@ impl Requests {
                             .map_or(Code::WorkerLost, |it| it.1)
                     };
                     let (id, reply) = (
-                        self.sent.remove(&id).ok_or(Broken)?,
+                        self.asked.answer(&id).ok_or(Broken)?,
                         reply.map_err(|it| (code(&it.0), it.1)),
                     );
                     context

@@ -137,6 +137,10 @@ impl Sessions {
         opens
     }
 
+    pub(super) fn peek(&self, slot: Slot) -> Option<&Stream> {
+        self.streams.get(&slot.number)
+    }
+
     pub(super) fn stream(&mut self, slot: Slot) -> Option<&mut Stream> {
         self.streams
             .get_mut(&slot.number)

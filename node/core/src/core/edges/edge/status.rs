@@ -7,8 +7,10 @@ use bytes::Bytes;
 use super::Edge;
 use super::outboxes::{backlog, is_outbox};
 use crate::core::Core;
+use crate::core::edges::waits::notable;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::settings::Right;
+use crate::wire::edges::waits::Wait;
 use crate::wire::edges::{Backlog, Terms};
 
 /// How many names without a permission are listed.
@@ -28,6 +30,10 @@ pub struct UplinkStatus {
     pub round_trip: Option<Time>,
     /// That of all nodes.
     pub backlog: Backlog,
+    /// The messages that wait at all nodes, acked or not.
+    pub messages: u64,
+    /// What has waited for some seconds, here or at the hub. The oldest comes first.
+    pub waits: Vec<Wait>,
     /// Some queues, topics and services that the hub does not permit.
     pub denied: Vec<(Right, Bytes)>,
     /// Why either side has refused this node's last connection.
@@ -36,13 +42,15 @@ pub struct UplinkStatus {
 
 impl Edge {
     pub(in crate::core::edges) fn status(&self, core: &Core) -> UplinkStatus {
-        let terms = self.sessions.terms();
+        let (terms, waits) = (self.sessions.terms(), self.waits.all(core.context.now));
         UplinkStatus {
             name: self.name.clone(),
             route: self.sessions.holder().zip(terms.map(|it| it.node.clone())),
             since: self.sessions.since(),
             round_trip: self.uplink.round_trip(),
             backlog: self.facts.backlog(core.mesh()),
+            messages: Wait::messages_to_hub(&waits),
+            waits: notable(waits),
             denied: terms.map(|it| self.denied(core, it)).unwrap_or_default(),
             refusal: self.uplink.refusal(),
         }

@@ -12,6 +12,7 @@ use crate::core::edges::carriers::Carriers;
 use crate::core::edges::context::{Context, Owner};
 use crate::core::edges::topics::{Filter, Topics};
 use crate::core::edges::{Broken, UPLINK_ELECTION};
+use crate::mesh::ClientId;
 use crate::names::Prefixes;
 use crate::wire::edges::{Carrier, Epoch, Kind};
 
@@ -61,6 +62,11 @@ impl HeldTopics {
         topics
             .map(|it| it.interest().confirmed().clone())
             .unwrap_or_default()
+    }
+
+    /// The subscriber whose messages go to the hub, and their session.
+    pub(super) fn source(&self) -> Option<(ClientId, Slot)> {
+        Some((self.topics.as_ref()?.client(), self.slot))
     }
 
     pub(super) fn is_drained(&self, core: &Core) -> bool {

@@ -48,8 +48,14 @@ impl Pushes {
             && context.core.may_read(self.client)
             && let Some(frame) = stream.take()?
         {
-            let Frame::Push(queue, tasks) = frame else {
-                return Err(Broken);
+            let (queue, tasks, transit) = match frame {
+                Frame::Push(queue, tasks) => (queue, tasks, Time::ZERO),
+                Frame::AgedPush(queue, sent, tasks) => {
+                    let aged = |(task, age_ms)| OutboxTask { age_ms, ..task };
+                    let tasks = tasks.into_iter().map(aged).collect();
+                    (queue, tasks, context.since(sent))
+                }
+                _ => return Err(Broken),
             };
             // The edge knows the rights and limits, and keeps such tasks.
             let is_allowed = owner
@@ -64,7 +70,10 @@ impl Pushes {
             if !is_allowed || wrong_queue_name(&queue).is_some() || !tasks.iter().all(is_sound) {
                 return Err(Broken);
             }
-            let pushes = tasks.into_iter().map(|it| push(&queue, it)).collect();
+            let pushes = tasks
+                .into_iter()
+                .map(|it| push(&queue, it, transit))
+                .collect();
             context
                 .core
                 .patterns
@@ -79,7 +88,9 @@ impl Pushes {
     }
 }
 
-fn push(queue: &Bytes, task: OutboxTask) -> AckedPush {
+/// The time in `transit` shortens a delay, and then adds to the age.
+fn push(queue: &Bytes, task: OutboxTask, transit: Time) -> AckedPush {
+    let delay = Time::from_millis(task.delay_ms).min(MAX_DELAY);
     AckedPush {
         id: PushId {
             envelope: Bytes::new(),
@@ -87,7 +98,8 @@ fn push(queue: &Bytes, task: OutboxTask) -> AckedPush {
         },
         key: TaskId::of_edge(task.id).as_key(),
         queue: queue.clone(),
-        delay: Time::from_millis(task.delay_ms).min(MAX_DELAY),
+        delay: delay.saturating_sub(transit),
+        age: Time::from_millis(task.age_ms) + transit.saturating_sub(delay),
         body: task.body,
         previous: Some(task.previous),
         is_tracked: false,

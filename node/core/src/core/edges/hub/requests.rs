@@ -8,8 +8,9 @@ use crate::command::MAX_NAME_BYTES;
 use crate::core::ClientKind;
 use crate::core::edges::Broken;
 use crate::core::edges::context::{Context, Owner, answer_in, fits};
+use crate::core::edges::requests::{Asked, EXPIRED, Request};
 use crate::core::edges::stream::Stream;
-use crate::mesh::ClientId;
+use crate::mesh::{ClientId, Time};
 use crate::wire::edges::{Failure, Frame};
 
 /// As many as one client can serve.
@@ -21,8 +22,10 @@ const MAX_SERVICES: usize = 1000;
 pub(super) struct Requests {
     requester: ClientId,
     workers: BTreeMap<Bytes, (ClientId, u32)>,
-    /// The worker of each request at the edge.
-    given: BTreeMap<Bytes, ClientId>,
+    /// The requests for the edge, each with its worker.
+    given: Asked<ClientId>,
+    /// The session has just moved to another connection.
+    is_resumed: bool,
 }
 
 impl Requests {
@@ -30,12 +33,32 @@ impl Requests {
         Self {
             requester: context.open(ClientKind::Dealer, owner),
             workers: BTreeMap::new(),
-            given: BTreeMap::new(),
+            given: Asked::default(),
+            is_resumed: false,
         }
     }
 
     pub(super) fn clients(&self) -> impl Iterator<Item = ClientId> {
         self.workers.values().map(|it| it.0).chain([self.requester])
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        self.given.memory()
+    }
+
+    pub(super) fn waiting(&self, now: Time) -> (u64, Option<Time>) {
+        self.given.waiting(now)
+    }
+
+    pub(super) fn note_resumed(&mut self) {
+        self.is_resumed = true;
+    }
+
+    /// Whether going on could run expired requests. An edge of version 1 cannot tell.
+    fn is_stale(&self, context: &Context<'_>, stream: &Stream) -> bool {
+        let is_serving = context.core.services().asks(self.requester);
+        self.given.would_resend_expired(stream, context.now)
+            || !is_serving && self.given.may_get_expired(stream, context.now)
     }
 
     pub(super) fn set_online(&mut self, context: &mut Context<'_>, is_online: bool) {
@@ -55,17 +78,21 @@ impl Requests {
         stream: &mut Stream,
         owner: &Owner,
     ) -> Result<(), Broken> {
+        if std::mem::take(&mut self.is_resumed) && self.is_stale(context, stream) {
+            return Err(Broken);
+        }
         let limits = context.common.settings.limits;
         // As with any worker, others wait for its replies, so it is read at its limits.
         while stream.has_frame()
             && (!self.given.is_empty() || context.core.may_read(self.requester))
             && let Some(frame) = stream.take()?
         {
+            let (frame, deadline) = self.given.receive(frame, context.now);
             match frame {
                 Frame::Request { id, service, body }
                     if id.len() <= MAX_NAME_BYTES && fits(&body, limits) =>
                 {
-                    context.command(self.requester, &[b"$zmesh.request", &id, &service], &body);
+                    Request { id, service, body }.submit(context, stream, self.requester, deadline);
                 }
                 Frame::Reply(id, reply) if reply.iter().all(|it| fits(it, limits)) => {
                     self.reply(context, &id, reply)
@@ -74,38 +101,54 @@ impl Requests {
                 _ => return Err(Broken),
             }
         }
-        if !stream.has_room() {
-            return Ok(());
+        let has_room = stream.has_room();
+        self.send(context, stream);
+        if has_room {
+            self.read_workers(context);
+            self.send(context, stream);
+            context.read(self.requester, |message| {
+                let (id, reply) = answer_in(message);
+                stream.send_by_length(&Frame::Reply(id, reply));
+            });
         }
-        context.read(self.requester, |message| {
-            let (id, reply) = answer_in(message);
-            stream.send_by_length(&Frame::Reply(id, reply));
-        });
+        Ok(())
+    }
+
+    fn send(&mut self, context: &mut Context<'_>, stream: &mut Stream) {
+        for (id, worker) in self.given.send(context, Some(stream)) {
+            let services = &mut context.core.patterns.services;
+            services.handle_lost_at_edge(worker, &id, EXPIRED.into(), context.now);
+        }
+    }
+
+    /// Takes the requests of each service that has none waiting.
+    fn read_workers(&mut self, context: &mut Context<'_>) {
         self.workers.retain(|service, (worker, credit)| {
-            context.read(*worker, |message| {
-                if message.first() != b"$zmesh.error" {
-                    let id = Bytes::copy_from_slice(message.first());
-                    self.given.insert(id.clone(), *worker);
-                    let request = Frame::Request {
-                        id,
+            let mut requests = Vec::new();
+            if !self.given.has_waiting(service) {
+                context.read(*worker, |message| {
+                    requests.extend((message.first() != b"$zmesh.error").then(|| Request {
+                        id: Bytes::copy_from_slice(message.first()),
                         service: service.clone(),
                         body: message.from(1),
-                    };
-                    stream.send_in(service, &request);
-                }
-            });
+                    }));
+                });
+            }
+            for request in requests {
+                let until = context.core.services().deadline_at(*worker, &request.id);
+                self.given.add(request, *worker, until, context.now);
+            }
             let stays = *credit > 0 || context.core.services().in_flight_of(*worker) > 0;
             if !stays {
-                self.given.retain(|_, it| it != worker);
+                self.given.take_sent(|it| it == worker);
                 context.close(*worker);
             }
             stays
         });
-        Ok(())
     }
 
     fn reply(&mut self, context: &mut Context<'_>, id: &[u8], reply: Result<Bytes, Failure>) {
-        let Some(worker) = self.given.remove(id) else {
+        let Some(worker) = self.given.answer(id) else {
             return;
         };
         match reply {

@@ -69,6 +69,10 @@ impl Roster {
         }
     }
 
+    pub(super) fn has(&self, key: &Key) -> bool {
+        self.edges.contains_key(key)
+    }
+
     /// This node has heard from one of its edges, or closed its connection.
     pub(super) fn note(
         &mut self,

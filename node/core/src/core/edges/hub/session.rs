@@ -15,10 +15,12 @@ use crate::core::edges::context::{Context, Owner};
 use crate::core::edges::stream::Stream;
 use crate::core::edges::terms::HubRules;
 use crate::core::edges::topics::{Filter, Topics};
+use crate::core::edges::waits::Lag;
 use crate::core::{ClientKind, Core};
 use crate::mesh::{ClientId, Time};
 use crate::names::Prefixes;
 use crate::settings::Right;
+use crate::wire::edges::waits::{Item, Reason, Wait};
 use crate::wire::edges::{Kind, Packet, Step};
 
 /// The space in a frame for all but its largest message.
@@ -31,6 +33,7 @@ pub(super) struct Session {
     /// Its connection, or since when it has none.
     connection: Result<ClientId, Time>,
     stream: Stream,
+    lag: Lag,
     part: Part,
 }
 
@@ -76,6 +79,7 @@ impl Session {
             owner,
             connection: Ok(connection),
             stream: Stream::default(),
+            lag: Lag::default(),
             part,
         })
     }
@@ -95,8 +99,29 @@ impl Session {
     pub(super) fn memory(&self) -> usize {
         match &self.part {
             Part::Values(values) => self.stream.memory() + values.known().memory(),
+            Part::Requests(requests) => self.stream.memory() + requests.memory(),
             _ => self.stream.memory(),
         }
+    }
+
+    /// What waits for the edge, if anything.
+    pub(super) fn sample(&mut self, core: &Core, now: Time) -> Option<Wait> {
+        let (item, subscriber, (count, oldest)) = match &self.part {
+            Part::Topics(topics, ..) => (Item::Messages, Some(topics.client()), (0, None)),
+            Part::Values(values) => (Item::Values, Some(values.subscriber()), (0, None)),
+            Part::Requests(requests) => (Item::Requests, None, requests.waiting(now)),
+            Part::Proxy(_) => (Item::Tasks, None, (0, None)),
+            _ => return None,
+        };
+        let queued = subscriber.map_or(0..0, |it| core.router().client_positions(it));
+        let age = self.lag.sample(queued, &self.stream, now).max(oldest)?;
+        Some(Wait {
+            is_to_edge: true,
+            item,
+            reason: Reason::Line,
+            count: subscriber.map_or(count, |it| core.router().client_waiting(it).messages),
+            age,
+        })
     }
 
     /// Whether it waits for something that may not wake it.
@@ -106,6 +131,7 @@ impl Session {
             || match &self.part {
                 Part::Topics(topics, ..) => topics.has_gap(),
                 Part::Values(values) => values.known().is_comparing(),
+                Part::Requests(requests) => requests.memory() > 0,
                 Part::Proxy(proxy) => proxy.is_retiring(),
                 _ => false,
             }
@@ -157,6 +183,9 @@ impl Session {
     pub(super) fn attach(&mut self, context: &mut Context<'_>, connection: ClientId) {
         if self.connection != Ok(connection) {
             self.write(context, Step::Moved);
+            if let Part::Requests(requests) = &mut self.part {
+                requests.note_resumed();
+            }
         }
         self.connection = Ok(connection);
         self.stream.rewind();

@@ -59,6 +59,10 @@ impl Values {
         &self.known
     }
 
+    pub(super) fn subscriber(&self) -> ClientId {
+        self.subscriber.client()
+    }
+
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,

@@ -118,6 +118,7 @@ impl Commits {
         for NewEntry { previous, task } in tasks {
             let (copy, number) = (copy.content(), task.number);
             let at = acked.binary_search_by_key(&number, |it| it.number);
+            let age = AckedTask::age_in(acked, number);
             let (acked, pushed) = (at.ok().map(|at| acked[at]), TaskId { origin, number });
             let id = acked.and_then(AckedTask::own_id).unwrap_or(pushed);
             self.unacked.push_back((pushed, 0, id));
@@ -143,6 +144,7 @@ impl Commits {
             let delay = acked.map(|it| it.delay_ms & !AckedTask::OF_EDGE);
             let delay = delay.filter(|ms| *ms > 0);
             piece.notes.extend(delay.map(|ms| (id, Note::Delay(ms))));
+            piece.ages.extend(age.map(|ms| (id, ms)));
             let task = Carried {
                 id,
                 attempt: if is_again { AGAIN } else { 0 },

@@ -1,0 +1,235 @@
+//! The requests that cross an uplink, with their deadlines. It is the same at both ends.
+//!
+//! A request waits here until the line has room, so that it can still be dropped. From then on, the
+//! hub's clock tells the other side how long it has been on its way.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use super::context::Context;
+use super::stream::Stream;
+use crate::mesh::{ClientId, Time};
+use crate::settings::MIN_DEADLINE;
+use crate::wire::edges::{Deadline, Frame};
+use crate::wire::services::Code;
+
+/// The other side waits this much longer, so that the requester's own node ends a request first.
+const GRACE: Time = Time::from_millis(50);
+
+/// The default deadline. After a longer silence, a peer of version 1 may resend expired requests.
+const STALE_AFTER: Time = Time::from_secs(5);
+
+/// The memory of a waiting request, without its body.
+const REQUEST_BYTES: usize = 256;
+
+pub(super) const EXPIRED: &str = "its deadline has passed while it waited for the uplink";
+
+#[derive(Debug)]
+pub(super) struct Request {
+    pub(super) id: Bytes,
+    pub(super) service: Bytes,
+    pub(super) body: Bytes,
+}
+
+/// The requests of this side that have no reply yet, each with the `T` that gets it.
+///
+/// Invariant: exactly the open requests without an `end` are `waiting`, and no service is listed
+/// there without any.
+#[derive(Debug)]
+pub(super) struct Asked<T> {
+    open: BTreeMap<Bytes, Open<T>>,
+    /// By service, each with the time of its arrival.
+    waiting: BTreeMap<Bytes, VecDeque<(Request, Time)>>,
+    waiting_bytes: usize,
+    /// When the other side's last frame was taken.
+    heard_at: Time,
+}
+
+#[derive(Debug)]
+struct Open<T> {
+    asker: T,
+    until: Option<Time>,
+    /// Its end in the stream, once it is sent.
+    end: Option<u64>,
+}
+
+impl<T> Default for Asked<T> {
+    fn default() -> Self {
+        Self {
+            open: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+            waiting_bytes: 0,
+            heard_at: Time::ZERO,
+        }
+    }
+}
+
+impl<T> Asked<T> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        self.waiting_bytes
+    }
+
+    pub(super) fn has_waiting(&self, service: &[u8]) -> bool {
+        self.waiting.contains_key(service)
+    }
+
+    /// The number of those that are not sent, and the age of the oldest.
+    pub(super) fn waiting(&self, now: Time) -> (u64, Option<Time>) {
+        let count: usize = self.waiting.values().map(VecDeque::len).sum();
+        let oldest = self.waiting.values().map(|it| it[0].1).min();
+        (count as u64, oldest.map(|it| now.saturating_sub(it)))
+    }
+
+    /// Ignores a request that is open, because the question for a worker is repeated under one id.
+    pub(super) fn add(&mut self, request: Request, asker: T, until: Option<Time>, now: Time) {
+        if !self.open.contains_key(&request.id) {
+            let end = None;
+            self.open
+                .insert(request.id.clone(), Open { asker, until, end });
+            self.waiting_bytes += REQUEST_BYTES + request.body.len();
+            let line = self.waiting.entry(request.service.clone()).or_default();
+            line.push_back((request, now));
+        }
+    }
+
+    /// Sends what a stream has room for. Returns the requests that have expired instead.
+    pub(super) fn send(
+        &mut self,
+        context: &Context<'_>,
+        mut stream: Option<&mut Stream>,
+    ) -> Vec<(Bytes, T)> {
+        let (mut expired, mut goes_on) = (Vec::new(), true);
+        while std::mem::take(&mut goes_on) {
+            self.waiting.retain(|service, line| {
+                let (first, _) = &line[0];
+                let open = self.open.get_mut(&first.id).expect("it waits");
+                let is_expired = open.until.is_some_and(|it| it + GRACE <= context.now);
+                let stream = stream.as_deref_mut().filter(|it| {
+                    !is_expired && it.has_room() && it.has_room_in(service, first.body.len())
+                });
+                if !is_expired && stream.is_none() {
+                    return true;
+                }
+                let (request, _) = line.pop_front().expect("it has a first one");
+                self.waiting_bytes -= REQUEST_BYTES + request.body.len();
+                if let Some(stream) = stream {
+                    let until = open.until.filter(|_| stream.speaks(2));
+                    stream.send_in(service, &request.into_frame(context, until));
+                    open.end = Some(stream.end());
+                } else {
+                    let open = self.open.remove(&request.id);
+                    expired.extend(open.map(|it| (request.id, it.asker)));
+                }
+                goes_on = true;
+                !line.is_empty()
+            });
+        }
+        expired
+    }
+
+    /// Takes the other side's next frame. A request comes apart from its deadline.
+    pub(super) fn receive(&mut self, frame: Frame, now: Time) -> (Frame, Option<Deadline>) {
+        self.heard_at = now;
+        match frame {
+            Frame::TimedRequest(id, service, deadline, body) => {
+                (Frame::Request { id, service, body }, Some(deadline))
+            }
+            other => (other, None),
+        }
+    }
+
+    /// A request that was sent has its reply.
+    pub(super) fn answer(&mut self, id: &[u8]) -> Option<T> {
+        self.open.get(id)?.end?;
+        self.open.remove(id).map(|it| it.asker)
+    }
+
+    /// Removes the requests that were sent, if their askers match.
+    pub(super) fn take_sent(&mut self, is_meant: impl Fn(&T) -> bool) -> Vec<T> {
+        let sent = self
+            .open
+            .extract_if(.., |_, it| it.end.is_some() && is_meant(&it.asker));
+        sent.map(|it| it.1.asker).collect()
+    }
+
+    /// Removes the requests that are not sent.
+    pub(super) fn take_unsent(&mut self) -> Self {
+        Self {
+            open: self.open.extract_if(.., |_, it| it.end.is_none()).collect(),
+            waiting: std::mem::take(&mut self.waiting),
+            waiting_bytes: std::mem::take(&mut self.waiting_bytes),
+            heard_at: self.heard_at,
+        }
+    }
+
+    /// Removes all requests.
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = T> + use<T> {
+        std::mem::take(self).open.into_values().map(|it| it.asker)
+    }
+
+    /// Whether a session would resend an expired request to a peer that cannot tell.
+    pub(super) fn would_resend_expired(&self, stream: &Stream, now: Time) -> bool {
+        let is_stale =
+            |it: &Open<T>| it.end > Some(stream.acked()) && it.until.is_some_and(|at| at <= now);
+        !stream.speaks(2) && self.open.values().any(is_stale)
+    }
+
+    /// Whether such a peer may resend some, and no request of this side needs the session.
+    pub(super) fn may_get_expired(&self, stream: &Stream, now: Time) -> bool {
+        let is_alive = |it: &Open<T>| it.end.is_some() && it.until.is_none_or(|at| now < at);
+        !stream.speaks(2) && self.heard_at + STALE_AFTER <= now && !self.open.values().any(is_alive)
+    }
+}
+
+impl Request {
+    fn into_frame(self, context: &Context<'_>, until: Option<Time>) -> Frame {
+        let Self { id, service, body } = self;
+        let Some(until) = until else {
+            return Frame::Request { id, service, body };
+        };
+        let deadline = Deadline {
+            sent: context.hub_time(),
+            left_ms: (until + GRACE).saturating_sub(context.now).as_millis() as u32,
+        };
+        Frame::TimedRequest(id, service, deadline, body)
+    }
+
+    /// Makes a request of the other side at this one, unless it has expired.
+    pub(super) fn submit(
+        self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        requester: ClientId,
+        deadline: Option<Deadline>,
+    ) {
+        let Self { id, service, body } = self;
+        let (usual, most) = context.core.services().deadlines(&service);
+        let left = deadline
+            .map(|it| Time::from_millis(it.left_ms.into()).saturating_sub(context.since(it.sent)));
+        // Version 1 tells no deadline, but this node knows for how long it has not read.
+        let pause = context.core.mesh().pause().filter(|_| !stream.speaks(2));
+        let is_outdated =
+            pause.is_some_and(|it| it.length >= usual && context.now < it.resumed_at + 10 * GRACE);
+        if is_outdated || left.is_some_and(|it| it < MIN_DEADLINE) {
+            let failure = (Code::Timeout.name().into(), EXPIRED.into());
+            return stream.send(&Frame::Reply(id, Err(failure)));
+        }
+        match left.map(|it| it.min(most).max(MIN_DEADLINE).as_millis().to_string()) {
+            Some(millis) => {
+                let head = [
+                    b"$zmesh.request-within",
+                    &id[..],
+                    &service,
+                    millis.as_bytes(),
+                ];
+                context.command(requester, &head, &body);
+            }
+            None => context.command(requester, &[b"$zmesh.request", &id, &service], &body),
+        }
+    }
+}
