@@ -33,9 +33,10 @@ impl Drops {
         recent.map(|(queue, it)| (queue.clone(), it.1)).collect()
     }
 
-    /// An operator has dealt with a queue.
-    pub(in crate::queues) fn acknowledge(&mut self, queue: &[u8]) {
-        self.recent.values_mut().for_each(|it| _ = it.remove(queue));
+    /// An operator has dealt with these causes in a queue.
+    pub(in crate::queues) fn acknowledge(&mut self, queue: &[u8], causes: &[DropReason]) {
+        let recent = self.recent.iter_mut().filter(|it| causes.contains(it.0));
+        recent.for_each(|it| _ = it.1.remove(queue));
     }
 
     /// Returns whether this is news.

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use super::QueueOwner;
 use super::queue::{OwnedQueue, is_arriving, running, waiting};
 use crate::mesh::Time;
+
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Task};
 use crate::queues::{
-    DeadTask, Operated, Operation, QueueStats, Retried, RunningTask, Stats, WaitingTask,
+    DeadTask, DropReason, Operated, Operation, QueueStats, Retried, RunningTask, Stats, WaitingTask,
 };
 use crate::wire::queues::{TaskId, failures};
 
@@ -31,7 +32,9 @@ impl QueueOwner {
         }
         if is_owner && operation == Operation::Delete {
             self.queues.retire_if_empty(context, queue);
-            context.drops.acknowledge(queue);
+            context
+                .drops
+                .acknowledge(queue, &[DropReason::NoRoom, DropReason::TooOld]);
         }
         let owner = Some(context.owner_of(queue));
         Operated { owner, ..operated }
@@ -117,7 +120,7 @@ impl QueueOwner {
         let (ids, orders): (Vec<_>, Vec<_>) = dead.by_ref().take(Retried::MAX_TASKS).unzip();
         let next = dead.next().and(orders.last().copied());
         drop(dead);
-        context.drops.acknowledge(queue);
+        context.drops.acknowledge(queue, &[DropReason::NoRoom]);
         owned.revive(context, &ids);
         let tasks = ids.len();
         Retried { tasks, next }

@@ -69,6 +69,37 @@ fn broken_workers_kill_no_task_and_are_named() {
 }
 
 #[test]
+fn a_broken_worker_kills_no_task_while_the_healthy_ones_are_away() {
+    let mut jobs = with_attempts(3);
+    let [healthy, broken] = [(); 2].map(|()| jobs.worker(jobs.third, "1"));
+    jobs.push(QUEUE, &["good"; 10]);
+    for _ in 0..10 {
+        jobs.fail_all(&[broken], 1);
+        jobs.finish_one(healthy);
+    }
+    jobs.send(healthy, &["$zmesh.unwork", QUEUE]);
+    jobs.push(QUEUE, &["late"]);
+    jobs.fail_all(&[broken], 10);
+    let next = jobs.worker(jobs.third, "1");
+    jobs.fail_all(&[broken], 2);
+    assert_eq!(jobs.bodies(next), ["late"]);
+}
+
+#[test]
+fn retries_that_wait_for_a_busy_worker_hide_no_later_one() {
+    let mut jobs = with_attempts(5);
+    let idle = jobs.worker(jobs.replica, "100");
+    jobs.push(QUEUE, &["first"; 100]);
+    let busy = jobs.worker(jobs.third, "1");
+    jobs.push(QUEUE, &["last"]);
+    jobs.fail_all(&[idle], 1);
+    let last = jobs.ids(busy).remove(0);
+    jobs.send(busy, &["$zmesh.failed", &last, "no space left"]);
+    jobs.pass(1);
+    assert_eq!(jobs.bodies(idle), ["last"]);
+}
+
+#[test]
 fn a_broken_worker_is_no_outage_and_delays_no_task_until_its_repair() {
     let mut jobs = Jobs::with_rule(JobRule {
         retry_delay: Some(Time::from_secs(2)),

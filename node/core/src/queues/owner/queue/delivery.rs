@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::outage::Outage;
 use super::replicated::ReplicatedCopy;
-use super::retry::{MAX_EXAMINED, Retry};
+use super::retry::{MAX_EXAMINED, MAX_SEARCHED, Retry};
 use super::sticky::Sticky;
 use super::worker_pool::{Load, WorkerPool};
 use super::{marks, max_age};
@@ -121,5 +121,22 @@ fn next(
             None => return None,
         }
     }
-    None
+    further_retry(store, workers, attempts)
+}
+
+/// The first retries wait for busy workers. Finds a later one that an idle worker may have.
+fn further_retry(store: &Store, workers: &WorkerPool, attempts: u8) -> Option<(TaskId, WorkerId)> {
+    // A broken worker is always idle, and gets no retries.
+    workers.free().find(|it| !it.1.record.is_broken())?;
+    let mut refused = None;
+    let mut tasks = store.next_ready(MAX_SEARCHED).skip(MAX_EXAMINED);
+    tasks.find_map(|(id, task)| {
+        // Neighbours have usually failed at the same workers.
+        let history = Some((task.tried_by(), task.attempt));
+        if std::mem::replace(&mut refused, history) == history {
+            return None;
+        }
+        let retry = Retry::new(store, task, workers, attempts);
+        Some((id, retry.choose(workers, Load::of(store, id))?))
+    })
 }

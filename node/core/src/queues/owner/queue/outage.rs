@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::replicated::ReplicatedCopy;
 use super::worker_pool::WorkerPool;
-use crate::mesh::Time;
+use crate::mesh::{Time, WorkerId};
 use crate::output::Output;
 use crate::queues::context::Context;
 use crate::queues::copy::{Order, State, Store};
@@ -140,15 +140,19 @@ impl Outage {
         context: &mut Context,
         copy: &mut ReplicatedCopy,
         workers: &WorkerPool,
-        id: TaskId,
+        (id, by): (TaskId, Option<WorkerId>),
     ) -> (u8, bool) {
         let before = failures_of(copy, id);
         let is_last = before + 1 >= context.rule(copy.name()).attempts;
+        // While the healthy workers are being deployed, a broken one must kill nothing.
+        let worker = by.and_then(|it| workers.get(&it));
+        let is_spared = is_last && worker.is_some_and(|it| it.record.is_broken());
         self.failed_at = context.now;
         let (first, has_others) = self.failed.get_or_insert((id, false));
         *has_others |= *first != id;
         if !self.is_active && !context.rule(copy.name()).max_outage().is_zero() {
-            self.streak.add(copy, id, is_last, context.now);
+            self.streak
+                .add(copy, id, is_last && !is_spared, context.now);
             self.detect(context, copy, workers, is_last);
         }
         match self.is_active {
@@ -156,6 +160,7 @@ impl Outage {
                 failures_of(copy, id).max(min_failures(copy, id, self.is_doubted())),
                 false,
             ),
+            false if is_spared => (before, false),
             false => ((before + 1).min(failures(u8::MAX)), is_last),
         }
     }

@@ -304,7 +304,7 @@ impl Redelivery {
                 self.outage.note_rejected(id);
                 ((failures(attempt) + 1).min(failures(u8::MAX)), true)
             }
-            _ if is_failure && !is_excused => self.outage.count(context, copy, workers, id),
+            _ if is_failure && !is_excused => self.outage.count(context, copy, workers, (id, from)),
             _ => (failures(attempt), false),
         };
         let attempt = match failed > failures(attempt) {

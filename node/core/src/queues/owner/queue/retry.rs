@@ -8,6 +8,9 @@ use crate::wire::queues::failures;
 /// How many redelivered tasks are examined to find one for the free workers.
 pub(super) const MAX_EXAMINED: usize = 64;
 
+/// The same for a worker that would otherwise stay idle.
+pub(super) const MAX_SEARCHED: usize = 4096;
+
 /// How well a worker suits a task. Less is better.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Fit {
