@@ -52,6 +52,10 @@ pub const NOT_ON_A_BOARD: &[(&str, &str)] = &[
         "only edges have it, and an uplink that is offline is a finding",
     ),
     (
+        "zmesh_uplink_overflow_total",
+        "only edges have it, and a full outbox is a finding",
+    ),
+    (
         "zmesh_key_last_used_timestamp_seconds",
         "it is needed only while a key is being replaced",
     ),

@@ -83,6 +83,24 @@ def a_task_is_too_large_for_the_hub(play: Play) -> None:
         play.run(edge, "queue", "delete", "scans")
 
 
+@scene("outbox_full", seconds=15)
+def an_offline_edge_stores_large_messages(play: Play) -> None:
+    hub, edge = hub_and_edge(play)
+    edge.restart(tasks_budget="4MiB")
+    play.start(hub, "sub", "scans", "--group=archive")
+    lab.until("the hub's demand", lambda: edge.find("queues", "$zmesh.uplink demand"))
+    publisher = play.peer(edge)
+    beside = ["uplink_offline", "queue_full"]
+    with play.watch("outbox_full", edge, beside=beside) as finding:
+        hub.kill()
+        for number in range(60):
+            publisher.send("$zmesh.publish", str(number), "scans", "x" * 50_000)
+            assert publisher.receive()[0] == b"$zmesh.published"
+        finding.appears(None)
+        assert edge.metric("zmesh_uplink_overflow_total", "") > 0
+        hub.start()
+
+
 @scene("uplink_missing", seconds=20)
 def a_new_node_of_an_edge_has_no_uplink(play: Play) -> None:
     hub, edge = hub_and_edge(play)

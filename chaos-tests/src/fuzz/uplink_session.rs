@@ -152,6 +152,7 @@ impl Side {
             version: "1".into(),
             limits: FRAMES,
             budget,
+            refuses_overflow: false,
             compresses: Some(true),
         });
         let mut side = Self {

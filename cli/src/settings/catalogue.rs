@@ -69,7 +69,7 @@ const LIMITS: &str = "Limits";
 const LOGGING: &str = "Logging";
 
 /// Every setting, in the order of the help text and of `--print-config`.
-pub(crate) const SETTINGS: [Setting; 52] = [
+pub(crate) const SETTINGS: [Setting; 53] = [
     Setting {
         name: "name",
         value_name: "NAME",
@@ -210,6 +210,7 @@ pub(crate) const SETTINGS: [Setting; 52] = [
     uplink::SERVER_KEY,
     uplink::PING,
     uplink::LOCAL,
+    uplink::OVERFLOW,
     uplink::WARN_AFTER,
     security::KEY,
     security::CLIENTS,

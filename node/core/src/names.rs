@@ -37,7 +37,7 @@ pub const TERM_TOPIC: &[u8] = b"$zmesh.term";
 /// The queue in which an edge's writes of last values wait for its hub.
 pub(crate) const VALUES_OUTBOX: &[u8] = b"$zmesh.uplink values";
 
-/// The queue in which its acked messages wait.
+/// The queue in which an edge's acked messages wait for its hub.
 pub(crate) const MESSAGES_OUTBOX: &[u8] = b"$zmesh.uplink messages";
 
 /// The prefix of system topics, which each node publishes to its own clients.

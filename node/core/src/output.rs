@@ -237,6 +237,8 @@ pub enum PublishError {
     Paused,
     /// Refused: no member has told this node its rules, so it could ack a value without storing it.
     LacksRules,
+    /// Refused: an edge has no room to store it for its hub.
+    OutboxFull,
 }
 
 /// What a node did with a trace message.

@@ -46,7 +46,7 @@ pub use self::limits::Limits;
 pub(crate) use self::publish::acked::MISSED;
 pub use self::publish::acked::message_key;
 pub(crate) use self::publish::orders::Orders;
-pub(crate) use self::publish::origin::Guarded;
+pub(crate) use self::publish::origin::{Guarded, Storing};
 pub(crate) use self::publish::owner::for_each_message;
 pub use self::publish::topics::TopicStats;
 pub(crate) use self::publish::trace::NOBODY;

@@ -16,8 +16,8 @@ use super::api::{Answer, Asked, Stopping};
 use crate::driver::Hub;
 use crate::findings::edge_name;
 use crate::metrics::{
-    EDGE_BACKLOG, EDGE_INFO, EDGE_SILENCE, EDGES, EDGES_OTHER_VERSION, Metrics, UPLINK_UP,
-    UPLINK_WAIT,
+    EDGE_BACKLOG, EDGE_INFO, EDGE_SILENCE, EDGES, EDGES_OTHER_VERSION, Metrics, UPLINK_OVERFLOW,
+    UPLINK_UP, UPLINK_WAIT,
 };
 use crate::report::current::{Edges, Member};
 
@@ -91,6 +91,7 @@ pub(super) fn copy_metrics(metrics: &Metrics, report: &Edges, members: &[Member]
     metrics.clear(&EDGE_INFO);
     if let Some(uplink) = uplink {
         metrics.set(&EDGE_INFO, &[edge_name(members)], 1.0);
+        metrics.raise(&UPLINK_OVERFLOW, &[], uplink.overflow_total as f64);
         metrics.set(
             &UPLINK_UP,
             &[],

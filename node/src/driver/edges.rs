@@ -120,6 +120,8 @@ impl Hub {
             rtt_us: status.round_trip.map(|it| it.as_micros() as u64),
             backlog: backlog(status.backlog, status.messages),
             waiting: status.waits.iter().map(describe_wait).collect(),
+            outbox_full: status.is_outbox_full,
+            overflow_total: status.overflowed,
             denied: status
                 .denied
                 .iter()

@@ -92,6 +92,7 @@ fn edges(config: &NodeConfig) -> core::EdgeSettings {
         budget: config
             .fitted(UPLINK_BYTES, 16)
             .max(2 * config.limits.max_message_bytes),
+        refuses_overflow: uplink.refuses_overflow,
         compresses: match config.link_compression {
             LinkCompression::Auto => None,
             choice => Some(choice == LinkCompression::On),

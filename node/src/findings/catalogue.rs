@@ -107,6 +107,7 @@ pub const KINDS: &[Kind] = &[
     UPLINK_BEHIND,
     UPLINK_DENIED,
     UPLINK_REFUSED,
+    OUTBOX_FULL,
     UPLINK_MISSING,
 ];
 

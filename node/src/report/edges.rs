@@ -121,4 +121,10 @@ pub struct Uplink {
     pub local: Vec<String>,
     /// While it is offline: why this node's last attempt has failed.
     pub last_error: Option<String>,
+    /// Whether the outbox of acked messages is full.
+    #[serde(default)]
+    pub outbox_full: bool,
+    /// The acked messages of this node that a full outbox has not stored.
+    #[serde(default)]
+    pub overflow_total: u64,
 }

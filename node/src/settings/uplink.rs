@@ -27,6 +27,8 @@ pub struct Uplink {
     pub ping: Option<Duration>,
     /// Topics, services and queues with these prefixes stay at the edge.
     pub local: Vec<String>,
+    /// Whether acked messages are refused while their outbox is full. Otherwise, they pass unstored.
+    pub refuses_overflow: bool,
 }
 
 impl Uplink {

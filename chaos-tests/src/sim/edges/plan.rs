@@ -138,6 +138,7 @@ impl EdgePlan {
             version: "1".into(),
             limits: FRAMES,
             budget: 8 << 20,
+            refuses_overflow: false,
             compresses: self.compresses,
         });
     }

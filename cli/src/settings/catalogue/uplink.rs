@@ -76,3 +76,19 @@ pub(super) const WARN_AFTER: Setting = Setting {
     },
     show: |s| text(&units::show_duration(s.node.edge_warn_after)),
 };
+
+const OVERFLOWS: [(&str, bool); 2] = [("pass", false), ("refuse", true)];
+
+pub(super) const OVERFLOW: Setting = Setting {
+    name: "uplink-overflow",
+    value_name: "CHOICE",
+    help: "What a full outbox does with acked messages: pass (without storing them) or refuse",
+    heading: EDGE,
+    repeated: false,
+    apply: |s, given| {
+        given
+            .choice(&OVERFLOWS)
+            .map(|it| s.node.uplink.refuses_overflow = it)
+    },
+    show: |s| text(OVERFLOWS[usize::from(s.node.uplink.refuses_overflow)].0),
+};

@@ -61,6 +61,11 @@ pub(super) fn notify_unpublished(
             "no other node has reached this one yet, so it knows neither their subscribers nor \
              their rules: publish at another node, and check the link ports with `zmesh doctor`",
         ),
+        PublishError::OutboxFull => (
+            "busy",
+            "this edge has no room for more messages to its hub: send it again later, and check \
+             the uplink with `zmesh edges`",
+        ),
         PublishError::GroupFull => (
             "busy",
             "a group that wants the message does not keep up and has no room for more; the \

@@ -73,6 +73,8 @@ pub struct EdgeSettings {
     pub budget: usize,
     /// Whether to compress. If unset, this depends on the line.
     pub compresses: Option<bool>,
+    /// Whether an edge refuses acked messages while its outbox is full.
+    pub refuses_overflow: bool,
 }
 
 /// The other side has broken the protocol, or a session cannot keep its guarantees. It ends.
@@ -101,6 +103,7 @@ impl Core {
         let role = match settings.local.clone() {
             Some(local) => {
                 self.patterns.queues.watch_outboxes(local.clone());
+                self.patterns.router.set_edge();
                 Role::Edge(Box::new(Edge::new(local, settings.name.clone())))
             }
             None => Role::Hub(Box::default()),

@@ -26,9 +26,13 @@ impl Core {
                         continue;
                     };
                     if let Output::Grouped(messages) = &output {
-                        self.patterns
-                            .queues
-                            .handle_grouped(messages, self.context.now);
+                        let Patterns { router, queues, .. } = &mut self.patterns;
+                        match messages.first().and_then(|it| it.receipt) {
+                            Some(receipt) if router.is_patient(receipt) => {
+                                queues.handle_patient(messages, self.context.now);
+                            }
+                            _ => queues.handle_grouped(messages, self.context.now),
+                        }
                     }
                     if let Output::Restoring { missing, .. } = &output {
                         self.take_not_returned(missing);

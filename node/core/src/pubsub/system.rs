@@ -22,9 +22,12 @@ pub(crate) const EVENT_TOPIC: &[u8] = b"$zmesh.event.";
 const TRACE_TOPIC: &[u8] = b"$zmesh.trace ";
 
 /// An acked message begins with this, its deduplication key in [`ACKED_DIGITS`] hexadecimal digits,
-/// a space, and its topic. Receivers remove all this before they deliver the message.
+/// a space or [`STORED`], and its topic. Receivers remove all this before they deliver the message.
 const ACKED_TOPIC: &[u8] = b"$zmesh.once ";
 const ACKED_DIGITS: usize = 32;
+
+/// Says that the message is in the outbox of an edge.
+const STORED: u8 = b'+';
 
 /// Bytes before the topic in a trace message.
 const TRACE_BYTES: usize = TRACE_TOPIC.len() + 17;
@@ -66,8 +69,23 @@ fn acked_of(topic: &[u8]) -> Option<(u128, &[u8])> {
 
 /// An acked message, from its topic and its other frames with their headers.
 pub(crate) fn acked(key: u128, topic: &[u8], rest: &[u8]) -> Segment {
+    with_key(key, b' ', topic, rest)
+}
+
+/// The same for a message that enters the outbox of an edge.
+pub(crate) fn stored(key: u128, topic: &[u8], rest: &[u8]) -> Segment {
+    with_key(key, STORED, topic, rest)
+}
+
+/// Whether this first frame of an acked message has that mark.
+pub(crate) fn is_stored(first: &[u8]) -> bool {
+    first.get(ACKED_TOPIC.len() + ACKED_DIGITS) == Some(&STORED)
+}
+
+fn with_key(key: u128, separator: u8, topic: &[u8], rest: &[u8]) -> Segment {
     let mut first = ACKED_TOPIC.to_vec();
-    first.extend_from_slice(format!("{key:032x} ").as_bytes());
+    first.extend_from_slice(format!("{key:032x}").as_bytes());
+    first.push(separator);
     first.extend_from_slice(topic);
     with_rest(&first, rest)
 }

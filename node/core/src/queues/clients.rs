@@ -68,7 +68,8 @@ impl Queues {
     /// Adds published messages to the queues of groups.
     pub fn handle_grouped(&mut self, messages: &[Grouped], now: Time) {
         self.enter(now);
-        self.pushes.handle_grouped(&mut self.context, messages);
+        self.pushes
+            .handle_grouped(&mut self.context, messages, false);
         self.dispatch_local();
     }
 

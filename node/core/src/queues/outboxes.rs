@@ -9,6 +9,7 @@ use super::copy::{State, millis_until};
 use super::failure::Failure;
 use crate::mesh::{ClientId, Time, mix};
 use crate::names::Prefixes;
+use crate::output::Grouped;
 use crate::wire::edges::{OutboxId, OutboxTask};
 use crate::wire::queues::{Carried, Entry, FailureKind, Note, Piece, Standing, TaskId};
 
@@ -72,7 +73,20 @@ impl Queues {
             })
     }
 
-    /// Their number.
+    /// How full a queue of this node is, from 0 to 1.
+    pub(crate) fn usage_of(&self, queue: &Bytes) -> f64 {
+        self.owner.usage_of(&self.context, queue)
+    }
+
+    /// Like [`Self::handle_grouped`], for messages of an outbox: they wait for room.
+    pub(crate) fn handle_patient(&mut self, messages: &[Grouped], now: Time) {
+        self.enter(now);
+        self.pushes
+            .handle_grouped(&mut self.context, messages, true);
+        self.dispatch_local();
+    }
+
+    /// The number of tasks in a queue, without dead letters.
     pub(crate) fn waiting_in(&self, queue: &[u8]) -> usize {
         self.owner
             .copy_of(queue)

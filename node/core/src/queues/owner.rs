@@ -32,6 +32,7 @@ use super::Limits;
 use super::context::Context;
 use super::copy::{Ids, QueueCopy};
 use crate::mesh::{Instance, Pause, Time};
+use crate::names::MESSAGES_OUTBOX;
 use crate::names::groups::GROUP;
 use crate::settings::Shares;
 use crate::wire::queues::{AckedTask, NewEntry, Piece};
@@ -201,7 +202,8 @@ impl QueueOwner {
     /// Acked messages must not wait for room in a group. This is repeated at each check, so a lost
     /// or overtaken report does no harm.
     fn report_full_group(&self, context: &mut Context, queue: &Bytes) {
-        let owned = self.queues.get(queue).filter(|_| queue.starts_with(GROUP));
+        let has_publishers = queue.starts_with(GROUP) || queue == MESSAGES_OUTBOX;
+        let owned = self.queues.get(queue).filter(|_| has_publishers);
         if let Some(owned) = owned.filter(|it| it.store().uncommitted() > 0) {
             let capacity = self.admission.capacity_of(context, &self.queues, queue);
             if capacity.is_full(owned.store()) {

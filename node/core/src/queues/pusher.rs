@@ -138,21 +138,27 @@ impl Pushes {
         wrong
     }
 
-    /// Adds published messages for groups.
-    pub(super) fn handle_grouped(&mut self, context: &mut Context, messages: &[Grouped]) {
+    /// Adds published messages for groups. Patient ones wait for room in a full group.
+    pub(super) fn handle_grouped(
+        &mut self,
+        context: &mut Context,
+        messages: &[Grouped],
+        is_patient: bool,
+    ) {
         let mut queues = Vec::new();
         for message in messages {
             let (queue, receipt) = (&message.queue, message.receipt);
             let outgoing = self.queues.get(queue);
             let (size, limits) = (outgoing.map_or((0, 0), Outgoing::size), &context.limits);
-            let would_wait = receipt.is_some() && outgoing.is_some_and(Outgoing::is_full);
+            let would_wait =
+                receipt.is_some() && !is_patient && outgoing.is_some_and(Outgoing::is_full);
             if would_wait || self.budget.is_group_full(size, self.queues.len(), limits) {
                 self.counts.unclaimed += 1;
                 let answer = receipt.map(|receipt| Output::Inner(Inner::GroupHas(receipt, true)));
                 context.outputs.extend(answer);
                 continue;
             }
-            let source = Source::Publisher(receipt);
+            let source = Source::Publisher(receipt, is_patient);
             self.add(context, source, queue.clone(), &message.body);
             if !queues.contains(&queue) {
                 queues.push(queue);

@@ -7,6 +7,8 @@ pub(crate) mod guard;
 pub(crate) mod offers;
 pub mod waits;
 
+use std::collections::BTreeSet;
+
 use bytes::{BufMut, Bytes};
 use postcard::ser_flavors::{Flavor, Size};
 use serde::de::{Error, SeqAccess, Visitor};
@@ -35,6 +37,13 @@ pub(crate) const DEFERRED: &str = "deferred";
 
 /// The origin, partition and publisher of some records, and the number of the last one.
 pub(crate) type Passed = ((u64, u16, u32), u64);
+
+/// The cost of the stored messages that may wait for the hub's answer.
+pub(crate) const MESSAGE_WINDOW: usize = 1 << 20;
+
+pub(crate) fn cost_of(message: &[u8]) -> usize {
+    message.len() + 256
+}
 
 /// The origin and the number of a task in an outbox.
 pub(crate) type OutboxId = (u64, u64);
@@ -124,6 +133,7 @@ pub(crate) enum Kind {
     Puller(Bytes),
     /// It continues the session with this epoch at a node that leaves.
     NextTopics(Epoch),
+    Messages,
 }
 
 /// Orders the sessions that carry the topics of one edge, whichever nodes they join.
@@ -211,6 +221,8 @@ pub(crate) enum Frame {
         Option<u64>,
         #[serde(deserialize_with = "list")] Vec<(OutboxTask, u64)>,
     ),
+    /// An acked message of the outbox, and the [previous](OutboxTask::previous) number there.
+    Publish(OutboxId, u64, Bytes),
 }
 
 impl Frame {
@@ -365,6 +377,18 @@ pub(crate) enum Notice {
     /// What waits at a node of an edge, and at the hub if that node holds the uplink.
     Waits(Vec<Wait>),
     EdgeWaits(Vec<EdgeWaits>),
+    Published(Vec<Published>),
+}
+
+/// The hub has published the stored messages of an edge's process above `after`, up to `last`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Published {
+    pub(crate) rule: String,
+    pub(crate) origin: u64,
+    pub(crate) after: u64,
+    pub(crate) last: u64,
+    /// For how long it is still remembered.
+    pub(crate) left: Time,
 }
 
 /// The names of an edge and of its rule, the instance of its node at the hub, and what waits.
@@ -385,6 +409,9 @@ pub(crate) enum Fact {
     Profile(Option<Profile>),
     /// The name that it would give the edge, and its setting `local`.
     Settings(String, Prefixes),
+    /// It owns the outbox of messages: the prefixes and groups of the hub, and whether it is full.
+    Demand(BTreeSet<Bytes>),
+    OutboxFull(bool),
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {

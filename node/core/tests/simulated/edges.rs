@@ -5,6 +5,7 @@ mod ages;
 mod handovers;
 mod limits;
 mod losses;
+mod messages;
 mod moves;
 mod order;
 mod recorded;

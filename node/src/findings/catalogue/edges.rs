@@ -45,6 +45,13 @@ pub const UPLINK_REFUSED: Kind = Kind::new("uplink_refused", Warning, "edges")
         "they wait at the edge for a permission or rule, or as dead letters: `zmesh queues`",
     )
     .ticket("ZmeshUplinkRefused", 300);
+pub const OUTBOX_FULL: Kind = Kind::new("outbox_full", Warning, "edges")
+    .about(About::Edge)
+    .says(
+        "An edge has no room to store acked messages for its hub",
+        "repair the uplink, publish less, or raise the edge's tasks-budget",
+    )
+    .ticket("ZmeshOutboxFull", 0);
 pub const UPLINK_MISSING: Kind = Kind::new("uplink_missing", Warning, "edges")
     .about(About::Mesh)
     .says(

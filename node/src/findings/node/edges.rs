@@ -45,6 +45,13 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         );
         found.push(UPLINK_DENIED.found(edge, text));
     }
+    if let Some(uplink) = uplink.filter(|it| it.outbox_full) {
+        let count = counted(uplink.overflow_total, "acked message");
+        found.push(OUTBOX_FULL.found(
+            edge,
+            format!("the outbox is full, and has not stored {count}"),
+        ));
+    }
     if let refused @ 1.. = uplink
         .map_or(&facts.edges.backlog, |it| &it.backlog)
         .refused

@@ -1,6 +1,6 @@
 //! Metrics of edges. Each node of a hub reports all of them, without their names.
 
-use crate::metrics::metric::{Metric, gauge};
+use crate::metrics::metric::{Metric, counter, gauge};
 
 pub(crate) const EDGES: Metric = gauge(
     "zmesh_edges",
@@ -37,4 +37,9 @@ pub(crate) const UPLINK_WAIT: Metric = gauge(
     &["to", "reason"],
     "The age of the oldest item on its way to the hub or an edge, at both sides; 0 below 2 s. It \
      waits because the edge is offline, for the line or the hub, or is refused or paused.",
+);
+pub(crate) const UPLINK_OVERFLOW: Metric = counter(
+    "zmesh_uplink_overflow_total",
+    &[],
+    "Acked messages that the full outbox of an edge has not stored. Other nodes lack it.",
 );

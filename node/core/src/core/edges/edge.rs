@@ -2,7 +2,8 @@
 //!
 //! Each node has its own sessions for its `requests`, its workers (`proxies`) and the queues that
 //! it owns (`outboxes`). The *holder* has the `uplink`, relays the sessions of the others, and
-//! carries the `topics`. The `keeper` owns the outbox of last values, and carries these.
+//! carries the `topics`. The `keeper` owns the outboxes of last values and of acked `messages`, and
+//! carries these.
 
 mod clients;
 mod clock;
@@ -13,12 +14,14 @@ mod flushes;
 mod formers;
 mod keeper;
 mod lingering;
+mod messages;
 mod mirror;
 mod moving;
 mod outboxes;
 mod profile;
 mod proxies;
 mod proxy;
+mod record;
 mod requests;
 mod rules;
 mod sessions;
@@ -42,6 +45,7 @@ use self::facts::Facts;
 use self::flushes::Flushes;
 use self::keeper::Keeper;
 use self::lingering::Lingering;
+use self::messages::Messages;
 use self::moving::Moving;
 use self::outboxes::Outboxes;
 use self::proxies::Proxies;
@@ -85,6 +89,7 @@ pub(super) struct Edge {
     /// They finish their open requests at nodes that leave.
     former_requests: Vec<Requests>,
     outboxes: Outboxes,
+    messages: Messages,
     proxies: Proxies,
     waits: Waits,
     /// The subscriptions that are not ready until the hub knows them, or until this time.
@@ -264,11 +269,14 @@ impl Edge {
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
         context.core.patterns.queues.note_time(context.now);
         self.review.is_needed |= self.facts.handle_tick(context.core);
+        self.messages
+            .review(context, &mut self.facts, self.rules.local());
         self.follow_holder(context, None);
         self.sessions.handle_tick(context.now);
         self.proxies.wake_all();
         self.topics.carriers().handle_tick(context);
         self.outboxes.handle_tick();
+        self.messages.handle_tick();
         self.flushes.handle_tick();
         self.clock.handle_tick(context);
         let fetched = self.fetched.len();
@@ -323,6 +331,10 @@ impl Edge {
             .keeper
             .advance(context, sessions, rules, &mut self.clock);
         self.review.is_needed |= self.topics.advance(context, sessions, rules);
+        if self.messages.advance(context, sessions) {
+            self.messages
+                .review(context, &mut self.facts, rules.local());
+        }
         let (last_get, writes) = (self.proxies.last_get(), self.keeper.writes());
         let flushed = self.flushes.advance(context, last_get, writes);
         self.proxies.advance(context, sessions, flushed);
@@ -347,6 +359,7 @@ impl Edge {
             .share(context, Fact::Wanted(own.limited(MAX_PREFIXES)));
         self.requests
             .review(context, &mut self.facts, &self.sessions, local);
+        self.messages.review(context, &mut self.facts, local);
         let wanted = self.facts.wanted();
         let [subscribed, kept] = [&wanted, &self.keeper.kept()].map(|all| {
             let unfetched = all.iter().filter(|it| !self.fetched.contains_key(*it));

@@ -5,8 +5,10 @@ mod demand;
 mod handover;
 mod known;
 mod leaving;
+mod messages;
 mod presence;
 mod proxy;
+mod published;
 mod pushes;
 mod requests;
 mod roster;
@@ -17,8 +19,8 @@ mod waits;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use self::demand::Demand;
 use self::leaving::{Departure, Leaving};
+use self::published::Published;
 use self::roster::Roster;
 use self::session::Session;
 use super::carriers::Carriers;
@@ -32,7 +34,7 @@ use crate::output::Output;
 use crate::settings::{ClientRule, Right};
 use crate::wire::edges::{Kind, KnownEdge, Notice, Packet, Step, Terms, UPLINK_PROTOCOL};
 
-/// The sessions of one edge: four for a node, and one for each worker and each open get.
+/// The sessions of one edge: five for a node, and one for each worker and each open get.
 const MAX_SESSIONS: usize = 4096;
 
 /// The internal clients of all edges. Beyond half of them, each edge gets only a few.
@@ -63,6 +65,7 @@ pub(super) struct Hub {
     waits: waits::Waits,
     carriers: Carriers,
     leaving: Option<Leaving>,
+    published: Published,
 }
 
 #[derive(Debug)]
@@ -91,6 +94,7 @@ impl Hub {
         self.carriers.send_all(context, peer);
         self.roster.send_all(context, peer);
         self.waits.send_all(context, peer);
+        self.published.send_all(context, peer);
     }
 
     pub(super) fn forget(&mut self, context: &mut Context<'_>, name: &str) -> usize {
@@ -108,6 +112,7 @@ impl Hub {
                 .for_each(|it| self.roster.merge_contact(it, context.now)),
             Notice::EdgeWaits(all) => self.waits.handle_member(all, context.now),
             Notice::Forget(name) => _ = self.roster.forget(context, &name),
+            Notice::Published(all) => self.published.merge(all, context.now),
             Notice::Carriers(carriers) => {
                 let fenced = self.carriers.merge(context, carriers);
                 self.end_fenced(context, fenced);
@@ -296,6 +301,7 @@ impl Hub {
         };
         let session = Session::open(context, owner, kind, client)?;
         let carrier = epoch.zip(session.subscriber());
+        self.review.is_needed |= session.carries_messages();
         self.sessions.insert(id, session);
         connection.sessions.insert(id);
         if let Some((epoch, carrier)) = carrier {
@@ -344,6 +350,8 @@ impl Hub {
                     former.sessions.remove(&id);
                 }
                 session.attach(context, client);
+                self.review.is_needed |=
+                    session.carries_messages() || session.subscriber().is_some();
                 let connection = self.connections.get_mut(&client).ok_or(Broken)?;
                 connection.sessions.insert(id);
             }
@@ -404,15 +412,7 @@ impl Hub {
         let version = context.core.router().interest_version();
         self.review.is_needed |= std::mem::replace(&mut self.version, version) != version;
         if self.review.is_due(context.now) {
-            let mut demand = Demand::of(context.core.router(), &self.rules);
-            for (id, session) in &mut self.sessions {
-                if let Some(client) = session.subscriber()
-                    && session.set_wanted(demand.for_edge(client, session.owner().rule.as_deref()))
-                {
-                    self.due.insert(*id);
-                }
-            }
-            self.review.finish(demand.work(), context.now);
+            self.review_demand(context);
         }
         let Some(id) = self.due.pop_first() else {
             return false;
@@ -420,7 +420,7 @@ impl Hub {
         match self
             .sessions
             .get_mut(&id)
-            .map(|it| it.advance(context, &self.rules))
+            .map(|it| it.advance(context, &self.rules, &mut self.published))
         {
             Some(Ok(true)) => self.note_change(),
             Some(Err(Broken)) => self.end(context, id),
@@ -442,6 +442,7 @@ impl Hub {
         self.roster.handle_tick(context);
         self.carriers.handle_tick(context);
         self.watch_waits(context);
+        self.published.handle_tick(context);
         self.follow_rules(context);
         let silent = self.connections.iter().filter(|it| it.1.is_silent(now));
         silent.for_each(|it| context.output(Output::CloseClient(*it.0)));

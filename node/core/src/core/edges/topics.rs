@@ -213,11 +213,6 @@ impl Topics {
         has_confirmed
     }
 
-    /// Drops the messages for a session that has ended.
-    pub(super) fn discard(&mut self, context: &mut Context<'_>) {
-        while self.subscriber.take(context, PIECE_BYTES).is_some() {}
-    }
-
     fn report_gap(&mut self, context: &mut Context<'_>, wanted: &Prefixes) {
         if self.incoming.take(context.now) {
             context.report_gap(wanted, self.client());

@@ -46,6 +46,8 @@ const RETRY_AFTER: Time = Time::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct Refresh {
     pub(crate) latest: Latest,
+    /// At an edge, an evicted value is still at the hub.
+    pub(crate) is_cache: bool,
     /// A prefix of all subscriptions that can match topics with `keep`, if there are any.
     prefix: Option<Vec<u8>>,
     /// Partitions of which this node may have missed a value.

@@ -43,6 +43,10 @@ pub(crate) struct Awaited {
     is_full: bool,
     /// The number of nodes that have it, once all interested nodes do.
     receivers: Option<u32>,
+    /// Whether it enters the outbox of an edge, which counts as one of these nodes.
+    is_stored: bool,
+    /// Whether it waits for room however long that takes, because a resend would be out of order.
+    pub(crate) is_patient: bool,
 }
 
 /// Acked messages of this node's publishers.
@@ -140,7 +144,7 @@ impl AckedPublishing {
             return;
         };
         self.awaited.retain(|_, it| {
-            let is_late = it.since <= before;
+            let is_late = it.since <= before && !it.is_patient;
             if is_late {
                 context
                     .outputs
@@ -153,6 +157,10 @@ impl AckedPublishing {
     /// A publisher has disconnected: its messages need no answers.
     pub(crate) fn forget(&mut self, client: ClientId) {
         self.awaited.retain(|_, it| it.client != client);
+    }
+
+    pub(crate) fn is_patient(&self, receipt: Receipt) -> bool {
+        self.awaited.get(&receipt).is_some_and(|it| it.is_patient)
     }
 
     /// Whether a publisher waits for an answer to an acked message.
@@ -171,7 +179,13 @@ impl Awaited {
             left: groups,
             is_full: false,
             receivers: None,
+            is_stored: false,
+            is_patient: false,
         }
+    }
+
+    pub(crate) fn add_outbox(&mut self) {
+        (self.is_stored, self.left) = (true, self.left + 1);
     }
 
     /// The answer to the publisher: the number of nodes and groups, or why the message failed.
@@ -182,7 +196,10 @@ impl Awaited {
             receivers => Output::Inner(Inner::Published {
                 client: self.client,
                 id: self.id.clone(),
-                receivers: receivers.unwrap_or(0).saturating_add(self.groups),
+                receivers: receivers
+                    .unwrap_or(0)
+                    .max(self.is_stored.into())
+                    .saturating_add(self.groups),
             }),
         }
     }

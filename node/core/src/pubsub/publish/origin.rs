@@ -2,18 +2,21 @@
 //! their topic if that has one order for all publishers.
 
 mod accumulating;
+mod acked;
 mod backlog;
 mod guarded;
+mod storing;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
 
+pub(crate) use self::acked::Acked;
 pub(crate) use self::backlog::Waiting;
 pub(crate) use self::guarded::Guarded;
+pub(crate) use self::storing::Storing;
 use super::accumulator::Accumulator;
-use super::acked::Awaited;
 use super::buffered::{Buffered, Messages};
 use super::flight::Source;
 use super::gather::{Gathered, may_join};
@@ -23,7 +26,7 @@ use super::owner::Owner;
 use super::trace::NOBODY;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::is_reserved;
-use crate::output::{Grouped, Hop, Inner, Output, PublishError, Receipt};
+use crate::output::{Hop, Inner, Output};
 use crate::pubsub::DropReason;
 use crate::pubsub::context::{Context, TICK};
 use crate::pubsub::interest::groups::Groups;
@@ -53,24 +56,7 @@ pub(crate) struct Origin {
     /// Until when messages may have waited in their sockets during a pause of this node.
     stale_until: Time,
     pub(crate) in_flight: InFlight,
-}
-
-/// An acked message as it is sent.
-#[derive(Debug)]
-struct Encoded<'a> {
-    topic: &'a [u8],
-    /// The partition of its topic.
-    of_topic: u16,
-    bytes: &'a Bytes,
-}
-
-/// An acked message.
-#[derive(Clone, Debug)]
-pub(crate) struct Acked {
-    pub(crate) id: Bytes,
-    pub(crate) key: u128,
-    pub(crate) topic: Bytes,
-    pub(crate) rest: Bytes,
+    pub(crate) storing: Storing,
 }
 
 impl Origin {
@@ -156,121 +142,6 @@ impl Origin {
             trace: None,
         };
         self.send_all(context, owner, receiver, source, messages);
-    }
-
-    /// A client has published an acked message.
-    pub(crate) fn handle_acked_publish(
-        &mut self,
-        context: &mut Context,
-        owner: &mut Owner,
-        receiver: &mut Receiver,
-        client: ClientId,
-        acked: Acked,
-    ) {
-        let Acked {
-            id,
-            key,
-            topic,
-            rest,
-        } = acked;
-        let of_topic = context.partitions.of_topic(&topic);
-        let acked = &mut self.in_flight.acked;
-        let refused = if context.clients.is_withdrawn() {
-            Some(PublishError::Leaving)
-        } else if context.now < self.stale_until && is_kept(Self::stream_of(context, &topic)) {
-            Some(PublishError::Paused)
-        } else if context.lacks_rules
-            && !context.mesh.live().is_empty()
-            && !(context.orders.rule_of(&topic)).is_some_and(|it| it.shows_values())
-        {
-            Some(PublishError::LacksRules)
-        } else if acked.is_full_for(context, &topic, rest.len(), of_topic) {
-            Some(PublishError::Full)
-        } else {
-            None
-        };
-        if let Some(why) = refused {
-            let refusal = Output::Inner(Inner::Unpublished { client, id, why });
-            return context.outputs.push_back(refusal);
-        }
-        context.nodes.trim();
-        context.clients.matcher.trim();
-        let Segment { bytes, .. } = system::acked(key, &topic, &rest);
-        let groups = self.groups.queues_of(&context.nodes, &topic);
-        let awaited = Awaited::new(client, id, groups.len() as u32, context.now);
-        self.in_flight.acked.charge(of_topic, bytes.len());
-        let message = Encoded {
-            topic: &topic,
-            of_topic,
-            bytes: &bytes,
-        };
-        let receipt = self.send_acked(context, owner, receiver, client, awaited, message);
-        self.end_buffer(context, owner, receiver, &bytes);
-        if !groups.is_empty() {
-            let grouped = groups.into_iter().map(|queue| Grouped {
-                queue,
-                body: bytes.clone(),
-                receipt: Some(receipt),
-            });
-            context
-                .outputs
-                .push_back(Output::Grouped(grouped.collect()));
-        }
-    }
-
-    /// Sends an acked message to all interested nodes, or to the owner of its topic. It may already
-    /// be done when this returns.
-    fn send_acked(
-        &mut self,
-        context: &mut Context,
-        owner: &mut Owner,
-        receiver: &mut Receiver,
-        client: ClientId,
-        awaited: Awaited,
-        message: Encoded<'_>,
-    ) -> Receipt {
-        let Encoded {
-            topic,
-            of_topic,
-            bytes,
-        } = message;
-        let partition = Self::stream_of(context, topic);
-        let range = 0..bytes.len();
-        if partition == DIRECT {
-            let receipt = (DIRECT, context.stats.taken_messages + 1);
-            self.in_flight.acked.wait_for(receipt, awaited);
-            let source = Source::Client {
-                client,
-                acked_on: Some(of_topic),
-                trace: None,
-            };
-            self.send_all(
-                context,
-                owner,
-                receiver,
-                source,
-                Messages::one(bytes, range),
-            );
-            return receipt;
-        }
-        self.flush_partition(context, owner, receiver, partition);
-        owner.count_topics(context.limits.frames, 1, bytes, range);
-        let new = New {
-            partition,
-            client,
-            count: 1,
-            body: bytes.clone(),
-            taken_at: context.now,
-            acked_on: Some(of_topic),
-        };
-        let assigned = self.in_flight.assign(context, new);
-        let receipt = (partition, assigned.header.last());
-        self.in_flight.acked.wait_for(receipt, awaited);
-        if let Some(target) = assigned.to {
-            let record = Buffered::whole(context.me, assigned.header, bytes);
-            self.give(context, owner, receiver, target, record, assigned.stamp);
-        }
-        receipt
     }
 
     /// Sends a trace message, which is forwarded like a message on this topic.

@@ -6,8 +6,8 @@ use zmesh_zmtp::frames::Span;
 use super::Router;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::{Prefixes, groups, is_reserved};
-use crate::output::Output;
-use crate::pubsub::{Guarded, system};
+use crate::output::{Output, Receipt};
+use crate::pubsub::{Guarded, Storing, system};
 
 impl Router {
     /// A number that changes with the subscriptions of any member.
@@ -86,6 +86,42 @@ impl Router {
     /// This client sends the topics of an edge to its hub.
     pub(crate) fn set_uplink(&mut self, client: ClientId) {
         self.receiver.uplink = Some(client.0);
+    }
+
+    /// The values of this mesh are copies of a hub's.
+    pub(crate) fn set_edge(&mut self) {
+        self.context.refresh.is_cache = true;
+    }
+
+    /// Which acked messages an edge stores for its hub.
+    pub(crate) fn storing(&mut self) -> &mut Storing {
+        &mut self.origin.storing
+    }
+
+    /// Whether its outbox is full, and how many messages have met it so.
+    pub(crate) fn overflow(&self) -> (bool, u64) {
+        (self.origin.storing.is_full, self.origin.storing.overflowed)
+    }
+
+    /// The messages of an internal publisher come from the edge of this subscriber.
+    pub(crate) fn set_sibling(&mut self, publisher: ClientId, subscriber: Option<ClientId>) {
+        match subscriber {
+            Some(it) => self.receiver.siblings.insert(publisher.0, it.0),
+            None => self.receiver.siblings.remove(&publisher.0),
+        };
+    }
+
+    /// Whether an acked message with so many bytes would be published at once.
+    pub(crate) fn takes_acked(&mut self, topic: &[u8], bytes: usize, now: Time) -> bool {
+        let context = self.context.at(now);
+        !context.has_stood_still()
+            && !self.members.joining.is_paused()
+            && self.origin.refusal(context, topic, bytes).is_none()
+    }
+
+    /// Whether an acked message waits for room in its groups, instead of failing.
+    pub(crate) fn is_patient(&self, receipt: Receipt) -> bool {
+        self.origin.in_flight.acked.is_patient(receipt)
     }
 
     /// Subscribers get no more messages of a node's internal client. Returns whether that is new.

@@ -1,6 +1,6 @@
 //! The role of a subscriber's node: it puts messages into its clients' queues.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -51,6 +51,8 @@ pub(crate) struct Receiver {
     /// At an edge, the internal client for the hub's topics. It gets nothing that any node has
     /// published for the hub.
     pub(crate) uplink: Option<u32>,
+    /// At a hub, the internal client that carries an edge's topics, by the one for its outbox.
+    pub(crate) siblings: BTreeMap<u32, u32>,
     /// The internal clients of all nodes whose uplink has a successor. Their messages are too late.
     pub(crate) fenced: BTreeSet<(Instance, u32)>,
     next_expiry: Time,
@@ -92,6 +94,7 @@ impl Receiver {
             local_run: None,
             muted: None,
             uplink: None,
+            siblings: BTreeMap::new(),
             fenced: BTreeSet::new(),
             next_expiry: now,
         }
@@ -177,7 +180,10 @@ impl Receiver {
                 // The next session of the uplink reports this gap.
                 return Ok(());
             }
-            true => self.uplink.or((origin == context.me).then_some(publisher)),
+            true => {
+                let own = self.siblings.get(&publisher).unwrap_or(&publisher);
+                self.uplink.or((origin == context.me).then_some(*own))
+            }
             false => None,
         };
         if muted != self.muted || self.local_run.as_ref().is_some_and(|it| it.place != place) {
@@ -227,8 +233,8 @@ impl Receiver {
         while at < range.end {
             let span = message_at(buffer, at, context.limits.frames)?;
             at = span.end as usize;
-            let topic = span.topic(buffer);
-            let (mark, topic) = marked(topic).map_or((None, topic), |(it, of)| (Some(it), of));
+            let first = span.topic(buffer);
+            let (mark, topic) = marked(first).map_or((None, first), |(it, of)| (Some(it), of));
             let set = context.clients.matcher.find_next(topic, &mut last);
             let span = span.range();
             if let Some(run) = &mut self.local_run
@@ -253,8 +259,11 @@ impl Receiver {
                     }
                     let is_read = |it: &Segment| context.refresh.latest.is_known(&it.bytes);
                     let segment = segment.filter(|it| !(is_resent && is_read(it)));
+                    let muted = self
+                        .muted
+                        .or(self.uplink.filter(|_| system::is_stored(first)));
                     match segment.filter(|it| !skips_late(context, late, &it.bytes)) {
-                        Some(segment) => full.extend(put(context, set, self.muted, place, segment)),
+                        Some(segment) => full.extend(put(context, set, muted, place, segment)),
                         None => context.clients.skip(set),
                     }
                 }

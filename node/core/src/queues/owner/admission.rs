@@ -9,6 +9,7 @@ use super::capacity::Capacity;
 use super::registry::Registry;
 use super::strays::Strays;
 use crate::mesh::Instance;
+use crate::names::MESSAGES_OUTBOX;
 use crate::output::Output;
 use crate::queues::Limits;
 use crate::queues::context::Context;
@@ -151,9 +152,17 @@ impl Admission {
             None => self.shared.iter().map(|it| it.saturating_sub(1)).sum(),
         };
         let shared_bytes = limits.all_bytes.min(limits.shared_bytes);
+        // An offline edge must still have room for tasks and values.
+        let most = match queue == MESSAGES_OUTBOX {
+            true => limits.all_bytes / 2,
+            false => usize::MAX,
+        };
         Capacity {
-            tasks: rule.tasks.unwrap_or(limits.queue_tasks),
-            bytes: rule.bytes.unwrap_or(limits.queue_bytes),
+            tasks: rule
+                .tasks
+                .unwrap_or(limits.queue_tasks)
+                .min(most / limits.min_task_bytes().max(1)),
+            bytes: rule.bytes.unwrap_or(limits.queue_bytes).min(most),
             free: self.free_bytes,
             share: shared_bytes / queues.active_len().saturating_sub(extra).max(1),
             min_task_bytes: limits.min_task_bytes(),

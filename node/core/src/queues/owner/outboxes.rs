@@ -23,6 +23,13 @@ impl QueueOwner {
         context.owns(queue) && !waits.unwrap_or_else(|| is_arriving(context, queue))
     }
 
+    pub(in crate::queues) fn usage_of(&self, context: &Context, queue: &Bytes) -> f64 {
+        self.queues.get(queue).map_or(0.0, |it| {
+            let capacity = self.admission.capacity_of(context, &self.queues, queue);
+            capacity.usage(it.store())
+        })
+    }
+
     /// Makes tasks dead letters, although no worker has had them.
     pub(in crate::queues) fn reject(
         &mut self,

@@ -138,7 +138,7 @@ impl Budget {
                     pusher.used.add(bytes);
                 }
             }
-            Source::Publisher(receipt) => {
+            Source::Publisher(receipt, _) => {
                 self.grouped_bytes += bytes;
                 self.awaited += usize::from(receipt.is_some());
             }
@@ -192,7 +192,7 @@ impl Budget {
                 }
                 client
             }
-            Source::Publisher(receipt) => {
+            Source::Publisher(receipt, _) => {
                 self.grouped_bytes -= bytes;
                 self.awaited -= usize::from(receipt.is_some());
                 let answer = receipt.map(|receipt| Output::Inner(Inner::GroupHas(receipt, false)));

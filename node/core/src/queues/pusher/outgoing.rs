@@ -34,8 +34,9 @@ pub(super) enum Source {
     Pusher(ClientId),
     /// A DEALER or REQ socket.
     Acked(ClientId, Box<Acked>),
-    /// A publisher whose message is for a group. It has a receipt if the message is acked.
-    Publisher(Option<Receipt>),
+    /// A publisher whose message is for a group. It has a receipt if the message is acked, and
+    /// may be patient.
+    Publisher(Option<Receipt>, bool),
 }
 
 #[derive(Debug)]
@@ -114,7 +115,7 @@ impl Outgoing {
             return Vec::new();
         }
         let receipts = self.tasks.iter_mut().filter_map(|it| match &mut it.source {
-            Source::Publisher(receipt) => receipt.take(),
+            Source::Publisher(receipt, false) => receipt.take(),
             _ => None,
         });
         receipts.collect()

@@ -171,6 +171,32 @@ fn each_side_reports_an_expiry_once_and_online_or_not() {
 }
 
 #[test]
+fn an_edge_reports_no_expiry_for_what_it_has_evicted() {
+    let mut world = World::new(&[1, 1]);
+    let rule = TopicRule {
+        keep: 1,
+        keep_for: Some(super::Time::from_secs(3600)),
+        notifies_expiry: true,
+        ..TopicRule::new("v")
+    };
+    set_rules(&mut world, &[rule], 1 << 20);
+    let small = Rules {
+        kept_size: 50_000,
+        ..plain_rules(&wide_limits())
+    };
+    world.mesh(A).input(A, Input::Rules(small));
+    let subscriber = world.subscriber(A, &["v"]);
+    world.pass(3);
+    (0..20).for_each(|it| world.publish(A, &format!("v{it} {}", "x".repeat(5000))));
+    world.pass(40);
+    assert!(world.core(A).kept().stats().evicted > 0);
+    let messages = world.read(subscriber);
+    assert!(messages.len() >= 20 && messages.iter().all(|it| it.ends_with('x')));
+    world.pass(40);
+    assert_eq!(world.read(subscriber).len(), 0);
+}
+
+#[test]
 fn offline_writes_make_no_other_topics_complete() {
     let mut world = World::new(&[1, 1]);
     world.cut(A);

@@ -1,5 +1,7 @@
 //! One mesh: the hub or an edge. Topics that begin with `v` keep one value and with `h` three,
-//! `block` has that policy, and names that begin with `local` or `vlocal` stay at an edge.
+//! `block` has that policy, and names that begin with `local` or `vlocal` stay at an edge. The
+//! group `small` has room for two messages, the third and fourth edge have little memory, and the
+//! fourth refuses what it cannot store.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +12,7 @@ use zmesh_core::disk::Rows;
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::names::Prefixes;
 use zmesh_core::output::Output;
-use zmesh_core::settings::{QueuePolicy, QueueRule, TopicRule};
+use zmesh_core::settings::{QueuePolicy, QueueRule, RuleSubject, TopicRule, WorkQueueRule};
 use zmesh_zmtp::frames::FrameLimits;
 
 use crate::disks::{Table, write};
@@ -128,6 +130,7 @@ fn configure(core: &mut Core, site: u64, has_uplink: bool, now: Time) {
             frames: 16,
         },
         budget: 8 << 20,
+        refuses_overflow: site == 4,
         compresses: None,
     });
     let keeping = |(prefix, keep)| TopicRule {
@@ -145,9 +148,14 @@ fn configure(core: &mut Core, site: u64, has_uplink: bool, now: Time) {
         policy: QueuePolicy::Block,
         bytes: Some(10_000),
     }];
+    let queues = &[WorkQueueRule {
+        tasks: Some(2),
+        ..WorkQueueRule::named(RuleSubject::Group("small").rule_name())
+    }];
     core.handle(
         Input::Rules(Rules {
             topics,
+            queues,
             queue_rules,
             ..plain_rules(&wide_limits())
         }),

@@ -108,6 +108,7 @@ fn an_edge_gossips_no_rules() {
         version: "1".into(),
         limits: WIDEST,
         budget: 0,
+        refuses_overflow: false,
         compresses: None,
     };
     world.mesh.at(a, |it, _| it.configure_edges(settings));

@@ -2,21 +2,16 @@
 //! values.
 
 use bytes::Bytes;
-use zmesh_zmtp::frames::last_frame;
 
 use super::clock::STEP;
-use super::write::first_frame;
+use super::record;
 use crate::core::Core;
 use crate::core::edges::context::Context;
-use crate::mesh::Time;
 use crate::names::Prefixes;
 use crate::wire::edges::clocks::Era;
 use crate::wire::edges::{Profile, encode};
 
 pub(super) const QUEUE: Bytes = Bytes::from_static(b"$zmesh.uplink rules");
-
-/// The task is delayed, so that nobody misses a worker.
-const NEVER: Time = Time::from_secs(100 * 365 * 24 * 3600);
 
 /// The topics that an edge has written are followed by at most so many prefixes.
 const MAX_WRITTEN: usize = 256;
@@ -33,9 +28,9 @@ const MAX_ERAS: usize = 256;
 impl Profile {
     /// A node may have begun a new one before the older one has reached it.
     pub(super) fn load(core: &Core) -> Option<Self> {
-        let all = core.queues().outbox(&QUEUE, 0);
         // A profile that ends before its eras has none.
-        all.map(|it| [first_frame(&it.2.body), &[0]].concat())
+        record::all(core, &QUEUE)
+            .map(|it| [it, vec![0]].concat())
             .filter_map(|it| postcard::from_bytes::<Self>(&it).ok())
             .max_by_key(Self::version)
     }
@@ -78,19 +73,8 @@ impl Profile {
         self.eras.iter().position(is_same)
     }
 
-    /// A full disk stores the end of a task, but no new one. So the first task stays until the disk
-    /// has the last.
     pub(super) fn store(&self, context: &mut Context<'_>) {
-        let (core, body) = (&mut *context.core, last_frame(&encode(self)));
-        let mut stored = Vec::from_iter(core.queues().outbox(&QUEUE, 0).map(|it| it.2));
-        let is_last = stored.pop_if(|it| it.body == body).is_some();
-        let is_synced = is_last && core.is_disk_drained() && core.disk.failing_since().is_none();
-        let queues = &mut core.patterns.queues;
-        if !is_last {
-            queues.append_to_outbox(&QUEUE, body, NEVER, context.now);
-        }
-        let older = stored.iter().skip(usize::from(!is_synced)).map(|it| it.id);
-        queues.end_in_outbox(&QUEUE, &Vec::from_iter(older), None, context.now);
+        record::store(context, &QUEUE, &encode(self));
     }
 
     /// Returns whether it has changed.

@@ -129,7 +129,7 @@ impl Sessions {
             let version = self.terms().map_or(1, |it| it.protocol);
             self.streams.insert(self.last, Stream::open(version));
             self.touched.insert(self.last);
-            if matches!(kind, Kind::Values | Kind::Outboxes) {
+            if matches!(kind, Kind::Values | Kind::Outboxes | Kind::Messages) {
                 self.restartable.insert(self.last);
             }
             self.steps.push((self.last, Step::Open(kind.clone())));

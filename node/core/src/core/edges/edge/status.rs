@@ -9,6 +9,7 @@ use super::outboxes::{backlog, is_outbox};
 use crate::core::Core;
 use crate::core::edges::waits::notable;
 use crate::mesh::{ClientId, Instance, Time};
+use crate::names::MESSAGES_OUTBOX;
 use crate::settings::Right;
 use crate::wire::edges::waits::Wait;
 use crate::wire::edges::{Backlog, Terms};
@@ -38,11 +39,16 @@ pub struct UplinkStatus {
     pub denied: Vec<(Right, Bytes)>,
     /// Why either side has refused this node's last connection.
     pub refusal: Option<String>,
+    /// Whether the outbox of acked messages is full.
+    pub is_outbox_full: bool,
+    /// The acked messages of this node that have met a full outbox.
+    pub overflowed: u64,
 }
 
 impl Edge {
     pub(in crate::core::edges) fn status(&self, core: &Core) -> UplinkStatus {
         let (terms, waits) = (self.sessions.terms(), self.waits.all(core.context.now));
+        let (is_outbox_full, overflowed) = core.router().overflow();
         UplinkStatus {
             name: self.name.clone(),
             route: self.sessions.holder().zip(terms.map(|it| it.node.clone())),
@@ -53,6 +59,8 @@ impl Edge {
             waits: notable(waits),
             denied: terms.map(|it| self.denied(core, it)).unwrap_or_default(),
             refusal: self.uplink.refusal(),
+            is_outbox_full,
+            overflowed,
         }
     }
 
@@ -107,8 +115,9 @@ impl Edge {
     /// Whether the hub has all that would otherwise end with this node.
     pub(in crate::core::edges) fn is_drained(&self, core: &Core) -> bool {
         let (left, mesh) = (self.own_backlog(core), core.mesh());
+        let messages = core.queues().waiting_in(MESSAGES_OUTBOX) as u64;
         (self.sessions.terms().is_none() || self.topics.is_drained(core))
-            && (mesh.has_intact_disk() || left.tasks + left.values == 0)
+            && (mesh.has_intact_disk() || left.tasks + left.values + messages == 0)
     }
 
     /// What waits in the outboxes that this node owns.

@@ -23,7 +23,6 @@ pub(super) struct HeldTopics {
     slot: Slot,
     epoch: Option<Epoch>,
     successor: Option<Successor>,
-    /// It outlasts its session, so that publishers still count the hub as a receiver.
     topics: Option<Topics>,
     carriers: Carriers,
     wanted: Rc<Prefixes>,
@@ -180,11 +179,9 @@ impl HeldTopics {
                 .announce(context, String::new(), epoch, topics.client());
             let former = self.topics.replace(topics);
             former.into_iter().for_each(|it| context.close(it.client()));
-        } else if let Some(topics) = &mut self.topics {
-            topics.discard(context);
-            if was_open {
-                context.report_gap(&self.wanted, topics.client());
-            }
+        } else if let Some(topics) = self.topics.take() {
+            context.report_gap(&self.wanted, topics.client());
+            context.close(topics.client());
         }
         was_open || is_open
     }

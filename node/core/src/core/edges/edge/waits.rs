@@ -93,7 +93,7 @@ impl Edge {
                 let is_held = self.keeper.held().next().is_some();
                 (Item::Values, self.keeper.slot(), is_held)
             }
-            MESSAGES_OUTBOX => (Item::Messages, self.outboxes.slot(), false),
+            MESSAGES_OUTBOX => (Item::Messages, self.messages.slot(), false),
             _ if is_outbox(queue, self.rules.local()) => {
                 let terms = self.sessions.terms();
                 let is_denied = terms.is_some_and(|it| !it.allowed(Right::Push).covers(queue));

@@ -49,7 +49,7 @@ impl Handover {
                 .open_gate(client, passed, context.now)
                 .ok_or(Broken)?;
             topics.ask(wanted, stream);
-            *self = Self::Running;
+            (*self, has_changed) = (Self::Running, true);
         }
         if matches!(self, Self::Over) {
             return Ok(false);

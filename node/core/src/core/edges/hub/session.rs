@@ -1,11 +1,15 @@
 //! One session at the hub.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use bytes::Bytes;
 use zmesh_zmtp::frames::WIDEST;
 
 use super::handover::Handover;
+use super::messages::Messages;
 use super::proxy::Proxy;
+use super::published::Published;
 use super::pushes::Pushes;
 use super::requests::Requests;
 use super::values::Values;
@@ -45,6 +49,7 @@ enum Part {
     Requests(Requests),
     Pushes(Pushes),
     Proxy(Proxy),
+    Messages(Messages),
 }
 
 impl Session {
@@ -62,6 +67,7 @@ impl Session {
             Kind::Values => Part::Values(Values::open(context, &owner)),
             Kind::Requests => Part::Requests(Requests::open(context, &owner)),
             Kind::Outboxes => Part::Pushes(Pushes::open(context, &owner)),
+            Kind::Messages => Part::Messages(Messages::open(context, &owner)),
             Kind::Dealer => Part::Proxy(Proxy::open(context, &owner, ClientKind::Dealer)),
             Kind::Req => Part::Proxy(Proxy::open(context, &owner, ClientKind::Req)),
             Kind::Puller(queue) => {
@@ -133,6 +139,7 @@ impl Session {
                 Part::Values(values) => values.known().is_comparing(),
                 Part::Requests(requests) => requests.memory() > 0,
                 Part::Proxy(proxy) => proxy.is_retiring(),
+                Part::Messages(messages) => messages.is_waiting(),
                 _ => false,
             }
     }
@@ -180,6 +187,28 @@ impl Session {
         true
     }
 
+    /// Its internal client and the topics that the edge must send, if it carries topics alone.
+    pub(super) fn wanted(&self) -> Option<(ClientId, &Prefixes)> {
+        match &self.part {
+            // The former node would send the edge its own messages.
+            Part::Topics(.., Handover::Holding) => None,
+            Part::Topics(topics, wanted, _) => Some((topics.client(), wanted.as_deref()?)),
+            _ => None,
+        }
+    }
+
+    pub(super) fn carries_messages(&self) -> bool {
+        matches!(self.part, Part::Messages(_))
+    }
+
+    /// See [`Messages::set_demand`].
+    pub(super) fn set_demand(&mut self, demand: Option<(ClientId, BTreeSet<Bytes>)>) -> bool {
+        match &mut self.part {
+            Part::Messages(messages) => messages.set_demand(demand),
+            _ => false,
+        }
+    }
+
     pub(super) fn attach(&mut self, context: &mut Context<'_>, connection: ClientId) {
         if self.connection != Ok(connection) {
             self.write(context, Step::Moved);
@@ -217,10 +246,15 @@ impl Session {
         &mut self,
         context: &mut Context<'_>,
         rules: &HubRules,
+        published: &mut Published,
     ) -> Result<bool, Broken> {
         let (stream, limits, mut has_changed) =
             (&mut self.stream, context.common.settings.limits, false);
         match &mut self.part {
+            Part::Messages(messages) if self.connection.is_err() => {
+                messages.settle(context, published);
+                return Ok(false);
+            }
             _ if self.connection.is_err() => return Ok(false),
             _ if stream.next_length() > Some(limits.message_bytes + MARGIN_BYTES) => {
                 return Err(Broken);
@@ -239,6 +273,7 @@ impl Session {
             Part::Requests(requests) => requests.advance(context, stream, &self.owner)?,
             Part::Pushes(pushes) => pushes.advance(context, stream, &self.owner)?,
             Part::Proxy(proxy) => proxy.advance(context, stream)?,
+            Part::Messages(messages) => messages.advance(context, stream, rules, published)?,
         }
         while let Some(step) = self
             .stream
@@ -257,6 +292,7 @@ impl Session {
             Part::Requests(requests) => requests.close(context),
             Part::Pushes(pushes) => pushes.close(context),
             Part::Proxy(proxy) => proxy.close(context),
+            Part::Messages(messages) => messages.close(context),
         }
     }
 

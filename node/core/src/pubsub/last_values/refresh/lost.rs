@@ -32,6 +32,8 @@ pub(super) fn values(
             }
             // Without `notify-expiry`, subscribers keep what was evicted or has expired.
             None if is_pruned => {}
+            // After a deletion, the edge would fetch it again, and evict the next one.
+            Some(_) if is_pruned && context.refresh.is_cache => {}
             _ => lost.extend(latest.deletion_of(name)),
         }
     }

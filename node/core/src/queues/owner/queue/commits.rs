@@ -7,8 +7,8 @@ use bytes::Bytes;
 use super::replicated::ReplicatedCopy;
 use crate::memory::Shrink;
 use crate::mesh::{Instance, Time};
-use crate::names::VALUES_OUTBOX;
 use crate::names::groups::GROUP;
+use crate::names::{MESSAGES_OUTBOX, VALUES_OUTBOX};
 use crate::queues::context::{Context, HANDOFF_TIMEOUT};
 use crate::queues::copy::{State, Store, key_in};
 use crate::queues::owner::capacity::Capacity;
@@ -110,7 +110,8 @@ impl Commits {
         };
         // If the pusher's node has lost contact, it may have sent them to another owner, too.
         let is_in_doubt = context.is_in_doubt(from);
-        let is_group = copy.name().starts_with(GROUP) || copy.name() == VALUES_OUTBOX;
+        let is_group = copy.name().starts_with(GROUP)
+            || [VALUES_OUTBOX, MESSAGES_OUTBOX].contains(&&copy.name()[..]);
         let origin = from.0;
         let (mut piece, mut keys) = (Piece::default(), HashSet::new());
         let first = self.unacked.len();

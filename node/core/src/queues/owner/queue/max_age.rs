@@ -3,7 +3,7 @@
 use super::operations::is_waiting;
 use super::replicated::ReplicatedCopy;
 use crate::mesh::Time;
-use crate::names::VALUES_OUTBOX;
+use crate::names::{MESSAGES_OUTBOX, VALUES_OUTBOX};
 use crate::queues::DropReason;
 use crate::queues::context::Context;
 use crate::queues::copy::{Order, Task};
@@ -40,10 +40,10 @@ impl Sweep {
     }
 }
 
-/// The age at which the tasks of a queue are dropped. An edge's waiting writes are no tasks.
+/// The age at which the tasks of a queue are dropped. An edge's writes and messages are no tasks.
 pub(super) fn limit(context: &Context, copy: &ReplicatedCopy) -> Option<Time> {
     let max = context.rule(copy.name()).jobs.max_age;
-    max.filter(|_| copy.name() != VALUES_OUTBOX)
+    max.filter(|_| ![VALUES_OUTBOX, MESSAGES_OUTBOX].contains(&&copy.name()[..]))
 }
 
 /// Finishes tasks that are too old.

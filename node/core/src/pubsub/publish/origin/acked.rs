@@ -1,0 +1,179 @@
+//! How the origin admits and sends an acked message.
+
+use bytes::Bytes;
+
+use super::Origin;
+use crate::mesh::ClientId;
+use crate::names::MESSAGES_OUTBOX;
+use crate::output::{Grouped, Inner, Output, PublishError, Receipt};
+use crate::pubsub::context::Context;
+use crate::pubsub::publish::acked::Awaited;
+use crate::pubsub::publish::buffered::{Buffered, Messages};
+use crate::pubsub::publish::flight::Source;
+use crate::pubsub::publish::outbox::New;
+use crate::pubsub::publish::owner::Owner;
+use crate::pubsub::subscribers::queue::Segment;
+use crate::pubsub::subscribers::receiver::Receiver;
+use crate::pubsub::system;
+use crate::wire::DIRECT;
+use crate::wire::values::is_kept;
+
+/// An acked message as it is sent.
+#[derive(Debug)]
+struct Encoded<'a> {
+    topic: &'a [u8],
+    /// The partition of its topic.
+    of_topic: u16,
+    bytes: &'a Bytes,
+}
+
+/// An acked message.
+#[derive(Clone, Debug)]
+pub(crate) struct Acked {
+    pub(crate) id: Bytes,
+    pub(crate) key: u128,
+    pub(crate) topic: Bytes,
+    pub(crate) rest: Bytes,
+}
+
+impl Origin {
+    /// A client has published an acked message.
+    pub(crate) fn handle_acked_publish(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        client: ClientId,
+        acked: Acked,
+    ) {
+        let Acked {
+            id,
+            key,
+            topic,
+            rest,
+        } = acked;
+        let of_topic = context.partitions.of_topic(&topic);
+        context.nodes.trim();
+        context.clients.matcher.trim();
+        let mut groups = self.groups.queues_of(&context.nodes, &topic);
+        let is_value = is_kept(Self::stream_of(context, &topic));
+        let is_stored = match self.refusal(context, &topic, rest.len()) {
+            Some(why) => Err(why),
+            None => (self.storing).takes(client, &topic, if is_value { &groups } else { &[] }),
+        };
+        let is_stored = match is_stored {
+            Ok(is_stored) => is_stored,
+            Err(why) => {
+                let refusal = Output::Inner(Inner::Unpublished { client, id, why });
+                return context.outputs.push_back(refusal);
+            }
+        };
+        let Segment { bytes, .. } = match is_stored {
+            true => system::stored(key, &topic, &rest),
+            false => system::acked(key, &topic, &rest),
+        };
+        let mut awaited = Awaited::new(client, id, groups.len() as u32, context.now);
+        if is_stored {
+            groups.push(Bytes::from_static(MESSAGES_OUTBOX));
+            awaited.add_outbox();
+        }
+        // Only a hub does this, for the outbox of an edge.
+        awaited.is_patient = client.is_internal() && !is_value;
+        self.in_flight.acked.charge(of_topic, bytes.len());
+        let message = Encoded {
+            topic: &topic,
+            of_topic,
+            bytes: &bytes,
+        };
+        let receipt = self.send_acked(context, owner, receiver, client, awaited, message);
+        self.end_buffer(context, owner, receiver, &bytes);
+        if !groups.is_empty() {
+            let grouped = groups.into_iter().map(|queue| Grouped {
+                queue,
+                body: bytes.clone(),
+                receipt: Some(receipt),
+            });
+            context
+                .outputs
+                .push_back(Output::Grouped(grouped.collect()));
+        }
+    }
+
+    /// Why an acked message with so many bytes is not published now.
+    pub(crate) fn refusal(
+        &self,
+        context: &mut Context,
+        topic: &[u8],
+        bytes: usize,
+    ) -> Option<PublishError> {
+        let partition = context.partitions.of_topic(topic);
+        if context.clients.is_withdrawn() {
+            Some(PublishError::Leaving)
+        } else if context.now < self.stale_until && is_kept(Self::stream_of(context, topic)) {
+            Some(PublishError::Paused)
+        } else if context.lacks_rules
+            && !context.mesh.live().is_empty()
+            && !(context.orders.rule_of(topic)).is_some_and(|it| it.shows_values())
+        {
+            Some(PublishError::LacksRules)
+        } else {
+            let is_full = (self.in_flight.acked).is_full_for(context, topic, bytes, partition);
+            is_full.then_some(PublishError::Full)
+        }
+    }
+
+    /// Sends an acked message to all interested nodes, or to the owner of its topic. It may already
+    /// be done when this returns.
+    fn send_acked(
+        &mut self,
+        context: &mut Context,
+        owner: &mut Owner,
+        receiver: &mut Receiver,
+        client: ClientId,
+        awaited: Awaited,
+        message: Encoded<'_>,
+    ) -> Receipt {
+        let Encoded {
+            topic,
+            of_topic,
+            bytes,
+        } = message;
+        let partition = Self::stream_of(context, topic);
+        let range = 0..bytes.len();
+        if partition == DIRECT {
+            let receipt = (DIRECT, context.stats.taken_messages + 1);
+            self.in_flight.acked.wait_for(receipt, awaited);
+            let source = Source::Client {
+                client,
+                acked_on: Some(of_topic),
+                trace: None,
+            };
+            self.send_all(
+                context,
+                owner,
+                receiver,
+                source,
+                Messages::one(bytes, range),
+            );
+            return receipt;
+        }
+        self.flush_partition(context, owner, receiver, partition);
+        owner.count_topics(context.limits.frames, 1, bytes, range);
+        let new = New {
+            partition,
+            client,
+            count: 1,
+            body: bytes.clone(),
+            taken_at: context.now,
+            acked_on: Some(of_topic),
+        };
+        let assigned = self.in_flight.assign(context, new);
+        let receipt = (partition, assigned.header.last());
+        self.in_flight.acked.wait_for(receipt, awaited);
+        if let Some(target) = assigned.to {
+            let record = Buffered::whole(context.me, assigned.header, bytes);
+            self.give(context, owner, receiver, target, record, assigned.stamp);
+        }
+        receipt
+    }
+}

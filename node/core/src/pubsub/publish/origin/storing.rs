@@ -1,0 +1,44 @@
+//! Decides which acked messages an edge stores for its hub.
+
+use bytes::Bytes;
+
+use crate::mesh::ClientId;
+use crate::names::{Prefixes, groups};
+use crate::output::PublishError;
+
+/// Invariant: a message reaches the hub either through the outbox or through the uplink's
+/// subscriber. The origin decides, and marks the message accordingly.
+#[derive(Debug, Default)]
+pub(crate) struct Storing {
+    /// The topics that the hub was last known to want, and those that never cross.
+    pub(crate) wanted: Prefixes,
+    pub(crate) local: Prefixes,
+    pub(crate) is_full: bool,
+    /// Whether a full outbox refuses messages, instead of letting them pass.
+    pub(crate) refuses: bool,
+    /// The messages that have met a full outbox.
+    pub(crate) overflowed: u64,
+}
+
+impl Storing {
+    /// Whether a message enters the outbox. `value_of` has its groups if its topic has `keep`.
+    pub(super) fn takes(
+        &mut self,
+        client: ClientId,
+        topic: &[u8],
+        value_of: &[Bytes],
+    ) -> Result<bool, PublishError> {
+        if client.is_internal()
+            || !self.wanted.covers(topic)
+            || self.local.covers(topic)
+            || value_of.iter().any(|it| groups::is_nameless(it))
+        {
+            return Ok(false);
+        }
+        self.overflowed += u64::from(self.is_full);
+        match self.is_full && self.refuses {
+            true => Err(PublishError::OutboxFull),
+            false => Ok(!self.is_full),
+        }
+    }
+}
