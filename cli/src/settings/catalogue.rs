@@ -65,7 +65,6 @@ const GIB: u64 = 1 << 30;
 const IDENTITY: &str = "Identity";
 const ADDRESSES: &str = "Addresses";
 const LIMITS: &str = "Limits";
-
 const LOGGING: &str = "Logging";
 
 /// Every setting, in the order of the help text and of `--print-config`.

@@ -1,6 +1,7 @@
 //! A node that accepts uplinks: their connections and sessions.
 
 mod budget;
+mod connection;
 mod demand;
 mod handover;
 mod known;
@@ -17,8 +18,8 @@ mod values;
 mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
+use self::connection::Connection;
 use self::leaving::{Departure, Leaving};
 use self::published::Published;
 use self::roster::Roster;
@@ -26,13 +27,12 @@ use self::session::Session;
 use super::carriers::Carriers;
 use super::context::{Context, Owner, SessionId};
 use super::pings::Pings;
-use super::terms::{HubRules, allowed};
+use super::terms::HubRules;
 use super::{Broken, MAX_ALIASES, RESUMABLE, Review};
 use crate::core::Input;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
-use crate::settings::{ClientRule, Right};
-use crate::wire::edges::{Kind, KnownEdge, Notice, Packet, Step, Terms, UPLINK_PROTOCOL};
+use crate::wire::edges::{Kind, KnownEdge, Notice, Packet, Step};
 
 /// The sessions of one edge: five for a node, and one for each worker and each open get.
 const MAX_SESSIONS: usize = 4096;
@@ -66,23 +66,6 @@ pub(super) struct Hub {
     carriers: Carriers,
     leaving: Option<Leaving>,
     published: Published,
-}
-
-#[derive(Debug)]
-struct Connection {
-    rule: Option<Arc<ClientRule>>,
-    /// Set by its hello.
-    edge: Option<KnownEdge>,
-    /// The id in its last epoch, which tells edges with the same name apart.
-    edge_id: Option<u64>,
-    /// The version in its hello. It applies to packets, and each session has its own for frames.
-    protocol: u16,
-    departure: Departure,
-    heard_at: Time,
-    pings: Pings,
-    /// When it may open its next session for topics.
-    next_topics: Time,
-    sessions: BTreeSet<SessionId>,
 }
 
 impl Hub {
@@ -151,17 +134,7 @@ impl Hub {
 
     pub(super) fn connect(&mut self, context: &mut Context<'_>, client: ClientId) {
         let rule = context.core.clients.rights_mut().rule_of(client).cloned();
-        let connection = Connection {
-            rule,
-            edge: None,
-            edge_id: None,
-            protocol: 1,
-            departure: Departure::Untold,
-            heard_at: context.now,
-            pings: Pings::default(),
-            next_topics: Time::ZERO,
-            sessions: BTreeSet::new(),
-        };
+        let connection = Connection::new(rule, context.now);
         self.connections.insert(client, connection);
         self.follow_rules(context);
     }
@@ -476,26 +449,6 @@ impl Hub {
             self.rules = rules;
             self.note_change();
         }
-    }
-}
-
-impl Connection {
-    fn is_silent(&self, now: Time) -> bool {
-        self.heard_at + self.pings.silence() <= now
-    }
-
-    fn welcome(&self, context: &mut Context<'_>, client: ClientId, rules: &HubRules) {
-        let settings = &context.common.settings;
-        let terms = Terms {
-            protocol: UPLINK_PROTOCOL,
-            node: settings.name.clone(),
-            message_bytes: settings.limits.message_bytes,
-            frames: settings.limits.frames,
-            subscriptions: context.core.router().limits().subscriptions,
-            rights: Right::ALL.map(|it| allowed(self.rule.as_deref(), it)),
-            topics: rules.all().to_vec(),
-        };
-        context.write(client, &Packet::Welcome(terms));
     }
 }
 
