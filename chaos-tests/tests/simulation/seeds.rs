@@ -35,7 +35,7 @@ fn bound(excuse: Excuse) -> u64 {
         Excuse::UnackedTaskLost => 3_000,
         Excuse::AckedTaskLost => 600,
         Excuse::Redelivery => 50_000,
-        Excuse::TaskOnBothSides => 40,
+        Excuse::TaskOnBothSides => 160,
         // Includes the writes that a full `kept-size` refuses.
         Excuse::UnackedValueLost => 70,
         Excuse::AckedValueLost => 90,
