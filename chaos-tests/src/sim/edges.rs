@@ -210,6 +210,9 @@ impl Run {
         self.open(id, requests::Requester::default());
         self.open(id, tasks::Worker::new(mesh == HUB));
         self.open(id, tasks::Pusher);
+        if mesh != HUB {
+            self.open(id, tasks::Seller);
+        }
     }
 
     fn open(&mut self, id: ProcessId, role: impl Role + 'static) {

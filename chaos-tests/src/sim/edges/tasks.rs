@@ -20,9 +20,12 @@ const LOCAL: &str = "local.jobs";
 /// This queue gets one worker at the end, which sees its order.
 const BACKLOG: &str = QUEUES[2];
 
-/// The topic of a group with members at the edges. It gets nothing that is published offline, so
+/// The topic of a group with members at the edges. It can end while they are offline, so
 /// only the final round uses it.
 const GROUPED: &str = "grouped";
+
+/// The topic of a group with members at the hub. Its messages pass through the outboxes.
+pub(super) const SALES: &str = "sales";
 
 const CREDIT: usize = 8;
 
@@ -45,6 +48,16 @@ impl Role for Pusher {
             let (id, body) = client.record(GROUPED, false);
             client.send(&["$zmesh.publish", &id, GROUPED, &body]);
         }
+    }
+}
+
+/// Publishes acked messages at an edge.
+pub(super) struct Seller;
+
+impl Role for Seller {
+    fn act(&mut self, client: &mut Client<'_, '_, '_>) {
+        let (id, body) = client.record(SALES, false);
+        client.send(&["$zmesh.publish", &id, SALES, &body]);
     }
 }
 
@@ -98,9 +111,8 @@ impl Role for Worker {
         for queue in &self.queues {
             client.send(&["$zmesh.work", queue, &CREDIT.to_string()]);
         }
-        if client.mesh != HUB {
-            client.send(&["$zmesh.subscribe", GROUPED, "all", &CREDIT.to_string()]);
-        }
+        let topic = if client.mesh == HUB { SALES } else { GROUPED };
+        client.send(&["$zmesh.subscribe", topic, "all", &CREDIT.to_string()]);
     }
 
     fn tick(&mut self, client: &mut Client<'_, '_, '_>) {
@@ -112,7 +124,7 @@ impl Role for Worker {
     fn take(&mut self, client: &mut Client<'_, '_, '_>, message: &[&str]) -> Option<()> {
         let (id, task) = match *message {
             ["$zmesh.subscribed", ..] => return Some(()),
-            [id, body] | [id, GROUPED, body] => (id, client.find(body)?),
+            [id, body] | [id, GROUPED | SALES, body] => (id, client.find(body)?),
             _ => return None,
         };
         match task.name == FOR_EDGES {
@@ -149,7 +161,7 @@ fn check_repeat(client: &mut Client<'_, '_, '_>, task: &Operation, first: &str, 
         && (first.contains('.') || id.contains('.'));
     let had_fault = match task.name.as_str() {
         FOR_EDGES | GROUPED => !task.is_final,
-        FOR_HUB | LOCAL => !ledger.meshes[home].is_calm_since(task.sent),
+        FOR_HUB | LOCAL | SALES => !ledger.meshes[home].is_calm_since(task.sent),
         _ => false,
     };
     let verdict = Violation
@@ -172,7 +184,7 @@ pub(super) fn has_work(core: &Core) -> bool {
 }
 
 pub(super) fn check_losses(ledger: &Ledger, watch: &mut Watch) {
-    let names = [FOR_HUB, FOR_EDGES, LOCAL, BACKLOG, GROUPED].into_iter();
+    let names = [FOR_HUB, FOR_EDGES, LOCAL, BACKLOG, GROUPED, SALES].into_iter();
     for task in names
         .flat_map(|it| ledger.named(it))
         .filter(|it| it.given_as.is_none())

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::clients::{Client, Role, UNWANTED};
 use super::ledger::Operation;
 use super::plan::HUB;
+use super::tasks::SALES;
 use crate::sim::Time;
 use crate::sim::patterns::Socket;
 use crate::sim::process::ProcessId;
@@ -58,6 +59,7 @@ impl Role for Subscriber {
             "$zmesh.dropped",
             "t.",
             "local.",
+            SALES,
             &format!("{UNWANTED}{}", client.mesh),
         ] {
             client.subscribe(prefix);

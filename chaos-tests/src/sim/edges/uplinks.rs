@@ -23,8 +23,11 @@ const ELECTION_EVERY: Time = Time::from_millis(250);
 const CONNECT_TIMEOUT: Time = Time::from_secs(5);
 const FIRST_PAUSE: Time = Time::from_secs(1);
 const LAST_PAUSE: Time = Time::from_secs(10);
+const MOVE_ROUNDS: usize = 4;
+const MOVE_PAUSE: Time = Time::from_millis(100);
 
-/// Invariant: a node with a dialer has at most one connection or attempt.
+/// Invariant: a node with a dialer has at most one connection or attempt, beside those to nodes
+/// that leave.
 pub struct Uplinks {
     is_enabled: bool,
     open: BTreeMap<ClientId, Stream>,
@@ -180,6 +183,14 @@ impl Data {
 impl Dialer {
     fn run(&mut self, data: &mut Data, now: Time, outside: &mut Outside<'_>) {
         let holds = |data: &mut Data| data.core.endpoints(now).may_connect(CONTESTED);
+        if !data.uplinks.is_empty() && self.next_at <= now {
+            data.core.endpoints(now).note_connected(CONTESTED);
+            if !holds(data) {
+                for client in Vec::from_iter(data.uplinks.open.keys().copied()) {
+                    data.close_uplink(client, now, outside);
+                }
+            }
+        }
         self.state = match std::mem::replace(&mut self.state, State::Waiting) {
             State::New => {
                 data.core.endpoints(now).stand(CONTESTED);
@@ -204,18 +215,17 @@ impl Dialer {
                     State::Connecting(stream)
                 }
             }
-            State::Connected { was_online, .. } if data.uplinks.is_empty() => {
+            State::Connected { client, was_online } if !data.uplinks.open.contains_key(&client) => {
                 self.pause(data, was_online, now, outside)
+            }
+            State::Connected { .. } if data.core.seeks_uplink() => {
+                (self.turn, self.failures, self.next_at) = (self.turn + 1, 0, now);
+                State::Waiting
             }
             state if now < self.next_at => state,
             State::Connected { client, was_online } => {
                 self.next_at = now + ELECTION_EVERY;
-                let was_online =
-                    was_online || data.core.uplink().is_some_and(|it| it.round_trip.is_some());
-                data.core.endpoints(now).note_connected(CONTESTED);
-                if !holds(data) {
-                    data.close_uplink(client, now, outside);
-                }
+                let was_online = was_online || data.core.is_last_uplink_up();
                 State::Connected { client, was_online }
             }
             State::Waiting if data.withdrawn => {
@@ -251,7 +261,12 @@ impl Dialer {
             false => (self.turn + 1, self.failures + 1),
         };
         let rounds = self.failures / self.hubs.len();
-        if rounds > 0 {
+        if data.core.seeks_uplink() && rounds < MOVE_ROUNDS {
+            self.next_at = now + MOVE_PAUSE;
+            return State::Waiting;
+        } else if data.core.seeks_uplink() {
+            data.core.stay_at_hub_node(now);
+        } else if rounds > 0 {
             data.core.endpoints(now).note_failure(CONTESTED);
         }
         if was_online {

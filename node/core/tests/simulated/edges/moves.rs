@@ -72,6 +72,30 @@ fn messages_cross_once_and_in_order_whichever_link_of_the_hub_lags() {
 }
 
 #[test]
+fn stored_messages_cross_once_and_in_order_and_never_back() {
+    for edge in [A, A + 1] {
+        let mut world = World::new(&[2, 2]);
+        let subscribers = [edge, HUB + 1].map(|it| world.subscriber(it, &["t"]));
+        let publisher = world.open(edge, ClientKind::Dealer);
+        world.pass(3);
+        for number in 0..48 {
+            world.send(publisher, &format!("$zmesh.publish {number} t {number}"));
+            match number {
+                2 => world.announce_leaving(),
+                6 => world.connect_next(),
+                _ => {}
+            }
+            world.step(STEP);
+        }
+        assert!(world.has_finished());
+        for subscriber in subscribers {
+            let expected = (0..48).map(|it| format!("t {it}"));
+            assert_eq!(world.receive(subscriber), Vec::from_iter(expected));
+        }
+    }
+}
+
+#[test]
 fn a_move_that_breaks_off_is_reported_as_a_gap() {
     let mut world = World::new(&[2, 1]);
     let subscriber = world.subscriber(A, &["t", "$zmesh.dropped"]);

@@ -46,7 +46,11 @@ impl Site {
         let (shared, has_disk) = (Rc::clone(&next), Rc::clone(&opens_disks));
         let mut mesh = Mesh::apart(0, START, move |me| {
             let (rows, now, wall) = shared.take();
-            let mut core = Core::new(me, wide_limits(), now);
+            let mut limits = wide_limits();
+            if number >= 3 {
+                limits.queues.all_bytes = 4 << 20;
+            }
+            let mut core = Core::new(me, limits, now);
             core.handle(Input::Clock(wall), now);
             configure(&mut core, number, me.0 != 1000 * number + ODD, now);
             if has_disk.get() {
@@ -55,7 +59,7 @@ impl Site {
             core
         });
         mesh.number_from(1000 * number + 1);
-        let wall = [20_000, 20_001, 19_999][number as usize] * DAY;
+        let wall = [20_000, 20_001, 19_999][number as usize % 3] * DAY;
         Self {
             mesh,
             disks: BTreeMap::new(),
