@@ -112,15 +112,25 @@ def survive_outage(hub: list[Node], edge: Node, site: Site, seconds: float) -> N
     name = edge.uplink()["hub_node"]
     other, _, used = sorted(hub, key=lambda it: it.name == name)
     subscriber, here, there = edge.subscriber("vo"), edge.socket(), other.socket()
-    expected, count, start = {}, 0, time.monotonic()
+    member, audit = other.socket(), other.socket()
+    assert member.ask("$zmesh.subscribe sale billing 1000").startswith("$zmesh.subscribed")
+    audit.send("$zmesh.serve audit 1000")
+    until(lambda: here.ask("mmi.service audit") == "200")
+    until(lambda: here.ask("$zmesh.publish first sale first").endswith(" 1"))
+    assert member.finish() == "sale first"
+    caller, expected, count, start = edge.socket(), {}, 0, time.monotonic()
     while (elapsed := time.monotonic() - start - 3) < seconds:
         site.is_up = elapsed < 0
+        if 0 <= elapsed < seconds - 10:
+            caller.send(f"audit {count}")
         if elapsed > seconds / 2 and used.process.poll() is None:
             edge.kill()
             used.kill()
             edge.start()
             subscriber, here = edge.subscriber("vo"), edge.socket()
+            caller = edge.socket()
         assert here.ask(f"$zmesh.push {count} jobs {count}") == f"$zmesh.pushed {count}"
+        assert here.ask(f"$zmesh.publish s{count} sale {count}") == f"$zmesh.published s{count} 1"
         topic, value = f"vo{count % 47}", "" if count % 5 == 0 else str(count)
         writer = there if count % 3 == 0 else here
         assert writer.ask(f"$zmesh.publish {count} {topic} {value}").startswith("$zmesh.published")
@@ -131,12 +141,14 @@ def survive_outage(hub: list[Node], edge: Node, site: Site, seconds: float) -> N
     site.is_up, start, worker = True, time.monotonic(), other.socket()
     worker.send("$zmesh.work jobs 1000")
     assert [worker.finish() for _ in range(count)] == [str(it) for it in range(count)]
+    assert [member.finish() for _ in range(count)] == [f"sale {it}" for it in range(count)]
     values = sorted(f"{topic} {value}" for topic, value in expected.items() if value)
     until(lambda: edge.values("vo")[:-1] == values == other.values("vo")[:-1])
     took = time.monotonic() - start
-    assert not worker.raw.poll(3000)
+    assert not worker.raw.poll(3000) and not member.raw.poll(0) and not audit.raw.poll(0)
     subscriber.raw.close()
-    print(f"{seconds:.0f} s offline: {count} tasks once and in order, equal values in {took:.1f} s")
+    print(f"{seconds:.0f} s offline: {count} tasks and as many messages once and in order")
+    print(f"no expired request ran, and the values were equal after {took:.1f} s")
 
 
 def main() -> None:

@@ -95,7 +95,7 @@ def an_offline_edge_stores_large_messages(play: Play) -> None:
         hub.kill()
         for number in range(60):
             publisher.send("$zmesh.publish", str(number), "scans", "x" * 50_000)
-            assert publisher.receive()[0] == b"$zmesh.published"
+            assert publisher.receive()[0] == "$zmesh.published"
         finding.appears(None)
         assert edge.metric("zmesh_uplink_overflow_total", "") > 0
         hub.start()

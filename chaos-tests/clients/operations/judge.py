@@ -32,7 +32,7 @@ PROMISES = {
     "call": Promise(receivers=(ANYONE,)),
     "task": Promise(receivers=(ANYONE,)),
     "order": Promise(receivers=(ANYONE,)),
-    "news": Promise(receivers=("python", "rust")),
+    "news": Promise(receivers=("python", "rust", "branch")),
     "job": Promise(receivers=(ANYONE,), is_finished=True),
     # These go to the full queue, where they must wait.
     "report": Promise(receivers=(ANYONE,), is_timed=False),

@@ -37,11 +37,13 @@ class Program:
     nodes: int = 2
     # The shop that it gives work to.
     peer: str = ""
+    is_at_edge: bool = False
 
 
 SHOPS = [
     Program("python", SHOP_KINDS, "news", "price.python", 0, peer="rust"),
-    Program("rust", SHOP_KINDS, "news", "price.rust", 1, peer="python"),
+    Program("rust", SHOP_KINDS, "news", "price.rust", 1, peer="branch"),
+    Program("branch", SHOP_KINDS, "news", "price.branch", peer="python", is_at_edge=True),
 ]
 PLAIN_RECEIVERS = [
     Program("failover_worker", service="risk", first_node=1),
@@ -74,7 +76,7 @@ class Launcher:
     def start(self, program: Program, mesh: Sequence[Node], key: str) -> Instance:
         name = f"{program.name}.{next(self._numbers)}"
         nodes = [*mesh[program.first_node :], *mesh[: program.first_node]]
-        variables = {"ZMESH_SERVER_KEY": f"{key}.key"}
+        variables = {} if program.is_at_edge else {"ZMESH_SERVER_KEY": f"{key}.key"}
         if program.peer:
             variables["ZMESH_NODE"] = ",".join(it.address for it in nodes)
             command = [*self._shop(program), name, program.name, program.peer]

@@ -1,4 +1,4 @@
-"""The installation that the operator looks after: its nodes, key, programs and Prometheus."""
+"""The installation that the operator looks after: its nodes, edge, key, programs and Prometheus."""
 
 import itertools
 import json
@@ -10,6 +10,7 @@ from typing import Any
 
 from lab import Lab, Node, Process, until, wait_for_mesh
 
+from .edge import Edge
 from .history import History, during
 from .judge import is_complete
 from .programs import (
@@ -31,6 +32,7 @@ class Site:
     def __init__(self, lab: Lab, load: Load, prometheus: Prometheus | None) -> None:
         self.lab, self.history, self.prometheus = lab, History(), prometheus
         self.nodes: list[Node] = []
+        self.edge = Edge(lab)
         self.instances: dict[Program, Instance] = {}
         self.key = self.password = ""
         lab.run("init", "example.org")
@@ -53,6 +55,9 @@ class Site:
             node.settings["seed"] = [it.gossip for it in self.nodes]
             node.start()
         wait_for_mesh(self.nodes)
+        self.edge.use_hub(self.nodes)
+        self.edge.start()
+        wait_for_mesh([self.edge])
         if self.prometheus:
             self.prometheus.start(self.nodes)
             self.prometheus.wait_for(self.nodes)
@@ -92,16 +97,20 @@ class Site:
         return key
 
     def use_key(self, key: str) -> None:
-        """Commands, HTTP, Prometheus, and programs that start from now on use this key."""
+        """Commands, HTTP, Prometheus, the edge and new programs use this key."""
         self.key, self.password = key, self.lab.run("key", "--http-password", f"{key}.key_secret")
         for node in self.nodes:
             node.password = self.password
+        self.edge.use_key(key)
+        if self.nodes:
+            _reload(self.edge)
         if self.prometheus:
             self.prometheus.use_key(key)
 
     def use_nodes(self, nodes: list[Node]) -> None:
-        """Commands, Prometheus, and programs that start from now on use these nodes."""
+        """Commands, Prometheus, the edge and new programs use these nodes."""
         self.nodes = nodes
+        self.edge.use_hub(nodes)
         if self.prometheus:
             self.prometheus.watch(nodes)
 
@@ -159,11 +168,12 @@ class Site:
     def _start(self, programs: Sequence[Program], retiring: Node | None = None) -> None:
         # A shop may list a host that will go. A plain socket needs two that stay.
         staying = [it for it in self.nodes if it is not retiring]
-        before = {it: self._workers(it.service) for it in programs if it.service}
-        started = [
-            self._launcher.start(it, self.nodes if it.peer else staying, self.key)
-            for it in programs
-        ]
+        before = {it: self._workers(it) for it in programs if it.service}
+
+        def nodes_of(program: Program) -> list[Node]:
+            return [self.edge] if program.is_at_edge else self.nodes if program.peer else staying
+
+        started = [self._launcher.start(it, nodes_of(it), self.key) for it in programs]
         self.instances.update({it.program: it for it in started})
         for it in started:
             self._wait_for_start(it, before.get(it.program, set()))
@@ -172,15 +182,18 @@ class Site:
                 it.process.tell("open")
 
     def _wait_for_start(self, instance: Instance, old_workers: set[str]) -> None:
-        name, service = instance.name, instance.program.service
-        if instance.program.peer:
+        name, program = instance.name, instance.program
+        if program.peer:
             until(f"the start of {name}", lambda: f"{name} ready" in self.history.states)
-        if service:
-            count = 1 if instance.program.peer else len(instance.nodes)
-            until(f"{name} to serve", lambda: len(self._workers(service) - old_workers) >= count)
+        if program.service:
+            count = 1 if program.peer else len(instance.nodes)
+            until(f"{name} to serve", lambda: len(self._workers(program) - old_workers) >= count)
 
-    def _workers(self, service: str) -> set[str]:
-        workers = self.nodes[-1].find("services", service).get("workers", [])
+    def _workers(self, program: Program) -> set[str]:
+        workers = self.nodes[-1].find("services", program.service).get("workers", [])
+        if workers and program.is_at_edge:
+            # The hub sees one worker for all of them.
+            workers = self.edge.find("services", program.service).get("workers", [])
         return {f"{it['id']}@{it['node']}" for it in workers}
 
     def _wait_for_successor(self, old: Instance, mark: int) -> None:

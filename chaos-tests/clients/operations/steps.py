@@ -19,11 +19,7 @@ def rolling_restart(site: Site) -> str:
     jobs = 0
     for node in site.nodes:
         jobs += _jobs_at(site, node)
-        site.stop_node(node)
-        node.start()
-        wait_for_mesh(site.nodes)
-        site.wait_for_subscribers(node)
-        site.wait_for_traffic(SHOPS)
+        _restart(site, node)
     assert jobs, "no node was stopped during a long job"
     return f"{len(site.nodes)} nodes stopped during {jobs} long jobs"
 
@@ -51,6 +47,9 @@ def new_key(site: Site) -> str:
     site.reload({"key": [f"{new}.key_secret", f"{old}.key_secret"]})
     site.use_key(new)
     site.deploy()
+    # docs/running-edges.md: the edge uses the new key from its next connection on.
+    hub_node = json.loads(site.edge.http("/api/v1/edges"))["uplink"]["hub_node"]
+    _restart(site, next(it for it in site.nodes if it.name == hub_node))
 
     def last_use(key: str) -> float:
         public = zmq.auth.load_certificate(site.lab.folder / f"{key}.key")[0].decode()
@@ -160,6 +159,14 @@ def retired_host(site: Site) -> str:
     site.reload({"seed": [it.gossip for it in site.nodes]})
     wait_for_mesh(site.nodes)
     return f"{node.name} has left during {jobs} long jobs"
+
+
+def _restart(site: Site, node: Node) -> None:
+    site.stop_node(node)
+    node.start()
+    wait_for_mesh(site.nodes)
+    site.wait_for_subscribers(node)
+    site.wait_for_traffic(SHOPS)
 
 
 def _jobs_at(site: Site, node: Node) -> int:
