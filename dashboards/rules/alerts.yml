@@ -732,6 +732,14 @@ groups:
           summary: 'cluster {{ $labels.cluster }}: An edge cannot reach its hub{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: check its uplink, its key and the network; it keeps trying, and its backlog waits.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshuplinkoffline'
+      - alert: ZmeshUplinkBehind
+        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="uplink_behind"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        for: 5m
+        labels: { severity: ticket, finding: uplink_behind }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}: Something has waited for an uplink for 15 seconds{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: send less or get a faster line, or make room at the hub: `zmesh edges` says what waits.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshuplinkbehind'
       - alert: ZmeshUplinkRefused
         expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="uplink_denied"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 5m
@@ -748,3 +756,10 @@ groups:
           summary: 'cluster {{ $labels.cluster }}: A hub does not take tasks or values of an edge{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: they wait at the edge for a permission or rule, or as dead letters: `zmesh queues`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshuplinkrefused'
+      - alert: ZmeshOutboxFull
+        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="outbox_full"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        labels: { severity: ticket, finding: outbox_full }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}: An edge has no room to store acked messages for its hub{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: repair the uplink, publish less, or raise the edge''s tasks-budget.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshoutboxfull'

@@ -440,4 +440,37 @@ mod tests {
         assert_eq!(takes(Some(PlainClients::Allow)), [true, true]);
         assert!(Guard::default().takes_plain(far));
     }
+
+    #[test]
+    fn a_client_gets_its_own_rule_or_that_of_the_longest_prefix_with_its_name() {
+        use crate::settings::RuleSubject::{Name, Prefix};
+        let rules = [
+            (Name("*"), "other.{name}"),
+            (Prefix("shop"), "{name}."),
+            (Prefix("shop-eu"), "eu/{name}/"),
+            (Name("shop2"), "{name}"),
+        ];
+        let rules = rules.map(|(subject, prefix)| ClientRule {
+            publish: Some(vec![prefix.into()]),
+            ..ClientRule::nothing(&subject.rule_name())
+        });
+        for (name, expected) in [
+            ("shop1", &["shop1."][..]),
+            ("shop10", &["shop10."]),
+            ("shop-eu1", &["eu/shop-eu1/"]),
+            ("shop2", &["{name}"]),
+            ("office", &["other.{name}"]),
+            ("shop1.b", &[]),
+        ] {
+            let key = KeyPair::generate().public;
+            let security = Security {
+                rules: rules.to_vec(),
+                clients: Some([(key, name.into())].into()),
+                ..Security::default()
+            };
+            let rule = Guard::new(security).rule(Some(&key)).unwrap();
+            assert_eq!(rule.name, name);
+            assert_eq!(rule.prefixes(Right::Publish).unwrap(), expected);
+        }
+    }
 }

@@ -251,9 +251,20 @@ async fn shake_hands(
         Ok(Err(error)) => error,
         Err(_) => return Err(CloseReason::HandshakeTimeout),
     };
+    Err(refuse(hub, peer, endpoint, error).await)
+}
+
+/// Reports a failed handshake.
+async fn refuse(
+    hub: &Hub,
+    peer: Peer,
+    endpoint: Option<&Rc<EndpointState>>,
+    error: HandshakeError,
+) -> CloseReason {
+    let has_own_key = endpoint.is_some_and(|it| it.config.key.is_some());
     let reason = CloseReason::from(&error);
     let remedy = match reason {
-        CloseReason::Encryption | CloseReason::ServerKey if own_key.is_some() => OWN_KEY,
+        CloseReason::Encryption | CloseReason::ServerKey if has_own_key => OWN_KEY,
         _ => reason.remedy(),
     };
     log_refused(hub, peer, &error, remedy);
@@ -269,7 +280,7 @@ async fn shake_hands(
         // been added.
         tokio::time::sleep(REFUSED_PAUSE).await;
     }
-    Err(error.into())
+    error.into()
 }
 
 /// Accepts or refuses a client by its socket type.

@@ -63,12 +63,7 @@ impl Hub {
                 text,
             } => self.log_failed(id, &service, code, &text),
             Output::TooManyQueues(queue) => self.log_too_many_queues(&queue),
-            Output::StrayQueue(queue) if self.should_log("stray queue") => tracing::warn!(
-                queue = ?text::of(&queue),
-                "many queues like this have only got tasks of one frame, and never a worker: \
-                 probably a PUSH socket sends no queue name. Give it an [[endpoint]] with \
-                 socket = \"PUSH\" and a queue"
-            ),
+            Output::StrayQueue(queue) if self.should_log("stray queue") => log_stray_queue(&queue),
             Output::StrayQueue(_) => {}
             Output::Outage(queue, limit) => log_outage(&queue, limit),
             Output::BacklogDropped {
@@ -281,6 +276,14 @@ fn log_dropped_tasks(queue: &[u8], why: DropReason) {
         }
     };
     tracing::warn!(queue = ?text::of(queue), "{text}");
+}
+
+fn log_stray_queue(queue: &[u8]) {
+    tracing::warn!(
+        queue = ?text::of(queue),
+        "many queues like this have only got tasks of one frame, and never a worker: probably a \
+         PUSH socket sends no queue name. Give it an [[endpoint]] with socket = \"PUSH\" and a queue"
+    );
 }
 
 fn log_outage(queue: &[u8], limit: std::time::Duration) {

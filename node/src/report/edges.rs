@@ -87,7 +87,7 @@ pub struct EdgeWait {
 impl EdgeWait {
     const BEHIND_SECONDS: f64 = 15.0;
 
-    /// The first wait that makes an edge count as behind. The other reasons have their own findings.
+    /// The first wait that makes an edge count as behind. Other reasons have their own findings.
     pub(crate) fn behind(all: &[Self]) -> Option<&Self> {
         all.iter()
             .find(|it| it.seconds >= Self::BEHIND_SECONDS && matches!(&*it.reason, "line" | "hub"))

@@ -131,9 +131,8 @@ fn for_client(rule: &ClientRule, name: &str) -> ClientRule {
 
 #[cfg(test)]
 mod tests {
-    use super::RuleSubject::{Name, Prefix};
+    use super::RuleSubject::Prefix;
     use super::*;
-    use crate::auth::Guard;
     use crate::keys::KeyPair;
 
     fn security(rules: &[(RuleSubject<'_>, &str)], names: &[&str]) -> Security {
@@ -146,30 +145,6 @@ mod tests {
             rules: rules.collect(),
             clients: Some(keys.map(|(key, name)| (key, name.to_string())).collect()),
             ..Security::default()
-        }
-    }
-
-    #[test]
-    fn a_client_gets_its_own_rule_or_that_of_the_longest_prefix_with_its_name() {
-        let rules = [
-            (Name("*"), "other.{name}"),
-            (Prefix("shop"), "{name}."),
-            (Prefix("shop-eu"), "eu/{name}/"),
-            (Name("shop2"), "{name}"),
-        ];
-        for (name, expected) in [
-            ("shop1", &["shop1."][..]),
-            ("shop10", &["shop10."]),
-            ("shop-eu1", &["eu/shop-eu1/"]),
-            ("shop2", &["{name}"]),
-            ("office", &["other.{name}"]),
-            ("shop1.b", &[]),
-        ] {
-            let security = security(&rules, &[name]);
-            let key = *security.clients.iter().flatten().next().unwrap().0;
-            let rule = Guard::new(security).rule(Some(&key)).unwrap();
-            assert_eq!(rule.name, name);
-            assert_eq!(rule.prefixes(Right::Publish).unwrap(), expected);
         }
     }
 

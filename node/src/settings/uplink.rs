@@ -27,7 +27,7 @@ pub struct Uplink {
     pub ping: Option<Duration>,
     /// Topics, services and queues with these prefixes stay at the edge.
     pub local: Vec<String>,
-    /// Whether acked messages are refused while their outbox is full. Otherwise, they pass unstored.
+    /// Whether acked messages are refused while their outbox is full. Otherwise, they pass.
     pub refuses_overflow: bool,
 }
 

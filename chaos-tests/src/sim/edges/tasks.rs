@@ -56,8 +56,10 @@ pub(super) struct Seller;
 
 impl Role for Seller {
     fn act(&mut self, client: &mut Client<'_, '_, '_>) {
-        let (id, body) = client.record(SALES, false);
-        client.send(&["$zmesh.publish", &id, SALES, &body]);
+        if client.ledger.meshes[client.mesh].knows_hub() {
+            let (id, body) = client.record(SALES, false);
+            client.send(&["$zmesh.publish", &id, SALES, &body]);
+        }
     }
 }
 
@@ -164,12 +166,15 @@ fn check_repeat(client: &mut Client<'_, '_, '_>, task: &Operation, first: &str, 
         FOR_HUB | LOCAL | SALES => !ledger.meshes[home].is_calm_since(task.sent),
         _ => false,
     };
+    let origin = if task.name == SALES { task.mesh } else { home };
+    let is_forgotten = task.name == SALES && ledger.meshes[HUB].outages.last() >= Some(&task.sent);
     let verdict = Violation
         .unless(is_marked && had_fault, Excuse::Redelivery)
         .unless(
-            ledger.was_split(&[home], task.sent..client.now()),
+            ledger.was_split(&[home, origin], task.sent..client.now()),
             Excuse::TaskOnBothSides,
-        );
+        )
+        .unless(is_forgotten, Excuse::IdLost);
     client.judge(
         Kind::TaskReturned,
         verdict,

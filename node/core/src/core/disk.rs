@@ -141,7 +141,7 @@ impl Disk {
         }
     }
 
-    fn lacks_room(&self) -> bool {
+    pub(super) fn lacks_room(&self) -> bool {
         self.storage.as_ref().is_some_and(|it| it.lacks_room())
     }
 

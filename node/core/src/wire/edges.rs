@@ -215,7 +215,7 @@ pub(crate) enum Frame {
     Passed(#[serde(deserialize_with = "list")] Vec<Passed>, bool),
     /// The id, the service, the deadline and the body of a request that has a deadline.
     TimedRequest(Bytes, Bytes, Deadline, Bytes),
-    /// `Push`, with the hub's time when it was sent, and the milliseconds that each task had waited.
+    /// `Push`, with the hub's time when it was sent, and the age of each task in milliseconds.
     AgedPush(
         Bytes,
         Option<u64>,

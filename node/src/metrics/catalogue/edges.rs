@@ -20,7 +20,8 @@ pub(crate) const EDGE_SILENCE: Metric = gauge(
 pub(crate) const EDGE_BACKLOG: Metric = gauge(
     "zmesh_edge_backlog",
     &["kind"],
-    "What all edges had not moved to the hub at their last contact: tasks, values, messages, or refused.",
+    "What all edges had not moved to the hub at their last contact: tasks, values, messages, or \
+     refused.",
 );
 pub(crate) const EDGE_INFO: Metric = gauge(
     "zmesh_edge_info",

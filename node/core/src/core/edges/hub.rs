@@ -32,7 +32,7 @@ use super::{Broken, MAX_ALIASES, RESUMABLE, Review};
 use crate::core::Input;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
-use crate::wire::edges::{Kind, KnownEdge, Notice, Packet, Step};
+use crate::wire::edges::{Kind, Notice, Packet, Step};
 
 /// The sessions of one edge: five for a node, and one for each worker and each open get.
 const MAX_SESSIONS: usize = 4096;
@@ -172,17 +172,7 @@ impl Hub {
                 },
                 None,
             ) if name.len().max(version.len()) <= MAX_NAME_BYTES => {
-                connection.protocol = protocol;
-                let rule = connection.rule.as_ref();
-                connection.edge = Some(KnownEdge {
-                    name,
-                    client: rule.map(|it| it.name.clone()).unwrap_or_default(),
-                    version,
-                    node: context.common.settings.name.clone(),
-                    instance: context.core.mesh().me().0,
-                    is_online: true,
-                    ..KnownEdge::default()
-                });
+                connection.handle_hello(context, protocol, name, version);
                 connection.welcome(context, client, &self.rules);
                 self.tell_leaving(context);
             }

@@ -107,7 +107,10 @@ impl<T> Asked<T> {
         while std::mem::take(&mut goes_on) {
             self.waiting.retain(|service, line| {
                 let (first, _) = &line[0];
-                let open = self.open.get_mut(&first.id).expect("it waits");
+                let open = self
+                    .open
+                    .get_mut(&first.id)
+                    .expect("a waiting request is open");
                 let is_expired = open.until.is_some_and(|it| it + GRACE <= context.now);
                 let stream = stream.as_deref_mut().filter(|it| {
                     !is_expired && it.has_room() && it.has_room_in(service, first.body.len())

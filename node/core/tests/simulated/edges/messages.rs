@@ -147,9 +147,26 @@ fn they_wait_for_room_in_a_group_and_reach_others_once() {
     );
 }
 
+#[test]
+fn they_are_stored_while_the_disk_is_busy() {
+    let mut world = World::new(&[1, 1]);
+    let member = join(&mut world, HUB);
+    world.cut(A);
+    world.pass(31);
+    world.sites[1].are_disks_stuck = true;
+    for body in ["a", "b"] {
+        let answers = world.ask(A, &format!("$zmesh.publish {body} sale {body}"));
+        assert_eq!(answers, NOTHING);
+    }
+    world.sites[1].are_disks_stuck = false;
+    world.connect(A, HUB);
+    assert_eq!(sales(&mut world, member), ["a", "b"]);
+}
+
 /// Fills the outbox of an offline edge. Returns the answers to one more message.
 fn overflow(world: &mut World, edge: u64) -> Vec<String> {
     world.cut(edge);
+    world.pass(31);
     let (till, body) = (
         world.dealer(edge, "$zmesh.publish 0 sale x"),
         "x".repeat(90_000),

@@ -133,7 +133,7 @@ impl Messages {
 
     fn lacks_room(&self, core: &Core) -> bool {
         let limit = if self.is_full { HAS_ROOM } else { FULL };
-        core.queues().usage_of(&OUTBOX) >= limit || core.disk.failing_since().is_some()
+        core.queues().usage_of(&OUTBOX) >= limit || core.disk.lacks_room()
     }
 
     fn forget_demand(&mut self) -> bool {

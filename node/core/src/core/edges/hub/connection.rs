@@ -43,6 +43,25 @@ impl Connection {
         }
     }
 
+    pub(super) fn handle_hello(
+        &mut self,
+        context: &Context<'_>,
+        protocol: u16,
+        name: String,
+        version: String,
+    ) {
+        self.protocol = protocol;
+        self.edge = Some(KnownEdge {
+            name,
+            client: self.rule.iter().map(|it| &*it.name).collect(),
+            version,
+            node: context.common.settings.name.clone(),
+            instance: context.core.mesh().me().0,
+            is_online: true,
+            ..KnownEdge::default()
+        });
+    }
+
     pub(super) fn is_silent(&self, now: Time) -> bool {
         self.heard_at + self.pings.silence() <= now
     }

@@ -1,8 +1,8 @@
 //! The part of both ends in moving the topics of an edge to another node of the hub.
 //!
-//! The edge subscribes at the next node, which holds its messages. It then pauses its own, and sends
-//! `Move` to the leaving node. That finishes the messages of both directions, and tells what it has
-//! `Passed`. With this list, the next node goes on from there.
+//! The edge subscribes at the next node, which holds its messages. It then pauses its own, and
+//! sends `Move` to the leaving node. That finishes the messages of both directions, and tells what
+//! it has `Passed`. With this list, the next node goes on from there.
 
 use std::rc::Rc;
 
