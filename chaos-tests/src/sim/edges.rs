@@ -182,10 +182,16 @@ impl Run {
         self.nodes(mesh).filter(works).count() == self.edges.sizes[mesh]
     }
 
-    /// Whether an edge is online, and has nothing for the hub.
+    /// Whether an edge is online, knows what the hub wants, and has nothing for it.
     fn is_synced(&self, mesh: usize) -> bool {
         let mut uplinks = self.nodes(mesh).filter_map(|it| it.core.uplink());
+        let has_queue = |name: &str| {
+            let mut all = (self.nodes(mesh)).flat_map(|it| it.core.queues().list(usize::MAX));
+            all.any(|it| it.name == name && it.ready + it.delayed + it.uncommitted > 0)
+        };
         uplinks.all(|it| it.route.is_some() && it.backlog == Default::default())
+            && (mesh == HUB || has_queue("$zmesh.uplink demand"))
+            && !has_queue("$zmesh.uplink messages")
     }
 
     fn observe(&mut self, mesh: usize) {

@@ -29,16 +29,10 @@ impl Hub {
         *kind == ClientKind::Uplink && self.uplink.borrow().settings.is_edge()
     }
 
-    /// An open uplink connects again with the new keys, so that the hub can drop the old ones.
+    /// An open uplink stays, because a break would fail requests.
     pub(crate) fn set_uplink_keys(&self, new: settings::Uplink) {
-        let mut state = self.uplink.borrow_mut();
-        let own = &mut state.settings;
-        let has_changed = (&own.key, &own.server_key) != (&new.key, &new.server_key);
+        let own = &mut self.uplink.borrow_mut().settings;
         (own.key, own.server_key) = (new.key, new.server_key);
-        drop(state);
-        if has_changed {
-            self.close_uplink();
-        }
     }
 
     pub(crate) fn close_uplink(&self) {

@@ -92,7 +92,14 @@ impl Role for Subscriber {
                 false => &[HUB, it.mesh, client.mesh],
             };
             let was_split = client.ledger.was_split(meshes, it.sent..client.now());
-            let verdict = Violation.unless(was_split, Excuse::OrderOfTwoOwners);
+            // The next node of another edge does not know what the former one has passed on.
+            let is_resent = it.name == SALES
+                && kind == Kind::Duplicated
+                && ![HUB, it.mesh].contains(&client.mesh)
+                && !client.ledger.meshes[HUB].is_calm_since(it.sent);
+            let verdict = Violation
+                .unless(was_split, Excuse::OrderOfTwoOwners)
+                .unless(is_resent, Excuse::IdLost);
             client.judge(kind, verdict, &format!("{it:?}"));
         }
         Some(())

@@ -78,6 +78,11 @@ impl Queues {
         self.owner.usage_of(&self.context, queue)
     }
 
+    /// Whether a group would refuse an acked message.
+    pub(crate) fn is_group_full(&self, queue: &[u8]) -> bool {
+        self.pushes.is_group_full(&self.context, queue, true)
+    }
+
     /// Like [`Self::handle_grouped`], for messages of an outbox: they wait for room.
     pub(crate) fn handle_patient(&mut self, messages: &[Grouped], now: Time) {
         self.enter(now);

@@ -148,11 +148,7 @@ impl Pushes {
         let mut queues = Vec::new();
         for message in messages {
             let (queue, receipt) = (&message.queue, message.receipt);
-            let outgoing = self.queues.get(queue);
-            let (size, limits) = (outgoing.map_or((0, 0), Outgoing::size), &context.limits);
-            let would_wait =
-                receipt.is_some() && !is_patient && outgoing.is_some_and(Outgoing::is_full);
-            if would_wait || self.budget.is_group_full(size, self.queues.len(), limits) {
+            if !is_patient && self.is_group_full(context, queue, receipt.is_some()) {
                 self.counts.unclaimed += 1;
                 let answer = receipt.map(|receipt| Output::Inner(Inner::GroupHas(receipt, true)));
                 context.outputs.extend(answer);
@@ -165,6 +161,14 @@ impl Pushes {
             }
         }
         queues.iter().for_each(|queue| self.send(context, queue));
+    }
+
+    /// An acked message must not wait for room at the group's owner.
+    pub(super) fn is_group_full(&self, context: &Context, queue: &[u8], is_acked: bool) -> bool {
+        let outgoing = self.queues.get(queue);
+        let size = outgoing.map_or((0, 0), Outgoing::size);
+        is_acked && outgoing.is_some_and(Outgoing::is_full)
+            || (self.budget).is_group_full(size, self.queues.len(), &context.limits)
     }
 
     /// Adds tasks whose pusher wants acks.

@@ -409,7 +409,7 @@ pub(crate) enum Fact {
     Profile(Option<Profile>),
     /// The name that it would give the edge, and its setting `local`.
     Settings(String, Prefixes),
-    /// It owns the outbox of messages: the prefixes and groups of the hub, and whether it is full.
+    /// The prefixes and groups of the hub. Those of the node with the outbox of messages count.
     Demand(BTreeSet<Bytes>),
     OutboxFull(bool),
 }

@@ -151,6 +151,9 @@ impl Edge {
             self.waits.handle_hub(client, waits, context.now);
             return Ok(());
         }
+        if matches!(packet, Packet::Pong(..)) && self.sessions.terms().is_some() {
+            self.requests.note_heard(context.now);
+        }
         let is_session = matches!(packet, Packet::Session(..));
         let uplink = self.moving.find(client).unwrap_or(&mut self.uplink);
         if let Some((number, step)) = uplink.handle(context, client, packet, &mut self.clock)? {
@@ -359,6 +362,7 @@ impl Edge {
             .share(context, Fact::Wanted(own.limited(MAX_PREFIXES)));
         self.requests
             .review(context, &mut self.facts, &self.sessions, local);
+        self.messages.follow_hub(&self.sessions);
         self.messages.review(context, &mut self.facts, local);
         let wanted = self.facts.wanted();
         let [subscribed, kept] = [&wanted, &self.keeper.kept()].map(|all| {

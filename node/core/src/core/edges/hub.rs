@@ -61,6 +61,8 @@ pub(super) struct Hub {
     review: Review,
     /// The version of the members' subscriptions at the last review.
     version: u64,
+    /// The last step of the clock that the edges have heard of.
+    steady_since: Time,
     roster: Roster,
     waits: waits::Waits,
     carriers: Carriers,
@@ -180,6 +182,10 @@ impl Hub {
                 edge.backlog = backlog.unwrap_or(edge.backlog);
                 if connection.departure != Departure::Moved {
                     self.roster.note(context, client, connection, true);
+                }
+                for id in (connection.sessions.iter()).take_while(|_| connection.protocol < 2) {
+                    (self.sessions.get_mut(id).into_iter())
+                        .for_each(|it| it.note_heard(context.now));
                 }
                 let steady = context.common.steady.millis(context.now);
                 context.write(client, &Packet::Pong(sent, context.clock(), steady));
@@ -432,7 +438,11 @@ impl Hub {
 
     fn follow_rules(&mut self, context: &mut Context<'_>) {
         let rules = (!self.connections.is_empty()).then(|| HubRules::of(context.core));
-        if let Some(rules) = rules.filter(|it| *it != self.rules) {
+        // Terms also make an edge measure the clock, by which its deadlines count.
+        let since = context.common.steady.since();
+        let has_stepped =
+            since <= context.now && std::mem::replace(&mut self.steady_since, since) != since;
+        if let Some(rules) = rules.filter(|it| has_stepped || *it != self.rules) {
             for (client, connection) in self.connections.iter().filter(|it| it.1.edge.is_some()) {
                 connection.welcome(context, *client, &rules);
             }

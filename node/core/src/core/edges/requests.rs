@@ -17,8 +17,9 @@ use crate::wire::services::Code;
 /// The other side waits this much longer, so that the requester's own node ends a request first.
 const GRACE: Time = Time::from_millis(50);
 
-/// The default deadline. After a longer silence, a peer of version 1 may resend expired requests.
-const STALE_AFTER: Time = Time::from_secs(5);
+/// The default deadline, and the time between two pings. After a longer silence, a peer of version
+/// 1 may resend expired requests.
+const STALE_AFTER: Time = Time::from_millis(9500);
 
 /// The memory of a waiting request, without its body.
 const REQUEST_BYTES: usize = 256;
@@ -42,7 +43,7 @@ pub(super) struct Asked<T> {
     /// By service, each with the time of its arrival.
     waiting: BTreeMap<Bytes, VecDeque<(Request, Time)>>,
     waiting_bytes: usize,
-    /// When the other side's last frame was taken.
+    /// When the last frame or ping of the other side has arrived.
     heard_at: Time,
 }
 
@@ -133,6 +134,10 @@ impl<T> Asked<T> {
             });
         }
         expired
+    }
+
+    pub(super) fn note_heard(&mut self, now: Time) {
+        self.heard_at = now;
     }
 
     /// Takes the other side's next frame. A request comes apart from its deadline.

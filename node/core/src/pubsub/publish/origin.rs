@@ -45,7 +45,7 @@ use crate::wire::{Batch, DIRECT, Header, RESENT};
 /// stream in the order in which they were read. Accumulated messages count towards its budget.
 #[derive(Debug, Default)]
 pub(crate) struct Origin {
-    groups: Groups,
+    pub(crate) groups: Groups,
     /// Messages that arrived while publishers must not be read.
     backlog: VecDeque<Waiting>,
     /// Messages on topics with one order, empty between inputs.

@@ -119,6 +119,12 @@ impl Router {
             && self.origin.refusal(context, topic, bytes).is_none()
     }
 
+    /// The queues of the groups that get the messages of a topic.
+    pub(crate) fn groups_of(&mut self, topic: &[u8]) -> Vec<Bytes> {
+        self.context.nodes.trim();
+        self.origin.groups.queues_of(&self.context.nodes, topic)
+    }
+
     /// Whether an acked message waits for room in its groups, instead of failing.
     pub(crate) fn is_patient(&self, receipt: Receipt) -> bool {
         self.origin.in_flight.acked.is_patient(receipt)

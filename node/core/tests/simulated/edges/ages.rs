@@ -72,13 +72,27 @@ fn an_expired_request_does_not_run_after_a_break_in_either_version() {
         world.pass(3);
         world.line(A).is_stalled = [true; 2];
         let requester = world.dealer(from, "s old");
-        world.pass(8);
+        // Version 1 tells no ages, so a break must also outlast the time between two pings.
+        world.pass(if version == 1 { 11 } else { 8 });
         assert_error(&world.read(requester), "timeout");
         world.reconnect_as(version);
         assert_eq!(world.receive(worker), NOTHING, "{version} from {from}");
         world.dealer(from, "s new");
         assert_eq!(world.receive(worker).len(), 1, "{version} from {from}");
     }
+}
+
+#[test]
+fn a_request_of_an_older_edge_survives_a_short_break_after_a_quiet_time() {
+    let mut world = World::apart(&[1, 1]);
+    world.reconnect_as(1);
+    let worker = world.dealer(HUB, "$zmesh.serve s 5");
+    world.pass(60);
+    world.line(A).is_stalled = [true; 2];
+    world.dealer(A, "s x");
+    world.pass(1);
+    world.reconnect_as(1);
+    assert_eq!(world.receive(worker).len(), 1);
 }
 
 #[test]

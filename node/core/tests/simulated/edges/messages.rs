@@ -1,5 +1,7 @@
 //! The outbox of acked messages.
 
+use zmesh_core::core::Input;
+
 use super::{A, Client, HUB, NOTHING, World, assert_error};
 
 const JOIN: &str = "$zmesh.subscribe sale billing 100";
@@ -117,6 +119,59 @@ fn they_wait_for_the_receivers_of_a_restarted_hub_but_not_for_ever() {
         world.ask(A, "$zmesh.publish 2 gone x"),
         ["$zmesh.published 2 0"]
     );
+}
+
+#[test]
+fn they_are_stored_after_an_orderly_stop_of_the_whole_hub() {
+    let mut world = World::new(&[1, 1]);
+    join(&mut world, HUB);
+    for input in [Input::Leaving, Input::Withdrawal] {
+        world.mesh(HUB).input(HUB, input);
+        world.pass(2);
+    }
+    let hub = world.restart(HUB);
+    world.pass(60);
+    sell(&mut world, A, "a");
+    world.connect(A, hub);
+    world.pass(10);
+    let member = world.dealer(hub, JOIN);
+    assert_eq!(sales(&mut world, member), ["a"]);
+}
+
+#[test]
+fn short_contacts_add_up_to_the_wait_for_a_missing_receiver() {
+    let mut world = World::new(&[1, 1]);
+    world.subscriber(HUB, &["gone"]);
+    join(&mut world, HUB);
+    let hub = world.restart(HUB);
+    let member = join(&mut world, hub);
+    world.ask(A, "$zmesh.publish 1 gone x");
+    sell(&mut world, A, "a");
+    for expected in [&[][..], &["a"]] {
+        world.pass(60);
+        world.connect(A, hub);
+        world.pass(18);
+        let waits = world.core(A).uplink().unwrap().waits;
+        assert!(
+            waits.iter().all(|it| it.reason.name() == "hub"),
+            "{waits:?}"
+        );
+        world.cut(A);
+        assert_eq!(sales(&mut world, member), expected);
+    }
+}
+
+#[test]
+fn none_is_published_while_a_group_is_known_to_be_full() {
+    let mut world = World::new(&[1, 1]);
+    let subscriber = world.subscriber(HUB, &["sale"]);
+    let member = world.dealer(HUB, "$zmesh.subscribe sale small 1");
+    world.receive(member);
+    for body in ["a", "b", "c", "d", "e"] {
+        sell(&mut world, A, body);
+        world.pass(1);
+    }
+    assert_eq!(world.read(subscriber), ["sale a", "sale b", "sale c"]);
 }
 
 #[test]

@@ -108,6 +108,14 @@ impl Facts {
             })
     }
 
+    /// What the hub wants, as any node knows it.
+    pub(super) fn any_demand(&self) -> Option<&BTreeSet<Bytes>> {
+        self.nodes.values().flatten().find_map(|fact| match fact {
+            Fact::Demand(demand) => Some(demand),
+            _ => None,
+        })
+    }
+
     /// The topics and the values that come from the hub.
     pub(super) fn confirmed(&self, mesh: &Mesh) -> (Prefixes, Prefixes) {
         let (mut topics, mut values) = <(Prefixes, Prefixes)>::default();

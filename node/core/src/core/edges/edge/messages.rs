@@ -42,9 +42,13 @@ const MARK_VERSION: u16 = 14;
 pub(super) struct Messages {
     /// The prefixes that the hub was last known to want, and the names of its groups for them.
     demand: Option<BTreeSet<Bytes>>,
+    /// Whether that includes what the disks have, which may reach a new owner late.
+    is_loaded: bool,
     is_stored: bool,
     next_store: Time,
     is_full: bool,
+    /// The last node of the hub takes nothing from the outbox, so nothing may enter it.
+    is_hub_old: bool,
     slot: Slot,
     /// The position of the last message that was looked at.
     after: u64,
@@ -56,6 +60,10 @@ pub(super) struct Messages {
 impl Messages {
     pub(super) fn slot(&self) -> Slot {
         self.slot
+    }
+
+    pub(super) fn follow_hub(&mut self, sessions: &Sessions) {
+        self.is_hub_old = (sessions.terms()).map_or(self.is_hub_old, |it| it.protocol < 2);
     }
 
     /// Shares the state of the outbox or adopts its owner's, and tells the publishers' side.
@@ -71,23 +79,27 @@ impl Messages {
             .live()
             .iter()
             .all(|it| mesh.supports(*it, MARK_VERSION));
-        if owner == Some(mesh.me()) {
-            if let Some(demand) = &self.demand {
-                facts.share(context, Fact::Demand(demand.clone()));
-            }
-            facts.share(context, Fact::OutboxFull(self.is_full));
-        } else {
-            for fact in owner.into_iter().flat_map(|it| facts.of(it)) {
-                match fact {
-                    Fact::Demand(demand) => self.demand = Some(demand.clone()),
-                    Fact::OutboxFull(is_full) => self.is_full = *is_full,
-                    _ => {}
-                }
-            }
-            self.is_stored = false;
+        let is_owner = owner == Some(mesh.me());
+        if self.demand.is_none() {
+            self.demand = facts.any_demand().cloned();
         }
+        for fact in (owner.filter(|_| !is_owner).into_iter()).flat_map(|it| facts.of(it)) {
+            match fact {
+                Fact::Demand(demand) => self.demand = Some(demand.clone()),
+                Fact::OutboxFull(is_full) => self.is_full = *is_full,
+                _ => {}
+            }
+        }
+        self.is_loaded &= is_owner;
+        self.is_stored &= is_owner;
+        // Each node tells it, so that a new one has it before it takes clients.
+        if let Some(demand) = &self.demand {
+            facts.share(context, Fact::Demand(demand.clone()));
+        }
+        facts.share(context, Fact::OutboxFull(is_owner && self.is_full));
         let names = self.demand.iter().flatten();
-        let prefixes = names.filter(|it| is_known && groups::parts(it).is_none());
+        let stores = is_known && !self.is_hub_old;
+        let prefixes = names.filter(|it| stores && groups::parts(it).is_none());
         let storing = context.core.patterns.router.storing();
         (storing.wanted, storing.local) = (prefixes.cloned().collect(), local.clone());
         storing.is_full = self.is_full;
@@ -109,40 +121,35 @@ impl Messages {
         }
         let is_full = self.lacks_room(core);
         let mut has_changed = std::mem::replace(&mut self.is_full, is_full) != is_full;
-        if self.demand.is_none() {
-            let stored = record::all(core, &DEMAND).last();
-            self.demand = stored.and_then(|it| postcard::from_bytes(&it).ok());
-            has_changed |= self.demand.is_some();
-        }
-        // The demand on the disk may still be on its way.
-        if !core.queues().may_deliver(&DEMAND) {
-            return has_changed;
+        if !self.is_loaded && self.load(core) {
+            // The hub must await these receivers, too.
+            sessions.close(self.slot);
+            has_changed = true;
         }
         match sessions.terms().cloned() {
             Some(terms) if terms.protocol >= 2 => match self.exchange(context, sessions, &terms) {
                 Ok(is_new) => has_changed |= is_new,
                 Err(Broken) => sessions.close(self.slot),
             },
-            // An older hub takes nothing from the outbox, so nothing may enter it.
-            Some(_) => has_changed |= self.forget_demand(),
-            None => {}
+            _ => {}
         }
         self.store(context);
         has_changed
     }
 
+    /// Returns whether the disks have added to the demand.
+    fn load(&mut self, core: &Core) -> bool {
+        self.is_loaded = core.queues().may_deliver(&DEMAND);
+        let stored = record::all(core, &DEMAND).last();
+        let stored = stored.and_then(|it| postcard::from_bytes::<BTreeSet<Bytes>>(&it).ok());
+        let names = stored.into_iter().flatten();
+        let new = names.filter(|it| self.demand.get_or_insert_default().insert(it.clone()));
+        new.count() > 0
+    }
+
     fn lacks_room(&self, core: &Core) -> bool {
         let limit = if self.is_full { HAS_ROOM } else { FULL };
         core.queues().usage_of(&OUTBOX) >= limit || core.disk.lacks_room()
-    }
-
-    fn forget_demand(&mut self) -> bool {
-        let had_any = self
-            .demand
-            .as_mut()
-            .is_some_and(|it| !std::mem::take(it).is_empty());
-        self.is_stored &= !had_any;
-        had_any
     }
 
     fn store(&mut self, context: &mut Context<'_>) {
@@ -151,6 +158,7 @@ impl Messages {
             .demand
             .as_ref()
             .filter(|it| waiting > 0 || !it.is_empty())
+            && self.is_loaded
             && (!self.is_stored || waiting != 1)
             && self.next_store <= context.now
             && context.core.mesh().knows_disks()
@@ -203,7 +211,7 @@ impl Messages {
             let queues = &mut context.core.patterns.queues;
             queues.end_in_outbox(&OUTBOX, &ids, refusal.as_deref(), context.now);
         }
-        if context.core.queues().may_deliver(&OUTBOX) {
+        if self.is_loaded && context.core.queues().may_deliver(&OUTBOX) {
             self.send(context, stream, terms);
         }
         Ok(has_changed)

@@ -11,7 +11,7 @@ use crate::core::edges::Broken;
 use crate::core::edges::context::{Context, fits};
 use crate::core::edges::stream::{PIECE_BYTES, Stream};
 use crate::core::edges::terms::TOO_LARGE;
-use crate::names::{Prefixes, VALUES_OUTBOX, is_reserved};
+use crate::names::{MESSAGES_OUTBOX, Prefixes, VALUES_OUTBOX, is_reserved};
 use crate::settings::Right;
 use crate::wire::edges::{Backlog, Frame, Kind, OutboxId, OutboxTask, Terms};
 
@@ -203,6 +203,9 @@ pub(super) fn is_outbox(queue: &[u8], local: &Prefixes) -> bool {
 pub(super) fn backlog(core: &Core, local: &Prefixes, terms: Option<&Terms>) -> Backlog {
     let mut backlog = Backlog::default();
     for (queue, waiting, dead) in core.queues().sizes() {
+        if queue == MESSAGES_OUTBOX {
+            backlog.refused += dead as u64;
+        }
         *match terms {
             _ if queue == VALUES_OUTBOX => &mut backlog.values,
             _ if !is_outbox(queue, local) => continue,

@@ -37,6 +37,10 @@ impl Requests {
         self.asked.is_empty()
     }
 
+    pub(super) fn note_heard(&mut self, now: Time) {
+        self.asked.note_heard(now);
+    }
+
     /// Its session, and see [`Asked::waiting`].
     pub(super) fn waiting(&self, now: Time) -> (Slot, (u64, Option<Time>)) {
         (self.slot, self.asked.waiting(now))

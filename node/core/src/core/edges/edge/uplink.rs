@@ -115,7 +115,9 @@ impl Uplink {
             _ if self.connection != Some(client) => return Err(Broken),
             Packet::Welcome(terms) => {
                 self.choose_pings(context, client, terms.protocol);
-                self.terms = Some(terms);
+                if self.terms.replace(terms).is_some() {
+                    self.pinged_at = None;
+                }
             }
             Packet::Pong(sent, reading, steady) => {
                 let (sent, now) = (Time::from_nanos(sent), context.now);

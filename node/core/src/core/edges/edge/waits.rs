@@ -104,8 +104,8 @@ impl Edge {
         let reason = match self.sessions.peek(slot) {
             _ if is_refused => Reason::Refused,
             _ if !core.queues().may_deliver(queue) => Reason::Paused,
-            Some(stream) if stream.backlog() == 0 => Reason::Hub,
-            _ => Reason::Line,
+            Some(stream) if stream.backlog() > 0 => Reason::Line,
+            _ => Reason::Hub,
         };
         Some(self.wait(item, reason, count, age))
     }

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use zmesh_zmtp::address::Address;
 
 use super::published::Published;
-use crate::core::ClientKind;
 use crate::core::edges::Broken;
 use crate::core::edges::context::{Context, Owner, answer_in, spans};
 use crate::core::edges::stream::Stream;
 use crate::core::edges::terms::HubRules;
 use crate::core::protection::REFUSAL;
+use crate::core::{ClientKind, Core};
 use crate::mesh::{ClientId, Time};
 use crate::names::groups::{self, ABSENCE};
 use crate::names::is_reserved;
@@ -24,13 +24,21 @@ use crate::wire::edges::{
 /// How long messages wait for receivers that may be at a member without contact.
 const SPLIT_PATIENCE: Time = Time::from_secs(600);
 
+/// A session waits this long even if earlier ones have used up the patience, because the groups of
+/// the edge itself return with each.
+const LEAST_PATIENCE: Time = Time::from_secs(5);
+
 /// Invariant: messages are published and answered in the order of the outbox. None is published
 /// after one that has failed, because that ends the session.
 #[derive(Debug)]
 pub(super) struct Messages {
     publisher: ClientId,
     rule: String,
+    /// The process of the edge.
+    node: u64,
     opened_at: Time,
+    /// Up to when its wait for receivers is counted.
+    counted_until: Time,
     /// The internal client that carries the topics of this connection, and what the hub wants.
     demand: Option<(ClientId, BTreeSet<Bytes>)>,
     /// What the edge takes for the demand, once it has said that.
@@ -38,9 +46,11 @@ pub(super) struct Messages {
     is_told: bool,
     /// The prefixes and groups of that which have not returned since.
     awaited: BTreeSet<Bytes>,
-    next: Option<(OutboxId, u64, Bytes)>,
+    /// They are read ahead, so that the edge sees that they do not wait for the line.
+    waiting: VecDeque<(OutboxId, u64, Bytes)>,
     unanswered: VecDeque<Unanswered>,
-    unanswered_bytes: usize,
+    /// The cost of both.
+    bytes: usize,
     has_failed: bool,
 }
 
@@ -57,14 +67,16 @@ impl Messages {
         Self {
             publisher: context.open(ClientKind::Dealer, owner),
             rule: owner.rule.iter().map(|it| &*it.name).collect(),
+            node: owner.session.0,
             opened_at: context.now,
+            counted_until: context.now,
             demand: None,
             told: None,
             is_told: false,
             awaited: BTreeSet::new(),
-            next: None,
+            waiting: VecDeque::new(),
             unanswered: VecDeque::new(),
-            unanswered_bytes: 0,
+            bytes: 0,
             has_failed: false,
         }
     }
@@ -78,7 +90,11 @@ impl Messages {
     }
 
     pub(super) fn is_waiting(&self) -> bool {
-        self.next.is_some() || !self.awaited.is_empty()
+        !self.waiting.is_empty() || !self.awaited.is_empty()
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        self.bytes
     }
 
     pub(super) fn advance(
@@ -97,22 +113,22 @@ impl Messages {
             }
             self.told = Some(self.awaited.clone());
         }
-        self.tell_demand(context, stream);
-        // A node that leaves only finishes. The rest stays in the outbox, for the next one.
-        let is_open = !self.has_failed && !context.common.is_leaving;
-        while is_open && self.unanswered_bytes < MESSAGE_WINDOW {
-            if self.next.is_none() {
-                self.next = match stream.take()? {
-                    Some(Frame::Publish(id, previous, message)) if previous < id.1 => {
-                        Some((id, previous, message))
-                    }
-                    Some(_) => return Err(Broken),
-                    None => break,
-                };
+        while self.bytes < MESSAGE_WINDOW {
+            match stream.take()? {
+                Some(Frame::Publish(id, previous, message)) if previous < id.1 => {
+                    self.bytes += cost_of(&message);
+                    self.waiting.push_back((id, previous, message));
+                }
+                Some(_) => return Err(Broken),
+                None => break,
             }
-            if !self.publish(context, stream, rules, published)? {
-                break;
-            }
+        }
+        // A node that leaves only finishes, and the end of its subscriptions says nothing about
+        // the hub's demand.
+        if !self.has_failed && !context.common.is_leaving {
+            self.count_wait(context, published);
+            self.tell_demand(stream);
+            while self.publish(context, stream, rules, published)? {}
         }
         for ids in self
             .take_published(published, context.now)
@@ -141,7 +157,7 @@ impl Messages {
         let mut ids = Vec::new();
         while let Some(it) = self.unanswered.pop_front_if(|it| it.is_published) {
             published.note(&self.rule, it.id, it.previous, now);
-            self.unanswered_bytes -= it.cost;
+            self.bytes -= it.cost;
             ids.push(it.id);
         }
         ids
@@ -149,15 +165,28 @@ impl Messages {
 
     /// After a break or a restart, receivers return one by one. Until they have had the time for
     /// that, the edge goes on storing for them.
-    fn tell_demand(&mut self, context: &Context<'_>, stream: &mut Stream) {
+    fn count_wait(&mut self, context: &Context<'_>, published: &mut Published) {
+        let last = std::mem::replace(&mut self.counted_until, context.now);
+        if self.awaited.is_empty() {
+            return published.end_wait(self.node);
+        }
+        // A longer step is time without a connection.
+        let step = context.now.saturating_sub(last).min(Time::from_secs(1));
+        let is_split = context.core.mesh().may_hide_clients();
+        let patience = if is_split { SPLIT_PATIENCE } else { ABSENCE };
+        if self.demand.is_some()
+            && published.add_wait(self.node, step) >= patience
+            && self.opened_at + LEAST_PATIENCE <= context.now
+        {
+            (self.awaited, self.is_told) = (BTreeSet::new(), false);
+            published.end_wait(self.node);
+        }
+    }
+
+    fn tell_demand(&mut self, stream: &mut Stream) {
         let (Some((_, demand)), Some(told)) = (&self.demand, &mut self.told) else {
             return;
         };
-        let is_split = context.core.mesh().may_hide_clients();
-        let patience = if is_split { SPLIT_PATIENCE } else { ABSENCE };
-        if !self.awaited.is_empty() && self.opened_at + patience <= context.now {
-            (self.awaited, self.is_told) = (BTreeSet::new(), false);
-        }
         if !stream.has_room() || std::mem::replace(&mut self.is_told, true) {
             return;
         }
@@ -182,7 +211,7 @@ impl Messages {
         })
     }
 
-    /// Returns `false` if the next message has to wait.
+    /// Returns `false` if there is no next message, or it has to wait.
     fn publish(
         &mut self,
         context: &mut Context<'_>,
@@ -191,7 +220,7 @@ impl Messages {
         published: &Published,
     ) -> Result<bool, Broken> {
         let (Some((id, previous, message)), Some((subscriber, demand))) =
-            (self.next.clone(), &self.demand)
+            (self.waiting.front().cloned(), &self.demand)
         else {
             return Ok(false);
         };
@@ -203,12 +232,14 @@ impl Messages {
         if !is_published {
             if let Some(text) = refusal(context, client, topic, rest) {
                 stream.send(&Frame::Written(id, Err(("denied".into(), text))));
-                self.next = None;
+                self.waiting.pop_front();
+                self.bytes -= cost_of(&message);
                 return Ok(true);
             }
             let core = &mut *context.core;
             if self.awaits_receiver(topic, demand)
                 || !core.may_read(client)
+                || has_full_group(core, topic)
                 || !(core.patterns.router).takes_acked(topic, rest.len(), context.now)
             {
                 return Ok(false);
@@ -224,14 +255,13 @@ impl Messages {
             let name = Address::NONE.join(&name);
             router.handle_acked_publish(client, name, key, (topic, rest), context.now);
         }
-        let cost = cost_of(&message);
         self.unanswered.push_back(Unanswered {
             id,
             previous,
-            cost,
+            cost: cost_of(&message),
             is_published,
         });
-        (self.next, self.unanswered_bytes) = (None, self.unanswered_bytes + cost);
+        self.waiting.pop_front();
         Ok(true)
     }
 
@@ -248,6 +278,12 @@ impl Messages {
         router.set_sibling(self.publisher, None);
         context.close(self.publisher);
     }
+}
+
+/// A message that waits for such a group has reached all others, and a resend may reach them again.
+fn has_full_group(core: &mut Core, topic: &[u8]) -> bool {
+    let groups = core.patterns.router.groups_of(topic);
+    groups.iter().any(|it| core.queues().is_group_full(it))
 }
 
 /// Why the hub does not take a message. It then becomes a dead letter at the edge.

@@ -28,6 +28,9 @@ pub(super) struct Published {
     all: BTreeMap<Origin, Range>,
     changed: BTreeSet<Origin>,
     next_expiry: Time,
+    /// For how long the messages of a process have waited for missing receivers at this node. It
+    /// outlasts sessions, because each contact of a vehicle may be short.
+    waited: BTreeMap<u64, Time>,
 }
 
 /// The numbers above `after`, up to `last`.
@@ -48,6 +51,20 @@ impl Published {
         let until = now + REMEMBERED;
         self.add((rule.into(), origin), Range { after, last, until });
         self.changed.insert((rule.into(), origin));
+    }
+
+    /// Returns the sum.
+    pub(super) fn add_wait(&mut self, node: u64, time: Time) -> Time {
+        if self.waited.len() > MAX_ORIGINS {
+            self.waited.clear();
+        }
+        let sum = self.waited.entry(node).or_default();
+        *sum += time;
+        *sum
+    }
+
+    pub(super) fn end_wait(&mut self, node: u64) {
+        self.waited.remove(&node);
     }
 
     pub(super) fn merge(&mut self, entries: Vec<Entry>, now: Time) {

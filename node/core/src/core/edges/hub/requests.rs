@@ -50,6 +50,10 @@ impl Requests {
         self.given.waiting(now)
     }
 
+    pub(super) fn note_heard(&mut self, now: Time) {
+        self.given.note_heard(now);
+    }
+
     pub(super) fn note_resumed(&mut self) {
         self.is_resumed = true;
     }

@@ -106,6 +106,7 @@ impl Session {
         match &self.part {
             Part::Values(values) => self.stream.memory() + values.known().memory(),
             Part::Requests(requests) => self.stream.memory() + requests.memory(),
+            Part::Messages(messages) => self.stream.memory() + messages.memory(),
             _ => self.stream.memory(),
         }
     }
@@ -234,6 +235,13 @@ impl Session {
             Part::Requests(requests) => requests.set_online(context, is_online),
             Part::Proxy(proxy) => proxy.set_online(context, is_online),
             _ => {}
+        }
+    }
+
+    /// Its connection has brought a ping.
+    pub(super) fn note_heard(&mut self, now: Time) {
+        if let Part::Requests(requests) = &mut self.part {
+            requests.note_heard(now);
         }
     }
 
