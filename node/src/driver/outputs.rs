@@ -282,7 +282,8 @@ fn log_stray_queue(queue: &[u8]) {
     tracing::warn!(
         queue = ?text::of(queue),
         "many queues like this have only got tasks of one frame, and never a worker: probably a \
-         PUSH socket sends no queue name. Give it an [[endpoint]] with socket = \"PUSH\" and a queue"
+         PUSH socket sends no queue name. Give it an [[endpoint]] with socket = \"PUSH\" and a \
+         queue"
     );
 }
 

@@ -64,11 +64,13 @@ pub(crate) async fn keep_uplink(hub: Rc<Hub>) {
 }
 
 /// Programs that start with the edge would fail their first calls, although the line works.
+/// Their first acked messages would miss the outbox.
 async fn become_ready(hub: Rc<Hub>) {
     let is_online = || hub.read(|core| core.uplink().is_some_and(|it| it.route.is_some()));
     let has_failed = || hub.uplink.borrow().last_error.is_some();
     let until = Instant::now() + START_TIMEOUT;
-    while !is_online() && !has_failed() && Instant::now() < until {
+    let is_ready = || (is_online() || has_failed()) && hub.read(Core::knows_demand);
+    while !is_ready() && Instant::now() < until {
         sleep(STARTING_EVERY).await;
     }
     hub.become_ready();

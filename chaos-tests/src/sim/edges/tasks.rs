@@ -56,7 +56,8 @@ pub(super) struct Seller;
 
 impl Role for Seller {
     fn act(&mut self, client: &mut Client<'_, '_, '_>) {
-        if client.ledger.meshes[client.mesh].knows_hub() {
+        // A real node takes no clients before it knows the demand.
+        if client.ledger.meshes[client.mesh].knows_hub() && client.node.core.knows_demand() {
             let (id, body) = client.record(SALES, false);
             client.send(&["$zmesh.publish", &id, SALES, &body]);
         }

@@ -126,6 +126,11 @@ impl Core {
         self.edge().map(|it| it.status(self))
     }
 
+    /// Whether an edge knows which acked messages to store. Its disks may tell that late.
+    pub fn knows_demand(&self) -> bool {
+        self.edge().is_none_or(Edge::knows_demand)
+    }
+
     /// Whether the hub's node leaves, so that the driver should open a further uplink to another.
     pub fn seeks_uplink(&self) -> bool {
         self.edge().is_some_and(Edge::seeks_uplink)

@@ -106,6 +106,10 @@ impl Edge {
         self.rules.knows_hub()
     }
 
+    pub(super) fn knows_demand(&self) -> bool {
+        self.messages.is_settled()
+    }
+
     pub(super) fn new(local: Prefixes, name: String) -> Self {
         Self {
             name,

@@ -46,6 +46,8 @@ pub(super) struct Messages {
     is_loaded: bool,
     is_stored: bool,
     next_store: Time,
+    /// Whether it is known which messages enter the outbox.
+    is_settled: bool,
     is_full: bool,
     /// The last node of the hub takes nothing from the outbox, so nothing may enter it.
     is_hub_old: bool,
@@ -60,6 +62,10 @@ pub(super) struct Messages {
 impl Messages {
     pub(super) fn slot(&self) -> Slot {
         self.slot
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        self.is_settled
     }
 
     pub(super) fn follow_hub(&mut self, sessions: &Sessions) {
@@ -99,6 +105,7 @@ impl Messages {
         facts.share(context, Fact::OutboxFull(is_owner && self.is_full));
         let names = self.demand.iter().flatten();
         let stores = is_known && !self.is_hub_old;
+        self.is_settled = !stores || self.demand.is_some();
         let prefixes = names.filter(|it| stores && groups::parts(it).is_none());
         let storing = context.core.patterns.router.storing();
         (storing.wanted, storing.local) = (prefixes.cloned().collect(), local.clone());
@@ -126,12 +133,14 @@ impl Messages {
             sessions.close(self.slot);
             has_changed = true;
         }
-        match sessions.terms().cloned() {
-            Some(terms) if terms.protocol >= 2 => match self.exchange(context, sessions, &terms) {
+        if self.is_loaded && self.demand.is_none() {
+            (self.demand, has_changed) = (Some(BTreeSet::new()), true);
+        }
+        if let Some(terms) = sessions.terms().filter(|it| it.protocol >= 2).cloned() {
+            match self.exchange(context, sessions, &terms) {
                 Ok(is_new) => has_changed |= is_new,
                 Err(Broken) => sessions.close(self.slot),
-            },
-            _ => {}
+            }
         }
         self.store(context);
         has_changed
@@ -184,16 +193,16 @@ impl Messages {
         let Some(stream) = sessions.stream(self.slot) else {
             return Ok(false);
         };
-        let demand = self.demand.get_or_insert_default();
         if is_new {
             (self.after, self.sent, self.sent_bytes) = Default::default();
-            let (added, removed) = (demand.iter().cloned().collect(), Vec::new());
+            let (added, removed) = (self.demand.iter().flatten().cloned().collect(), Vec::new());
             stream.send(&Frame::Subscribe { added, removed });
         }
         let mut has_changed = false;
         while let Some(frame) = stream.take()? {
             let (ids, refusal) = match frame {
                 Frame::Subscribe { added, removed } => {
+                    let demand = self.demand.get_or_insert_default();
                     removed.iter().for_each(|it| _ = demand.remove(it));
                     let room = MAX_ITEMS.saturating_sub(demand.len());
                     demand.extend(added.into_iter().take(room));
