@@ -443,6 +443,7 @@ mod tests {
 
     #[test]
     fn a_client_gets_its_own_rule_or_that_of_the_longest_prefix_with_its_name() {
+        use crate::settings::Right;
         use crate::settings::RuleSubject::{Name, Prefix};
         let rules = [
             (Name("*"), "other.{name}"),

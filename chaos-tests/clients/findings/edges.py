@@ -87,6 +87,7 @@ def a_task_is_too_large_for_the_hub(play: Play) -> None:
 def an_offline_edge_stores_large_messages(play: Play) -> None:
     hub, edge = hub_and_edge(play)
     edge.restart(tasks_budget="4MiB")
+    lab.wait_for_mesh([edge])
     play.start(hub, "sub", "scans", "--group=archive")
     lab.until("the hub's demand", lambda: edge.find("queues", "$zmesh.uplink demand"))
     publisher = play.peer(edge)

@@ -180,6 +180,10 @@ fn is_drop_notice(args: &SubArgs, frames: &[Vec<u8>]) -> bool {
         return false;
     }
     let [count, reason, total] = [count, reason, total].map(|frame| printable_bytes(frame));
+    if reason == "uplink" {
+        stderr::print("messages may be missing here, because an uplink was new, down or too slow");
+        return true;
+    }
     let what = match &*count {
         "1" => "message is",
         _ => "messages are",

@@ -16,7 +16,7 @@ RULE           the [[client]] rule with its permissions
 NODE           the node of the hub that it was last connected to
 CONTACT        the time since its last ping
 TASKS, VALUES  what waited for the hub then
-REFUSED        tasks and values that the hub does not accept
+REFUSED        tasks, values and messages that the hub does not accept
 MESSAGES       other messages that wait for the hub
 OLDEST, WHY    the age of the oldest item that waits in either direction, and the reason";
 

@@ -38,6 +38,9 @@ pub(crate) const DEFERRED: &str = "deferred";
 /// The origin, partition and publisher of some records, and the number of the last one.
 pub(crate) type Passed = ((u64, u16, u32), u64);
 
+/// An edge learns at most so many groups of its hub.
+pub(crate) const MAX_GROUPS: usize = 256;
+
 /// The cost of the stored messages that may wait for the hub's answer.
 pub(crate) const MESSAGE_WINDOW: usize = 1 << 20;
 

@@ -28,7 +28,8 @@ pub const UPLINK_BEHIND: Kind = Kind::new("uplink_behind", Warning, "edges")
     .about(About::Edge)
     .says(
         "Something has waited for an uplink for 15 seconds",
-        "send less or get a faster line, or make room at the hub: `zmesh edges` says what waits",
+        "send less or get a faster line; if it waits for the hub, make room there or start its \
+         missing consumer",
     )
     .ticket("ZmeshUplinkBehind", 300);
 pub const UPLINK_DENIED: Kind = Kind::new("uplink_denied", Warning, "edges")
@@ -41,7 +42,7 @@ pub const UPLINK_DENIED: Kind = Kind::new("uplink_denied", Warning, "edges")
 pub const UPLINK_REFUSED: Kind = Kind::new("uplink_refused", Warning, "edges")
     .about(About::Edge)
     .says(
-        "A hub does not take tasks or values of an edge",
+        "A hub does not take tasks, values or messages of an edge",
         "they wait at the edge for a permission or rule, or as dead letters: `zmesh queues`",
     )
     .ticket("ZmeshUplinkRefused", 300);

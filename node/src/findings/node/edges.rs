@@ -57,7 +57,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         .refused
     {
         let count = thousands(refused);
-        let text = format!("tasks and values that the hub does not take: {count}");
+        let text = format!("tasks, values and messages that the hub does not take: {count}");
         found.push(UPLINK_REFUSED.found(edge, text));
     }
     found

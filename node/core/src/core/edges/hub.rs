@@ -323,6 +323,7 @@ impl Hub {
                     session.carries_messages() || session.subscriber().is_some();
                 let connection = self.connections.get_mut(&client).ok_or(Broken)?;
                 connection.sessions.insert(id);
+                connection.edge_id = session.edge_id().or(connection.edge_id);
             }
             (step, Some(session)) => {
                 let before = session.memory();

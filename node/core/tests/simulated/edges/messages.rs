@@ -139,6 +139,22 @@ fn they_are_stored_after_an_orderly_stop_of_the_whole_hub() {
 }
 
 #[test]
+fn those_for_a_group_that_has_ended_become_dead_letters_and_hold_up_no_others() {
+    let mut world = World::new(&[1, 1]);
+    world.subscriber(HUB, &["news"]);
+    join(&mut world, HUB);
+    let hub = world.restart(HUB);
+    let subscriber = world.subscriber(hub, &["news"]);
+    sell(&mut world, A, "a");
+    world.ask(A, "$zmesh.publish 1 news x");
+    sell(&mut world, A, "b");
+    world.connect(A, hub);
+    world.pass(40);
+    assert_eq!(world.read(subscriber), ["news x"]);
+    assert_eq!(world.core(hub).known_edges()[0].backlog.refused, 2);
+}
+
+#[test]
 fn short_contacts_add_up_to_the_wait_for_a_missing_receiver() {
     let mut world = World::new(&[1, 1]);
     world.subscriber(HUB, &["gone"]);

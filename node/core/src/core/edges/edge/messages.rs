@@ -8,6 +8,7 @@ use zmesh_partition::Partition;
 use super::facts::Facts;
 use super::record;
 use super::sessions::{Sessions, Slot};
+use super::write::first_frame;
 use crate::core::Core;
 use crate::core::edges::Broken;
 use crate::core::edges::context::{Context, fits};
@@ -17,7 +18,7 @@ use crate::mesh::Time;
 use crate::names::{MESSAGES_OUTBOX, Prefixes, groups};
 use crate::pubsub::plain;
 use crate::wire::edges::{
-    Fact, Frame, Kind, MAX_ITEMS, MESSAGE_WINDOW, OutboxId, Terms, cost_of, encode,
+    Fact, Frame, Kind, MAX_GROUPS, MAX_ITEMS, MESSAGE_WINDOW, OutboxId, Terms, cost_of, encode,
 };
 
 const OUTBOX: Bytes = Bytes::from_static(MESSAGES_OUTBOX);
@@ -207,6 +208,12 @@ impl Messages {
                     let room = MAX_ITEMS.saturating_sub(demand.len());
                     demand.extend(added.into_iter().take(room));
                     (self.is_stored, has_changed) = (false, true);
+                    let gone = Vec::from_iter(removed.iter().filter_map(|it| groups::parts(it)));
+                    if !gone.is_empty() {
+                        set_aside(context, &gone, demand);
+                        sessions.close(self.slot);
+                        return Ok(true);
+                    }
                     continue;
                 }
                 Frame::Pushed(ids) => (ids, None),
@@ -247,5 +254,31 @@ impl Messages {
             }
         }
         queues.end_in_outbox(&OUTBOX, &too_large, Some(TOO_LARGE), context.now);
+    }
+}
+
+/// Makes dead letters of the messages whose last group has ended. Otherwise, a consumer that is down
+/// when the edge returns would lose the whole backlog, and nobody would notice.
+fn set_aside(context: &mut Context<'_>, gone: &[(&[u8], &[u8])], demand: &BTreeSet<Bytes>) {
+    let staying = Vec::from_iter(demand.iter().filter_map(|it| groups::parts(it)));
+    if staying.len() >= MAX_GROUPS {
+        // One may only be missing from the list.
+        return;
+    }
+    let queues = &mut context.core.patterns.queues;
+    let mut orphans: BTreeMap<&[u8], Vec<OutboxId>> = BTreeMap::new();
+    for (_, _, task) in queues.outbox(&OUTBOX, 0).filter(|it| it.1) {
+        let message = plain(&task.body);
+        let wants = |it: &&(&[u8], &[u8])| first_frame(&message).starts_with(it.1);
+        if let (Some(group), None) = (gone.iter().find(wants), staying.iter().find(wants)) {
+            orphans.entry(group.0).or_default().push(task.id);
+        }
+    }
+    for (group, ids) in orphans {
+        let text = format!(
+            "the hub no longer has the group {:?}: start a member, and retry",
+            String::from_utf8_lossy(group)
+        );
+        queues.end_in_outbox(&OUTBOX, &ids, Some(&text), context.now);
     }
 }

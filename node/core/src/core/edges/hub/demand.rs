@@ -12,6 +12,7 @@ use crate::mesh::ClientId;
 use crate::names::{Prefixes, groups, is_reserved};
 use crate::pubsub::Router;
 use crate::settings::{ClientRule, Right};
+use crate::wire::edges::MAX_GROUPS;
 
 /// An edge learns at most so many prefixes. Otherwise, each edge would learn those of all others.
 const MAX_PREFIXES: usize = 256;
@@ -96,7 +97,7 @@ impl<'a> Demand<'a> {
             let later = self.groups.range((prefix, &b""[..])..);
             later.take_while(move |it| it.0 == prefix)
         });
-        let groups = within.chain(around).take(MAX_PREFIXES);
+        let groups = within.chain(around).take(MAX_GROUPS);
         let groups = groups.map(|it| Bytes::copy_from_slice(it.1));
         let all = BTreeSet::from_iter(groups.chain(wanted.iter().cloned()));
         self.work += all.len();

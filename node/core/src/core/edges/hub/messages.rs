@@ -46,6 +46,9 @@ pub(super) struct Messages {
     is_told: bool,
     /// The prefixes and groups of that which have not returned since.
     awaited: BTreeSet<Bytes>,
+    /// The groups that have not returned in time. The edge ends the session when it hears of that,
+    /// and sets their messages aside.
+    gone: Vec<Bytes>,
     /// They are read ahead, so that the edge sees that they do not wait for the line.
     waiting: VecDeque<(OutboxId, u64, Bytes)>,
     unanswered: VecDeque<Unanswered>,
@@ -74,6 +77,7 @@ impl Messages {
             told: None,
             is_told: false,
             awaited: BTreeSet::new(),
+            gone: Vec::new(),
             waiting: VecDeque::new(),
             unanswered: VecDeque::new(),
             bytes: 0,
@@ -178,7 +182,9 @@ impl Messages {
             && published.add_wait(self.node, step) >= patience
             && self.opened_at + LEAST_PATIENCE <= context.now
         {
-            (self.awaited, self.is_told) = (BTreeSet::new(), false);
+            let awaited = std::mem::take(&mut self.awaited).into_iter();
+            self.gone = awaited.filter(|it| groups::parts(it).is_some()).collect();
+            self.is_told = false;
             published.end_wait(self.node);
         }
     }
@@ -195,6 +201,7 @@ impl Messages {
         };
         self.awaited
             .retain(|it| !demand.contains(it) && !is_covered(it));
+        self.gone.retain(|it| !demand.contains(it));
         let new = BTreeSet::from_iter(demand.union(&self.awaited).take(MAX_ITEMS).cloned());
         let added = Vec::from_iter(new.difference(told).cloned());
         let removed = Vec::from_iter(told.difference(&new).cloned());
@@ -205,7 +212,8 @@ impl Messages {
     }
 
     fn awaits_receiver(&self, topic: &[u8], demand: &BTreeSet<Bytes>) -> bool {
-        self.awaited.iter().any(|name| match groups::parts(name) {
+        let mut names = self.awaited.iter().chain(&self.gone);
+        names.any(|name| match groups::parts(name) {
             Some((_, prefix)) => topic.starts_with(prefix),
             None => topic.starts_with(name) && !demand.iter().any(|it| topic.starts_with(it)),
         })

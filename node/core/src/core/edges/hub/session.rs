@@ -36,6 +36,8 @@ pub(super) struct Session {
     owner: Owner,
     /// Its connection, or since when it has none.
     connection: Result<ClientId, Time>,
+    /// The id in its epoch, if it carries topics.
+    edge_id: Option<u64>,
     stream: Stream,
     lag: Lag,
     part: Part,
@@ -59,6 +61,10 @@ impl Session {
         kind: Kind,
         connection: ClientId,
     ) -> Result<Self, Broken> {
+        let edge_id = match &kind {
+            Kind::Topics(epoch) | Kind::NextTopics(epoch) => Some(epoch.edge),
+            _ => None,
+        };
         let part = match kind {
             Kind::Topics(_) => Part::Topics(Topics::open(context, &owner), None, Handover::Running),
             Kind::NextTopics(_) => {
@@ -84,6 +90,7 @@ impl Session {
         Ok(Self {
             owner,
             connection: Ok(connection),
+            edge_id,
             stream: Stream::default(),
             lag: Lag::default(),
             part,
@@ -96,6 +103,10 @@ impl Session {
 
     pub(super) fn connection(&self) -> Option<ClientId> {
         self.connection.ok()
+    }
+
+    pub(super) fn edge_id(&self) -> Option<u64> {
+        self.edge_id
     }
 
     pub(super) fn detached_at(&self) -> Option<Time> {
