@@ -159,16 +159,21 @@ impl<T> Asked<T> {
 
     /// Removes the requests that were sent, if their askers match.
     pub(super) fn take_sent(&mut self, is_meant: impl Fn(&T) -> bool) -> Vec<T> {
-        let sent = self
-            .open
-            .extract_if(.., |_, it| it.end.is_some() && is_meant(&it.asker));
-        sent.map(|it| it.1.asker).collect()
+        let sent = self.take_if(|it| it.end.is_some() && is_meant(&it.asker));
+        sent.into_values().map(|it| it.asker).collect()
+    }
+
+    fn take_if(&mut self, is_meant: impl Fn(&Open<T>) -> bool) -> BTreeMap<Bytes, Open<T>> {
+        let all = std::mem::take(&mut self.open).into_iter();
+        let (taken, rest) = all.partition(|it| is_meant(&it.1));
+        self.open = rest;
+        taken
     }
 
     /// Removes the requests that are not sent.
     pub(super) fn take_unsent(&mut self) -> Self {
         Self {
-            open: self.open.extract_if(.., |_, it| it.end.is_none()).collect(),
+            open: self.take_if(|it| it.end.is_none()),
             waiting: std::mem::take(&mut self.waiting),
             waiting_bytes: std::mem::take(&mut self.waiting_bytes),
             heard_at: self.heard_at,

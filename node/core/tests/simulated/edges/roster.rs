@@ -109,6 +109,16 @@ fn edges_with_one_name_are_reported_until_one_is_left() {
 }
 
 #[test]
+fn a_copy_of_an_edge_is_reported_after_that_has_resumed_its_sessions() {
+    let mut world = World::new(&[1, 1]);
+    world.cut(A);
+    world.connect(A, HUB);
+    let copy = connect(&mut world, HUB, 1, &["site1"]);
+    (0..6).for_each(|_| ping(&mut world, &[copy]));
+    assert_eq!(world.core(HUB).duplicate_edges(), ["site1"]);
+}
+
+#[test]
 fn edges_whose_nodes_have_the_same_names_are_reported() {
     let mut world = World::new(&[2]);
     let one = connect(&mut world, HUB, 1, &["a", "b"]);

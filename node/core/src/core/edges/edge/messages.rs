@@ -257,8 +257,8 @@ impl Messages {
     }
 }
 
-/// Makes dead letters of the messages whose last group has ended. Otherwise, a consumer that is down
-/// when the edge returns would lose the whole backlog, and nobody would notice.
+/// Makes dead letters of the messages whose last group has ended. Otherwise, a consumer that is
+/// down when the edge returns would lose the whole backlog, and nobody would notice.
 fn set_aside(context: &mut Context<'_>, gone: &[(&[u8], &[u8])], demand: &BTreeSet<Bytes>) {
     let staying = Vec::from_iter(demand.iter().filter_map(|it| groups::parts(it)));
     if staying.len() >= MAX_GROUPS {

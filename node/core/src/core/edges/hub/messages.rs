@@ -159,7 +159,8 @@ impl Messages {
 
     fn take_published(&mut self, published: &mut Published, now: Time) -> Vec<OutboxId> {
         let mut ids = Vec::new();
-        while let Some(it) = self.unanswered.pop_front_if(|it| it.is_published) {
+        let done = self.unanswered.iter().take_while(|it| it.is_published);
+        for it in self.unanswered.drain(..done.count()) {
             published.note(&self.rule, it.id, it.previous, now);
             self.bytes -= it.cost;
             ids.push(it.id);
