@@ -738,7 +738,7 @@ groups:
         labels: { severity: ticket, finding: uplink_behind }
         annotations:
           summary: 'cluster {{ $labels.cluster }}: Something has waited for an uplink for 15 seconds{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: send less or get a faster line, or make room at the hub: `zmesh edges` says what waits.'
+          description: 'To do: send less or get a faster line; if it waits for the hub, make room there or start its missing consumer.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshuplinkbehind'
       - alert: ZmeshUplinkRefused
         expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="uplink_denied"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
@@ -753,7 +753,7 @@ groups:
         for: 5m
         labels: { severity: ticket, finding: uplink_refused }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: A hub does not take tasks or values of an edge{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}: A hub does not take tasks, values or messages of an edge{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: they wait at the edge for a permission or rule, or as dead letters: `zmesh queues`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshuplinkrefused'
       - alert: ZmeshOutboxFull

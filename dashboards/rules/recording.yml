@@ -338,13 +338,13 @@ groups:
         labels: { finding: uplink_offline, runbook: zmeshuplinkoffline, title: 'An edge cannot reach its hub', remedy: 'check its uplink, its key and the network; it keeps trying, and its backlog waits' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: uplink_behind, runbook: zmeshuplinkbehind, title: 'Something has waited for an uplink for 15 seconds', remedy: 'send less or get a faster line, or make room at the hub: `zmesh edges` says what waits' }
+        labels: { finding: uplink_behind, runbook: zmeshuplinkbehind, title: 'Something has waited for an uplink for 15 seconds', remedy: 'send less or get a faster line; if it waits for the hub, make room there or start its missing consumer' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: uplink_denied, runbook: zmeshuplinkrefused, title: 'An edge lacks a permission at its hub', remedy: 'extend its [[client]] rule at the hub, or add the names to local' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: uplink_refused, runbook: zmeshuplinkrefused, title: 'A hub does not take tasks or values of an edge', remedy: 'they wait at the edge for a permission or rule, or as dead letters: `zmesh queues`' }
+        labels: { finding: uplink_refused, runbook: zmeshuplinkrefused, title: 'A hub does not take tasks, values or messages of an edge', remedy: 'they wait at the edge for a permission or rule, or as dead letters: `zmesh queues`' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: outbox_full, runbook: zmeshoutboxfull, title: 'An edge has no room to store acked messages for its hub', remedy: 'repair the uplink, publish less, or raise the edge''s tasks-budget' }
