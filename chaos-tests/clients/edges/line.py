@@ -118,7 +118,8 @@ def survive_outage(hub: list[Node], edge: Node, site: Site, seconds: float) -> N
     until(lambda: here.ask("mmi.service audit") == "200")
     until(lambda: here.ask("$zmesh.publish first sale first").endswith(" 1"))
     assert member.finish() == "sale first"
-    caller, expected, count, start = edge.socket(), {}, 0, time.monotonic()
+    caller, sold = edge.socket(), []
+    expected, count, start = {}, 0, time.monotonic()
     while (elapsed := time.monotonic() - start - 3) < seconds:
         site.is_up = elapsed < 0
         if 0 <= elapsed < seconds - 10:
@@ -135,13 +136,16 @@ def survive_outage(hub: list[Node], edge: Node, site: Site, seconds: float) -> N
         writer = there if count % 3 == 0 else here
         assert writer.ask(f"$zmesh.publish {count} {topic} {value}").startswith("$zmesh.published")
         expected[topic], count = value, count + 1
+        while member.raw.poll(0):
+            sold.append(member.finish())
         time.sleep(0.05)
     assert edge.values("vo")[-1].startswith("$zmesh.end")
     assert edge.values("v")[-1].startswith("$zmesh.error timeout")
     site.is_up, start, worker = True, time.monotonic(), other.socket()
     worker.send("$zmesh.work jobs 1000")
     assert [worker.finish() for _ in range(count)] == [str(it) for it in range(count)]
-    assert [member.finish() for _ in range(count)] == [f"sale {it}" for it in range(count)]
+    sold += [member.finish() for _ in range(count - len(sold))]
+    assert sold == [f"sale {it}" for it in range(count)]
     values = sorted(f"{topic} {value}" for topic, value in expected.items() if value)
     until(lambda: edge.values("vo")[:-1] == values == other.values("vo")[:-1])
     took = time.monotonic() - start

@@ -137,9 +137,9 @@ class Node:
         socket.connect(f"tcp://{self.address}")
         return Socket(socket)
 
-    def subscriber(self, prefix: str) -> Socket:
+    def subscriber(self, *prefixes: str) -> Socket:
         socket = self.socket(zmq.SUB)
-        for it in ["$zmesh.ready", prefix]:
+        for it in ["$zmesh.ready", *prefixes]:
             socket.raw.subscribe(it)
         until(lambda: socket.receive().startswith("$zmesh.ready"), 0)
         return socket

@@ -136,7 +136,8 @@ def test_a_new_edge_takes_three_steps(lab: Lab) -> None:
     lab.run("init", "--edge=shop1", "--hub-key=hub.key", f"--port={port}", host)
     shutil.copy(lab.folder / "shop1/shop1.key", lab.folder / "clients")
     hub.process.send_signal(signal.SIGHUP)
-    events = hub.subscriber("$zmesh.event.edge.")
+    # Only an ordinary prefix is reported as ready.
+    events = hub.subscriber("$zmesh.event.edge.", "ordinary")
     edge = Node(lab, "shop1", "--config=shop1/edge.toml", "--data-dir=data")
     until(lambda: "edge shop1 is online at hub" in events.receive())
     for queue in ["shop10.orders", "shop1.orders"]:

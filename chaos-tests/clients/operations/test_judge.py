@@ -6,6 +6,7 @@ from .history import History, Span
 from .judge import judge
 
 ACKED = "python.1 10 sent, python.1 10.1 answered"
+BRANCH = "branch.4 10 received"
 CASES = [
     ("task", f"{ACKED}, rust.2 10.1 received", []),
     ("task", ACKED, ["lost"]),
@@ -16,11 +17,15 @@ CASES = [
     ("get", "python.1 10 sent, python.1 12.1 answered", ["slow"]),
     ("job", f"{ACKED}, rust.2 10.1 received", ["lost"]),
     ("report", f"{ACKED}, rust.2 20 received", []),
-    ("news", f"{ACKED}, rust.2 10.1 received", ["lost"]),
-    ("news", f"{ACKED}, python.1 10 received, rust.2 10 received, rust.3 10 received", []),
+    ("news", f"{ACKED}, rust.2 10.1 received, {BRANCH}", ["lost"]),
     (
         "news",
-        f"{ACKED}, python.1 10 received, rust.2 10 received, rust.2 11 received",
+        f"{ACKED}, python.1 10 received, rust.2 10 received, rust.3 10 received, {BRANCH}",
+        [],
+    ),
+    (
+        "news",
+        f"{ACKED}, python.1 10 received, rust.2 10 received, rust.2 11 received, {BRANCH}",
         ["repeated"],
     ),
 ]

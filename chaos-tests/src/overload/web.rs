@@ -46,10 +46,10 @@ fn exchange((from, to): (&Node, &Node), readers: usize, stop: &Stop) -> Result<S
     while stop.pace(PAUSE) {
         let body = format!("{count:010}").repeat(HEALTHY_BYTES / 10);
         match count % 3 {
-            0 => ensure!(
-                publish(from, &topic, body.as_bytes()) == 200,
-                "{topic}: no ack"
-            ),
+            0 => {
+                let status = publish(from, &topic, body.as_bytes());
+                ensure!(status == 200, "{topic}: status {status} instead of an ack");
+            }
             1 => publisher.send_message(&[&topic, &body], usize::MAX),
             _ => publisher.send_message(&[&topic, &body], 128 << 10),
         }

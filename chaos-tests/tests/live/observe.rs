@@ -255,6 +255,7 @@ fn every_metric_exists_and_has_the_labels_cluster_and_node() {
         "zmesh_certificate_valid_seconds",
         "zmesh_edge_info",
         "zmesh_uplink_up",
+        "zmesh_uplink_overflow_total",
         "zmesh_work_queue_oldest_task_seconds",
     ];
     names.extend(absent.map(String::from));

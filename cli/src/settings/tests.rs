@@ -66,6 +66,7 @@ fn every_setting_can_be_given_by_file_variable_and_flag() {
             "advertise" | "http-host" => "node1.example",
             name if name.ends_with("timeout") => "7s",
             "uplink-ping" => "7s",
+            "uplink-overflow" => "refuse",
             "edge-warn-after" => "2d",
             "memory-limit" => "1.5GiB",
             "queue" => "STOCK.=drop-oldest:2MiB,FX=block",
