@@ -89,8 +89,13 @@ def an_offline_edge_stores_large_messages(play: Play) -> None:
     edge.restart(tasks_budget="4MiB")
     lab.wait_for_mesh([edge])
     play.start(hub, "sub", "scans", "--group=archive")
-    lab.until("the hub's demand", lambda: edge.find("queues", "$zmesh.uplink demand"))
     publisher = play.peer(edge)
+
+    def is_stored() -> object:
+        publisher.send("$zmesh.publish", "first", "scans", "x")
+        return publisher.receive()[2] != "0" and edge.find("queues", "$zmesh.uplink messages")
+
+    lab.until("the hub's demand", is_stored)
     beside = ["uplink_offline", "queue_full"]
     with play.watch("outbox_full", edge, beside=beside) as finding:
         hub.kill()

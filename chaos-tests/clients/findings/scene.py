@@ -142,7 +142,7 @@ class Watch:
         present = self._present(scrapes)
         assert {it.labels["level"] for it in present} == {finding["level"]}, present
         subjects = {it.labels["subject"] or it.labels["node"] for it in present}
-        if finding["about"] == "other" and not self._name.startswith("uplink_"):
+        if finding["about"] == "other" and not self._name.startswith(("uplink_", "outbox_")):
             assert all(it.labels["subject"] == "" for it in present), present
         else:
             assert finding["subject"] in subjects, f"{finding} is not in {present}"
