@@ -143,7 +143,9 @@ fn those_for_a_group_that_has_ended_become_dead_letters_and_hold_up_no_others() 
     let mut world = World::new(&[1, 1]);
     world.subscriber(HUB, &["news"]);
     join(&mut world, HUB);
-    let hub = world.restart(HUB);
+    // Its disk would bring the group back.
+    world.kill(HUB);
+    let hub = world.sites[0].start(Default::default());
     let subscriber = world.subscriber(hub, &["news"]);
     sell(&mut world, A, "a");
     world.ask(A, "$zmesh.publish 1 news x");
