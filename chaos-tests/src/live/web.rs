@@ -164,8 +164,9 @@ impl Response {
     /// The opcode and the data of the next WebSocket message, apart from pings.
     pub fn frame(&mut self) -> (u8, Vec<u8>) {
         let (mut opcode, mut data) = (0, Vec::new());
-        // Each ping restarts the timeout of the socket.
-        let deadline = Instant::now() + TIMEOUT;
+        // Each ping restarts the timeout of the socket. In the test of overload, a message can wait
+        // for several rounds of stalled uploads.
+        let deadline = Instant::now() + 5 * TIMEOUT;
         loop {
             assert!(Instant::now() < deadline, "only pings came");
             let first = self.number(1) as u8;
