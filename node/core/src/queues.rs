@@ -139,7 +139,9 @@ impl Queues {
             self.inquiries.check(context);
             self.dispatch_local();
             let context = &mut self.context;
-            self.owner.check(context);
+            let is_short = context.limits.shared_bytes < context.limits.all_bytes;
+            let replica_bytes = if is_short { self.replicas.bytes() } else { 0 };
+            self.owner.check(context, replica_bytes);
             context.stop_ticking();
             let has_copies = !self.owner.is_empty() || !self.replicas.is_empty();
             let has_copies = has_copies || !context.parked.is_empty();

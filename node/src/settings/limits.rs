@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::NodeConfig;
 
-/// The tasks of a node take this fraction of its memory. Its replicas take about as much, and after
-/// the loss of a node both grow by half.
+/// The tasks and replicas of a node take this fraction of its memory. After the loss of a node,
+/// they grow by half.
 pub(crate) const TASKS_FRACTION: usize = 7;
 
 /// Limits that keep one client from harming the node or its other clients.

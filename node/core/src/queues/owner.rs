@@ -172,13 +172,14 @@ impl QueueOwner {
 
     /// Checks queues for late tasks and for tasks that belong to another owner, and retires those
     /// that are no longer used.
-    pub(super) fn check(&mut self, context: &mut Context) {
+    pub(super) fn check(&mut self, context: &mut Context, replica_bytes: usize) {
         self.groups.observe(context);
         for (_, owned) in self.queues.iter_mut() {
             owned.observe(context);
         }
         self.admission.limit_dead_letters(context, &mut self.queues);
-        self.admission.count_usage(context, &self.queues);
+        self.admission
+            .count_usage(context, &self.queues, replica_bytes);
         let victim = self.groups.victim(context, &self.queues, &self.admission);
         for queue in self.queues.due(context) {
             if let Some(owned) = self.queues.get_mut(&queue) {

@@ -197,8 +197,9 @@ impl Admission {
         self.ceiling_bytes = self.ceiling_bytes.max(queues.open_bytes(context));
     }
 
-    /// Counts the free bytes, and the queues of restricted clients.
-    pub(super) fn count_usage(&mut self, context: &Context, queues: &Registry) {
+    /// Counts the free bytes, and the queues of restricted clients. If memory is short, the bytes
+    /// of `replicas` take room, too.
+    pub(super) fn count_usage(&mut self, context: &Context, queues: &Registry, replicas: usize) {
         let mut shared = vec![0; self.shared.len()];
         let shares = queues
             .active()
@@ -209,7 +210,9 @@ impl Admission {
         if open < context.limits.all_bytes {
             self.ceiling_bytes = context.limits.all_bytes;
         }
-        self.free_bytes = self.ceiling_bytes.saturating_sub(open);
+        let least = context.limits.shared_bytes.min(self.ceiling_bytes);
+        let room = self.ceiling_bytes.saturating_sub(replicas).max(least);
+        self.free_bytes = room.saturating_sub(open);
     }
 
     /// Whether the node accepts this queue. If not, it asks the sender again when there is room for

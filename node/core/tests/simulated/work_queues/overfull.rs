@@ -139,6 +139,21 @@ fn with_little_memory_small_tasks_count_as_larger_ones() {
 }
 
 #[test]
+fn with_little_memory_replicas_take_room_too() {
+    let mut limits = Limits::default();
+    (limits.all_bytes, limits.shared_bytes) = (100_000, 25_000);
+    let mut net = Net::new(2, limits);
+    for number in 0..240 {
+        net.push(1, 1, &format!("jobs{}", number % 20), &[0; 1000]);
+        if number % 10 == 9 {
+            pass(&mut net, 1);
+        }
+    }
+    let ready = net.nodes[&1].stats().ready + net.nodes[&2].stats().ready;
+    assert!((80..130).contains(&ready), "{ready}");
+}
+
+#[test]
 fn unused_queues_beyond_their_limit_are_forgotten_at_once() {
     let limits = Limits {
         unused_queues: 3,
