@@ -9,3 +9,4 @@ pub mod frames;
 pub mod heartbeat;
 pub mod intake;
 pub mod parts;
+pub mod pool;
