@@ -16,6 +16,7 @@ mod handle;
 mod http;
 mod incomplete;
 mod life;
+mod links;
 mod outputs;
 mod permits;
 pub(crate) mod settings;
@@ -40,6 +41,7 @@ use zmesh_core::output::Hop;
 use zmesh_core::pubsub::Stats;
 use zmesh_core::stats::Amount;
 use zmesh_gossip::NodeId;
+use zmesh_zmtp::pool::{POOL_BYTES, Pool};
 
 pub(crate) use self::client_info::ClientInfo;
 pub(crate) use self::crossing::{Crossing, Direction};
@@ -54,7 +56,7 @@ pub(crate) use self::http::{
 pub(crate) use self::incomplete::{Hold, Incomplete};
 pub(crate) use self::permits::HttpPermit;
 pub(crate) use self::settings::frame_limits;
-pub(crate) use self::turn::{ReadTurn, after_woken_tasks};
+pub(crate) use self::turn::{ReadTurn, Taken, after_woken_tasks};
 use crate::auth::Guards;
 use crate::clock::uptime;
 use crate::events::Events;
@@ -96,6 +98,8 @@ pub(crate) struct Handle {
     pub(crate) wake: Notify,
     /// When a link last received anything.
     pub(crate) received_at: Cell<Time>,
+    /// Set when a link must send its next ping.
+    pub(crate) is_ping_due: Cell<bool>,
     /// The round-trip time of a link's last ping.
     pub(crate) rtt: Cell<Option<Time>>,
     /// In how many of the last 30 seconds it has lost packets.
@@ -210,6 +214,8 @@ pub(crate) struct Hub {
     /// The deadline that the timer task waits for. `due` wakes it if there is an earlier one.
     alarm: Cell<Time>,
     pub(crate) due: Notify,
+    /// See [`Hub::ring_second`].
+    pub(crate) second: Notify,
     /// When each reason for a closed connection was last logged.
     logged_at: RefCell<HashMap<&'static str, Time>>,
     /// When a refused client at this address was last logged for this reason.
@@ -221,7 +227,7 @@ pub(crate) struct Hub {
     start: Time,
     last_client: Cell<ClientId>,
     /// How often the task of a client was woken.
-    woken_clients: Cell<u64>,
+    pub(crate) woken_clients: Cell<u64>,
 }
 
 /// Handles to other parts of the node that the hub needs.
@@ -251,6 +257,7 @@ impl Hub {
             storage,
             alarm: Cell::new(Time::ZERO),
             due: Notify::new(),
+            second: Notify::new(),
             me: handles.me,
             limits: config.limits.clone(),
             metrics: handles.metrics,
@@ -262,7 +269,7 @@ impl Hub {
             http: handles.http,
             phase: handles.phase.subscribe(),
             phase_sender: handles.phase,
-            arena: RefCell::default(),
+            arena: RefCell::new(Arena::with_pool(Pool::new(config.fitted(POOL_BYTES, 128)))),
             ahead: Cell::default(),
             most_ahead: config.fitted(settings::AHEAD_BYTES, 32),
             incomplete: Incomplete::new(config.fitted(settings::INCOMPLETE_BYTES, 64)),
@@ -374,15 +381,6 @@ impl Hub {
         those.map(|(_, hop, at)| (hop.clone(), *at)).collect()
     }
 
-    /// The round-trip time of the last ping, by peer, on links that this node dialed.
-    pub(crate) fn link_rtts(&self) -> BTreeMap<Instance, Time> {
-        let links = self.links.borrow();
-        let dialed = links.iter().filter(|((_, side), _)| *side == Side::Dialed);
-        dialed
-            .filter_map(|((peer, _), handle)| Some((*peer, handle.rtt.get()?)))
-            .collect()
-    }
-
     fn wake_client(&self, id: ClientId, close: bool) {
         self.woken_clients.set(self.woken_clients.get() + 1);
         if let Some(client) = self.clients.borrow().get(&id) {
@@ -394,73 +392,11 @@ impl Hub {
         }
     }
 
-    fn wake_link(&self, peer: Instance, side: Side) {
-        if let Some(handle) = self.links.borrow().get(&(peer, side)) {
-            handle.wake.notify_one();
-        }
-    }
-
-    /// The time since the open links last received anything, by peer.
-    pub(crate) fn link_activity(&self) -> BTreeMap<u64, Time> {
-        let now = self.now();
-        let mut idle = BTreeMap::new();
-        for ((peer, _), handle) in self.links.borrow().iter() {
-            let ago = now.saturating_sub(handle.received_at.get());
-            idle.entry(peer.0)
-                .and_modify(|least: &mut Time| *least = ago.min(*least))
-                .or_insert(ago);
-        }
-        idle
-    }
-
     /// An id for a new client.
     pub(crate) fn next_client(&self) -> ClientId {
         let id = unused_after(self.last_client.get(), &self.clients.borrow());
         self.last_client.set(id);
         id
-    }
-
-    /// Registers a link, and closes the one that it replaces.
-    pub(crate) fn add_link(
-        &self,
-        peer: Instance,
-        side: Side,
-        key: Option<PublicKey>,
-    ) -> Rc<Handle> {
-        let handle = Rc::new(Handle::default());
-        handle.key.set(key);
-        handle.received_at.set(self.now());
-        if let Some(old) = self
-            .links
-            .borrow_mut()
-            .insert((peer, side), Rc::clone(&handle))
-        {
-            old.closing.set(true);
-            old.wake.notify_one();
-        }
-        // The settings may have changed during the handshake.
-        if !self.guards.borrow().keeps_link(handle.key.get().as_ref()) {
-            handle.closing.set(true);
-            handle.wake.notify_one();
-        }
-        handle
-    }
-
-    /// Removes a link that cannot have been replaced.
-    pub(crate) fn forget_link(&self, peer: Instance, side: Side) {
-        self.links.borrow_mut().remove(&(peer, side));
-    }
-
-    /// Removes a link. Returns `false` if another one has replaced it.
-    pub(crate) fn remove_link(&self, peer: Instance, side: Side, handle: &Rc<Handle>) -> bool {
-        let mut links = self.links.borrow_mut();
-        let current = links
-            .get(&(peer, side))
-            .is_some_and(|known| Rc::ptr_eq(known, handle));
-        if current {
-            links.remove(&(peer, side));
-        }
-        current
     }
 }
 

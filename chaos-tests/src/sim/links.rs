@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use zmesh_core::core::{Core, Input};
+use zmesh_core::core::{Core, Input, Urgency};
 use zmesh_core::dialing::{Attempt, Dialing, Failure, Route};
 use zmesh_core::mesh::Instance;
 use zmesh_core::wire::{self, Carried, Head, Hello, pubsub::Message};
@@ -192,8 +192,12 @@ impl Links {
         };
         if let Some(accepted) = self.accepted.get_mut(&end) {
             let carrying = &mut accepted.carrying;
-            let due = now.max(carrying.replied_at + REPLY_DELAY);
-            carrying.reply_at.get_or_insert(due);
+            let due = match core.router().reply_urgency(peer) {
+                Urgency::Now => Some(now),
+                Urgency::Soon => Some(now.max(carrying.replied_at + REPLY_DELAY)),
+                Urgency::Never => None,
+            };
+            carrying.reply_at = carrying.reply_at.into_iter().chain(due).min();
         }
         self.accepted_ready(end, core, now, outside);
     }

@@ -91,7 +91,9 @@ fn a_request_at_one_node_is_answered_by_a_worker_at_another() {
         let name = "zmesh_link_messages_total";
         mesh.nodes[from].metric(name, &format!("peer=\"{to}\""))
     };
-    assert_eq!((on_link(0, "n2"), on_link(2, "n1")), (100, 100));
+    let (through_owner, direct) = (on_link(0, "n2"), on_link(0, "n3"));
+    assert_eq!((through_owner + direct, on_link(2, "n1")), (100, 100));
+    assert!(direct > 0, "later requests skip the owner");
 }
 
 #[test]

@@ -345,7 +345,7 @@ fn an_awaited_disk_that_returns_only_for_a_moment_stays_awaited() {
 #[test]
 fn a_node_that_starts_while_the_mesh_stops_awaits_the_stopped_disks() {
     let mut mesh = with_values(4, 4);
-    // The last node cannot finish its drain.
+    // This delays the drains.
     mesh.0.stall_disk(ProcessId(4), Duration::from_secs(8));
     mesh.0.ids().into_iter().for_each(|it| _ = mesh.0.leave(it));
     let end = mesh.0.now + Duration::from_secs(7);
@@ -353,9 +353,12 @@ fn a_node_that_starts_while_the_mesh_stops_awaits_the_stopped_disks() {
         assert!(mesh.0.step(end));
     }
     assert_eq!(coverages(&mesh), [Coverage::Complete]);
-    start(&mut mesh, &[0]);
+    // Any node can be the last, and its data folder is still in use.
+    let mut hosts = [0, 1, 2, 3];
+    hosts.sort_by_key(|it| HostId(*it) == mesh.0.processes[&mesh.0.ids()[0]].host);
+    start(&mut mesh, &hosts[..1]);
     assert!(get(&mut mesh).is_err());
-    start(&mut mesh, &[1, 2, 3]);
+    start(&mut mesh, &hosts[1..]);
     assert_eq!(get(&mut mesh), Ok(NAMES));
 }
 

@@ -34,7 +34,7 @@ fn bound(excuse: Excuse) -> u64 {
         Excuse::UncommittedTaskLost => 2_000,
         Excuse::UnackedTaskLost => 3_000,
         Excuse::AckedTaskLost => 600,
-        Excuse::Redelivery => 50_000,
+        Excuse::Redelivery => 110_000,
         Excuse::TaskOnBothSides => 160,
         // Includes the writes that a full `kept-size` refuses.
         Excuse::UnackedValueLost => 70,

@@ -57,6 +57,7 @@ pub use self::patterns::Turn;
 pub use self::tunnels::{TunnelStatus, Tunnels};
 use crate::disk::{FormatError, Rows};
 use crate::mesh::{Absences, ClientId, Coverage, Instance, Mesh, Time};
+pub use crate::peers::Urgency;
 use crate::pubsub::{Router, SubscribeError};
 use crate::queues::{Operated, Operation, Queues, Retried};
 use crate::rules::MeshRules;
@@ -451,6 +452,7 @@ impl Core {
         notices.handle_leaving(&mut self.patterns.services);
         self.disk.handle_leaving();
         self.context.mesh.handle_leaving();
+        self.patterns.router.handle_mesh(&self.context.mesh);
         self.patterns.share_mesh(&mut self.context);
         self.patterns.handle_leaving(self.context.now);
     }

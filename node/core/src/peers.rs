@@ -6,6 +6,7 @@
 //! Every process whose session has not ended is a member, whatever gossip reports: it can report a
 //! death by mistake, and then no message may be lost.
 
+mod acks;
 mod incoming;
 mod liveness;
 mod parts;
@@ -16,10 +17,13 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
+use zmesh_zmtp::pool::Pool;
 
+pub(crate) use self::acks::ASKING_PROTOCOL;
+pub use self::acks::Urgency;
 use self::incoming::Incoming;
 pub(crate) use self::liveness::{RETURN_AFTER, STALL};
-pub(crate) use self::parts::{PART_BYTES, cut};
+pub(crate) use self::parts::{WHOLE_BYTES, cut};
 pub(crate) use self::peer::Peer;
 use crate::mesh::{Instance, Mesh, Time, mix};
 use crate::wire::pubsub::{KnownMember, Message};
@@ -42,6 +46,8 @@ pub(crate) struct Peers<T, A> {
     own_record: Bytes,
     /// The epoch of the last session that began.
     epoch: u64,
+    /// The buffers in which parts are joined.
+    pool: Pool,
 }
 
 /// What a message means for the session that it arrives in.
@@ -61,13 +67,14 @@ pub(crate) enum Arrival {
 
 impl<T: Default, A> Peers<T, A> {
     /// Creates an empty table, whose slot 0 stays unused, because it stands for this node.
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(pool: Pool) -> Self {
         Self {
             slots: vec![None],
             by_instance: HashMap::default(),
             incoming: HashMap::default(),
             own_record: Bytes::new(),
             epoch: 0,
+            pool,
         }
     }
 
@@ -213,7 +220,7 @@ impl<T: Default, A> Peers<T, A> {
     pub(crate) fn handle_accepted(&mut self, slot: Slot) {
         let peer = self.get_mut(slot);
         // The next message must wake the new link.
-        peer.take_ack_due();
+        peer.drop_owed_ack();
         let instance = peer.instance();
         self.incoming.entry(instance).or_default().link_up();
     }
@@ -232,7 +239,8 @@ impl<T: Default, A> Peers<T, A> {
         if !incoming.is_new()? {
             return Ok(Arrival::Duplicate);
         }
-        let whole = self.get_mut(slot).join_parts(message)?;
+        let peer = self.slots[slot as usize].as_mut().expect("it was found");
+        let whole = peer.join_parts(message, &mut self.pool)?;
         Ok(whole.map_or(Arrival::Part, Arrival::Whole))
     }
 
@@ -241,9 +249,17 @@ impl<T: Default, A> Peers<T, A> {
         self.incoming.get(&instance).map_or((0, 0), Incoming::up_to)
     }
 
-    /// The ack for a peer's session, if one is due.
-    pub(crate) fn take_ack(&mut self, instance: Instance) -> Option<Message> {
-        self.by_instance_mut(instance)?.take_ack_due().then(|| {
+    pub(crate) fn pool(&mut self) -> &mut Pool {
+        &mut self.pool
+    }
+
+    pub(crate) fn pooled_bytes(&self) -> usize {
+        self.pool.bytes()
+    }
+
+    /// The ack for a peer's session, if there is anything to ack.
+    pub(crate) fn take_ack(&mut self, instance: Instance, now: Time) -> Option<Message> {
+        self.by_instance_mut(instance)?.take_owed_ack(now).then(|| {
             let (epoch, number) = self.accepted_from(instance);
             Message::Ack { epoch, number }
         })

@@ -56,6 +56,9 @@ use crate::output::Output;
 use crate::settings::WorkQueueRule;
 use crate::wire::queues::{Job, Message};
 
+/// See [`Queues::awaits_ack`].
+const SHORT_TIME: Time = Time::from_secs(1);
+
 /// How often all copies are searched for old ids.
 const EXPIRY: Time = Time::from_secs(1);
 
@@ -232,6 +235,12 @@ impl Queues {
     pub fn take_message(&mut self, peer: Instance) -> Option<Message> {
         let message = self.context.outbox.take_message(peer);
         message.or_else(|| self.workers.take_message(&mut self.context, peer))
+    }
+
+    /// Whether a time limit waits for the ack of a message: tasks in transit do not time out, and
+    /// an ack that nobody asks for takes a good part of a second.
+    pub(crate) fn awaits_ack(&self, message: &Message) -> bool {
+        matches!(message, Message::Give { queue, .. } if self.context.rule(queue).time < SHORT_TIME)
     }
 
     /// A message has arrived over the link from a node.

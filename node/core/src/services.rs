@@ -12,8 +12,9 @@
 //! - `Workers`: the worker's node passes the request to the worker, and sends the reply directly to
 //!   the requester's node.
 //!
-//! They share a `Context`, and communicate with messages, also within one node. The exception is a
-//! request for a worker of its own node, which needs no owner (`asks/routes.rs`).
+//! They share a `Context`, and communicate with messages, also within one node. A request for a
+//! worker of its own node needs no owner (`asks/routes.rs`). Nor does one that takes a shortcut to
+//! another node (`asks/shortcuts.rs`).
 
 mod asks;
 mod client;
@@ -56,7 +57,7 @@ use crate::mesh::{ClientId, Instance, Mesh, Time};
 use crate::output::Output;
 use crate::settings::{ClientRule, Right, Scope, ServiceRule, TopicRule};
 use crate::wire::PartitionSet;
-use crate::wire::services::{Message, Waiting};
+use crate::wire::services::{Fence, Message, Waiting};
 use crate::wire::values::Page;
 
 /// The request/reply core of a node, with all its roles.
@@ -145,6 +146,7 @@ impl Services {
             }
         }
         self.asks.handle_gone(&mut self.context, &gone);
+        self.asks.close_shortcuts(&mut self.context);
         self.workers.handle_topology(&mut self.context);
         self.pools.handle_topology(&mut self.context);
         self.gets.handle_topology(&mut self.context);
@@ -179,6 +181,7 @@ impl Services {
                 let message = Message::passed_on(id, patience, service, body);
                 self.context.send(self.context.me, message);
             }
+            Message::Direct(it) => self.asks.take_back(&mut self.context, it.id, &it.body),
             _ => {}
         }
     }
@@ -282,6 +285,25 @@ impl Services {
             Message::Recall { service, worker } => {
                 self.workers.handle_recall(context, worker, service);
             }
+            Message::Shortcut(shortcut) => asks.handle_shortcut(context, from, shortcut),
+            Message::Direct(direct) => self.workers.handle_direct(context, direct),
+            Message::Declined { id, body } => asks.take_back(context, id, &body),
+            Message::Fence(fence) => self.pass_fence(fence),
+        }
+    }
+
+    /// Sends a fence on, unless it has returned to its node.
+    fn pass_fence(&mut self, mut fence: Fence) {
+        let (context, next) = (&mut self.context, fence.next.take());
+        let is_opening = next.is_some_and(|it| it != context.owner_of(&fence.service));
+        if is_opening && self.pools.has_waiting(&fence.service) {
+            // It would overtake these requests, and their wait has revoked the shortcut.
+            return;
+        }
+        self.workers.report_direct(context, &fence.service);
+        match next {
+            None if fence.requester == context.me => self.asks.handle_fence(&fence),
+            _ => context.send(next.unwrap_or(fence.requester), Message::Fence(fence)),
         }
     }
 

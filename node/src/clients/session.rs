@@ -28,7 +28,7 @@ use super::adapter::{Export, Import};
 use super::listener::Shaken;
 use crate::driver::frame_limits;
 use crate::driver::web::WebProtocol;
-use crate::driver::{ClientInfo, EndpointState, Handle, Hold, Hub};
+use crate::driver::{ClientInfo, EndpointState, Handle, Hold, Hub, Taken};
 use crate::settings::Endpoint;
 use crate::zmtp::frames::FrameLimits;
 use crate::zmtp::intake::Scanned;
@@ -232,12 +232,12 @@ impl<'a> Session<'a> {
             self.hold.set_throttled(!is_within_budget);
             let fits = self.hold.may_grow()?;
             let may_read = is_within_budget && fits;
-            self.fill();
+            let may_have_more = !self.fill().is_all;
             let is_written = self.write();
             if is_written.is_err() {
                 self.read_rest().await?;
             }
-            if is_written? && self.fill() {
+            if is_written? && may_have_more && self.fill().is_any {
                 writes += 1;
                 if writes % WRITES_PER_TURN == 0 {
                     tokio::task::yield_now().await;
@@ -330,12 +330,12 @@ impl<'a> Session<'a> {
         self.hub.handle(Input::Unwritten { messages, bytes });
     }
 
-    /// Moves messages from the core to the socket's queue. Returns whether there were any.
-    fn fill(&mut self) -> bool {
-        let mut any = false;
+    /// Moves messages from the core to the socket's queue.
+    fn fill(&mut self) -> Taken {
+        let mut taken = Taken::default();
         let is_early = self.responds_at.is_some_and(|at| Instant::now() < at);
         if !self.has_subscribed || is_early && !self.may_read() {
-            return any;
+            return taken;
         }
         let Self {
             hub,
@@ -344,12 +344,13 @@ impl<'a> Session<'a> {
             export,
             ..
         } = self;
+        let woken = hub.woken_clients.get();
         hub.input(|core, now| {
             // Tasks in the pipe cannot be recalled from a silent worker.
-            while pipe.has_room()
-                && (self.tasks.is_empty() || !core.queues().is_silent(*id))
-                && let Some(segment) = core.take_segment(*id, now)
-            {
+            while pipe.has_room() && (self.tasks.is_empty() || !core.queues().is_silent(*id)) {
+                let segment = core.take_segment(*id, now);
+                taken.is_all = segment.is_none();
+                let Some(segment) = segment else { break };
                 let bytes = segment.bytes().len();
                 match export {
                     Some(export) => export.translate(segment.bytes(), |it| pipe.queue(it)),
@@ -366,14 +367,16 @@ impl<'a> Session<'a> {
                     Segment::Replies(_) => {}
                     Segment::Tasks(_) => self.tasks.push_back((end, bytes)),
                 }
-                any = true;
+                taken.is_any = true;
             }
         });
-        if any && matches!(self.kind, ClientKind::DialedRouter { .. }) {
+        // The outputs can have queued more, which a half-close must not cut off.
+        taken.is_all &= self.hub.woken_clients.get() == woken;
+        if taken.is_any && matches!(self.kind, ClientKind::DialedRouter { .. }) {
             self.replies_before = Some(self.handle.received_messages.get());
             self.ask_for_successor();
         }
-        any
+        taken
     }
 }
 

@@ -7,10 +7,6 @@ use super::Hub;
 use crate::events::Events;
 use crate::report::current::{Difference, EventKind};
 
-/// How often the settings are compared, if any have changed. Nodes that reload at the same time
-/// rarely differ for this long.
-const INTERVAL: Duration = Duration::from_secs(1);
-
 /// The hub's rules reach all nodes of an edge within this time.
 const SPREADING: Duration = Duration::from_secs(3);
 
@@ -18,7 +14,8 @@ const SPREADING: Duration = Duration::from_secs(3);
 pub(crate) async fn report(hub: Rc<Hub>) {
     let (mut reported, mut seen) = (Vec::new(), 0);
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        // Nodes that reload at the same time rarely differ for this long.
+        hub.second.notified().await;
         let changes = hub.read(|core| core.rules().changes());
         if std::mem::replace(&mut seen, changes) == changes {
             continue;

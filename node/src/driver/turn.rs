@@ -1,4 +1,4 @@
-//! How long a connection with a backlog is read before the others get their turn.
+//! How long a connection with a backlog is served before the others get their turn.
 
 use std::task::Poll;
 
@@ -24,6 +24,14 @@ const LONGEST: Time = Time::from_millis(20);
 pub(crate) struct ReadTurn {
     start: Totals,
     reads: usize,
+}
+
+/// The messages that a connection has taken from the core for one write.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Taken {
+    pub(crate) is_any: bool,
+    /// The core has no more, and wakes the connection when it has. So a wake-up needs one pass.
+    pub(crate) is_all: bool,
 }
 
 /// What the data thread has done since its start.

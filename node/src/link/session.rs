@@ -8,7 +8,7 @@ use std::rc::Rc;
 use bytes::{Bytes, BytesMut};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
-use zmesh_core::core::{Core, Input, Turn};
+use zmesh_core::core::{Core, Input, Turn, Urgency};
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::stats::Amount;
 use zmesh_core::wire::{self, Carried, Head, Hello, MARGIN_BYTES};
@@ -19,7 +19,7 @@ use super::pieces::{PIECE_BYTES, Packer, Unpacker, block_of};
 use super::pings::Pings;
 use super::timing::{PING_EVERY, REPLY_DELAY, SILENCE};
 use crate::auth::Secured;
-use crate::driver::{Handle, Hub, ReadTurn, Side, after_woken_tasks};
+use crate::driver::{Handle, Hub, ReadTurn, Side, Taken, after_woken_tasks};
 use crate::zmtp::curve::cipher::Cipher;
 use crate::zmtp::frames::{FrameError, FrameLimits, Span, WIDEST, command_parts};
 use crate::zmtp::heartbeat;
@@ -48,6 +48,7 @@ pub(super) struct Link<'a> {
     received_at: Instant,
     /// Bytes received since the last reply.
     unreplied: usize,
+    replied_at: Instant,
     pings: Pings,
     /// Set if this node has dialed.
     compressor: Option<Compressor>,
@@ -72,6 +73,7 @@ impl<'a> Link<'a> {
             scanned: Scanned::default(),
             received_at: Instant::now(),
             unreplied: 0,
+            replied_at: Instant::now(),
             pings: Pings::default(),
             compressor: None,
             unpacker: Unpacker::default(),
@@ -184,17 +186,21 @@ impl<'a> Link<'a> {
     ) -> Result<LinkError, LinkError> {
         // Messages that arrived together with the hello.
         self.hand_over(peer, side)?;
-        let mut ping = tokio::time::interval(PING_EVERY);
+        self.keep_alive(peer, side)?;
         let mut reply = pin!(tokio::time::sleep(REPLY_DELAY));
-        let mut reply_waits = side == Side::Accepted;
-        let mut replied = Instant::now();
-        let mut writes = 0;
+        let (mut reply_waits, mut writes) = (false, 0);
         loop {
-            let fill = side == Side::Dialed || self.unreplied >= REPLY_BYTES;
-            if fill {
-                self.fill(peer, side);
+            if handle.is_ping_due.take() {
+                self.keep_alive(peer, side)?;
             }
-            if self.write(peer, side)? && fill && self.fill(peer, side) {
+            let urgency = self.urgency(peer, side);
+            let fill = urgency == Urgency::Now;
+            if urgency == Urgency::Soon && !reply_waits {
+                reply.as_mut().reset(self.replied_at + REPLY_DELAY);
+            }
+            reply_waits = urgency == Urgency::Soon;
+            let may_have_more = fill && !self.fill(peer, side).is_all;
+            if self.write(peer, side)? && may_have_more && self.fill(peer, side).is_any {
                 writes += 1;
                 if writes % WRITES_PER_TURN == 0 {
                     tokio::task::yield_now().await;
@@ -211,26 +217,24 @@ impl<'a> Link<'a> {
                         self.read(peer, side, handle).await?;
                     }
                 }
-                () = handle.wake.notified() => {
-                    if side == Side::Accepted && !reply_waits {
-                        // The ack is sent at once, unless the last one was sent a moment ago.
-                        reply.as_mut().reset(replied + REPLY_DELAY);
-                        reply_waits = true;
-                    }
-                }
-                () = &mut reply, if reply_waits => {
-                    self.fill(peer, side);
-                    replied = Instant::now();
-                    // If there was no room, the ack is sent the next time.
-                    reply_waits = !self.pipe.has_room();
-                    reply.as_mut().reset(replied + REPLY_DELAY);
-                }
+                () = handle.wake.notified() => {}
+                () = &mut reply, if reply_waits => reply_waits = false,
                 () = compressed(self.compressor.as_mut(), self.hub) => {}
-                _ = ping.tick() => self.keep_alive(peer, side)?,
             }
             if handle.closing.get() {
                 return Ok(LinkError::Replaced);
             }
+        }
+    }
+
+    /// How soon the link must take messages from the core.
+    fn urgency(&self, peer: Instance, side: Side) -> Urgency {
+        if side == Side::Dialed || self.unreplied >= REPLY_BYTES {
+            return Urgency::Now;
+        }
+        match self.hub.read(|core| core.router().reply_urgency(peer)) {
+            Urgency::Soon if self.replied_at.elapsed() >= REPLY_DELAY => Urgency::Now,
+            urgency => urgency,
         }
     }
 
@@ -244,9 +248,11 @@ impl<'a> Link<'a> {
         Ok(all)
     }
 
-    /// Moves messages from the core to the socket's queue. Returns whether there were any.
-    fn fill(&mut self, peer: Instance, side: Side) -> bool {
-        self.unreplied = 0;
+    /// Moves messages from the core to the socket's queue.
+    fn fill(&mut self, peer: Instance, side: Side) -> Taken {
+        if side == Side::Accepted {
+            (self.unreplied, self.replied_at) = (0, Instant::now());
+        }
         let Self { hub, pipe, .. } = self;
         let filled = self.compressor.as_mut().map(|it| {
             it.fill(hub, pipe, |packer| {
@@ -255,8 +261,10 @@ impl<'a> Link<'a> {
             })
         });
         match filled.unwrap_or(Filled::Uncompressed) {
-            Filled::Piece => true,
-            Filled::Nothing => false,
+            filled @ (Filled::Piece | Filled::Nothing) => Taken {
+                is_any: filled == Filled::Piece,
+                is_all: false,
+            },
             Filled::Uncompressed => {
                 take_messages(hub, (peer, side), pipe, Pipe::has_room, Pipe::queue)
             }
@@ -270,9 +278,12 @@ impl<'a> Link<'a> {
             match read {
                 Read::Blocked => return Ok(()),
                 Read::Closed => return Err(LinkError::Closed),
-                Read::More => self.note_received(peer, side, handle),
+                Read::More => {
+                    self.note_received(handle);
+                    self.hand_over(peer, side)?;
+                }
                 Read::Data(data) => {
-                    self.note_received(peer, side, handle);
+                    self.note_received(handle);
                     self.unreplied += data.len();
                     if self.scan(data)? && side == Side::Dialed {
                         self.hub.note_answer(peer, handle.received_at.get());
@@ -293,13 +304,9 @@ impl<'a> Link<'a> {
         }
     }
 
-    fn note_received(&mut self, peer: Instance, side: Side, handle: &Handle) {
+    fn note_received(&mut self, handle: &Handle) {
         self.received_at = Instant::now();
         handle.received_at.set(self.hub.now());
-        self.hub.handle(match side {
-            Side::Dialed => Input::LinkHeard(peer),
-            Side::Accepted => Input::LinkReceived(peer),
-        });
     }
 
     /// Finds messages, and answers PINGs. Returns whether there was a message or a PONG.
@@ -333,9 +340,15 @@ impl<'a> Link<'a> {
         Ok(has_pong || !self.scanned.spans.is_empty())
     }
 
+    /// Tells the core that bytes have arrived, and passes it their messages.
     fn hand_over(&mut self, peer: Instance, side: Side) -> Result<(), LinkError> {
         let Scanned { spans, chunk, .. } = std::mem::take(&mut self.scanned);
+        let arrival = match side {
+            Side::Dialed => Input::LinkHeard(peer),
+            Side::Accepted => Input::LinkReceived(peer),
+        };
         self.hub.input(|core, now| {
+            core.handle(arrival, now);
             spans.iter().try_for_each(|span| {
                 let Some(block) = block_of(&chunk, span) else {
                     return pass(core, (peer, side), &chunk, span, now);
@@ -371,21 +384,22 @@ impl<'a> Link<'a> {
     }
 }
 
-/// Moves messages from the core to a queue while it has room. Returns whether there were any.
+/// Moves messages from the core to a queue while it has room.
 fn take_messages<Q>(
     hub: &Hub,
     (peer, side): (Instance, Side),
     queue: &mut Q,
     has_room: impl Fn(&Q) -> bool,
     add: impl Fn(&mut Q, Bytes),
-) -> bool {
-    let (mut any, mut turn, mut others) = (false, Turn::default(), Amount::default());
+) -> Taken {
+    let (mut taken, mut turn, mut others) = (Taken::default(), Turn::default(), Amount::default());
     hub.input(|core, now| {
         while has_room(queue) {
             let message = match side {
                 Side::Dialed => core.take_message(peer, &mut turn),
                 Side::Accepted => core.take_reply(peer).map(Rc::new),
             };
+            taken.is_all = message.is_none();
             let Some(message) = message else { break };
             let mut length = 0;
             let messages = wire::encode_carried(&message, |bytes| {
@@ -395,13 +409,13 @@ fn take_messages<Q>(
             if !matches!(*message, Carried::Core(_)) {
                 others.add(messages as u64, length);
             }
-            any = true;
+            taken.is_any = true;
         }
         if others.bytes > 0 {
             core.handle(Input::LinkTook(peer, others), now);
         }
     });
-    any
+    taken
 }
 
 /// Passes a received message to the core.

@@ -13,8 +13,8 @@ pub const PING_EVERY: Duration = Duration::from_secs(1);
 /// dead host, because it is for connections that break between two living nodes.
 pub const SILENCE: Duration = Duration::from_secs(4);
 
-/// The minimum time between two acks, because each one wakes two nodes. Only the publishers'
-/// budgets wait for them.
+/// The minimum time between two acks that the peer has not asked for, because each one wakes two
+/// nodes.
 pub const REPLY_DELAY: Duration = Duration::from_millis(1);
 
 /// The maximum time until the first byte of the peer arrives: two round trips of 2 s.

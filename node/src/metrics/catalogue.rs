@@ -361,7 +361,8 @@ pub(crate) const DONE_SECONDS: Metric = histogram(
     "zmesh_message_done_seconds",
     &Times::BOUNDS,
     "Time from receiving a message from its publisher until all interested nodes have acked it, \
-     measured by the clock of this node. Acks are batched for up to a millisecond.",
+     measured by the clock of this node. Time in which the node has not asked for an ack, \
+     because nobody waited, does not count.",
 );
 pub(crate) const ROUTED: Metric = counter(
     "zmesh_messages_routed_total",

@@ -21,6 +21,7 @@ use crate::driver::web::WebClient;
 use crate::driver::{DataHandle, Handles, Hub, Query, Storage};
 use crate::endpoints::Wanted;
 use crate::gossip::view::View;
+use crate::link::timing::PING_EVERY;
 use crate::listen::Bound;
 use crate::metrics::DATA_LAG;
 use crate::report::current::Event;
@@ -179,7 +180,7 @@ async fn follow_view(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
 /// links have received data.
 async fn keep_time(hub: Rc<Hub>) {
     let runtime = tokio::runtime::Handle::current().metrics();
-    let mut measured = (Instant::now(), Duration::ZERO);
+    let (mut measured, mut rung_at) = ((Instant::now(), Duration::ZERO), hub.now());
     loop {
         let due = Instant::now() + hub.next_alarm().saturating_sub(hub.now());
         tokio::select! {
@@ -194,6 +195,10 @@ async fn keep_time(hub: Rc<Hub>) {
             let now = (Instant::now(), runtime.worker_total_busy_duration(0));
             let (at, busy) = std::mem::replace(&mut measured, now);
             hub.handle(Input::Busy(now.1 - busy >= (now.0 - at).mul_f64(BUSY)));
+            if hub.now() >= rung_at + PING_EVERY {
+                rung_at = hub.now();
+                hub.ring_second();
+            }
         }
         hub.handle(Input::Clock(crate::clock::wall()));
         hub.handle(Input::Timeout);

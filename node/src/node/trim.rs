@@ -1,16 +1,14 @@
 //! Returns the memory of a past backlog to the system. glibc keeps it for the process otherwise.
 
 use std::rc::Rc;
-use std::time::Duration;
 
 use zmesh_core::core::Core;
 
 use crate::driver::Hub;
 
-const CHECK_EVERY: Duration = Duration::from_millis(500);
-
-/// For how many checks a backlog must be gone. One that returns at once reuses its memory.
-const CHECKS: u32 = 20;
+/// For how many checks, one a second, a backlog must be gone. One that returns at once reuses its
+/// memory.
+const CHECKS: u32 = 10;
 
 /// Less is not worth it: other threads cannot allocate while their memory is searched.
 const WORTHWHILE_BYTES: usize = 4 << 20;
@@ -40,8 +38,10 @@ impl Peak {
 pub(super) async fn trim_after_backlogs(hub: Rc<Hub>) {
     let mut peak = Peak::default();
     loop {
-        tokio::time::sleep(CHECK_EVERY).await;
-        if peak.has_passed(hub.read(Core::held_bytes)) {
+        hub.second.notified().await;
+        let mut arena = hub.arena.borrow_mut();
+        arena.pool().expire(hub.now());
+        if peak.has_passed(hub.read(Core::held_bytes) + arena.pool().bytes()) {
             trim();
         }
     }

@@ -305,7 +305,7 @@ pub struct RequestStep {
     pub at_us: u64,
     /// Attempts before this one.
     pub attempt: u8,
-    /// With `asked` the owner, with `given` the worker's node.
+    /// With `asked` the owner, or the node itself if it needs none. With `given` the worker's node.
     pub to: String,
 }
 

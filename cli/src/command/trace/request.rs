@@ -68,6 +68,7 @@ fn detail(step: &RequestStep) -> String {
         attempt => format!("attempt {}: ", u32::from(attempt) + 1),
     };
     let what = match step.what.as_str() {
+        "asked" if step.to == step.node => "this node chooses the way itself".into(),
         "asked" => format!("the owner of the service, {}", step.to),
         "waits" => "no worker is free".into(),
         "given" => format!("to a worker at {}", step.to),

@@ -36,9 +36,19 @@ impl Core {
             .has_tunnels_first
             .get_or_insert_with(|| self.tunnels.begin_turn(peer));
         let first = is_first.then(|| self.next_of_tunnels(peer)).flatten();
-        first
+        let next = first
             .or_else(|| self.patterns.take_message(peer, turn))
-            .or_else(|| self.next_of_tunnels(peer))
+            .or_else(|| self.next_of_tunnels(peer))?;
+        let is_awaited = match &*next {
+            // Their window measures the delay of acks.
+            Carried::Tunnel(_) => true,
+            Carried::Queue(it) => self.patterns.queues.awaits_ack(it),
+            _ => false,
+        };
+        if is_awaited {
+            self.patterns.router.ask_for_ack(peer);
+        }
+        Some(next)
     }
 
     fn next_of_tunnels(&mut self, peer: Instance) -> Option<Rc<Carried>> {
@@ -46,7 +56,7 @@ impl Core {
         self.patterns.router.number(peer, message)
     }
 
-    /// The next message for the link that the peer dialed.
+    /// The next message for the link that the peer dialed. The router tells how urgent it is.
     pub fn take_reply(&mut self, peer: Instance) -> Option<Carried> {
         self.patterns.router.take_reply(peer).map(Carried::Core)
     }

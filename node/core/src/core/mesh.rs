@@ -9,7 +9,7 @@ impl Core {
     /// Sets the time of an input. After a pause, the parts learn of it before anything else.
     pub(super) fn enter(&mut self, now: Time) {
         let start = self.patterns.kept.clock_start();
-        self.patterns.router.set_clock_start(start);
+        self.patterns.router.set_clock(start, now);
         let before = std::mem::replace(&mut self.context.now, now);
         if now.saturating_sub(before) >= PAUSE {
             self.disk.note_pause(now - before);

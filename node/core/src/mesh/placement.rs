@@ -32,6 +32,16 @@ impl Mesh {
         (self.sites.versions.get(&node)).is_none_or(|it| *it >= version)
     }
 
+    /// Whether this node is about to stop.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.is_leaving
+    }
+
+    /// Whether a peer has announced that it is about to stop.
+    pub(crate) fn is_peer_draining(&self, peer: Instance) -> bool {
+        self.sites.is_leaving(peer)
+    }
+
     /// Whether another live node stays, so that it can take over from this one.
     pub fn has_successor(&self) -> bool {
         self.sites.staying.is_some() || self.ring.members().any(|it| self.live.contains(&it))

@@ -6,13 +6,17 @@ use std::collections::VecDeque;
 use bytes::BytesMut;
 use zmesh_zmtp::frames::{FrameLimits, Item, WIDEST, item_at};
 use zmesh_zmtp::intake::freeze_tight;
+use zmesh_zmtp::pool::Pool;
 
 use crate::wire;
 use crate::wire::pubsub::{Message, Part};
 use crate::wire::{BadMessage, Carried, MARGIN_BYTES};
 
-/// Batches with more bytes are cut into parts of this size.
-pub(crate) const PART_BYTES: usize = 1 << 20;
+const PART_BYTES: usize = 1 << 20;
+
+/// Batches with more bytes are cut. Joining copies them, so a payload of just the size of a part
+/// stays whole, also at the end of a batch.
+pub(crate) const WHOLE_BYTES: usize = PART_BYTES + PART_BYTES / 4;
 
 /// Limits of a reassembled message.
 const LIMITS: FrameLimits = FrameLimits {
@@ -46,15 +50,25 @@ pub(crate) struct Joined(BytesMut);
 
 impl Joined {
     /// Returns the message if it is complete, and keeps a part until the last one arrives.
-    pub(crate) fn whole(&mut self, message: Message) -> Result<Option<Message>, BadMessage> {
+    pub(crate) fn whole(
+        &mut self,
+        message: Message,
+        pool: &mut Pool,
+    ) -> Result<Option<Message>, BadMessage> {
         match message {
-            Message::Part(part) => self.add(&part),
+            Message::Part(part) => self.add(&part, pool),
             whole => Ok(Some(whole)),
         }
     }
 
     /// Adds the next part. Returns the message if it is complete.
-    fn add(&mut self, part: &Part) -> Result<Option<Message>, BadMessage> {
+    fn add(&mut self, part: &Part, pool: &mut Pool) -> Result<Option<Message>, BadMessage> {
+        if let Some(start) = part.body.first().filter(|_| self.0.is_empty())
+            && let Ok(Item::Incomplete { need }) = item_at(start, 0, LIMITS)
+            && let Some((buffer, _)) = pool.take(need)
+        {
+            self.0 = buffer;
+        }
         part.body
             .iter()
             .for_each(|bytes| self.0.extend_from_slice(bytes));
@@ -84,6 +98,7 @@ mod tests {
 
     #[test]
     fn a_large_message_is_whole_again_on_the_other_side() {
+        let pool = &mut Pool::new(16 * PART_BYTES);
         for length in [10, PART_BYTES, 3 * PART_BYTES + 5] {
             let header = Header {
                 partition: DIRECT,
@@ -102,10 +117,16 @@ mod tests {
             assert_eq!(parts.len(), length / PART_BYTES + 1);
             let (last, mut joined) = (parts.pop_back().unwrap(), Joined::default());
             for part in parts {
-                assert_eq!(joined.add(&part), Ok(None));
+                assert_eq!(joined.add(&received(part), pool), Ok(None));
             }
-            assert_eq!(joined.add(&last), Ok(Some(message)));
+            assert_eq!(joined.add(&received(last), pool), Ok(Some(message)));
         }
+        assert!(pool.bytes() > 3 * PART_BYTES);
+    }
+
+    fn received(part: Part) -> Part {
+        let body = vec![part.body.concat().into()];
+        Part { body, ..part }
     }
 
     #[test]
@@ -114,8 +135,8 @@ mod tests {
             last,
             body: vec![Bytes::from(vec![byte; 9])],
         };
-        let mut joined = Joined::default();
-        assert_eq!(joined.add(&part(false, 0)), Ok(None));
-        assert_eq!(joined.add(&part(true, 255)), Err(BadMessage::Records));
+        let (mut joined, pool) = (Joined::default(), &mut Pool::default());
+        assert_eq!(joined.add(&part(false, 0), pool), Ok(None));
+        assert_eq!(joined.add(&part(true, 255), pool), Err(BadMessage::Records));
     }
 }

@@ -4,7 +4,9 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use zmesh_zmtp::pool::Pool;
 
+use super::acks::{Owed, Urgency};
 use super::liveness::Liveness;
 use super::parts::Joined;
 use super::session::{Session, Unacked};
@@ -36,7 +38,7 @@ pub(crate) struct Peer<T, A> {
     was_unreachable: bool,
     /// Its session began when gossip revoked its death, and no link has confirmed that.
     is_revived: bool,
-    is_ack_due: bool,
+    owed: Owed,
     times_up: u64,
     given: Amount,
     liveness: Liveness,
@@ -58,7 +60,7 @@ impl<T, A> Peer<T, A> {
             has_left: false,
             was_unreachable: false,
             is_revived: false,
-            is_ack_due: false,
+            owed: Owed::default(),
             times_up: 0,
             given: Amount::default(),
             liveness: Liveness::new(now),
@@ -230,18 +232,37 @@ impl<T, A> Peer<T, A> {
         self.session.end()
     }
 
-    /// The next message that a new link has to repeat before it carries new ones.
-    pub(crate) fn take_resend(&mut self) -> Option<Rc<Carried>> {
-        self.is_linked().then(|| self.session.take_resend())?
+    /// The next message that the link has to carry before new ones.
+    pub(crate) fn take_resend(&mut self, now: Time) -> Option<Rc<Carried>> {
+        self.is_linked().then(|| self.session.take_resend(now))?
     }
 
-    /// Adds a message to the session, to be sent now.
-    pub(crate) fn number(&mut self, message: Carried, on_ack: A) -> Option<Rc<Carried>> {
-        self.is_linked().then(|| self.session.push(message, on_ack))
+    /// Adds a message to the session, to be sent now. `is_awaited` says that somebody waits for
+    /// its ack.
+    pub(crate) fn number(
+        &mut self,
+        message: Carried,
+        on_ack: A,
+        is_awaited: bool,
+        now: Time,
+    ) -> Option<Rc<Carried>> {
+        self.is_linked()
+            .then(|| self.session.push(message, on_ack, is_awaited, now))
     }
 
-    /// It has acked everything up to this sequence number. Returns what to update.
-    pub(crate) fn take_acked(&mut self, epoch: u64, number: u64, now: Time) -> Vec<A> {
+    /// Asks for the ack of all sent messages. Returns whether the link must be woken.
+    pub(crate) fn hurry(&mut self) -> bool {
+        self.session.hurry()
+    }
+
+    /// The same, unless this node has asked lately.
+    pub(crate) fn hurry_if_late(&mut self, now: Time) -> bool {
+        self.session.hurry_if_late(now)
+    }
+
+    /// It has acked everything up to this sequence number. Returns what to update, each with the
+    /// time for which this node has put off its ack.
+    pub(crate) fn take_acked(&mut self, epoch: u64, number: u64, now: Time) -> Vec<(A, Time)> {
         self.liveness.restart(now);
         self.liveness.end_stall();
         self.session.take_acked(epoch, number)
@@ -276,24 +297,32 @@ impl<T, A> Peer<T, A> {
         self.given.add(messages, bytes as usize);
     }
 
-    /// Schedules an ack for its session. Returns whether its link must be woken.
-    pub(crate) fn schedule_ack(&mut self) -> bool {
-        self.state.is_accepted() && !std::mem::replace(&mut self.is_ack_due, true)
+    /// A message of its session has arrived. Returns whether its link must be woken.
+    pub(crate) fn schedule_ack(&mut self, urgency: Urgency, now: Time) -> bool {
+        self.state.is_accepted() && self.owed.add(urgency, now)
     }
 
-    /// Whether an ack for its session waits for the link.
-    pub(crate) fn is_ack_due(&self) -> bool {
-        self.is_ack_due && self.state.is_accepted()
+    /// How soon its link must carry an ack; `None` if there is nothing to ack.
+    pub(crate) fn owed_ack(&self) -> Option<Urgency> {
+        self.owed.urgency().filter(|_| self.state.is_accepted())
     }
 
-    pub(super) fn take_ack_due(&mut self) -> bool {
-        std::mem::take(&mut self.is_ack_due) && self.state.is_accepted()
+    pub(super) fn take_owed_ack(&mut self, now: Time) -> bool {
+        self.owed.take(now) && self.state.is_accepted()
+    }
+
+    pub(super) fn drop_owed_ack(&mut self) {
+        self.owed.clear();
     }
 
     /// Returns a message once all its parts have arrived.
-    pub(super) fn join_parts(&mut self, message: Carried) -> Result<Option<Carried>, BadMessage> {
+    pub(super) fn join_parts(
+        &mut self,
+        message: Carried,
+        pool: &mut Pool,
+    ) -> Result<Option<Carried>, BadMessage> {
         match message {
-            Carried::Core(message) => Ok(self.parts.whole(message)?.map(Carried::Core)),
+            Carried::Core(message) => Ok(self.parts.whole(message, pool)?.map(Carried::Core)),
             other => Ok(Some(other)),
         }
     }

@@ -7,6 +7,8 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use super::acks::Asking;
+use crate::mesh::Time;
 use crate::wire::Carried;
 use crate::wire::pubsub::Message;
 
@@ -17,6 +19,9 @@ pub(crate) struct Unacked<OnAck> {
     pub(crate) on_ack: OnAck,
     /// Whether it was copied out of its buffer.
     compacted: bool,
+    sent_at: Time,
+    /// When a request for an ack followed it.
+    asked_at: Option<Time>,
 }
 
 /// The sending side of a session. `OnAck` says what to update when a message is acked or lost.
@@ -29,6 +34,7 @@ pub(super) struct Session<OnAck> {
     /// How many of them were sent over the current link; `None` until the link has announced its
     /// first sequence number.
     sent: Option<usize>,
+    asking: Asking,
 }
 
 impl<OnAck> Session<OnAck> {
@@ -38,6 +44,7 @@ impl<OnAck> Session<OnAck> {
             first: 1,
             unacked: VecDeque::new(),
             sent: None,
+            asking: Asking::default(),
         }
     }
 
@@ -53,35 +60,68 @@ impl<OnAck> Session<OnAck> {
     /// The session continues over a new link.
     pub(super) fn link_up(&mut self) {
         self.sent = None;
+        if !self.unacked.is_empty() {
+            self.asking.repeat();
+        }
     }
 
-    /// The next message that a new link has to carry before new ones: first [`Message::Begin`],
-    /// then all unacked messages.
-    pub(super) fn take_resend(&mut self) -> Option<Rc<Carried>> {
+    /// The next message that the link has to carry before new ones. A new link gets
+    /// [`Message::Begin`] and all unacked messages. Each further `Begin` asks for an ack.
+    pub(super) fn take_resend(&mut self, now: Time) -> Option<Rc<Carried>> {
         let Some(sent) = self.sent else {
             self.sent = Some(0);
-            let (epoch, next) = (self.epoch, self.first);
-            return Some(Rc::new(Carried::Core(Message::Begin { epoch, next })));
+            return Some(self.begin_at(0));
         };
-        let again = Rc::clone(&self.unacked.get(sent)?.message);
-        self.sent = Some(sent + 1);
-        Some(again)
+        if let Some(again) = self.unacked.get(sent) {
+            self.sent = Some(sent + 1);
+            return Some(Rc::clone(&again.message));
+        }
+        if !self.asking.take(now) {
+            return None;
+        }
+        self.unacked.back_mut()?.asked_at.get_or_insert(now);
+        Some(self.begin_at(sent))
     }
 
-    /// Adds a message that is sent now.
-    pub(super) fn push(&mut self, message: Carried, on_ack: OnAck) -> Rc<Carried> {
+    fn begin_at(&self, sent: usize) -> Rc<Carried> {
+        let (epoch, next) = (self.epoch, self.first + sent as u64);
+        Rc::new(Carried::Core(Message::Begin { epoch, next }))
+    }
+
+    /// Adds a message that is sent now. `is_awaited` says that somebody waits for its ack.
+    pub(super) fn push(
+        &mut self,
+        message: Carried,
+        on_ack: OnAck,
+        is_awaited: bool,
+        now: Time,
+    ) -> Rc<Carried> {
         let message = Rc::new(message);
         self.unacked.push_back(Unacked {
             message: Rc::clone(&message),
             on_ack,
             compacted: false,
+            sent_at: now,
+            asked_at: None,
         });
         self.sent = Some(self.unacked.len());
+        self.asking.note_sent(is_awaited, now);
         message
     }
 
-    /// The peer has acked everything up to this sequence number. Returns what to update.
-    pub(super) fn take_acked(&mut self, epoch: u64, number: u64) -> Vec<OnAck> {
+    /// Asks for the ack of all sent messages. Returns whether the link must be woken.
+    pub(super) fn hurry(&mut self) -> bool {
+        !self.unacked.is_empty() && self.asking.hurry()
+    }
+
+    /// The same for the last messages before a silence, which no later one asks for.
+    pub(super) fn hurry_if_late(&mut self, now: Time) -> bool {
+        self.asking.is_late(now) && self.hurry()
+    }
+
+    /// The peer has acked everything up to this sequence number. Returns what to update, each with
+    /// the time for which this node has put off its ack.
+    pub(super) fn take_acked(&mut self, epoch: u64, number: u64) -> Vec<(OnAck, Time)> {
         if epoch != self.epoch {
             return Vec::new();
         }
@@ -91,8 +131,15 @@ impl<OnAck> Session<OnAck> {
         // The peer may have received more over the last link than this one has repeated. Then the
         // link announces its next sequence number again.
         self.sent = self.sent.and_then(|sent| sent.checked_sub(count));
-        let acked = self.unacked.drain(..count);
-        acked.map(|it| it.on_ack).collect()
+        let mut asked_at = None;
+        let newest_first = self.unacked.drain(..count).rev().map(|it| {
+            // Without a request, the last message has caused the ack.
+            let until = *asked_at.insert(it.asked_at.or(asked_at).unwrap_or(it.sent_at));
+            (it.on_ack, until.saturating_sub(it.sent_at))
+        });
+        let mut acked = Vec::from_iter(newest_first);
+        acked.reverse();
+        acked
     }
 
     /// Replaces unacked requests and tasks by empty messages, so that the peer does not get them.
@@ -152,12 +199,12 @@ mod tests {
     fn push(session: &mut Session<u64>, version: u64) {
         let changes = Vec::new();
         let message = Carried::Core(Message::Interest { version, changes });
-        session.push(message, version);
+        session.push(message, version, false, Time::from_millis(version));
     }
 
     /// Numbers of what goes over the link now.
     fn again(session: &mut Session<u64>) -> Vec<u64> {
-        let all = std::iter::from_fn(|| session.take_resend());
+        let all = std::iter::from_fn(|| session.take_resend(Time::from_millis(9)));
         let number = |message: Rc<Carried>| match &*message {
             Carried::Core(Message::Begin { next, .. }) => 100 + next,
             Carried::Core(Message::Interest { version, .. }) => *version,
@@ -174,7 +221,7 @@ mod tests {
         assert_eq!(again(&mut session), [0; 0]);
         assert_eq!(session.take_acked(1, 2).len(), 2);
         session.link_up();
-        assert_eq!(again(&mut session), [103, 3, 4]);
+        assert_eq!(again(&mut session), [103, 3, 4, 105]);
         assert_eq!(session.take_acked(1, 4).len(), 2);
         assert!(session.is_empty());
     }
@@ -185,9 +232,25 @@ mod tests {
         again(&mut session);
         (1..=4).for_each(|version| push(&mut session, version));
         session.link_up();
-        assert!(session.take_resend().is_some() && session.take_resend().is_some());
+        let mut resend = || session.take_resend(Time::ZERO).is_some();
+        assert!(resend() && resend());
         assert_eq!(session.take_acked(1, 3).len(), 3);
-        assert_eq!(again(&mut session), [104, 4]);
+        assert_eq!(again(&mut session), [104, 4, 105]);
+    }
+
+    #[test]
+    fn an_ack_tells_how_long_each_message_has_waited_for_its_request() {
+        let mut session = Session::new(1);
+        again(&mut session);
+        (1..=2).for_each(|version| push(&mut session, version));
+        assert!(session.hurry() && !session.hurry());
+        assert_eq!(again(&mut session), [103]);
+        (11..=13).for_each(|version| push(&mut session, version));
+        let waits = session.take_acked(1, 4).into_iter();
+        assert_eq!(
+            Vec::from_iter(waits.map(|it| it.1.as_millis())),
+            [8, 7, 1, 0]
+        );
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use zmesh_partition::Partition;
+use zmesh_zmtp::pool::{POOL_BYTES, Pool};
 
 use super::interest::prefixes::PrefixIndex;
 use super::last_values::catching_up::CatchingUp;
@@ -99,7 +100,7 @@ impl Context {
             has_joined: false,
             lacks_rules: false,
             ring: Arc::clone(mesh.ring()),
-            peers: Peers::new(),
+            peers: Peers::new(Pool::new(POOL_BYTES.min(limits.node_budget / 8))),
             nodes: PrefixIndex::default(),
             clients: Clients::new(limits.queue),
             gates: Gates::default(),
@@ -180,6 +181,15 @@ impl Context {
             self.open_batches.push(slot);
         }
         peer.add(addition, chunk, ranges, may_park);
+    }
+
+    /// Asks all peers to ack what they have got.
+    pub(super) fn ask_for_acks(&mut self) {
+        for peer in self.peers.members_mut() {
+            if peer.hurry() {
+                self.outputs.push_back(Output::Link(peer.instance()));
+            }
+        }
     }
 
     /// Closes the batches that refer to this buffer.

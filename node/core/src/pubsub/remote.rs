@@ -116,7 +116,7 @@ impl Peer {
     /// Whether it has this version of the subscriptions, and its messages for earlier ones have
     /// arrived and are acked.
     pub(crate) fn is_flushed(&self, version: u64) -> bool {
-        self.traffic.barrier.is_confirmed(version) && !self.is_ack_due()
+        self.traffic.barrier.is_confirmed(version) && self.owed_ack().is_none()
     }
 
     /// The reason for dropped messages when there is no session.

@@ -139,7 +139,11 @@ impl Router {
         for peer in context.peers.iter_mut() {
             peer.compact();
             peer.traffic.outgoing.compact();
+            if peer.hurry_if_late(now) {
+                context.outputs.push_back(Output::Link(peer.instance()));
+            }
         }
+        context.peers.pool().expire(now);
         context.clients.compact();
         let (budget, stats) = (context.limits.queue_budget, &mut context.stats);
         for client in context.clients.close_stalled(budget, stats, now) {
@@ -197,6 +201,9 @@ impl Router {
     pub fn handle_mesh(&mut self, mesh: &Mesh) {
         self.context.mesh.clone_from(mesh);
         self.context.peers.handle_mesh(mesh);
+        if mesh.is_draining() {
+            self.context.ask_for_acks();
+        }
     }
 
     /// Membership has changed.

@@ -9,6 +9,7 @@ mod patient;
 mod retries;
 mod routes;
 mod searches;
+mod shortcuts;
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -68,6 +69,8 @@ pub(super) struct Ask {
     sent: Time,
     /// The node of the worker that has it.
     worker: Option<Instance>,
+    /// The node that it has taken a shortcut to.
+    host: Option<Instance>,
     /// The rule of its client, if that is restricted, and the size of its body.
     share: Option<(Arc<ClientRule>, usize)>,
     /// The number of the request to all workers that it belongs to.
@@ -110,6 +113,7 @@ impl Asks {
             deadline,
             self.retries.next_deadline(),
             self.parked.next_tick,
+            self.routes.shortcuts.next_deadline(),
         ];
         all.into_iter().flatten().min()
     }
@@ -193,6 +197,7 @@ impl Asks {
             owner: None,
             sent: context.now,
             worker: None,
+            host: None,
             share: restricted.map(|it| (it, body.len())),
             survey: None,
             is_over,

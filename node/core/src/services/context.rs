@@ -16,7 +16,7 @@ use super::{Forwarding, Step};
 use crate::mesh::{ClientId, Instance, Mesh, Time, WorkerId};
 use crate::output::Output;
 use crate::settings::{RuleSet, ServiceRule};
-use crate::wire::services::{Code, Message, Relayed, RequestId, Waiting};
+use crate::wire::services::{Code, Direct, Message, Relayed, RequestId, Waiting};
 
 /// How many steps of requests are remembered.
 const REMEMBERED: usize = 16_384;
@@ -199,9 +199,11 @@ impl Context {
 
     fn send_to_full(&mut self, to: Instance, message: Message) {
         match message {
-            Message::Ask { id, .. } | Message::AskBy { id, .. } | Message::WorkFor { id, .. } => {
-                self.fail_busy(id)
-            }
+            Message::Ask { id, .. }
+            | Message::AskBy { id, .. }
+            | Message::WorkFor { id, .. }
+            | Message::Direct(Direct { id, .. })
+            | Message::Declined { id, .. } => self.fail_busy(id),
             Message::Registration(_) => self.links.schedule_registrations(to),
             // At most one of each waits.
             Message::Registrations(_) | Message::TellRegistrations => self.enqueue(to, message),
@@ -211,6 +213,8 @@ impl Context {
             | Message::Fail { .. }
             | Message::Failed { .. }
             | Message::Relayed(_)
+            | Message::Shortcut(_)
+            | Message::Fence(_)
             | Message::Waiting(_)
                 if self.links.bytes(to) < 2 * self.limits.bytes =>
             {

@@ -104,6 +104,7 @@ impl Services {
     /// Messages to or from a node may be lost. No deadline ends the requests of endpoints then.
     pub(super) fn recover_waiting(&mut self, peer: Instance) {
         self.workers.claim_again(&mut self.context, peer);
+        self.asks.close_shortcuts(&mut self.context);
         self.asks.search_after(&mut self.context, &[peer].into());
     }
 

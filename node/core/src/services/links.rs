@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::mesh::{Instance, Time};
-use crate::wire::services::Message;
+use crate::wire::services::{Direct, Message};
 
 /// With this many waiting messages, a link is slow, and further messages are copied out of their
 /// buffers.
@@ -62,7 +62,9 @@ impl Links {
             link.bytes -= message.cost();
             let waited = now.saturating_sub(since);
             match &mut message {
-                Message::Ask { patience, .. } | Message::AskBy { patience, .. }
+                Message::Ask { patience, .. }
+                | Message::AskBy { patience, .. }
+                | Message::Direct(Direct { patience, .. })
                     if patience.0 <= waited =>
                 {
                     continue;
@@ -71,6 +73,7 @@ impl Links {
                 | Message::Work { id, patience, .. }
                 | Message::AskBy { id, patience, .. }
                 | Message::WorkBy { id, patience, .. }
+                | Message::Direct(Direct { id, patience, .. })
                 | Message::WorkFor { id, patience, .. } => {
                     patience.0 = patience.0.saturating_sub(waited);
                     if patience.is_endless() {

@@ -1,5 +1,7 @@
 //! The owner of a service: knows its workers, and picks one for each request.
 
+mod shortcuts;
+mod topology;
 mod worker_pool;
 
 use std::cmp::Reverse;
@@ -8,6 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use foldhash::HashMap;
 
+use self::shortcuts::Granted;
 use self::worker_pool::WorkerPool;
 use super::context::Context;
 use super::{ServiceStats, Step, WorkerStats, management};
@@ -51,6 +54,7 @@ struct Pool {
     queue: VecDeque<Queued>,
     /// When its last worker was removed.
     deserted: Option<Time>,
+    granted: Granted,
 }
 
 impl Pool {
@@ -112,6 +116,10 @@ impl Pools {
     pub(super) fn is_served(&self, service: &[u8]) -> bool {
         let pool = self.pools.get(service);
         pool.is_some_and(|pool| !pool.workers.is_empty())
+    }
+
+    pub(super) fn has_waiting(&self, service: &Bytes) -> bool {
+        self.requests_of(service).next().is_some()
     }
 
     /// The requests that wait for a worker of a service.
@@ -185,7 +193,16 @@ impl Pools {
             return context.fail(id, Code::Busy, text);
         }
         let takes = |node| !context.is_full(node);
-        match pool.workers.pick(Instance(id.requester), takes) {
+        let picked = pool.workers.pick(Instance(id.requester), takes);
+        match picked.filter(|_| !passed_on && pool.queue.is_empty()) {
+            Some(worker) if owner == context.me && !patience.is_endless() => {
+                pool.grant(context, &service, Instance(id.requester), worker);
+            }
+            Some(_) => {}
+            // Direct requests would take the credit that this one waits for.
+            None => pool.granted.revoke(context, &service),
+        }
+        match picked {
             Some(worker) => self.give(context, worker, service, request),
             None => self.wait_for_worker(context, service, request),
         }
@@ -285,9 +302,7 @@ impl Pools {
         node: Instance,
         registrations: Vec<Registration>,
     ) {
-        for pool in self.pools.values_mut() {
-            pool.workers.keep_nodes(|of| of != node);
-        }
+        self.keep_nodes(context, |of| of != node);
         for registration in registrations {
             self.register(context, node, registration);
         }
@@ -309,15 +324,19 @@ impl Pools {
         // A dead node can still send. It registers its workers again when it returns.
         if credit > 0 && context.mesh.is_awaited(node) {
             let pool = self.pools.entry(service.clone()).or_default();
-            pool.workers.insert((node, worker), credit, room);
+            if pool.workers.insert((node, worker), credit, room) {
+                pool.granted.revoke(context, &service);
+            }
             return self.serve_waiting(context, &service);
         }
         if let Some(pool) = self.pools.get_mut(&service)
             && pool.workers.remove((node, worker))
-            && pool.workers.is_empty()
         {
-            pool.deserted = Some(context.now);
-            self.next_tick.get_or_insert(context.now + TICK);
+            pool.granted.revoke(context, &service);
+            if pool.workers.is_empty() {
+                pool.deserted = Some(context.now);
+                self.next_tick.get_or_insert(context.now + TICK);
+            }
         }
         self.tidy(context, &service);
     }
@@ -339,11 +358,12 @@ impl Pools {
     /// Requests wait at a worker's node, because others have used its credit.
     pub(super) fn handle_overbooked(
         &mut self,
-        context: &Context,
+        context: &mut Context,
         worker: WorkerId,
         service: &Bytes,
     ) {
         if let Some(pool) = self.pools.get_mut(service) {
+            pool.granted.revoke(context, service);
             pool.workers.note_overbooked(worker);
             self.next_tick.get_or_insert(context.now + TICK);
         }
@@ -376,42 +396,6 @@ impl Pools {
     fn release(&mut self, request: &Queued) {
         self.waiting -= 1;
         self.bytes -= request.cost();
-    }
-
-    /// Nodes have gone, or services have other owners. Sends waiting requests to the new owners.
-    pub(super) fn handle_topology(&mut self, context: &mut Context) {
-        self.forget_gone(context);
-        self.pass_on_questions(context);
-        let mut passed_on = BTreeMap::new();
-        for (service, pool) in &mut self.pools {
-            if !pool.queue.is_empty() && context.owner_of(service) != context.me {
-                passed_on.insert(service.clone(), std::mem::take(&mut pool.queue));
-            }
-        }
-        for (service, queue) in passed_on {
-            let owner = context.owner_of(&service);
-            for request in queue {
-                self.release(&request);
-                pass_on(context, owner, &service, request);
-            }
-        }
-    }
-
-    /// Removes the workers and the requests of nodes that have gone.
-    fn forget_gone(&mut self, context: &Context) {
-        let is_gone = |node: Instance| node != context.me && !context.mesh.live().contains(&node);
-        for pool in self.pools.values_mut() {
-            pool.workers.keep_nodes(|node| !is_gone(node));
-            pool.queue.retain(|request| {
-                let is_lost = is_gone(Instance(request.id.requester));
-                if is_lost {
-                    self.waiting -= 1;
-                    self.bytes -= request.cost();
-                }
-                !is_lost
-            });
-        }
-        self.pools.retain(|_, pool| !pool.is_empty());
     }
 
     /// Ends requests that have reached their deadline or have no worker left.

@@ -6,6 +6,7 @@ mod answers;
 mod claims;
 mod credit;
 mod dialed;
+mod direct;
 mod local;
 mod registering;
 mod relayed;
@@ -17,15 +18,17 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
+use self::answers::write_request;
 use self::claims::Gates;
 use self::credit::FreeCredit;
 use self::dialed::Dialed;
+use self::direct::DirectLoad;
 use self::local::LocalPools;
 use self::unanswered::CHECK_EVERY;
 pub(super) use self::unchanged::{Offer, Socket};
 use super::Step;
 use super::context::Context;
-use super::verbs::{Sender, Wrong};
+use super::verbs::Wrong;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::wire::Body;
 use crate::wire::services::{Caller, Code, Message, Patience, Registration, Relayed, RequestId};
@@ -74,6 +77,7 @@ struct Service {
     owner: Instance,
     /// Whether [`LocalPools`] lists the worker as idle.
     is_listed: bool,
+    direct: DirectLoad,
 }
 
 /// A request that a worker has not answered.
@@ -106,6 +110,8 @@ pub(super) struct Workers {
     dialed: BTreeMap<ClientId, Dialed>,
     /// When the requests of ROUTER sockets are checked next.
     next_check: Option<Time>,
+    /// When the owners learn of the direct requests that are still in flight.
+    next_report: Option<Time>,
     /// The last requests whose replies were reported to other nodes.
     answered: Recent<RequestId>,
     /// The node is about to stop, so its workers get no more requests.
@@ -139,7 +145,9 @@ impl Service {
         self.credit.saturating_sub(self.load())
     }
 
-    fn registration(&self, worker: ClientId, service: &Bytes) -> Registration {
+    /// The registration that is sent to the owner now.
+    fn registration(&mut self, worker: ClientId, service: &Bytes) -> Registration {
+        self.direct.note_reported();
         registration(worker, service, self.credit, self.free_credit())
     }
 }
@@ -238,6 +246,7 @@ impl Workers {
                 refused: 0,
                 owner: context.owner_of(&service),
                 is_listed: false,
+                direct: DirectLoad::default(),
             }
         });
         served.credit = credit;
@@ -303,7 +312,7 @@ impl Workers {
         };
         match patience.is_endless() {
             true => self.pass_gate(context, work),
-            false => self.accept(context, work),
+            false => self.accept_unless_taken(context, work),
         }
     }
 
@@ -338,8 +347,7 @@ impl Workers {
             let Queued { id, until, .. } = request;
             if until <= context.now {
                 // Its client got an error while the request waited here or for a link.
-                let free = (served.owner, service.clone(), client);
-                self.free.add(context, free);
+                self.free.add(context, served, service, client);
                 continue;
             }
             if context.is_slow(client) {
@@ -384,8 +392,7 @@ impl Workers {
         let worker = self.workers.get_mut(&client);
         for (service, served) in worker.into_iter().flat_map(|it| &mut it.services) {
             for _ in 0..std::mem::take(&mut served.refused) {
-                let free = (served.owner, service.clone(), client);
-                self.free.add(context, free);
+                self.free.add(context, served, service, client);
             }
             self.pools.note_load(service, client, served);
         }
@@ -418,11 +425,11 @@ impl Workers {
         }
         self.hand_over(context, client, &service);
         // If the worker's credit was reduced, it may still have too many requests.
-        if let Some(served) = self.service(client, &service)
+        let worker = self.workers.get_mut(&client);
+        if let Some(served) = worker.and_then(|it| it.services.get_mut(&service))
             && served.free_credit() > 0
         {
-            let free = (served.owner, service, client);
-            self.free.add(context, free);
+            self.free.add(context, served, &service, client);
         }
     }
 
@@ -460,26 +467,5 @@ fn give_up(context: &mut Context, client: ClientId, service: &Bytes, served: Ser
             true => all::fail_gone(context, queued.id),
             false => queued.send_back(context, served.owner, service),
         }
-    }
-}
-
-/// Writes a request in the format that its worker expects.
-fn write_request(context: &mut Context, worker: ClientId, id: RequestId, body: &Bytes) {
-    let Some(client) = context.clients.get_mut(&worker) else {
-        return;
-    };
-    if client.sender == Sender::Rep {
-        return context.write(worker, &[b""], body);
-    }
-    let id = id.show();
-    if client.sender == Sender::Router {
-        return context.write(worker, &[id.as_bytes(), b""], body);
-    }
-    match &mut client.majordomo {
-        Some(ready) => {
-            let frames = ready.request(&id, context.now);
-            context.write(worker, &frames, body);
-        }
-        None => context.write(worker, &[id.as_bytes()], body),
     }
 }

@@ -21,7 +21,7 @@ use crate::settings::QueuePolicy;
 /// numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Message {
-    /// Begins a link: the sequence number of its next message.
+    /// The number of the next message. It begins each link, and asks for an ack.
     Begin {
         /// Sessions between two processes have rising epochs.
         epoch: u64,

@@ -1,5 +1,6 @@
 //! Messages between nodes about requests, and the error codes that requesters get.
 
+mod direct;
 mod relayed;
 mod waiting;
 
@@ -11,6 +12,8 @@ use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 
+pub(crate) use self::direct::DIRECT_PROTOCOL;
+pub use self::direct::{Direct, Fence, Host, Shortcut};
 pub use self::relayed::Relayed;
 pub use self::waiting::Waiting;
 use super::{Body, Frame};
@@ -287,7 +290,7 @@ pub enum Message {
         /// The worker.
         worker: ClientId,
     },
-    /// Owner → worker's node: asks for one of these requests, because another worker is free.
+    /// Owner → worker's node: asks for these requests, because another worker is free.
     Recall {
         /// The service.
         #[bincode(with_serde)]
@@ -327,6 +330,19 @@ pub enum Message {
     },
     /// About requests that wait for long.
     Waiting(Waiting),
+    /// Owner → requester's node.
+    Shortcut(Shortcut),
+    /// Requester's node → worker's node.
+    Direct(Direct),
+    /// Worker's node → requester's node: no worker takes this direct request.
+    Declined {
+        /// The request.
+        id: RequestId,
+        /// Its frames behind the name of the service.
+        body: Body,
+    },
+    /// Requester's node → owner and worker's node, in either order → requester's node.
+    Fence(Fence),
 }
 
 impl Message {
@@ -390,6 +406,8 @@ impl Message {
         | Self::WorkFor { body, .. }
         | Self::Answer { body, .. }
         | Self::AnswerWithin { body, .. }
+        | Self::Direct(Direct { body, .. })
+        | Self::Declined { body, .. }
         | Self::Part { body, .. } = &mut self
         {
             *body = compact(body).into();
@@ -407,6 +425,8 @@ impl Message {
             | Self::WorkFor { body, .. }
             | Self::Answer { body, .. }
             | Self::AnswerWithin { body, .. }
+            | Self::Direct(Direct { body, .. })
+            | Self::Declined { body, .. }
             | Self::Part { body, .. } => Some(body),
             _ => None,
         }

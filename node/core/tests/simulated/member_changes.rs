@@ -16,7 +16,7 @@ use zmesh_core::wire::values::Message;
 use zmesh_core::wire::{Carried, encode_carried};
 
 use crate::each_seed;
-use crate::mesh::{Mesh, START};
+use crate::mesh::{Ends, Mesh, START};
 use crate::support::{nothing, plain_rules, wide_limits};
 
 const CLIENT: ClientId = ClientId(1);
@@ -30,6 +30,7 @@ const PACKET_BYTES: usize = 300;
 type Costs = BTreeMap<String, usize>;
 
 thread_local!(static COSTS: RefCell<Costs> = RefCell::default());
+thread_local!(static LAST: RefCell<Option<(Ends, Time)>> = RefCell::default());
 
 fn keeping(me: Instance) -> Core {
     let mut core = Core::new(me, wide_limits(), START);
@@ -81,14 +82,17 @@ fn drain(mesh: &mut Mesh<Core>, node: u64) {
 
 /// The messages of a change, after which each partition must have one owner.
 fn costs(mesh: &mut Mesh<Core>, change: impl FnOnce(&mut Mesh<Core>)) -> Costs {
-    mesh.intercept = |_, _, message| {
-        let mut bytes = PACKET_BYTES;
+    mesh.intercept = |mesh, ends, message| {
+        let debug = format!("{message:?}");
+        let kind = debug.split(['(', ' ', ')']).nth(1).unwrap().to_string();
+        // The question for an ack travels in the packet of the message before it, if there is one.
+        let follows = LAST.replace(Some((ends, mesh.now))) == Some((ends, mesh.now));
+        let mut bytes = if follows && kind == "Begin" {
+            0
+        } else {
+            PACKET_BYTES
+        };
         encode_carried(message, |slice| bytes += slice.len());
-        let kind = format!("{message:?}")
-            .split(['(', ' ', ')'])
-            .nth(1)
-            .unwrap()
-            .into();
         COSTS.with_borrow_mut(|it| *it.entry(kind).or_default() += bytes);
     };
     COSTS.take();

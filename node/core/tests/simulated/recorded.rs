@@ -27,6 +27,7 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-13-pauses.txt"),
     include_str!("recorded/links-14-inquiries.txt"),
     include_str!("recorded/links-14-ages.txt"),
+    include_str!("recorded/links-14-shortcuts.txt"),
 ];
 
 /// The kinds and variants that no supported version sends.

@@ -372,6 +372,10 @@ fn run(seed: u64, faults: bool) -> BTreeMap<String, u64> {
         world.pass(STEP);
         world.deliver_all();
     }
+    let late = world.connect();
+    world.ask_for(late, 1);
+    world.deliver_all();
+    assert!(world.clients[&late].open.is_empty(), "it fails at once");
     for services in world.mesh.nodes.values() {
         assert!(
             services.is_drained() && services.unfinished() == 0,

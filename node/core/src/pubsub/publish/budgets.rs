@@ -261,6 +261,14 @@ impl Publishers {
         !id.is_internal() && self.of(id).undone > connection / 2 && self.load.undone < node / 2
     }
 
+    /// Whether a publisher would have to wait if it had twice as much in flight.
+    pub(crate) fn is_half_used(&self, id: ClientId) -> bool {
+        self.clients.get(&id).is_some_and(|it| {
+            let undone = it.undone.saturating_mul(2);
+            !self.load.has_room(&Publisher { undone, ..*it })
+        })
+    }
+
     /// Whether twice the node's budget is in flight.
     pub(crate) fn is_overfull(&self) -> bool {
         self.load.undone / 2 >= self.load.budgets.node

@@ -19,6 +19,10 @@ pub(crate) struct Flight {
     pub(crate) messages: u64,
     pub(crate) bytes: usize,
     pub(crate) taken_at: Time,
+    /// When the last ack so far would have arrived, if this node had asked for it at once.
+    pub(crate) done_at: Cell<Time>,
+    /// Whether a client waits for the acks, or soon will because of its budget.
+    pub(crate) is_awaited: Cell<bool>,
     /// Number of interested nodes. It is only counted for acked messages.
     receivers: u32,
     /// Number of nodes that count towards the publisher's budget: stalled ones do not.
@@ -78,6 +82,8 @@ pub(crate) struct Tally {
     pub(crate) is_droppable: bool,
     /// When it was sent, if it was in the backlog of a slow link.
     pub(crate) sent_at: Option<Time>,
+    /// For how long this node has not asked for its ack.
+    pub(crate) put_off: Time,
 }
 
 impl Flight {
@@ -88,6 +94,8 @@ impl Flight {
             messages: header.messages.into(),
             bytes: header.length as usize,
             taken_at,
+            done_at: Cell::new(taken_at),
+            is_awaited: Cell::new(false),
             receivers,
             awaited: Cell::new(0),
             charged: Cell::new(false),

@@ -157,6 +157,10 @@ impl InFlight {
                 if flight.awaited.get() > 0 {
                     context.publishers.charge(client, flight.bytes);
                     flight.charged.set(true);
+                    if context.publishers.is_half_used(client) {
+                        flight.is_awaited.set(true);
+                        context.ask_for_acks();
+                    }
                 }
             }
             return;
@@ -171,8 +175,9 @@ impl InFlight {
 
     /// A node has acked the messages of a batch, or never will.
     pub(crate) fn release_batch(&mut self, context: &mut Context, tally: Tally) {
-        let mut resumed = Vec::new();
+        let (mut resumed, at) = (Vec::new(), context.now.saturating_sub(tally.put_off));
         for flight in tally.flights {
+            flight.done_at.set(flight.done_at.get().max(at));
             if !tally.parked {
                 flight.await_less(&mut context.publishers, &mut resumed);
             }
@@ -384,7 +389,7 @@ fn arrive(context: &mut Context, flight: &Flight) {
         return;
     };
     context.stats.done_messages += flight.messages;
-    let took: Time = context.now.saturating_sub(flight.taken_at);
+    let took: Time = flight.done_at.get().saturating_sub(flight.taken_at);
     context.stats.done_times.observe(took, flight.messages);
     if let Some(id) = trace {
         context.outputs.push_back(Output::Hop(id, Hop::Done));

@@ -146,6 +146,7 @@ impl Owner {
             _ => 0,
         };
         let mut flight = Flight::new(source, &header, receivers, context.now);
+        flight.is_awaited.set(mark.is_some());
         let sets = self.runs.iter().map(|run| run.set);
         flight.is_droppable = context.slow_links.is_any()
             && slow_links::must_not_wait(context, origin, &header, sets);

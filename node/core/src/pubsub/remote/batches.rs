@@ -10,7 +10,7 @@ use super::Prefixes;
 use super::outgoing::OnAck;
 use crate::memory::Shrink;
 use crate::mesh::Instance;
-use crate::peers::{PART_BYTES, cut};
+use crate::peers::{WHOLE_BYTES, cut};
 use crate::pubsub::publish::budgets::RECORD_BYTES;
 use crate::pubsub::publish::flight::{Flight, Tally};
 use crate::wire::pubsub::{Gap, Message, Part, Policy};
@@ -375,7 +375,7 @@ impl Batches {
     /// The next part of the first batch, except the last one.
     fn take_part(&mut self) -> Option<Part> {
         let first = self.queue.front_mut()?;
-        if first.parts.is_empty() && first.bytes() > PART_BYTES {
+        if first.parts.is_empty() && first.bytes() > WHOLE_BYTES {
             first.parts = cut(&first.message());
         }
         (first.parts.len() > 1).then(|| first.parts.pop_front())?

@@ -54,6 +54,19 @@ pub(crate) enum OnAck {
     Published(Tally),
 }
 
+impl OnAck {
+    /// Whether a client, or the backlog of a slow link, waits for the ack.
+    pub(crate) fn is_awaited(&self) -> bool {
+        match self {
+            Self::Other => false,
+            Self::Interest(_) => true,
+            Self::Published(tally) => {
+                tally.sent_at.is_some() || tally.flights.iter().any(|it| it.is_awaited.get())
+            }
+        }
+    }
+}
+
 /// Limits the bytes of the backlog that are on the link, by the delay of their acks.
 #[derive(Debug)]
 struct Window {

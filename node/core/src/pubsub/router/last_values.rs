@@ -13,9 +13,9 @@ use crate::wire::values::Page;
 const MIN_LATEST_BYTES: usize = 1 << 20;
 
 impl Router {
-    /// Sets the stamp of a value at the monotonic time zero.
-    pub(crate) fn set_clock_start(&mut self, stamp: u64) {
-        self.context.clock_start = stamp;
+    /// Sets the time of an input, and the stamp of a value at the monotonic time zero.
+    pub(crate) fn set_clock(&mut self, stamp: u64, now: Time) {
+        self.context.at(now).clock_start = stamp;
         self.origin.in_flight.set_clock_start(stamp);
     }
 

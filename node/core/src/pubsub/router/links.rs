@@ -3,16 +3,16 @@
 use std::rc::Rc;
 
 use super::Router;
-use crate::mesh::{Instance, Standing, Time};
+use crate::mesh::{Instance, Mesh, Standing, Time};
 use crate::output::Output;
-use crate::peers::{Arrival, Slot};
+use crate::peers::{ASKING_PROTOCOL, Arrival, Slot, Urgency};
 use crate::pubsub::publish::origin::Waiting;
 use crate::pubsub::remote::members::Members;
 use crate::pubsub::remote::outgoing::OnAck;
 use crate::pubsub::subscribers::receiver::Receiver;
 use crate::stats::Amount;
 use crate::wire::pubsub::Message;
-use crate::wire::{BadMessage, Batch, Carried};
+use crate::wire::{BadMessage, Batch, Carried, DIRECT};
 
 impl Router {
     /// The link that this node dialed is up.
@@ -88,16 +88,25 @@ impl Router {
         }
     }
 
-    /// The next message that a new link has to repeat before it carries new ones.
+    /// The next message that a link has to carry before new ones: what a new link repeats, and
+    /// requests for acks.
     pub fn take_resend(&mut self, peer: Instance) -> Option<Rc<Carried>> {
         let peer = self.context.peers.by_instance_mut(peer)?;
-        peer.take_resend()
+        peer.take_resend(self.context.now)
     }
 
     /// Adds a message of the request or queue core to the session to a peer, to be sent now.
     pub fn number(&mut self, peer: Instance, message: Carried) -> Option<Rc<Carried>> {
+        let is_awaited = self.context.mesh.is_draining();
         let peer = self.context.peers.by_instance_mut(peer)?;
-        peer.number(message, OnAck::Other)
+        peer.number(message, OnAck::Other, is_awaited, self.context.now)
+    }
+
+    /// Asks for the ack of the message that the link has just taken.
+    pub(crate) fn ask_for_ack(&mut self, peer: Instance) {
+        if let Some(peer) = self.context.peers.by_instance_mut(peer) {
+            peer.hurry();
+        }
     }
 
     /// Removes unacked requests and tasks from the session to a peer, because other nodes get them.
@@ -127,12 +136,20 @@ impl Router {
             let version = version.or(self.context.barrier)?;
             Some((state.traffic.barrier.take_request(version)?, OnAck::Other))
         })?;
-        state.number(Carried::Core(message), on_ack)
+        let is_awaited = on_ack.is_awaited() || self.context.mesh.is_draining();
+        state.number(Carried::Core(message), on_ack, is_awaited, now)
     }
 
-    /// The ack for a peer's session, if one is due. It is sent over the link that the peer dialed.
+    /// How soon to call [`Router::take_reply`]. [`Output::Accepted`] follows when this rises.
+    pub fn reply_urgency(&self, peer: Instance) -> Urgency {
+        let peer = self.context.peers.by_instance(peer);
+        peer.and_then(|it| it.owed_ack()).unwrap_or_default()
+    }
+
+    /// The ack for a peer's session, if there is anything to ack. It is sent over the link that the
+    /// peer dialed.
     pub fn take_reply(&mut self, peer: Instance) -> Option<Message> {
-        self.context.peers.take_ack(peer)
+        self.context.peers.take_ack(peer, self.context.now)
     }
 
     /// A peer has acked a part of this node's session.
@@ -152,7 +169,7 @@ impl Router {
         if peer.note_received(now) {
             self.named.touch();
         }
-        for on_ack in peer.take_acked(epoch, number, now) {
+        for (on_ack, put_off) in peer.take_acked(epoch, number, now) {
             match on_ack {
                 OnAck::Other => {}
                 OnAck::Interest(version) => {
@@ -164,7 +181,8 @@ impl Router {
                     }
                     self.subscriptions.check_ready(context);
                 }
-                OnAck::Published(tally) => {
+                OnAck::Published(mut tally) => {
+                    tally.put_off = put_off;
                     context.stats.acked_messages += tally.messages;
                     context.stats.unacked_messages -= tally.messages;
                     context.stats.unacked_bytes -= tally.bytes;
@@ -196,14 +214,15 @@ impl Router {
         if context.peers.get_mut(slot).state().is_up() {
             self.members.revive(context, in_flight, slot);
         }
-        let peer = context.peers.get_mut(slot);
-        if peer.schedule_ack() {
-            context.outputs.push_back(Output::Accepted(from));
-        }
-        if peer.note_received(now) {
+        if context.peers.get_mut(slot).note_received(now) {
             self.named.touch();
         }
-        let handled = match context.peers.receive(slot, message)? {
+        let arrival = context.peers.receive(slot, message)?;
+        let urgency = urgency_of(&arrival, from, &context.mesh);
+        if context.peers.get_mut(slot).schedule_ack(urgency, now) {
+            context.outputs.push_back(Output::Accepted(from));
+        }
+        let handled = match arrival {
             Arrival::Began => {
                 self.handle_new_session(from, slot);
                 Ok(())
@@ -302,5 +321,20 @@ impl Router {
         let receiver = &mut self.receiver;
         self.owner
             .handle_batch(context, receiver, in_flight, &batch, &stamps)
+    }
+}
+
+/// How soon a message must be acked.
+fn urgency_of(arrival: &Arrival, from: Instance, mesh: &Mesh) -> Urgency {
+    match arrival {
+        Arrival::Began | Arrival::Resumed => Urgency::Now,
+        // An owner does not know the budgets that wait for these at their origin.
+        Arrival::Whole(Carried::Core(Message::Deliver(batch, _)))
+            if batch.headers.iter().any(|it| it.partition != DIRECT) =>
+        {
+            Urgency::Soon
+        }
+        _ if mesh.is_draining() || !mesh.supports(from, ASKING_PROTOCOL) => Urgency::Soon,
+        _ => Urgency::Never,
     }
 }

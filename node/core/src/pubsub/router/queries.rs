@@ -75,7 +75,10 @@ impl Router {
 
     /// About the memory of the messages that wait for nodes and subscribers.
     pub(crate) fn held_bytes(&self) -> usize {
-        self.context.publishers.undone() + self.context.clients.memory().bytes()
+        let context = &self.context;
+        context.publishers.undone()
+            + context.clients.memory().bytes()
+            + context.peers.pooled_bytes()
     }
 
     /// The busiest topics that this node owns, the busiest first; at most 20.

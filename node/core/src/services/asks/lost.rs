@@ -37,6 +37,7 @@ impl Asks {
             self.end(context, number, Err((Code::Timeout, text)));
         }
         self.drop_old_deadlines();
+        self.routes.shortcuts.handle_timeout(context);
         self.send_retries(context);
         self.ask_for_workers(context, workers);
     }

@@ -1,4 +1,4 @@
-//! Decides whether a request goes to the owner of its service, or straight to a local worker.
+//! Decides whether a request goes to the owner of its service, or straight to a worker.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -6,32 +6,38 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 use zmesh_zmtp::frames::last_frame;
 
+use super::shortcuts::{Shortcuts, Way};
 use super::{Ask, Asks};
 use crate::memory::{Shrink, compact};
 use crate::mesh::{ClientId, Instance};
 use crate::services::context::Context;
 use crate::services::workers::{Queued, Workers};
 use crate::services::{Step, management};
-use crate::wire::services::{Code, Message, OVERHEAD_BYTES, Patience};
+use crate::wire::services::{
+    Code, Direct, Fence, Message, OVERHEAD_BYTES, Patience, RequestId, Shortcut,
+};
 
 /// The attempts that have yet to go to an owner or a worker.
 ///
 /// Invariant: each attempt is sent once. While the owner is reachable, none overtakes an earlier
-/// one of its client and service, because programs at endpoints rely on that order.
+/// one of its client on the way to a single worker, because programs rely on that order.
 #[derive(Debug, Default)]
 pub(super) struct Routes {
     /// The numbers and bodies of the attempts that the current input has made.
     new: VecDeque<(u64, Bytes)>,
-    /// Those that wait for the credit of a local worker while the owner is unreachable.
+    /// Those that wait for a fence, or for a local worker while the owner is unreachable.
     held: BTreeMap<Bytes, BTreeMap<u64, Bytes>>,
     held_bytes: usize,
     /// The last request of each client and service that went to the owner, while it is open.
     last_sent: HashMap<(ClientId, Bytes), u64, FixedState>,
+    pub(super) shortcuts: Shortcuts,
 }
 
 enum Route {
     Owner(Instance),
     Worker(ClientId),
+    /// To another node with workers. See [`Direct::series`].
+    Host(Instance, Option<u64>),
     Hub,
     Hold,
     /// It asks whether a service has a worker, and this node has one.
@@ -42,11 +48,20 @@ impl Routes {
     /// A request is no longer open.
     pub(super) fn forget(&mut self, ask: &Ask) {
         self.take_held(&ask.service, ask.id.number);
+        if let Some(host) = ask.host {
+            return self.shortcuts.release(&ask.service, host);
+        }
         let key = (ask.client, ask.service.clone());
         if self.last_sent.get(&key) == Some(&ask.id.number) {
             self.last_sent.remove(&key);
             self.last_sent.shrink();
         }
+    }
+
+    fn hold(&mut self, service: &Bytes, number: u64, body: &Bytes) {
+        self.held_bytes += OVERHEAD_BYTES + body.len();
+        let held = self.held.entry(service.clone()).or_default();
+        held.insert(number, compact(body));
     }
 
     fn take_held(&mut self, service: &Bytes, number: u64) -> Option<Bytes> {
@@ -66,7 +81,7 @@ impl Asks {
         self.routes.new.push_back((number, body));
     }
 
-    /// The number of requests that wait for a local worker.
+    /// The number of requests that wait at this node.
     pub(in crate::services) fn held(&self) -> usize {
         self.routes.held.values().map(BTreeMap::len).sum()
     }
@@ -76,7 +91,8 @@ impl Asks {
         for service in Vec::from_iter(self.routes.held.keys().cloned()) {
             while let Some(held) = self.routes.held.get(&service)
                 && let Some((&number, body)) = held.first_key_value()
-                && let route = self.choose(context, workers, &self.open[&number], body)
+                && let body = body.clone()
+                && let route = self.choose(context, workers, number, &body)
                 && !matches!(route, Route::Hold)
                 && let Some(body) = self.routes.take_held(&service, number)
             {
@@ -84,20 +100,21 @@ impl Asks {
             }
         }
         while let Some((number, body)) = self.routes.new.pop_front() {
-            if let Some(ask) = self.open.get(&number) {
-                let route = self.choose(context, workers, ask, &body);
+            if self.open.contains_key(&number) {
+                let route = self.choose(context, workers, number, &body);
                 self.follow(context, workers, route, number, body);
             }
         }
     }
 
     fn choose(
-        &self,
+        &mut self,
         context: &mut Context,
         workers: &mut Workers,
-        ask: &Ask,
+        number: u64,
         body: &[u8],
     ) -> Route {
+        let ask = &self.open[&number];
         let subject = management::subject(&ask.service, body);
         // A request that has come from the hub never goes back.
         let forwarding = context
@@ -109,8 +126,25 @@ impl Asks {
         }
         let owner = context.cached_owner_of(subject);
         // As the owner, this node prefers its idle workers anyway.
-        if owner == context.me || !workers.serves(subject) || context.needs_owner(subject) {
+        if owner == context.me || context.needs_owner(subject) {
             return Route::Owner(owner);
+        }
+        if !workers.serves(subject) {
+            // A search for lost requests, and the order of a retry, depend on the owner.
+            if ask.patient.is_some() || ask.id.attempt > 0 {
+                return Route::Owner(owner);
+            }
+            let Routes {
+                shortcuts,
+                last_sent,
+                ..
+            } = &mut self.routes;
+            let follows = || last_sent.contains_key(&(ask.client, ask.service.clone()));
+            return match shortcuts.choose(context, &ask.service, owner, follows) {
+                Way::Owner => Route::Owner(owner),
+                Way::Host(node, series) => Route::Host(node, series),
+                Way::Wait => Route::Hold,
+            };
         }
         match (subject == ask.service, context.reaches(owner)) {
             (false, false) => Route::Served,
@@ -146,6 +180,9 @@ impl Asks {
         let ask = self.open.get_mut(&number).expect("it has a route");
         let (id, me, routes) = (ask.id, context.me, &mut self.routes);
         ask.sent = context.now;
+        if let Some(host) = ask.host.take() {
+            routes.shortcuts.release(&ask.service, host);
+        }
         let caller = ask.reply.caller(ask.client);
         if let Some(patient) = &mut ask.patient {
             patient.note_sent();
@@ -174,6 +211,7 @@ impl Asks {
                 let request = Queued::new(id, Some(caller), ask.until, body.into());
                 workers.give(context, worker, &ask.service, request);
             }
+            Route::Host(node, series) => ask.send_direct(context, node, series, body),
             Route::Hub => {
                 (ask.owner, ask.worker) = (Some(me), Some(me));
                 ask.patient.iter_mut().for_each(|it| it.may_have_run = true);
@@ -181,25 +219,66 @@ impl Asks {
                 context.forward(id, ask.service.clone(), body, until);
             }
             Route::Hold if routes.held_bytes >= context.limits.bytes => {
-                let text = "too many bytes wait for the workers of this node: ask later".into();
+                let text = "too many bytes wait for workers at this node: ask later".into();
                 context.fail(id, Code::Busy, text);
             }
             Route::Hold => {
                 context.note(id, Step::Waits);
-                routes.held_bytes += OVERHEAD_BYTES + body.len();
-                let held = routes.held.entry(ask.service.clone()).or_default();
-                held.insert(number, compact(&body));
+                routes.hold(&ask.service, number, &body);
             }
             Route::Served => self.end(context, number, Ok(last_frame(b"200"))),
         }
     }
 
-    /// Takes back the requests that still wait for the link to an unreachable owner, if a local
-    /// worker can do them.
+    /// The owner tells where requests may go without it.
+    pub(in crate::services) fn handle_shortcut(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        shortcut: Shortcut,
+    ) {
+        if from == context.cached_owner_of(&shortcut.service) {
+            self.routes.shortcuts.handle(context, shortcut);
+        }
+    }
+
+    /// A fence of this node has returned.
+    pub(in crate::services) fn handle_fence(&mut self, fence: &Fence) {
+        self.routes.shortcuts.handle_fence(fence);
+    }
+
+    /// Owners have changed, or messages about shortcuts may be lost.
+    pub(in crate::services) fn close_shortcuts(&mut self, context: &mut Context) {
+        self.routes.shortcuts.close_all(context);
+    }
+
+    /// No worker has got a direct request, so it goes to the owner.
+    pub(in crate::services) fn take_back(
+        &mut self,
+        context: &mut Context,
+        id: RequestId,
+        body: &Bytes,
+    ) {
+        if let Some(ask) = self.open.get_mut(&id.number).filter(|it| it.id == id)
+            && let Some(host) = ask.host.take()
+        {
+            (ask.owner, ask.worker) = (None, None);
+            self.routes.shortcuts.release(&ask.service, host);
+            self.routes.shortcuts.close(context, &ask.service);
+            self.routes.hold(&ask.service, id.number, body);
+        }
+    }
+
+    /// Takes back the requests that still wait for the link to an unreachable node, if they are
+    /// direct or a local worker can do them.
     pub(in crate::services) fn reroute(&mut self, context: &mut Context, workers: &Workers) {
-        let mut links = std::mem::take(&mut context.links);
+        let (mut links, mut direct) = (std::mem::take(&mut context.links), Vec::new());
         for owner in Vec::from_iter(links.peers().filter(|it| !context.reaches(*it))) {
             links.remove(owner, |message| {
+                if let Message::Direct(it) = message {
+                    direct.push((it.id, it.body.clone()));
+                    return true;
+                }
                 let (Message::Ask {
                     id, service, body, ..
                 }
@@ -220,5 +299,31 @@ impl Asks {
             });
         }
         context.links = links;
+        for (id, body) in direct {
+            self.take_back(context, id, &body);
+        }
+    }
+}
+
+impl Ask {
+    fn send_direct(
+        &mut self,
+        context: &mut Context,
+        node: Instance,
+        series: Option<u64>,
+        body: Bytes,
+    ) {
+        (self.owner, self.worker, self.host) = (Some(context.me), Some(node), Some(node));
+        context.note(self.id, Step::Asked(context.me));
+        context.note(self.id, Step::Given(node));
+        let direct = Direct {
+            id: self.id,
+            caller: self.reply.caller(self.client),
+            series,
+            patience: Patience(self.until.saturating_sub(context.now)),
+            service: self.service.clone(),
+            body: body.into(),
+        };
+        context.send(node, Message::Direct(direct));
     }
 }

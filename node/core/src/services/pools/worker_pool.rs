@@ -49,10 +49,17 @@ impl WorkerPool {
         self.outstanding
     }
 
-    /// Adds a worker, or changes its credit.
-    pub(super) fn insert(&mut self, worker: WorkerId, credit: u32, free: u32) {
+    /// Whether a worker has more than one request.
+    pub(super) fn has_backlog(&self, worker: WorkerId) -> bool {
+        self.workers
+            .get(&worker)
+            .is_some_and(|it| it.outstanding() > 1)
+    }
+
+    /// Adds a worker, or updates it. Returns whether it is new or has another credit.
+    pub(super) fn insert(&mut self, worker: WorkerId, credit: u32, free: u32) -> bool {
         let picked = self.picked;
-        self.workers.entry(worker).or_default();
+        let is_new = self.workers.entry(worker).or_default().credit != credit;
         self.change(worker, |state| {
             *state = PooledWorker {
                 credit,
@@ -60,6 +67,7 @@ impl WorkerPool {
                 picked,
             }
         });
+        is_new
     }
 
     /// Removes a worker. Returns whether it was there.
@@ -69,13 +77,14 @@ impl WorkerPool {
         self.workers.remove(&worker).is_some()
     }
 
-    /// Removes the workers of all other nodes.
-    pub(super) fn keep_nodes(&mut self, stays: impl Fn(Instance) -> bool) {
+    /// Removes the workers of all other nodes. Returns whether there were any.
+    pub(super) fn keep_nodes(&mut self, stays: impl Fn(Instance) -> bool) -> bool {
         let workers = self.workers.keys().copied();
         let gone: Vec<WorkerId> = workers.filter(|(node, _)| !stays(*node)).collect();
-        for worker in gone {
-            self.remove(worker);
+        for worker in &gone {
+            self.remove(*worker);
         }
+        !gone.is_empty()
     }
 
     /// A worker has more requests than credit.

@@ -1,4 +1,4 @@
-//! Sends the replies of workers to the requesters' nodes.
+//! Writes requests to workers, and sends their replies to the requesters' nodes.
 //!
 //! A worker can answer a request that another connection was given. Then only that connection's
 //! node and the requester's node know the service, so they check the right of a restricted client.
@@ -176,5 +176,26 @@ impl Workers {
         workers
             .find_map(|it| it.in_flight.get(&id))
             .map(|it| &it.service)
+    }
+}
+
+/// Writes a request in the format that its worker expects.
+pub(super) fn write_request(context: &mut Context, worker: ClientId, id: RequestId, body: &Bytes) {
+    let Some(client) = context.clients.get_mut(&worker) else {
+        return;
+    };
+    if client.sender == Sender::Rep {
+        return context.write(worker, &[b""], body);
+    }
+    let id = id.show();
+    if client.sender == Sender::Router {
+        return context.write(worker, &[id.as_bytes(), b""], body);
+    }
+    match &mut client.majordomo {
+        Some(ready) => {
+            let frames = ready.request(&id, context.now);
+            context.write(worker, &frames, body);
+        }
+        None => context.write(worker, &[id.as_bytes()], body),
     }
 }

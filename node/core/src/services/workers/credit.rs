@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::Service;
 use crate::mesh::{ClientId, Instance};
 use crate::services::context::Context;
 use crate::wire::services::Message;
@@ -23,8 +24,17 @@ pub(super) struct FreeCredit {
 
 impl FreeCredit {
     /// A worker has done a request.
-    pub(super) fn add(&mut self, context: &mut Context, served: Served) {
-        let owner = served.0;
+    pub(super) fn add(
+        &mut self,
+        context: &mut Context,
+        state: &mut Service,
+        service: &Bytes,
+        worker: ClientId,
+    ) {
+        if state.direct.end_unreported(state.load()) {
+            return;
+        }
+        let (owner, served) = (state.owner, (state.owner, service.clone(), worker));
         if owner == context.me {
             context.send(owner, message(served, 1));
         } else if context.mesh.live().contains(&owner) {

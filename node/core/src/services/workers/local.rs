@@ -4,7 +4,7 @@
 //! then waits here for that worker's next credit, before all local ones. The owner recalls it if
 //! another worker is free sooner.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
@@ -23,12 +23,31 @@ use crate::wire::services::Message;
 pub(super) struct LocalPools(HashMap<Bytes, LocalPool, FixedState>);
 
 #[derive(Debug, Default)]
-struct LocalPool {
+pub(super) struct LocalPool {
     all: BTreeSet<ClientId>,
     idle: VecDeque<ClientId>,
+    /// The last series of direct requests from each node of which one was declined.
+    pub(super) declined: BTreeMap<Instance, u64>,
+}
+
+impl LocalPool {
+    pub(super) fn has_several(&self) -> bool {
+        self.all.len() > 1
+    }
 }
 
 impl LocalPools {
+    pub(super) fn get_mut(&mut self, service: &[u8]) -> Option<&mut LocalPool> {
+        self.0.get_mut(service)
+    }
+
+    /// Forgets the series of nodes that have gone.
+    pub(super) fn keep_nodes(&mut self, live: impl Fn(Instance) -> bool) {
+        for pool in self.0.values_mut() {
+            pool.declined.retain(|node, _| live(*node));
+        }
+    }
+
     pub(super) fn insert(&mut self, service: &Bytes, client: ClientId) {
         self.0
             .entry(compact(service))
@@ -128,19 +147,21 @@ impl Workers {
         }
     }
 
-    /// The owner has another free worker, so it gets the first request that waits for this one.
+    /// The owner has another free worker, so it gets the requests that wait for this one.
     pub(in crate::services) fn handle_recall(
         &mut self,
         context: &mut Context,
         client: ClientId,
         service: Bytes,
     ) {
-        if let Some(served) = self.service(client, &service)
-            && let Some(at) = served.queue.iter().position(|it| !it.is_pinned)
-            && let Some(queued) = served.queue.remove(at)
-        {
-            queued.send_back(context, served.owner, &service);
-            served.report_overbooked(context, client, service);
+        let Some(served) = self.service(client, &service) else {
+            return;
+        };
+        for queued in std::mem::take(&mut served.queue) {
+            match queued.is_pinned {
+                true => served.queue.push_back(queued),
+                false => queued.send_back(context, served.owner, &service),
+            }
         }
     }
 }
@@ -148,12 +169,13 @@ impl Workers {
 impl Service {
     /// Notifies the owner if requests wait that another worker could take.
     pub(super) fn report_overbooked(
-        &self,
+        &mut self,
         context: &mut Context,
         worker: ClientId,
         service: Bytes,
     ) {
         if self.queue.iter().any(|it| !it.is_pinned) {
+            self.direct.note_reported();
             context.send(self.owner, Message::Overbooked { service, worker });
         }
     }

@@ -33,6 +33,7 @@ impl Workers {
         self.close_gates(context);
         let live = context.mesh.live();
         self.free.retain(|(owner, ..)| live.contains(owner));
+        self.pools.keep_nodes(|node| live.contains(&node));
         for (client, worker) in &mut self.workers {
             for (service, served) in &mut worker.services {
                 let owner = context.owner_of(service);
@@ -84,8 +85,11 @@ impl Workers {
         // The registrations include the free credit.
         self.free.retain(|(of, ..)| *of != owner);
         let mut registrations = Vec::new();
-        for (client, worker) in self.workers.iter().filter(|_| !self.is_leaving) {
-            let served = worker.services.iter().filter(|(_, it)| it.owner == owner);
+        for (client, worker) in self.workers.iter_mut().filter(|_| !self.is_leaving) {
+            let served = worker
+                .services
+                .iter_mut()
+                .filter(|(_, it)| it.owner == owner);
             registrations.extend(served.map(|(service, it)| it.registration(*client, service)));
         }
         Message::Registrations(registrations)

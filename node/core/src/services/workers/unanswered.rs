@@ -21,10 +21,11 @@ const ABSENCE: Time = Time::from_secs(20);
 
 impl Workers {
     pub(in crate::services) fn next_deadline(&self) -> Option<Time> {
-        self.next_check
+        self.next_check.into_iter().chain(self.next_report).min()
     }
 
     pub(in crate::services) fn handle_timeout(&mut self, context: &mut Context) {
+        self.report_direct_if_due(context);
         if self.next_check.take_if(|at| *at <= context.now).is_none() {
             return;
         }

@@ -82,7 +82,8 @@ fn nobody_waits_for_an_unreachable_node_and_it_does_not_keep_sending_its_copies(
     assert_eq!(mesh.read(FIT, CLIENT)[0][0], b"$zmesh.replied");
     assert!(mesh.at(FIT, |it, now| it.backup_size(now)).is_some());
     let costs = costs(&mut mesh, |it| it.pass(8 * SECOND));
-    assert!(costs.keys().all(|it| it == "Clock"), "{costs:?}");
+    let is_idle = |kind: &String| kind == "Clock" || kind == "Begin";
+    assert!(costs.keys().all(is_idle), "{costs:?}");
     mesh.separated.clear();
     announce(&mut mesh, Some(Standby::Flapping));
     expect_values(&mut mesh, WEAK, "new", 4 * SECOND);

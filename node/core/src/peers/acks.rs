@@ -1,0 +1,147 @@
+//! When the messages of a session are acked.
+//!
+//! An ack needs a packet of its own, and wakes two nodes. So the receiver sends one when the sender
+//! asks for it. The sender asks at once if somebody waits, and otherwise rarely.
+
+use crate::mesh::Time;
+
+/// From this link version on, senders ask for their acks.
+pub(crate) const ASKING_PROTOCOL: u16 = 14;
+
+/// How often a sender asks if nobody waits. With the next tick, this is well below
+/// [`STALL`](super::STALL).
+const ASK_EVERY: Time = Time::from_millis(100);
+
+/// It also asks after the messages of this many inputs, each of which can keep a read buffer alive.
+const MOST_INPUTS: u32 = 32;
+
+/// On a full link, the question can take long to arrive. Meanwhile, the receiver acks this often.
+const UNASKED_EVERY: Time = Time::from_millis(200);
+
+/// How soon a node must ack the session of a peer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Urgency {
+    /// Nothing waits for an ack.
+    #[default]
+    Never,
+    /// Something waits that no client does. The driver may gather the acks of a millisecond.
+    Soon,
+    /// The peer has asked.
+    Now,
+}
+
+/// Decides when the sender of a session asks for an ack.
+#[derive(Debug, Default)]
+pub(super) struct Asking {
+    is_due: bool,
+    asked_at: Time,
+    /// The number of inputs that have sent messages since then, and the time of the last one.
+    inputs: u32,
+    sent_at: Time,
+}
+
+impl Asking {
+    /// A message is sent. `is_awaited` says that somebody waits for its ack.
+    pub(super) fn note_sent(&mut self, is_awaited: bool, now: Time) {
+        let is_next_input = std::mem::replace(&mut self.sent_at, now) != now;
+        self.inputs += u32::from(is_next_input || self.inputs == 0);
+        self.is_due |= is_awaited || self.inputs >= MOST_INPUTS || self.is_late(now);
+    }
+
+    /// Whether the sender last asked long ago.
+    pub(super) fn is_late(&self, now: Time) -> bool {
+        now >= self.asked_at + ASK_EVERY
+    }
+
+    /// Asks for the messages since the last time. Returns whether the link must be woken.
+    pub(super) fn hurry(&mut self) -> bool {
+        self.inputs > 0 && !std::mem::replace(&mut self.is_due, true)
+    }
+
+    /// Asks again, because the question or its ack may be lost.
+    pub(super) fn repeat(&mut self) {
+        self.is_due = true;
+    }
+
+    /// Whether to ask now.
+    pub(super) fn take(&mut self, now: Time) -> bool {
+        let is_due = std::mem::take(&mut self.is_due);
+        if is_due {
+            (self.asked_at, self.inputs) = (now, 0);
+        }
+        is_due
+    }
+}
+
+/// The ack that the receiver of a session has yet to send.
+#[derive(Debug, Default)]
+pub(super) struct Owed {
+    /// `None` if everything is acked.
+    urgency: Option<Urgency>,
+    acked_at: Time,
+}
+
+impl Owed {
+    /// A message has arrived. Returns whether the ack has become more urgent.
+    pub(super) fn add(&mut self, urgency: Urgency, now: Time) -> bool {
+        let least = match now >= self.acked_at + UNASKED_EVERY {
+            true => Urgency::Soon,
+            false => Urgency::Never,
+        };
+        let before = self.urgency.unwrap_or_default();
+        let after = before.max(urgency).max(least);
+        self.urgency = Some(after);
+        after > before
+    }
+
+    pub(super) fn urgency(&self) -> Option<Urgency> {
+        self.urgency
+    }
+
+    /// Whether there is anything to ack. The caller does so now.
+    pub(super) fn take(&mut self, now: Time) -> bool {
+        self.urgency
+            .take()
+            .inspect(|_| self.acked_at = now)
+            .is_some()
+    }
+
+    /// A new link begins by asking.
+    pub(super) fn clear(&mut self) {
+        self.urgency = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MILLISECOND: Time = Time::from_millis(1);
+
+    /// How often a sender asks for a thousand messages with this gap.
+    fn questions(gap: Time, is_awaited: bool) -> usize {
+        let mut asking = Asking::default();
+        let asks = |number: &u32| {
+            asking.note_sent(is_awaited, gap * *number);
+            asking.take(gap * *number)
+        };
+        (1..=1000).filter(asks).count()
+    }
+
+    #[test]
+    fn a_sender_asks_rarely_unless_somebody_waits() {
+        assert_eq!(questions(MILLISECOND, true), 1000);
+        assert_eq!(questions(10 * MILLISECOND, false), 100);
+        assert_eq!(questions(MILLISECOND, false), 1000 / 32);
+        assert_eq!(questions(Time::ZERO, false), 0);
+    }
+
+    #[test]
+    fn a_receiver_acks_unasked_if_its_last_ack_is_old() {
+        let mut owed = Owed::default();
+        assert!(!owed.add(Urgency::Never, UNASKED_EVERY / 2));
+        assert!(owed.add(Urgency::Never, UNASKED_EVERY));
+        assert!(owed.take(UNASKED_EVERY) && !owed.take(UNASKED_EVERY));
+        assert!(!owed.add(Urgency::Never, UNASKED_EVERY));
+    }
+}

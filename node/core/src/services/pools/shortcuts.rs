@@ -1,0 +1,87 @@
+//! The owner of a service lets the nodes of requesters send straight to those of workers. See
+//! `asks/shortcuts.rs`.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::Pool;
+use crate::mesh::{Instance, Time, WorkerId};
+use crate::services::context::Context;
+use crate::wire::services::{DIRECT_PROTOCOL, Host, Message, Shortcut};
+
+/// A node gets a shortcut at most this often. So few requests of a busy service are declined.
+const GRANT_EVERY: Time = Time::from_millis(100);
+
+/// The shortcuts of a service.
+#[derive(Debug, Default)]
+pub(super) struct Granted {
+    /// When each node last got one.
+    at: BTreeMap<Instance, Time>,
+    /// The nodes that may still have it.
+    holders: Vec<Instance>,
+}
+
+impl Granted {
+    pub(super) fn revoke(&mut self, context: &mut Context, service: &Bytes) {
+        for node in self.holders.drain(..) {
+            let (service, hosts) = (service.clone(), Vec::new());
+            context.send(node, Message::Shortcut(Shortcut { service, hosts }));
+        }
+    }
+
+    /// Forgets the nodes that do not stay.
+    pub(super) fn keep_nodes(&mut self, stays: impl Fn(Instance) -> bool) {
+        self.at.retain(|node, _| stays(*node));
+        self.holders.retain(|node| stays(*node));
+    }
+}
+
+impl Pool {
+    /// A request of a node has got this worker at once. Grants that node a shortcut, if its next
+    /// request is likely to find a worker, too.
+    pub(super) fn grant(
+        &mut self,
+        context: &mut Context,
+        service: &Bytes,
+        requester: Instance,
+        picked: WorkerId,
+    ) {
+        let last = self.granted.at.get(&requester);
+        if requester == context.me
+            || last.is_some_and(|at| context.now < *at + GRANT_EVERY)
+            || context.needs_owner(service)
+        {
+            return;
+        }
+        self.granted.at.insert(requester, context.now);
+        let hosts = self.hosts(picked.0, context.rule(service).in_flight);
+        let mut nodes = hosts.iter().map(|it| it.node).chain([requester]);
+        let is_known = nodes.all(|it| context.mesh.supports(it, DIRECT_PROTOCOL));
+        let is_local = hosts.iter().any(|it| it.node == requester);
+        let is_busy = hosts.len() > 1 && self.workers.has_backlog(picked);
+        if is_known && !is_local && !is_busy {
+            if !self.granted.holders.contains(&requester) {
+                self.granted.holders.push(requester);
+            }
+            let service = service.clone();
+            context.send(requester, Message::Shortcut(Shortcut { service, hosts }));
+        }
+    }
+
+    /// The nodes with workers. Their turns begin after the node `last`.
+    fn hosts(&self, last: Instance, most_in_flight: u32) -> Vec<Host> {
+        let mut nodes = BTreeMap::<Instance, (u32, u32)>::new();
+        for ((node, _), worker) in self.workers.iter() {
+            let (workers, credit) = nodes.entry(*node).or_default();
+            (*workers, *credit) = (*workers + 1, credit.saturating_add(worker.credit));
+        }
+        let is_only = nodes.len() == 1;
+        let mut hosts = Vec::from_iter(nodes.into_iter().map(|(node, (workers, credit))| Host {
+            node,
+            room: most_in_flight.min(if is_only { credit } else { workers }),
+        }));
+        hosts.sort_by_key(|it| it.node <= last);
+        hosts
+    }
+}

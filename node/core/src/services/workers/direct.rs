@@ -1,0 +1,142 @@
+//! Takes requests that have skipped the owner of their service. See `asks/shortcuts.rs`.
+//!
+//! With several hosts, the owner learns of such a request at once, because it could choose another
+//! worker. An only host keeps one request of each worker to itself for a while, so that requests
+//! which come one at a time cost the owner nothing. With more, the owner would send a burst to a
+//! worker without credit, where no other worker can get it.
+
+use bytes::Bytes;
+
+use super::{Queued, Work, Workers};
+use crate::mesh::{ClientId, Instance, Time};
+use crate::services::context::Context;
+use crate::wire::services::{Direct, Message};
+
+/// How soon the owner of an only host learns of the requests in flight.
+const REPORT_AFTER: Time = Time::from_millis(250);
+
+/// The direct requests of one worker and service.
+///
+/// Invariant: the owner never assumes less free credit than there is, unless a message is due.
+#[derive(Debug, Default)]
+pub(super) struct DirectLoad {
+    /// How much of the used credit the owner takes for free.
+    unreported: u32,
+    /// The owner may have picked this worker instead of a better one, because it did not know.
+    is_contested: bool,
+}
+
+impl DirectLoad {
+    pub(super) fn note_reported(&mut self) {
+        self.unreported = 0;
+    }
+
+    /// A credit is free, and `load` are left. Returns whether the owner assumes so already.
+    pub(super) fn end_unreported(&mut self, load: u32) -> bool {
+        self.is_contested &= load > 0;
+        let was_unreported = self.unreported > 0;
+        self.unreported -= u32::from(was_unreported);
+        was_unreported
+    }
+}
+
+impl Workers {
+    /// A requester's node sends a request without the owner.
+    pub(in crate::services) fn handle_direct(&mut self, context: &mut Context, direct: Direct) {
+        let (id, requester) = (direct.id, Instance(direct.id.requester));
+        let Some((client, has_rivals)) = self.pick_for(context, &direct) else {
+            if let Some((pool, series)) = self.pools.get_mut(&direct.service).zip(direct.series) {
+                pool.declined.insert(requester, series);
+            }
+            self.report_direct(context, &direct.service);
+            let body = direct.body;
+            return context.send(requester, Message::Declined { id, body });
+        };
+        let (service, until) = (direct.service, context.now + direct.patience.0);
+        let request = Queued::new(id, Some(direct.caller), until, direct.body);
+        let served = self.service(client, &service).expect("it was picked");
+        served.queue.push_back(request);
+        served.direct.unreported += 1;
+        let owner = served.owner;
+        served.direct.is_contested = has_rivals && owner != context.me;
+        let may_wait = direct.series.is_some() && served.direct.unreported == 1;
+        self.hand_over(context, client, &service);
+        match may_wait && owner != context.me {
+            true => _ = self.next_report.get_or_insert(context.now + REPORT_AFTER),
+            false => self.report(context, client, &service),
+        }
+    }
+
+    /// The worker for a direct request, and whether the service has others.
+    fn pick_for(&mut self, context: &Context, direct: &Direct) -> Option<(ClientId, bool)> {
+        let (service, requester) = (&direct.service, Instance(direct.id.requester));
+        // The reply to a dead node would be dropped.
+        if self.is_leaving || context.needs_owner(service) || !context.mesh.is_live(requester) {
+            return None;
+        }
+        let pool = self.pools.get_mut(service)?;
+        let has_rivals = pool.has_several() || direct.series.is_none();
+        let worker = match direct.series {
+            Some(series) if pool.declined.get(&requester) == Some(&series) => None,
+            Some(_) => self.pick_free(service),
+            None => self.pick_idle(service),
+        };
+        Some((worker?, has_rivals))
+    }
+
+    /// Accepts a request of the owner. If a direct one has taken its worker, the owner picks again:
+    /// that worker may be slow, while others are idle.
+    pub(super) fn accept_unless_taken(&mut self, context: &mut Context, work: Work) {
+        let served = self.service(work.worker, &work.service);
+        if !served.is_some_and(|it| std::mem::take(&mut it.direct.is_contested)) {
+            return self.accept(context, work);
+        }
+        self.report(context, work.worker, &work.service);
+        self.report_used(context, work.owner, &work.service);
+        work.request.send_back(context, work.owner, &work.service);
+    }
+
+    /// Tells the owner about all direct requests of a service, before it gets the next ones.
+    pub(in crate::services) fn report_direct(&mut self, context: &mut Context, service: &Bytes) {
+        for client in self.list(service) {
+            if let Some(served) = self.service(client, service)
+                && served.direct.unreported > 0
+            {
+                let owner = served.owner;
+                self.report(context, client, service);
+                self.report_used(context, owner, service);
+            }
+        }
+    }
+
+    /// Tells the owners about direct requests that have been in flight for a while.
+    pub(super) fn report_direct_if_due(&mut self, context: &mut Context) {
+        if self.next_report.take_if(|at| *at <= context.now).is_none() {
+            return;
+        }
+        let unreported = self.workers.iter().flat_map(|(client, worker)| {
+            let services = worker.services.iter();
+            let those = services.filter(|(_, it)| it.direct.unreported > 0);
+            those.map(|(service, _)| (*client, service.clone()))
+        });
+        for (client, service) in Vec::from_iter(unreported) {
+            self.report(context, client, &service);
+        }
+    }
+
+    /// Tells the owner a worker's free credit.
+    fn report(&mut self, context: &mut Context, client: ClientId, service: &Bytes) {
+        let is_registered = !self.is_leaving;
+        let Some(served) = self.service(client, service).filter(|_| is_registered) else {
+            return;
+        };
+        let owner = served.owner;
+        if owner == context.me {
+            let registration = served.registration(client, service);
+            context.send(owner, Message::Registration(registration));
+        } else {
+            self.free
+                .note_used(context, (owner, service.clone(), client));
+        }
+    }
+}

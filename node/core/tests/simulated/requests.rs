@@ -1,0 +1,6 @@
+//! The paths of requests between whole cores, and what single operations cost on the links.
+
+mod direct;
+mod link_messages;
+mod local;
+mod world;
