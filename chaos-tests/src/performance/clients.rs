@@ -15,8 +15,8 @@ type Figures = [Option<f64>; 3];
 
 pub(super) fn table(runs: u16) -> Result<String> {
     let messages = bench("compare --rust --count 2000000 --seconds 2", runs)?;
-    let many = bench("request --rust", runs)?;
-    let one = bench("request --rust --in-flight 1 --count 5000", runs)?;
+    let many = bench("request --rust --count 50000", runs)?;
+    let one = bench("request --rust --in-flight 1 --count 2000", runs)?;
     let of_messages = |measured: &str, figure: &str| {
         PATHS.map(|name| {
             let mut paths = messages[measured].as_array()?.iter();
@@ -50,10 +50,36 @@ pub(super) fn table(runs: u16) -> Result<String> {
     ] {
         writeln!(text, "| {name} | {} |", cells(figures))?;
     }
+    text.push_str(&by_owner(&many, &one)?);
     text.push_str("\n| server | client |\n|---|---|\n");
     for system in messages["systems"].as_array().into_iter().flatten() {
         let [server, client] = ["server", "client"].map(|it| system[it].as_str().unwrap_or("–"));
         writeln!(text, "| {server} | {client} |")?;
+    }
+    Ok(text)
+}
+
+/// Requests with each place of the owner. Only the bare clients are like those of NATS.
+fn by_owner(many: &Value, one: &Value) -> Result<String> {
+    let mut text = String::from(
+        "\n| requests, relative to NATS | owner at | bare sockets | zmesh-client | libzmq |\n\
+         |---|---|---|---|---|\n",
+    );
+    for (name, report, figure) in [
+        ("rate, 100 in flight", many, "requests_per_second"),
+        ("p50, one at a time", one, "p50_us"),
+    ] {
+        for (key, place) in [
+            ("requester", "the requester's node"),
+            ("worker", "the worker's node"),
+            ("third", "a third node"),
+        ] {
+            let ratios = ["bare", "rust", "mesh"].map(|path| {
+                let ratio = report["owners"][key][format!("{path}_to_nats")][figure].as_f64();
+                ratio.map_or("–".into(), |it| format!("{it:.2}"))
+            });
+            writeln!(text, "| {name} | {place} | {} |", ratios.join(" | "))?;
+        }
     }
     Ok(text)
 }

@@ -204,5 +204,11 @@ fn a_bench_compares_the_client_with_libzmq() {
             report["rust_to_mesh"]["p50_us"].as_f64() > Some(0.0),
             "{report}"
         );
+        if mode == "request" {
+            let owners = report["owners"].as_object().unwrap();
+            assert_eq!(Vec::from_iter(owners.keys()), ["requester", "worker"]);
+            let rate = &owners["worker"]["bare"]["requests_per_second"];
+            assert!(rate["median"].as_f64() > Some(0.0), "{report}");
+        }
     }
 }

@@ -55,6 +55,8 @@ Examples:
 
 Publishers and subscribers are libzmq sockets in threads of this program; a message is two frames,
 topic and payload. Messages a second count each message once, however many subscribers get it.
+Requests are measured with the service's owner at the requester's node, at the worker's and at a
+third one, and also with bare TCP clients, like those for NATS.
 Latency is measured from the time at which a message was due. Exit code 1 if a message was lost.
 With a key, the clients of the mesh are those of zmesh-client, because this libzmq has no CURVE.";
 

@@ -13,7 +13,7 @@ use super::throughput::Throughput;
 use crate::output::{Align::*, Table, thousands};
 
 /// The paths whose ratios are shown.
-pub(super) const COMPARED: [[&str; 2]; 4] = [
+const COMPARED: [[&str; 2]; 4] = [
     ["mesh", "direct"],
     ["mesh", "NATS"],
     ["Rust", "mesh"],

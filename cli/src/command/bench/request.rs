@@ -1,18 +1,20 @@
 //! `zmesh bench request`: requests through the mesh, in turn with those through one libzmq
 //! ROUTER/DEALER proxy and through NATS.
 
+mod bare;
 mod others;
+mod owners;
+mod results;
 
 use std::net::SocketAddr;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use serde_json::json;
 
+use self::owners::Place;
+use self::results::Results;
 use super::plan::Path;
-use super::report::COMPARED;
-use super::spread::Spread;
 use super::systems::Systems;
 use crate::output::thousands;
 use crate::stderr;
@@ -68,104 +70,98 @@ impl Requester for (&zmq::Socket, &Way) {
     }
 }
 
-/// The runs of each path, by its name.
-struct Results(Vec<(String, Vec<Run>)>);
+/// A path of the requests, and its clients.
+#[derive(Clone, Copy)]
+enum Subject<'a> {
+    Path(&'a Path),
+    /// The mesh, with clients as minimal as those of NATS.
+    Bare([SocketAddr; 2]),
+    Proxy,
+}
 
-impl Results {
-    /// The ratios of the rates and of the p50, if both paths were measured.
-    fn ratios(&self, names: [&str; 2]) -> Option<[Spread; 2]> {
-        let [own, other] = names.map(|name| self.0.iter().find(|it| it.0 == name));
-        let pairs = own?.1.iter().zip(&other?.1);
-        Some([
-            Spread::of(pairs.clone().map(|(own, other)| own.rate() / other.rate())),
-            Spread::of(pairs.map(|(own, other)| own.p50_us / other.p50_us)),
-        ])
+impl Subject<'_> {
+    fn name(self) -> String {
+        match self {
+            Self::Path(path) => path.to_string(),
+            Self::Bare(_) => "bare".into(),
+            Self::Proxy => "proxy".into(),
+        }
+    }
+
+    /// The nodes of the requester and the worker, if the path leads through a mesh.
+    fn ends(self) -> Option<[SocketAddr; 2]> {
+        match self {
+            Self::Path(path) => path.nodes().map(|(from, to)| [from, to[0]]),
+            Self::Bare(ends) => Some(ends),
+            Self::Proxy => None,
+        }
+    }
+
+    fn run(self, plan: &Plan, service: String) -> Result<Run> {
+        match self {
+            Self::Path(Path::Mesh { from, to }) => through_mesh(plan, *from, to[0], service),
+            Self::Path(Path::Rust {
+                from,
+                to,
+                is_encrypted,
+            }) => others::with_rust(plan, [*from, to[0]], *is_encrypted, &service),
+            Self::Path(Path::Nats { from, to }) => {
+                others::through_nats(plan, [*from, to[0]], service)
+            }
+            Self::Bare(ends) => bare::run(plan, ends, &service),
+            Self::Path(Path::Direct) | Self::Proxy => through_proxy(plan),
+        }
     }
 }
 
-/// Measures the paths in turn.
-fn measure(plan: &Plan) -> Result<Results> {
-    let names = plan
-        .paths
-        .iter()
-        .map(Path::to_string)
-        .chain(["proxy".into()]);
-    let mut results = Vec::from_iter(names.map(|name| (name, Vec::new())));
+/// Measures the subjects in turn: those of the mesh with each place of the owner.
+fn measure(plan: &Plan, subjects: &[Subject<'_>]) -> Result<Results> {
+    let places = subjects[0].ends().map(Place::all).unwrap_or_default();
+    let mut results = Results::new(&places);
     for number in 1..=plan.runs {
         let mut rates = Vec::new();
-        for (index, (name, runs)) in results.iter_mut().enumerate() {
-            let run = match plan.paths.get(index) {
-                Some(Path::Mesh { from, to }) => through_mesh(plan, *from, to[0]),
-                Some(Path::Rust {
-                    from,
-                    to,
-                    is_encrypted,
-                }) => others::with_rust(plan, [*from, to[0]], *is_encrypted),
-                Some(Path::Nats { from, to }) => others::through_nats(plan, [*from, to[0]]),
-                Some(Path::Direct) | None => through_proxy(plan),
-            }?;
-            rates.push(format!("{name} {}/s", thousands(run.rate() as u64)));
-            runs.push(run);
+        for subject in subjects {
+            let mut services = Vec::new();
+            if let Some(ends) = subject.ends() {
+                for place in &places {
+                    services.push((Some(*place), place.service(ends)?));
+                }
+            }
+            if services.is_empty() {
+                services.push((None, owners::new_service()));
+            }
+            let mut shown = Vec::new();
+            for (place, service) in services {
+                let run = subject.run(plan, service)?;
+                shown.push(format!("{}/s", thousands(run.rate() as u64)));
+                results.add(subject.name(), place, run);
+            }
+            rates.push(format!("{} {}", subject.name(), shown.join(" ")));
         }
-        stderr::print(&format!(
-            "request {number}/{} {}",
-            plan.runs,
-            rates.join(", ")
-        ));
+        let (runs, rates) = (plan.runs, rates.join(", "));
+        stderr::print(&format!("request {number}/{runs} {rates}"));
     }
-    Ok(Results(results))
+    Ok(results)
 }
 
 /// Runs the benchmark, and returns the text to print.
 pub(super) fn run(plan: &Plan, as_json: bool) -> Result<String> {
-    let (systems, results) = (Systems::of(&plan.paths).with_proxy(), measure(plan)?);
-    let [rates, delays] = results
-        .ratios(["mesh", "proxy"])
-        .context("no mesh was measured")?;
-    let mut all = json!({
-        "in_flight": plan.in_flight,
-        "size": plan.size,
-        "count": plan.count,
-        "runs": plan.runs,
-        "systems": systems.json(),
-        "rate_ratio": rates.json(),
-        "p50_ratio": delays.json(),
-    });
-    let mut text = format!(
-        "{systems}\nrequests of {} bytes, {} in flight, medians of {} runs of {}\n",
-        plan.size,
-        plan.in_flight,
-        plan.runs,
-        thousands(plan.count)
-    );
-    for (name, runs) in &results.0 {
-        let figures: [fn(&Run) -> f64; 3] = [Run::rate, |it| it.p50_us, |it| it.p99_us];
-        let [rate, p50, p99] = figures.map(|of| Spread::of(runs.iter().map(of)));
-        all[name.to_lowercase()] = json!({
-            "requests_per_second": rate.json(),
-            "p50_us": p50.json(),
-            "p99_us": p99.json(),
-        });
-        let (rate, p50, p99) = (thousands(rate.median as u64), p50.median, p99.median);
-        text += &format!("{name:<6} {rate:>9}/s   p50 {p50:>7.1} µs   p99 {p99:>7.1} µs\n");
+    let mut systems = Systems::of(&plan.paths);
+    let mut subjects = Vec::from_iter(plan.paths.iter().map(Subject::Path));
+    // This program has no bare client with CURVE.
+    if let Some(Path::Mesh { from, to }) = plan.paths.first() {
+        subjects.push(Subject::Bare([*from, to[0]]));
+        systems = systems.with_bare(from);
     }
-    text += &format!(
-        "ratio: {:.2} of the proxy's rate ({:.2} to {:.2}), {:.2} of its p50 ({:.2} to {:.2})",
-        rates.median, rates.min, rates.max, delays.median, delays.min, delays.max
-    );
-    for [own, other] in COMPARED {
-        if let Some(ratios) = results.ratios([own, other]) {
-            let [rate, p50] = ratios.map(|it| it.median);
-            all[format!("{own}_to_{other}").to_lowercase()] =
-                json!({"requests_per_second": rate, "p50_us": p50});
-            text += &format!("\n{own} / {other}: {rate:.2} × the rate, {p50:.2} × the p50");
-        }
-    }
-    Ok(if as_json { all.to_string() } else { text })
+    subjects.push(Subject::Proxy);
+    let (systems, results) = (systems.with_proxy(), measure(plan, &subjects)?);
+    Ok(match as_json {
+        true => results.json(plan, &systems).to_string(),
+        false => results.text(plan, &systems),
+    })
 }
 
-fn through_mesh(plan: &Plan, from: SocketAddr, to: SocketAddr) -> Result<Run> {
-    let service = format!("bench.{}", super::unique());
+fn through_mesh(plan: &Plan, from: SocketAddr, to: SocketAddr, service: String) -> Result<Run> {
     let context = zmq::Context::new();
     let worker = socket(&context, &format!("tcp://{to}"))?;
     let requester = socket(&context, &format!("tcp://{from}"))?;

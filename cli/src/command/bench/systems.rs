@@ -36,6 +36,12 @@ impl Systems {
         Self(paths.into_iter().map(system).collect())
     }
 
+    pub(super) fn with_bare(mut self, from: &SocketAddr) -> Self {
+        let client = format!("the minimal client of zmesh bench {VERSION}");
+        self.0.push(["bare".into(), node(from), client]);
+        self
+    }
+
     pub(super) fn with_proxy(mut self) -> Self {
         self.0.push(["proxy".into(), "zmq_proxy".into(), libzmq()]);
         self

@@ -16,9 +16,14 @@ use super::super::throughput::joined;
 use super::super::{nats, unique};
 use super::{NO_ANSWER, Plan, Requester, Run, ask};
 
-pub(super) fn with_rust(plan: &Plan, ends: [SocketAddr; 2], is_encrypted: bool) -> Result<Run> {
+pub(super) fn with_rust(
+    plan: &Plan,
+    ends: [SocketAddr; 2],
+    is_encrypted: bool,
+    service: &str,
+) -> Result<Run> {
     let [program, worker] = ends.map(|it| Program::new(options(it, is_encrypted, plan.timeout)));
-    let (program, worker, service) = (&program?, &worker?, &format!("bench.{}", unique()));
+    let (program, worker) = (&program?, &worker?);
     let server = worker.run(worker.client.server(service, plan.in_flight as usize))?;
     let echo = async {
         while let Some((body, reply)) = server.receive().await? {
@@ -68,11 +73,12 @@ impl Requester for Calls<'_> {
     }
 }
 
-pub(super) fn through_nats(plan: &Plan, [from, to]: [SocketAddr; 2]) -> Result<Run> {
-    let (service, inbox) = (
-        format!("bench.{}", unique()),
-        format!("_INBOX.{}", unique()),
-    );
+pub(super) fn through_nats(
+    plan: &Plan,
+    [from, to]: [SocketAddr; 2],
+    service: String,
+) -> Result<Run> {
+    let inbox = format!("_INBOX.{}", unique());
     let mut worker = nats::Subscriber::connect(to, &service)?;
     let client = nats::Subscriber::connect(from, &inbox)?;
     let mut requester = Inbox {
