@@ -9,7 +9,7 @@ export PATH := $(PATH):/usr/sbin:/sbin
 export TEST_SEED ?= 0
 export PROPTEST_RNG_SEED = $(TEST_SEED)
 
-.PHONY: help setup build fmt lint lint-python lint-js lint-boards lint-shell lint-windows check test \
+.PHONY: help setup build build-pgo fmt lint lint-python lint-js lint-boards lint-shell lint-windows check test \
 	test-long test-nightly live chaos soak test-memory test-power sim detect fuzz console performance \
 	deb test-deb test-chart test-findings test-image test-operations test-upgrade windows wheels dist test-dist \
 	test-gunicorn python-performance test-three-hosts test-go test-csharp \
@@ -24,7 +24,11 @@ setup: ## Install what the tests need (Debian packages, npm): .ci/setup lists it
 build: ## Build the program for use: target/release/zmesh
 	$(CARGO) build --locked --release -p zmesh
 
-deb: build target/tools/bin/cargo-deb ## Build the Debian package: target/debian/zmesh_*.deb
+build-pgo: ## The same with profile-guided optimization: faster, but it compiles twice
+	packaging/pgo/build
+
+BUILD ?= build
+deb: $(BUILD) target/tools/bin/cargo-deb ## Build the Debian package: target/debian/zmesh_*.deb
 	packaging/build-deb
 
 test-deb: deb ## Install, upgrade and remove the Debian package, in an overlay over this system
@@ -71,7 +75,8 @@ windows: setup ## Build the program for Windows, and test its service under Wine
 wheels: ## Build the wheels zmesh-node and pyzmesh, and an archive of the program: target/dist
 	packaging/wheel/build
 
-dist: deb ## Build all files of a release with their checksums: target/dist (long at first)
+dist: ## Build all files of a release with their checksums: target/dist (long at first)
+	$(MAKE) deb BUILD=build-pgo
 	packaging/windows/build --release
 	packaging/dist
 
