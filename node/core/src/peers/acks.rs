@@ -1,14 +1,14 @@
 //! When the messages of a session are acked.
 //!
 //! An ack needs a packet of its own, and wakes two nodes. So the receiver sends one when the sender
-//! asks for it. The sender asks at once if somebody waits, and otherwise rarely.
+//! asks for it. The sender asks at once for an awaited ack, and otherwise rarely.
 
 use crate::mesh::Time;
 
 /// From this link version on, senders ask for their acks.
 pub(crate) const ASKING_PROTOCOL: u16 = 14;
 
-/// How often a sender asks if nobody waits. With the next tick, this is well below
+/// How often a sender asks for other acks. With the next tick, this is well below
 /// [`STALL`](super::STALL).
 const ASK_EVERY: Time = Time::from_millis(100);
 
@@ -24,7 +24,7 @@ pub enum Urgency {
     /// Nothing waits for an ack.
     #[default]
     Never,
-    /// Something waits that no client does. The driver may gather the acks of a millisecond.
+    /// The peer has not asked, but may need it. The driver may gather the acks of a millisecond.
     Soon,
     /// The peer has asked.
     Now,
@@ -41,7 +41,7 @@ pub(super) struct Asking {
 }
 
 impl Asking {
-    /// A message is sent. `is_awaited` says that somebody waits for its ack.
+    /// A message is sent. With `is_awaited`, its ack is needed at once.
     pub(super) fn note_sent(&mut self, is_awaited: bool, now: Time) {
         let is_next_input = std::mem::replace(&mut self.sent_at, now) != now;
         self.inputs += u32::from(is_next_input || self.inputs == 0);
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sender_asks_rarely_unless_somebody_waits() {
+    fn a_sender_asks_rarely_unless_the_ack_is_awaited() {
         assert_eq!(questions(MILLISECOND, true), 1000);
         assert_eq!(questions(10 * MILLISECOND, false), 100);
         assert_eq!(questions(MILLISECOND, false), 1000 / 32);

@@ -237,8 +237,8 @@ impl<T, A> Peer<T, A> {
         self.is_linked().then(|| self.session.take_resend(now))?
     }
 
-    /// Adds a message to the session, to be sent now. `is_awaited` says that somebody waits for
-    /// its ack.
+    /// Adds a message to the session, to be sent now. With `is_awaited`, its ack is needed at
+    /// once.
     pub(crate) fn number(
         &mut self,
         message: Carried,

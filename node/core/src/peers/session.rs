@@ -88,7 +88,7 @@ impl<OnAck> Session<OnAck> {
         Rc::new(Carried::Core(Message::Begin { epoch, next }))
     }
 
-    /// Adds a message that is sent now. `is_awaited` says that somebody waits for its ack.
+    /// Adds a message that is sent now. With `is_awaited`, its ack is needed at once.
     pub(super) fn push(
         &mut self,
         message: Carried,
