@@ -177,6 +177,7 @@ impl Core {
                 patterns.kept.handle_memory(limit);
                 self.tunnels.handle_memory(limit);
             }
+            Input::MinCopies(copies) => self.context.mesh.handle_min_copies(copies),
             Input::Busy(is_busy) => router.handle_busy(is_busy),
             Input::Event { name, json } => router.handle_event(name, json, now),
             Input::Trace { id, topic } => router.handle_trace(id, topic, now),

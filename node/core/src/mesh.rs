@@ -8,6 +8,7 @@ mod absences;
 mod contact;
 mod disks;
 mod ids;
+mod min_copies;
 mod mix;
 mod placement;
 mod state;
@@ -91,6 +92,7 @@ pub struct Mesh {
     has_own_disk: bool,
     is_disk_lost: bool,
     knows_disks: bool,
+    needs_replica: bool,
     is_leaving: bool,
     is_changed: bool,
 }
@@ -117,6 +119,7 @@ impl Mesh {
             has_own_disk: false,
             is_disk_lost: false,
             knows_disks: false,
+            needs_replica: false,
             is_leaving: false,
             is_changed: false,
         }

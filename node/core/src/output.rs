@@ -134,8 +134,8 @@ pub enum Inner {
     Joined(ClientId, Bytes),
     /// A client has left this group with a command over another connection.
     Left(ClientId, Bytes),
-    /// Notifies a publisher that its message for a group is committed, or was dropped (`true`).
-    GroupHas(Receipt, bool),
+    /// Notifies a publisher that its message for a group is committed, or why not.
+    GroupHas(Receipt, Option<PublishError>),
     /// Messages on topics with kept messages, for this node as the owner of their partition.
     Keep(Record, Option<u64>),
     /// Sends kept messages to all subscribers.
@@ -201,6 +201,8 @@ pub enum PushError {
     Full,
     /// Refused, like all later pushes of its connection to its queue, until it is resent.
     QueueFull,
+    /// Like [`PushError::Late`], while no other node can have a replica.
+    NoReplica,
 }
 
 /// Why no owner has answered an inquiry about a task.
@@ -239,6 +241,8 @@ pub enum PublishError {
     LacksRules,
     /// Refused: an edge has no room to store it for its hub.
     OutboxFull,
+    /// Like [`PublishError::Late`], while no other node can have a replica.
+    NoReplica,
 }
 
 /// What a node did with a trace message.

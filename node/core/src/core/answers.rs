@@ -28,6 +28,11 @@ pub(super) fn notify_published(
     services.send_to_client(client, &address, &frames);
 }
 
+/// The text of `timeout` for tasks and messages, if they may have waited for a replica.
+pub(super) const NO_REPLICA: &str = "this node has `min-copies = 2`, and no other one to store a \
+                                     second copy: send it again with the same id, to another node \
+                                     or when one is back";
+
 /// Notifies a client that its acked message was refused, or may not have reached all interested
 /// nodes.
 pub(super) fn notify_unpublished(
@@ -42,6 +47,7 @@ pub(super) fn notify_unpublished(
             "an interested node has not acked the message in time, and may or may not have it: \
              send it again with the same id",
         ),
+        PublishError::NoReplica => ("timeout", NO_REPLICA),
         PublishError::Leaving => (
             "busy",
             "this node is about to end and has not taken the message: publish it at another",

@@ -105,6 +105,8 @@ pub enum Input<'a> {
     ClientLossy(ClientId),
     /// [`Input::ClientAcked`] comes late for this client, so the core must not wait for it.
     ClientAcksLate(ClientId),
+    /// How many nodes must have a task or value before its ack: 1, the default, or 2.
+    MinCopies(u8),
 }
 
 impl Input<'_> {

@@ -50,7 +50,7 @@ impl Core {
             kept,
             ..
         } = &mut self.patterns;
-        let now = self.context.now;
+        let (mesh, now) = (&self.context.mesh, self.context.now);
         match inner {
             Inner::Began(peer) => {
                 self.rules.handle_session(peer);
@@ -64,15 +64,25 @@ impl Core {
             }
             // While a whole mesh stops, each node commits alone. This one cannot keep that promise.
             Inner::Pushed(client, id, None) | Inner::Identified(client, id, _)
-                if self.context.mesh.stops_without_disk() =>
+                if mesh.stops_without_disk() =>
             {
                 notify_pushed(services, client, &id, Some(PushError::Late));
             }
-            Inner::Published { client, id, .. } if self.context.mesh.stops_without_disk() => {
+            Inner::Published { client, id, .. } if mesh.stops_without_disk() => {
                 notify_unpublished(services, client, &id, PublishError::Late);
             }
-            Inner::Cancelled(client, id, Ok(_)) if self.context.mesh.stops_without_disk() => {
+            Inner::Cancelled(client, id, Ok(_)) if mesh.stops_without_disk() => {
                 notify_cancelled(services, client, &id, Err(InquiryError::Late));
+            }
+            Inner::Pushed(client, id, Some(PushError::Late)) if mesh.awaits_replica() => {
+                notify_pushed(services, client, &id, Some(PushError::NoReplica));
+            }
+            Inner::Unpublished {
+                client,
+                id,
+                why: PublishError::Late,
+            } if mesh.awaits_replica() => {
+                notify_unpublished(services, client, &id, PublishError::NoReplica);
             }
             Inner::Cancelled(client, id, result) => notify_cancelled(services, client, &id, result),
             Inner::Identified(client, id, task) => notify_identified(services, client, &id, task),
@@ -87,7 +97,7 @@ impl Core {
             }
             Inner::Joined(client, name) => notify_joined(services, client, &name),
             Inner::Left(client, group) => router.handle_unsubscribe(client, &group),
-            Inner::GroupHas(receipt, is_full) => router.handle_group_has(receipt, is_full),
+            Inner::GroupHas(receipt, error) => router.handle_group_has(receipt, error),
             Inner::Keep(record, stamp) => kept.handle_record(record, stamp, now),
             Inner::Publish {
                 origin,

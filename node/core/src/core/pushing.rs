@@ -148,6 +148,7 @@ pub(super) fn notify_pushed(
             "the task is not committed yet, because its queue is full or a node does not \
              answer. It may still be: send it again with the same id",
         ),
+        Some(PushError::NoReplica) => ("timeout", super::answers::NO_REPLICA),
         Some(PushError::Leaving) => (
             "busy",
             "this node is about to stop and has not accepted the task: push it at another",

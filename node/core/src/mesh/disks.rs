@@ -77,10 +77,10 @@ impl Mesh {
         self.has_disk(node) && self.sites.is_leaving(node)
     }
 
-    /// Whether an owner without a replica may ack a hand-off from this node. A node with a disk
+    /// Whether an owner without a replica may ack a hand-off from this node. One that stays
     /// would erase its copy, although it is about to be the replica.
     pub(crate) fn may_ack_alone(&self, from: Instance) -> bool {
-        !self.has_disk(from) || self.sites.is_leaving(from)
+        self.sites.is_leaving(from) || !self.has_disk(from) && !self.needs_replica
     }
 
     /// Whether this node stops with its copies on its disk, because no other node stays.

@@ -32,7 +32,7 @@ use super::system::EVENT_TOPIC;
 use super::{DropReason, SubscribeError, system};
 use crate::mesh::{ClientId, Instance, Mesh, Time, Topology};
 use crate::names;
-use crate::output::{Output, Receipt};
+use crate::output::{Output, PublishError, Receipt};
 use crate::settings::{QueueConfig, QueueRule, TopicRule};
 
 /// Publish/subscribe at one node, with all its roles.
@@ -405,11 +405,10 @@ impl Router {
         self.context.stats.drop(DropReason::OverLimit, 1, 0);
     }
 
-    /// A group's work queue has taken an acked message, or refused it because it is full
-    /// (`is_full`).
-    pub fn handle_group_has(&mut self, receipt: Receipt, is_full: bool) {
+    /// A group's work queue has taken an acked message, unless there is an error.
+    pub fn handle_group_has(&mut self, receipt: Receipt, error: Option<PublishError>) {
         let acked = &mut self.origin.in_flight.acked;
-        acked.handle_group_has(&mut self.context, receipt, is_full);
+        acked.handle_group_has(&mut self.context, receipt, error);
     }
 
     /// Sends a trace message, which is forwarded like a message on this topic.

@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use super::Queues;
 use super::failure::Failure;
+use super::pusher::Outcome;
 use crate::mesh::Instance;
 use crate::wire::queues::{FinishedIds, Inquiry, Job, Message, Verdict};
 
@@ -32,6 +33,9 @@ impl Queues {
                 pushes.handle_full(context, from, &queue);
             }
             Message::Committed { queue, number, .. } => self.handle_committed(&queue, number),
+            Message::Unreplicated { queue, number } => {
+                pushes.release(context, &queue, number, Outcome::Unreplicated);
+            }
             Message::Replicate {
                 queue,
                 after,
@@ -113,7 +117,7 @@ impl Queues {
     fn handle_committed(&mut self, queue: &Bytes, number: u64) {
         let (context, pushes) = (&mut self.context, &mut self.pushes);
         pushes.identify(context, &mut self.inquiries, queue, number);
-        pushes.handle_ack(context, queue, number);
+        pushes.release(context, queue, number, Outcome::Committed);
     }
 
     fn handle_replicas(&mut self, from: Instance, queues: &[Compat<Bytes>]) {

@@ -23,7 +23,7 @@ use super::inquiries::Inquiries;
 use super::{Counts, Limits, Stats};
 use crate::memory::compact;
 use crate::mesh::{ClientId, Instance};
-use crate::output::{Grouped, Inner, Output, PushError, PushId};
+use crate::output::{Grouped, Inner, Output, PublishError, PushError, PushId};
 use crate::wire::queues::Pushed;
 
 /// The uncommitted tasks of this node's clients.
@@ -150,7 +150,8 @@ impl Pushes {
             let (queue, receipt) = (&message.queue, message.receipt);
             if !is_patient && self.is_group_full(context, queue, receipt.is_some()) {
                 self.counts.unclaimed += 1;
-                let answer = receipt.map(|receipt| Output::Inner(Inner::GroupHas(receipt, true)));
+                let error = Some(PublishError::GroupFull);
+                let answer = receipt.map(|receipt| Output::Inner(Inner::GroupHas(receipt, error)));
                 context.outputs.extend(answer);
                 continue;
             }
@@ -274,7 +275,7 @@ impl Pushes {
     }
 
     /// The tasks up to this number are committed. Only the owner knows which were deduplicated, so
-    /// the pushers that want ids now wait for inquiries. Call it before [`Pushes::handle_ack`].
+    /// the pushers that want ids now wait for inquiries. Call it before [`Pushes::release`].
     pub(super) fn identify(
         &mut self,
         context: &mut Context,
@@ -291,8 +292,14 @@ impl Pushes {
         }
     }
 
-    /// The owner has committed all tasks up to this number.
-    pub(super) fn handle_ack(&mut self, context: &mut Context, queue: &Bytes, number: u64) {
+    /// The owner has taken over all tasks up to this number.
+    pub(super) fn release(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        number: u64,
+        outcome: Outcome,
+    ) {
         let Some(outgoing) = self.queues.get_mut(queue) else {
             return;
         };
@@ -305,7 +312,7 @@ impl Pushes {
             self.numbers.note_idle(queue, own);
         }
         self.committed += committed.len() as u64;
-        self.budget.release(context, committed);
+        self.budget.release(context, committed, outcome);
         self.send(context, queue);
     }
 
@@ -360,6 +367,15 @@ impl Pushes {
             outgoing.follow_owner(context, queue);
         }
     }
+}
+
+/// Why this node need not keep some tasks any longer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// Their clients get acks.
+    Committed,
+    /// Only their owner has them, and this node drains. Their clients get `timeout`.
+    Unreplicated,
 }
 
 fn fail(context: &mut Context, client: ClientId, id: PushId, why: PushError) {

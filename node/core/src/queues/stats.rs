@@ -184,11 +184,13 @@ impl Queues {
         self.owner.dead_task(name, id)
     }
 
-    /// Whether this node has ids for the deduplication of a queue, as its owner or a replica.
-    pub fn has_message_ids(&self, name: &Bytes) -> bool {
-        let replicas = self.replicas.of_queue(name).into_iter().map(|it| it.0);
-        let mut copies = replicas.chain(self.owner.copy_of(name));
-        copies.any(|it| !it.deduplication.is_empty())
+    /// The bodies of a queue's tasks in all its copies at this node.
+    pub fn stored_tasks(&self, name: &Bytes) -> Vec<Bytes> {
+        let replicas = self.replicas.of_queue(name).into_iter();
+        let stores = replicas.flat_map(|(copy, former)| former.into_iter().chain([&copy.store]));
+        let stores = stores.chain(self.owner.copy_of(name).map(|it| &it.store));
+        let tasks = stores.flat_map(|it| it.iter());
+        tasks.map(|(_, task)| task.body.clone()).collect()
     }
 
     /// Counters and sizes.

@@ -196,8 +196,8 @@ impl Owner {
             receivers,
         };
         let is_plain = copies.finish(partition, finished, mark);
-        // Without disks, the router has notified the origin already.
-        if context.mesh.knows_disks() {
+        // Otherwise, the router has notified the origin already.
+        if context.mesh.defers_acks() {
             let ack = Ack::Done(origin, number, receivers);
             match is_plain {
                 true => context.output(Inner::Done(origin, record)),

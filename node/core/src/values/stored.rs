@@ -17,6 +17,15 @@ impl Kept {
         Time::from_nanos(self.copies.values().wall(now))
     }
 
+    /// The messages of all copies at this node.
+    pub fn stored_messages(&self) -> Vec<Bytes> {
+        let (values, now) = (self.copies.values(), self.context.now);
+        let partitions = self.copies.partitions();
+        let topics = partitions.flat_map(|it| values.export(it, now).topics);
+        let entries = topics.flat_map(|it| it.entries);
+        entries.map(|it| it.message.0).collect()
+    }
+
     /// This node has a disk. Until it has restored it, no claim gets an answer.
     pub(crate) fn open_disk(&mut self) {
         self.copies.values_mut().note_changes();

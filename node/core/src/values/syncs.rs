@@ -1,5 +1,6 @@
 //! Holds back the acks of messages and offers until the disks of the owner and the replica have
-//! them. Subscribers get a message before that, so a slow disk delays only acks.
+//! them, and with `min-copies = 2` until there is a replica. Subscribers get a message before that,
+//! so a slow disk delays only acks.
 //!
 //! The owner asks its replica to sync everything that it has received so far. One such request
 //! covers all waiting acks.
@@ -10,6 +11,7 @@ use super::context::Context;
 use super::copies::Copies;
 use crate::copies::{Id, SyncBarrier};
 use crate::mesh::Instance;
+use crate::pubsub::MISSED;
 use crate::wire::values::{LastRecord, Message, Receipt};
 
 /// An ack that waits.
@@ -89,7 +91,7 @@ impl Syncs {
         partition: u16,
         ack: Ack,
     ) {
-        if !context.mesh.knows_disks() {
+        if !context.mesh.defers_acks() {
             return self.send_ack(context, copies, partition, ack);
         }
         let has_disk = context.mesh.has_disk(context.me);
@@ -146,7 +148,7 @@ impl Syncs {
         context: &mut Context,
         copies: &Copies,
         partition: u16,
-        ack: Ack,
+        mut ack: Ack,
         wait: &mut Wait,
     ) -> bool {
         let log = copies.log(partition);
@@ -160,6 +162,10 @@ impl Syncs {
         let mesh = &context.mesh;
         let is_replicated = match (log.replica, ack) {
             (None, Ack::Receipt(from, _)) => mesh.may_ack_alone(from),
+            (None, Ack::Done(origin, number, _)) if mesh.needs_replica() => {
+                ack = Ack::Done(origin, number, MISSED);
+                mesh.is_stopping(origin)
+            }
             (None, _) => true,
             // Only then is it certain that the replica has said whether it has a disk.
             (Some(replica), _) if !replica.is_complete => false,

@@ -372,6 +372,15 @@ pub enum Message {
         /// Its content.
         verdict: Verdict,
     },
+    /// Owner → draining node: it has that node's tasks up to this number, but cannot commit them
+    /// without a replica. Since version 14.
+    Unreplicated {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// The number.
+        number: u64,
+    },
 }
 
 impl Message {

@@ -28,6 +28,7 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-14-inquiries.txt"),
     include_str!("recorded/links-14-ages.txt"),
     include_str!("recorded/links-14-shortcuts.txt"),
+    include_str!("recorded/links-14-copies.txt"),
 ];
 
 /// The kinds and variants that no supported version sends.

@@ -40,7 +40,7 @@ pub(crate) struct Awaited {
     /// How many groups match its topic, and how many of them have not taken it yet.
     groups: u32,
     left: u32,
-    is_full: bool,
+    error: Option<PublishError>,
     /// The number of nodes that have it, once all interested nodes do.
     receivers: Option<u32>,
     /// Whether it enters the outbox of an edge, which counts as one of these nodes.
@@ -100,19 +100,18 @@ impl AckedPublishing {
         self.awaited.insert(receipt, awaited);
     }
 
-    /// A group's work queue has taken an acked message, or refused it because it is full
-    /// (`is_full`).
+    /// A group's work queue has taken an acked message, unless there is an error.
     pub(crate) fn handle_group_has(
         &mut self,
         context: &mut Context,
         receipt: Receipt,
-        is_full: bool,
+        error: Option<PublishError>,
     ) {
         let Some(awaited) = self.awaited.get_mut(&receipt) else {
             return;
         };
         awaited.left = awaited.left.saturating_sub(1);
-        awaited.is_full |= is_full;
+        awaited.error = awaited.error.or(error);
         self.answer_if_over(context, receipt);
     }
 
@@ -177,7 +176,7 @@ impl Awaited {
             since,
             groups,
             left: groups,
-            is_full: false,
+            error: None,
             receivers: None,
             is_stored: false,
             is_patient: false,
@@ -190,10 +189,10 @@ impl Awaited {
 
     /// The answer to the publisher: the number of nodes and groups, or why the message failed.
     fn answer(&self) -> Output {
-        match self.receivers {
-            _ if self.is_full => self.unpublished(PublishError::GroupFull),
-            Some(MISSED) => self.unpublished(PublishError::Late),
-            receivers => Output::Inner(Inner::Published {
+        match (self.error, self.receivers) {
+            (Some(why), _) => self.unpublished(why),
+            (None, Some(MISSED)) => self.unpublished(PublishError::Late),
+            (None, receivers) => Output::Inner(Inner::Published {
                 client: self.client,
                 id: self.id.clone(),
                 receivers: receivers

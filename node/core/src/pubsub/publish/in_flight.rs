@@ -228,8 +228,7 @@ impl InFlight {
                     Stage::Done => Inner::Kept(origin, record),
                     _ => Inner::Reached(origin, record),
                 }));
-                // With disks, an ack may have to wait for them.
-                if is_first && !context.mesh.knows_disks() {
+                if is_first && !context.mesh.defers_acks() {
                     self.report_done(context, origin, record);
                 }
             }

@@ -178,8 +178,12 @@ impl OwnedQueue {
     /// Acks what the replica has, as far as there is room, and gives tasks to workers.
     pub(super) fn advance(&mut self, context: &mut Context, capacity: &mut Capacity) {
         let (acked, before) = (self.feeds().acked_change(context), self.store().open());
-        self.commits
-            .commit(context, &mut self.copy, acked, capacity);
+        if context.mesh.needs_replica() && self.feeds().replica().is_none() {
+            self.commits.release_stopping(context, &self.copy, acked);
+        } else {
+            self.commits
+                .commit(context, &mut self.copy, acked, capacity);
+        }
         if self.store().dead() > 0 {
             let count = dead_letters::displaced(context, self.store(), capacity, before);
             self.evict_dead_letters(context, count);

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use super::Outcome;
 use super::acked::Waiter;
 use super::outgoing::{Push, Source};
 use crate::mesh::ClientId;
-use crate::output::{Inner, Output, Receipt};
+use crate::output::{Inner, Output, PublishError, PushError, Receipt};
 use crate::queues::Limits;
 use crate::queues::context::Context;
 
@@ -162,15 +163,15 @@ impl Budget {
     /// The publisher of an acked message learns that a group is full.
     pub(super) fn refuse(&mut self, context: &mut Context, receipt: Receipt) {
         self.awaited -= 1;
-        let answer = Inner::GroupHas(receipt, true);
+        let answer = Inner::GroupHas(receipt, Some(PublishError::GroupFull));
         context.outputs.push_back(Output::Inner(answer));
     }
 
-    /// Uncounts committed tasks, and notifies the clients that have waited for that.
-    pub(super) fn release(&mut self, context: &mut Context, committed: Vec<Push>) {
+    /// Uncounts tasks, and notifies the clients that have waited for them.
+    pub(super) fn release(&mut self, context: &mut Context, pushes: Vec<Push>, outcome: Outcome) {
         let fullness = self.fullness(&context.limits);
-        for push in committed {
-            self.release_one(context, push, fullness);
+        for push in pushes {
+            self.release_one(context, push, outcome, fullness);
         }
         if self.fullness(&context.limits) < fullness {
             let pushers = BTreeSet::from_iter(self.pushers.keys().copied()).into_iter();
@@ -178,16 +179,22 @@ impl Budget {
         }
     }
 
-    /// Uncounts a committed task, and notifies its client. `fullness` is that before the ack.
-    fn release_one(&mut self, context: &mut Context, push: Push, fullness: usize) {
-        let bytes = push.cost();
+    /// Uncounts a task, and notifies its client. `fullness` is that before the ack.
+    fn release_one(
+        &mut self,
+        context: &mut Context,
+        push: Push,
+        outcome: Outcome,
+        fullness: usize,
+    ) {
+        let (bytes, has_failed) = (push.cost(), outcome == Outcome::Unreplicated);
         self.tasks -= 1;
         let client = match push.source {
             Source::Pusher(client) => client,
             Source::Acked(client, acked) => {
                 for Waiter { client, id, .. } in acked.waiters {
                     self.end_wait(client);
-                    let answer = Inner::Pushed(client, id, None);
+                    let answer = Inner::Pushed(client, id, has_failed.then_some(PushError::Late));
                     context.outputs.push_back(Output::Inner(answer));
                 }
                 client
@@ -195,7 +202,8 @@ impl Budget {
             Source::Publisher(receipt, _) => {
                 self.grouped_bytes -= bytes;
                 self.awaited -= usize::from(receipt.is_some());
-                let answer = receipt.map(|receipt| Output::Inner(Inner::GroupHas(receipt, false)));
+                let error = has_failed.then_some(PublishError::Late);
+                let answer = receipt.map(|receipt| Output::Inner(Inner::GroupHas(receipt, error)));
                 return context.outputs.extend(answer);
             }
         };
@@ -290,6 +298,7 @@ mod tests {
         queues.handle_grouped(&[grouped(None), grouped(Some((3, 7)))], Time::ZERO);
         assert_eq!(queues.stats().counts.unclaimed, 2);
         let outputs: Vec<Output> = std::iter::from_fn(|| queues.poll_output()).collect();
-        assert_eq!(outputs, [Output::Inner(Inner::GroupHas((3, 7), true))]);
+        let refusal = Inner::GroupHas((3, 7), Some(PublishError::GroupFull));
+        assert_eq!(outputs, [Output::Inner(refusal)]);
     }
 }

@@ -105,11 +105,7 @@ pub(super) fn redirect(
                 ..task(&message.body, stamp)
             };
         } else if let Some(receipt) = message.receipt {
-            context
-                .core
-                .patterns
-                .router
-                .handle_group_has(receipt, false);
+            context.core.patterns.router.handle_group_has(receipt, None);
         }
         crosses
     });

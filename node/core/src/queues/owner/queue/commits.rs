@@ -25,6 +25,9 @@ const REMEMBERED: Time = Time::from_secs(600);
 /// half this time.
 const CONFIRMED_AFTER: Time = Time::from_secs(4);
 
+/// The first link version with [`Message::Unreplicated`].
+const MIN_COPIES_PROTOCOL: u16 = 14;
+
 /// What the pushers' nodes have sent to a queue.
 ///
 /// **Invariant:** an ack includes all earlier tasks of its node. So tasks are accepted without gaps
@@ -44,6 +47,8 @@ struct Origin {
     /// The last number that was received, and the last one that is committed.
     received: u64,
     committed: u64,
+    /// The last number that was reported as [`Message::Unreplicated`].
+    released: u64,
     /// The last number whose ack it has, and the one that follows at this time if it still answers.
     confirmed: u64,
     next_confirmed: (u64, Time),
@@ -75,8 +80,9 @@ impl Commits {
     }
 
     /// Repeats the last answers to a node, because its new link may have missed them.
-    pub(super) fn answer_again(&self, context: &mut Context, peer: Instance, queue: &Bytes) {
-        if let Some(origin) = self.origins.get(&peer) {
+    pub(super) fn answer_again(&mut self, context: &mut Context, peer: Instance, queue: &Bytes) {
+        if let Some(origin) = self.origins.get_mut(&peer) {
+            origin.released = 0;
             let queue = queue.clone();
             context.ack_committed(peer, queue.clone(), origin.committed);
             if origin.is_asked {
@@ -191,6 +197,28 @@ impl Commits {
             let origin = origins.entry(node).or_default();
             origin.committed = origin.committed.max(number);
             context.ack_committed(node, copy.name().clone(), number);
+        }
+    }
+
+    /// Nothing can be committed without a replica. Nodes that drain may leave their tasks here,
+    /// once the last change is `synced`.
+    pub(super) fn release_stopping(
+        &mut self,
+        context: &mut Context,
+        copy: &ReplicatedCopy,
+        synced: u64,
+    ) {
+        if synced < copy.feeds().last_change() {
+            return;
+        }
+        for (node, origin) in &mut self.origins {
+            let mesh = &context.mesh;
+            let is_new = origin.received > origin.committed.max(origin.released);
+            if is_new && mesh.is_stopping(*node) && mesh.supports(*node, MIN_COPIES_PROTOCOL) {
+                origin.released = origin.received;
+                let (queue, number) = (copy.name().clone(), origin.received);
+                context.send(*node, Message::Unreplicated { queue, number });
+            }
         }
     }
 

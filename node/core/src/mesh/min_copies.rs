@@ -1,0 +1,36 @@
+//! What follows from the setting `min-copies` for an owner without a replica.
+
+use super::{Instance, Mesh};
+
+impl Mesh {
+    pub(crate) fn handle_min_copies(&mut self, copies: u8) {
+        let needs_replica = copies > 1;
+        self.is_changed |= self.needs_replica != needs_replica;
+        self.needs_replica = needs_replica;
+    }
+
+    /// Whether this node acks only what a replica has, even if no other node stays.
+    pub fn needs_replica(&self) -> bool {
+        self.needs_replica
+    }
+
+    /// Whether the acks of this node wait, because no other one can have a replica.
+    pub fn awaits_replica(&self) -> bool {
+        self.needs_replica && !self.has_successor()
+    }
+
+    /// Whether the ack of a value can come later than its delivery. It then waits for disks or for
+    /// a replica.
+    pub(crate) fn defers_acks(&self) -> bool {
+        self.knows_disks || self.needs_replica
+    }
+
+    /// Whether a node, which can be this one, is about to stop. Its drain must not wait for a
+    /// replica that may never come, so its writes get an error instead.
+    pub(crate) fn is_stopping(&self, node: Instance) -> bool {
+        match node == self.me {
+            true => self.is_leaving,
+            false => self.is_peer_draining(node),
+        }
+    }
+}
