@@ -4,6 +4,7 @@ use super::answers::{notify_joined, notify_published, notify_unpublished};
 use super::cancelling::notify_cancelled;
 use super::pushing::{notify_identified, notify_pushed};
 use super::{Core, Patterns};
+use crate::mesh::Mesh;
 use crate::output::{Inner, InquiryError, Output, PublishError, PushError};
 use crate::pubsub::NOBODY;
 
@@ -51,7 +52,7 @@ impl Core {
             ..
         } = &mut self.patterns;
         let (mesh, now) = (&self.context.mesh, self.context.now);
-        match inner {
+        match name_missing_replica(inner, mesh) {
             Inner::Began(peer) => {
                 self.rules.handle_session(peer);
                 self.begin_session(peer);
@@ -73,16 +74,6 @@ impl Core {
             }
             Inner::Cancelled(client, id, Ok(_)) if mesh.stops_without_disk() => {
                 notify_cancelled(services, client, &id, Err(InquiryError::Late));
-            }
-            Inner::Pushed(client, id, Some(PushError::Late)) if mesh.awaits_replica() => {
-                notify_pushed(services, client, &id, Some(PushError::NoReplica));
-            }
-            Inner::Unpublished {
-                client,
-                id,
-                why: PublishError::Late,
-            } if mesh.awaits_replica() => {
-                notify_unpublished(services, client, &id, PublishError::NoReplica);
             }
             Inner::Cancelled(client, id, result) => notify_cancelled(services, client, &id, result),
             Inner::Identified(client, id, task) => notify_identified(services, client, &id, task),
@@ -117,4 +108,18 @@ impl Core {
             }
         }
     }
+}
+
+/// Tells a client that its timeout is due to `min-copies`.
+fn name_missing_replica(mut inner: Inner, mesh: &Mesh) -> Inner {
+    match &mut inner {
+        Inner::Pushed(_, _, Some(why @ PushError::Late)) if mesh.awaits_replica() => {
+            *why = PushError::NoReplica;
+        }
+        Inner::Unpublished { why, .. } if *why == PublishError::Late && mesh.awaits_replica() => {
+            *why = PublishError::NoReplica;
+        }
+        _ => {}
+    }
+    inner
 }

@@ -7,7 +7,7 @@ use super::Queues;
 use super::failure::Failure;
 use super::pusher::Outcome;
 use crate::mesh::Instance;
-use crate::wire::queues::{FinishedIds, Inquiry, Job, Message, Verdict};
+use crate::wire::queues::{FinishedIds, Inquiry, Job, Message, Piece, Verdict};
 
 impl Queues {
     /// Handles the messages between the roles of this node.
@@ -33,9 +33,7 @@ impl Queues {
                 pushes.handle_full(context, from, &queue);
             }
             Message::Committed { queue, number, .. } => self.handle_committed(&queue, number),
-            Message::Unreplicated { queue, number } => {
-                pushes.release(context, &queue, number, Outcome::Unreplicated);
-            }
+            Message::Unreplicated { queue, number } => self.handle_unreplicated(&queue, number),
             Message::Replicate {
                 queue,
                 after,
@@ -73,14 +71,11 @@ impl Queues {
                 seq,
                 last,
                 piece,
-            } => {
-                owner.adopt_finished(context, replicas, &queue, &piece);
-                owner.handle_piece(context, from, &queue, seq, last, piece);
-            }
+            } => self.handle_piece((from, seq), &queue, last, piece),
             Message::Moved { queue, seq } => owner.handle_moved(context, from, &queue, seq),
             Message::Relayed(relayed) => workers.handle_relayed(context, from, relayed),
             Message::Job(job) => self.dispatch_job(from, job),
-            Message::AskFinished { queue } => self.owner.tell_finished(context, from, &queue),
+            Message::AskFinished { queue } => owner.tell_finished(context, from, &queue),
             Message::FinishedIds { queue, ids } => self.handle_finished(&queue, ids),
             Message::Park => context.parked.require(),
             Message::Inquire {
@@ -90,6 +85,22 @@ impl Queues {
             } => self.handle_inquiry((from, ticket), &queue, inquiry),
             Message::Verdict { ticket, verdict } => self.handle_verdict(from, ticket, verdict),
         }
+    }
+
+    fn handle_unreplicated(&mut self, queue: &Bytes, number: u64) {
+        (self.pushes).release(&mut self.context, queue, number, Outcome::Unreplicated);
+    }
+
+    fn handle_piece(
+        &mut self,
+        (from, seq): (Instance, u64),
+        queue: &Bytes,
+        last: bool,
+        piece: Piece,
+    ) {
+        let (context, owner) = (&mut self.context, &mut self.owner);
+        owner.adopt_finished(context, &mut self.replicas, queue, &piece);
+        owner.handle_piece(context, from, queue, seq, last, piece);
     }
 
     /// A node has a new link to this one.
