@@ -10,8 +10,9 @@ use crate::settings::catalogue::SETTINGS;
 use crate::settings::{Settings, Sources, print};
 
 /// Settings that a running node can change. All others need a restart.
-pub(crate) const RELOADED: [&str; 28] = [
+pub(crate) const RELOADED: [&str; 29] = [
     "seed",
+    "min-copies",
     "queue-size",
     "queue-budget",
     "queue-policy",

@@ -346,6 +346,14 @@ groups:
           summary: '{{ $labels.node }}: No seed has let a node in{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: start its seeds or correct them; `zmesh doctor` tests the addresses.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshnodealone'
+      - alert: ZmeshAcksWait
+        expr: zmesh_finding{finding="acks_wait"} > 0 unless on (cluster) zmesh:views > 1
+        for: 2m
+        labels: { severity: page, finding: acks_wait }
+        annotations:
+          summary: '{{ $labels.node }}: A node acks no tasks and last values, because no other can have a replica{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: start or reconnect another node, or set min-copies = 1 and reload.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshackswait'
       - alert: ZmeshSeedsGone
         expr: zmesh_finding{finding="seeds_gone"} > 0
         for: 15m
@@ -458,6 +466,14 @@ groups:
           summary: 'cluster {{ $labels.cluster }}: Absent disks may have data that the mesh lacks{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: bring the members back with their disks, or restore a backup and run `zmesh accept-loss` and `zmesh forget`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdataatrisk'
+      - alert: ZmeshSingleCopy
+        expr: zmesh_finding{finding="single_copy"} > 0
+        for: 15m
+        labels: { severity: ticket, finding: single_copy }
+        annotations:
+          summary: '{{ $labels.node }}: A node acks with a single copy, because the other members are gone{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: bring a member back, or run `zmesh forget` for each if the node should stay alone.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshsinglecopy'
       - alert: ZmeshDiskSlow
         expr: zmesh_finding{finding="disk_slow"} > 0
         for: 2m

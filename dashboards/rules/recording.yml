@@ -170,6 +170,9 @@ groups:
         labels: { finding: node_alone, runbook: zmeshnodealone, title: 'No seed has let a node in', remedy: 'start its seeds or correct them; `zmesh doctor` tests the addresses' }
       - record: zmesh:finding_info
         expr: vector(1)
+        labels: { finding: acks_wait, runbook: zmeshackswait, title: 'A node acks no tasks and last values, because no other can have a replica', remedy: 'start or reconnect another node, or set min-copies = 1 and reload' }
+      - record: zmesh:finding_info
+        expr: vector(1)
         labels: { finding: seeds_gone, runbook: zmeshseedsgone, title: 'No seed of a node is a live member', remedy: 'put the gossip addresses of live members into `seed`, and reload' }
       - record: zmesh:finding_info
         expr: vector(1)
@@ -222,6 +225,9 @@ groups:
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: data_at_risk, runbook: zmeshdataatrisk, title: 'Absent disks may have data that the mesh lacks', remedy: 'bring the members back with their disks, or restore a backup and run `zmesh accept-loss` and `zmesh forget`' }
+      - record: zmesh:finding_info
+        expr: vector(1)
+        labels: { finding: single_copy, runbook: zmeshsinglecopy, title: 'A node acks with a single copy, because the other members are gone', remedy: 'bring a member back, or run `zmesh forget` for each if the node should stay alone' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: disk_slow, runbook: zmeshdiskslow, title: 'A slow disk delays the acks of the whole mesh', remedy: 'give the node a faster disk, or drain it' }

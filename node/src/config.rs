@@ -168,6 +168,7 @@ impl From<Config> for NodeConfig {
             link_compression: config.link_compression,
             uplink: Default::default(),
             edge_warn_after: crate::settings::EDGE_WARN_AFTER,
+            min_copies: 1,
         }
     }
 }

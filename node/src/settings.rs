@@ -119,6 +119,10 @@ pub struct NodeConfig {
     /// After this time without contact, an offline edge is a finding. With a shorter time, it is
     /// missed sooner, but its restarts and short outages raise alerts, too.
     pub edge_warn_after: Duration,
+    /// How many nodes must have a task or last value before its ack: 1 or 2. With 1, a node that is
+    /// alone keeps working, but its death can lose acked data. With 2, its acks wait for another
+    /// node. The owner's value decides, so all nodes need the same.
+    pub min_copies: u8,
 }
 
 impl NodeConfig {
@@ -152,6 +156,7 @@ impl NodeConfig {
             link_compression: LinkCompression::default(),
             uplink: Uplink::default(),
             edge_warn_after: EDGE_WARN_AFTER,
+            min_copies: 1,
         }
     }
 }
@@ -191,7 +196,11 @@ impl NodeConfig {
         let text = text.replace(", max_age: None", "");
         let text = text.replace(", notifies_expiry: false", "");
         let text = text.replace(", is_removed: false", "");
-        let hash = blake3::hash(text.replace(", is_protected: false", "").as_bytes());
+        let mut text = text.replace(", is_protected: false", "");
+        if self.min_copies > 1 {
+            text += &format!(", min_copies: {}", self.min_copies);
+        }
+        let hash = blake3::hash(text.as_bytes());
         let mut first = [0; 8];
         first.copy_from_slice(&hash.as_bytes()[..8]);
         u64::from_be_bytes(first)
@@ -211,7 +220,6 @@ pub struct ConfigError {
 impl NodeConfig {
     /// Checks the values that the types allow but a node does not.
     pub fn check(&self) -> Result<(), ConfigError> {
-        let limits = &self.limits;
         require("name", is_name(&self.name), NAME_RULE)?;
         require("cluster", is_name(&self.cluster), NAME_RULE)?;
         require("weight", self.weight <= 16, "0 to 16")?;
@@ -231,6 +239,23 @@ impl NodeConfig {
             advertise,
             "a host name or address, without a port",
         )?;
+        require("min-copies", matches!(self.min_copies, 1 | 2), "1 or 2")?;
+        self.check_limits()?;
+        self.check_rules()?;
+        self.uplink.check()?;
+        self.security.check(self)?;
+        check_endpoints(self)?;
+        tunnels::check_tunnels(self)?;
+        let last = self.gossip_port.is_some() && self.link_port.is_some();
+        require(
+            "port",
+            last || self.port <= u16::MAX - 2,
+            "at most 65533: two more follow it",
+        )
+    }
+
+    fn check_limits(&self) -> Result<(), ConfigError> {
+        let limits = &self.limits;
         let message = (64..=1 << 30).contains(&limits.max_message_bytes);
         require("max-message", message, "64 bytes to 1 GiB")?;
         require(
@@ -263,18 +288,7 @@ impl NodeConfig {
         )?;
         require("queue-size", self.queue.bytes > 0, "at least 1 byte")?;
         let budget = self.limits.queue_budget_bytes;
-        require("queue-budget", budget > 0, "at least 1 byte")?;
-        self.check_rules()?;
-        self.uplink.check()?;
-        self.security.check(self)?;
-        check_endpoints(self)?;
-        tunnels::check_tunnels(self)?;
-        let last = self.gossip_port.is_some() && self.link_port.is_some();
-        require(
-            "port",
-            last || self.port <= u16::MAX - 2,
-            "at most 65533: two more follow it",
-        )
+        require("queue-budget", budget > 0, "at least 1 byte")
     }
 
     fn check_rules(&self) -> Result<(), ConfigError> {
@@ -343,5 +357,16 @@ mod tests {
         assert_eq!(port.digest(), NodeConfig::named("n1").digest());
         let breaker = with(|rule| rule.breaker = 1);
         assert_ne!(breaker.digest(), NodeConfig::named("n1").digest());
+    }
+
+    #[test]
+    fn min_copies_is_1_or_2_and_changes_the_digest() {
+        let with = |min_copies| NodeConfig {
+            min_copies,
+            ..NodeConfig::named("n1")
+        };
+        assert_ne!(with(1).digest(), with(2).digest());
+        let is_valid = [0, 1, 2, 3].map(|it| with(it).check().is_ok());
+        assert_eq!(is_valid, [false, true, true, false]);
     }
 }

@@ -1,6 +1,7 @@
 """What operators rely on, stated apart from the catalogue: the levels, and what wakes somebody."""
 
 CRITICAL = {
+    "acks_wait",
     "certificate_expired",
     "data_missing",
     "disk_failing",
@@ -30,10 +31,12 @@ MINOR = {
     "scrape_password",
     "seeds_gone",
     "service_unknown",
+    "single_copy",
     "tasks_too_old",
     "values_nearly_full",
 }
 PAGES = {
+    "acks_wait",
     "certificate_expired",
     "data_missing",
     "disk_failing",

@@ -109,7 +109,7 @@ def a_job_delays_a_drain(play: Play) -> None:
     worker.send("$zmesh.work", "jobs", "1")
     play.peer(a).push("jobs", "long")
     id, _body = worker.receive()
-    with play.watch("drain_slow", a, beside=["seeds_gone"]) as finding:
+    with play.watch("drain_slow", a, beside=["seeds_gone", "single_copy"]) as finding:
         b.process.popen.terminate()
         finding.appears(b, after=30)
         worker.send("$zmesh.done", id)

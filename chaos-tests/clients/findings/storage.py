@@ -1,4 +1,4 @@
-"""Disks that fail or are away, and last values that do not fit."""
+"""Disks that fail or are away, nodes without a replica, and last values that do not fit."""
 
 import itertools
 import os
@@ -96,7 +96,10 @@ def a_new_node_has_no_disk(play: Play) -> None:
 def a_host_stays_off_after_a_power_failure(play: Play) -> None:
     a, b = nodes = play.mesh(2, disk=True)
     push_later(play, a, "jobs", 1)
-    with play.watch("data_at_risk", a) as at_risk, play.watch("data_missing", a) as missing:
+    with (
+        play.watch("data_at_risk", a, beside=["single_copy"]) as at_risk,
+        play.watch("data_missing", a, beside=["single_copy"]) as missing,
+    ):
         for node in nodes:
             node.kill()
         play.scraped.remove(b)
@@ -107,6 +110,32 @@ def a_host_stays_off_after_a_power_failure(play: Play) -> None:
         at_risk.appears(None, says=b.name)
         b.start()
         play.scraped.append(b)
+
+
+@scene("single_copy", seconds=10)
+def one_of_two_hosts_is_retired(play: Play) -> None:
+    a = play.single()
+    b = play.node("b", seed=[a.gossip])
+    push_later(play, a, "jobs", 1)
+    with play.watch("single_copy", a) as finding:
+        b.start()
+        lab.wait_for_mesh([a, b])
+        b.drain()
+        finding.appears(a, says=b.name)
+        play.run(a, "forget", b.name)
+
+
+@scene("acks_wait")
+def a_single_node_requires_two_copies(play: Play) -> None:
+    a = play.single()
+    with play.watch("acks_wait", a) as finding:
+        a.reload(min_copies=2)
+        finding.appears(a, says="min-copies")
+        pusher = play.peer(a)
+        pusher.send("$zmesh.push-later", "1", "jobs", "3600000", "x")
+        lab.until("the task", lambda: any(it["untaken"] for it in a.list("queues")))
+        a.reload(min_copies=1)
+        assert pusher.receive() == ["$zmesh.pushed", "1"]
 
 
 @scene("values_nearly_full")

@@ -202,7 +202,7 @@ def one_node_cannot_hold_the_tasks_of_two(play: Play) -> None:
 
     with (
         play.watch("no_room_after_loss", a) as in_advance,
-        play.watch("tasks_over_budget", a, beside=["seeds_gone", "queue_full"]) as now,
+        play.watch("tasks_over_budget", a, ["seeds_gone", "queue_full", "single_copy"]) as now,
     ):
         for node in [a, b]:
             push_later(play, a, queue_of(node), 70, 10_000)

@@ -43,6 +43,7 @@ mod local_requests;
 mod majordomo;
 mod manual;
 mod members;
+mod min_copies;
 mod mistakes;
 mod multihomed;
 mod named_subscriber;

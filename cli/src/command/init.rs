@@ -29,6 +29,9 @@ It writes only to a new folder, and does not connect to the hosts.";
 /// One reachable seed is enough, so a large mesh does not list all hosts.
 const SEEDS: usize = 5;
 
+/// With fewer hosts, `min-copies = 2` would stop all acks during each restart.
+const HOSTS_FOR_TWO_COPIES: usize = 3;
+
 const SECRET: &str = "mesh.key_secret";
 const INSTALLER: &str = "install-zmesh";
 
@@ -179,6 +182,10 @@ fn settings(args: &InitArgs, host: &str) -> String {
         PlainClients::Loopback => "loopback",
     };
     let data_dir = Value::from(args.data_dir.as_str());
+    let min_copies = match args.hosts.len() >= HOSTS_FOR_TWO_COPIES {
+        true => "# A node that is alone acks no tasks and last values.\nmin-copies = 2\n",
+        false => "",
+    };
     format!(
         r#"# The zmesh node on {host}. `zmesh node --help` lists all settings.
 bind = "{bind}"
@@ -189,7 +196,7 @@ key = ["{SECRET}"]
 # With "loopback", programs on this host need no key. With "refuse", all do.
 plain-clients = "{plain_clients}"
 data-dir = {data_dir}
-
+{min_copies}
 # Add further settings above this line, and further tables below.
 
 # A failed task is retried for about eight hours before it becomes a dead letter. A queue with

@@ -4,6 +4,7 @@
 mod links;
 mod programs;
 mod security;
+mod storage;
 mod uplink;
 
 use std::time::Duration;
@@ -68,7 +69,7 @@ const LIMITS: &str = "Limits";
 const LOGGING: &str = "Logging";
 
 /// Every setting, in the order of the help text and of `--print-config`.
-pub(crate) const SETTINGS: [Setting; 53] = [
+pub(crate) const SETTINGS: [Setting; 54] = [
     Setting {
         name: "name",
         value_name: "NAME",
@@ -131,15 +132,8 @@ pub(crate) const SETTINGS: [Setting; 53] = [
         apply: |s, given| given.word(0..=64).map(|zone| s.node.zone = zone),
         show: |s| text(&s.node.zone),
     },
-    Setting {
-        name: DATA_DIR,
-        value_name: "FOLDER",
-        help: "Store tasks and last values in this folder (default: only in memory)",
-        heading: IDENTITY,
-        repeated: false,
-        apply: |s, given| given.optional_path().map(|it| s.node.data_dir = it),
-        show: |s| text(&s.node.data_dir.as_ref()?.to_string_lossy()),
-    },
+    storage::FOLDER,
+    storage::MIN_COPIES,
     Setting {
         name: "bind",
         value_name: "IP",

@@ -68,6 +68,7 @@ fn every_setting_can_be_given_by_file_variable_and_flag() {
             "uplink-ping" => "7s",
             "uplink-overflow" => "refuse",
             "edge-warn-after" => "2d",
+            "min-copies" => "2",
             "memory-limit" => "1.5GiB",
             "queue" => "STOCK.=drop-oldest:2MiB,FX=block",
             "topic" => "=topic,FX=publisher",
@@ -132,6 +133,10 @@ fn a_wrong_value_of_the_file_is_refused_with_its_line_and_what_is_allowed() {
         (
             "weight = 99",
             "1: weight = 99: must be a whole number from 0 to 16",
+        ),
+        (
+            "min-copies = 3",
+            "1: min-copies = 3: must be 1 (a node may ack alone) or 2 (acks wait for a replica)",
         ),
         (
             "\nport = \"http\"",

@@ -24,6 +24,7 @@ fn nodes_accept_the_settings_and_a_second_run_keeps_the_key() {
         let printed = run(&["node", "--config", &file, "--print-config"]);
         assert_eq!((printed.code, &*printed.stderr), (Some(0), ""));
         assert!(printed.stdout.contains(r#"attempts = "20""#));
+        assert!(printed.stdout.contains("\nmin-copies = 2\n"));
         let accepts_ipv6 = printed.stdout.contains(r#"bind = "::""#);
         assert_eq!(accepts_ipv6, host != hosts[0]);
         let mut lines = printed.stdout.lines();
@@ -50,6 +51,15 @@ fn the_choice_for_programs_without_a_key_is_written_and_printed() {
         let settings = fs::read_to_string(format!("{out}/a.example.toml")).unwrap();
         assert!(settings.contains(&format!("\nplain-clients = \"{choice}\"\n")));
     }
+}
+
+#[test]
+fn a_mesh_of_two_hosts_keeps_acking_while_one_restarts() {
+    let folder = tempfile::tempdir().unwrap();
+    let out = format!("{}/mesh", folder.path().display());
+    run(&["init", "--out", &out, "a.example", "b.example"]);
+    let settings = fs::read_to_string(format!("{out}/a.example.toml")).unwrap();
+    assert!(!settings.contains("min-copies"), "{settings}");
 }
 
 #[test]

@@ -33,6 +33,8 @@ pub(super) struct Sources {
     denials: Vec<Refusal>,
     lossy_seconds: HashMap<Instance, u32>,
     has_peer_with_disk: bool,
+    is_alone: bool,
+    needs_replica: bool,
     differences: Vec<report::Difference>,
     edges: report::Edges,
     now: Time,
@@ -49,6 +51,8 @@ impl Sources {
             denials,
             lossy_seconds,
             has_peer_with_disk: peers.iter().any(|it| core.mesh().has_disk(it.instance)),
+            is_alone: !core.mesh().has_successor(),
+            needs_replica: core.mesh().needs_replica(),
             differences: core.rules().differences(now),
             edges,
             now,
@@ -93,6 +97,8 @@ impl Sources {
             drain,
             refused_reload: reload.unwrap_or_else(PoisonError::into_inner).clone(),
             has_peer_with_disk: self.has_peer_with_disk,
+            is_alone: self.is_alone,
+            needs_replica: self.needs_replica,
         };
         findings::of_node(Facts {
             overview,

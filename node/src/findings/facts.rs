@@ -32,6 +32,10 @@ pub(crate) struct Local {
     /// Why its last reload was refused.
     pub(crate) refused_reload: Option<String>,
     pub(crate) has_peer_with_disk: bool,
+    /// No other node can have a replica.
+    pub(crate) is_alone: bool,
+    /// It has `min-copies = 2`.
+    pub(crate) needs_replica: bool,
     /// The queues that have dropped tasks lately, why, and how many.
     pub(crate) drops: Vec<(String, DropReason, u64)>,
 }

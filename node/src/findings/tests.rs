@@ -1,4 +1,4 @@
-//! Tests of the union, with nodes that report no findings of their own.
+//! Tests of the rules and their union, with nodes that report no findings of their own.
 
 use std::collections::BTreeSet;
 
@@ -215,6 +215,50 @@ fn findings_that_have_never_changed_an_exit_code_are_minor() {
     };
     let levels = Vec::from_iter(found(None, notices).into_iter().map(|it| it.0));
     assert_eq!(levels, [Level::Minor; 3]);
+}
+
+/// The findings about copies at `a`, which has a queue and no replica, after `b` has left.
+fn when_alone(change: fn(&mut Mesh, &mut Local)) -> Vec<String> {
+    let (mut mesh, mut local) = (snapshot(&["a", "b"]), Local::default());
+    mesh.members[1].state = "left".into();
+    overview(&mut mesh, 0).tasks.queues = 1;
+    local.is_alone = true;
+    change(&mut mesh, &mut local);
+    let found = of_node(Facts {
+        overview: &overview(&mut mesh, 0).clone(),
+        members: &mesh.members,
+        differences: &[],
+        edges: &mesh.edges,
+        queues: &[],
+        local: &local,
+    });
+    let found = found.into_iter().filter(|it| it.check == "copies");
+    found.map(|it| it.name).collect()
+}
+
+#[test]
+fn a_single_copy_is_reported_only_for_a_ready_node_with_data_and_former_members() {
+    assert_eq!(when_alone(|_, _| {}), ["single_copy"]);
+    let harmless: [fn(&mut Mesh, &mut Local); 5] = [
+        |_, local| local.is_alone = false,
+        |mesh, _| mesh.members.truncate(1),
+        |mesh, _| mesh.members[1].state = "alive".into(),
+        |mesh, _| overview(mesh, 0).tasks.queues = 0,
+        |mesh, _| overview(mesh, 0).node.state = "leaving".into(),
+    ];
+    for (index, change) in harmless.into_iter().enumerate() {
+        assert!(when_alone(change).is_empty(), "case {index}");
+    }
+}
+
+#[test]
+fn acks_that_wait_for_a_replica_are_reported_even_at_a_new_node() {
+    let found = when_alone(|mesh, local| {
+        mesh.members.truncate(1);
+        overview(mesh, 0).tasks.queues = 0;
+        local.needs_replica = true;
+    });
+    assert_eq!(found, ["acks_wait"]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The findings about last values, disks and missing data.
 
+use super::members::SPLIT;
 use crate::findings::Level::{Critical, Minor, Warning};
 use crate::findings::{About, Kind};
 
@@ -45,6 +46,20 @@ pub const DATA_AT_RISK: Kind = Kind::new("data_at_risk", Warning, "copies")
          `zmesh accept-loss` and `zmesh forget`",
     )
     .ticket("ZmeshDataAtRisk", 300);
+pub const SINGLE_COPY: Kind = Kind::new("single_copy", Minor, "copies")
+    .says(
+        "A node acks with a single copy, because the other members are gone",
+        "bring a member back, or run `zmesh forget` for each if the node should stay alone",
+    )
+    // This outlasts the reboot of the other host in a mesh of two.
+    .ticket("ZmeshSingleCopy", 900);
+pub const ACKS_WAIT: Kind = Kind::new("acks_wait", Critical, "copies")
+    .says(
+        "A node acks no tasks and last values, because no other can have a replica",
+        "start or reconnect another node, or set min-copies = 1 and reload",
+    )
+    .pages("ZmeshAcksWait", 120)
+    .unless(SPLIT);
 pub const DISK_FAILING: Kind = Kind::new("disk_failing", Critical, "disks")
     .says(
         "A disk fails or hangs",

@@ -8,7 +8,7 @@ const SCRAPED: &str = "on (cluster, edge, subject) label_replace(zmesh:node_info
     node, instance) zmesh_ready == 1, \"subject\", \"$1\", \"node\", \"(.+)\")";
 
 /// If Prometheus also scrapes the rest of the mesh, ZmeshViewsDisagree pages.
-const SPLIT: &str = "on (cluster) zmesh:views > 1";
+pub(super) const SPLIT: &str = "on (cluster) zmesh:views > 1";
 
 /// ZmeshDiskFails pages for the node itself.
 const FAILING_DISK: &str = "on (cluster, subject) label_replace(\

@@ -1,9 +1,11 @@
-//! The findings about last values, disks, and members that are away with data.
+//! The findings about last values, disks, single copies, and members that are away with data.
+
+use std::collections::BTreeSet;
 
 use crate::findings::catalogue::*;
 use crate::findings::words::{bytes, counted, some_of};
 use crate::findings::{Facts, Finding, standby};
-use crate::report::current::{Disk, Overview};
+use crate::report::current::{Disk, Member, Overview};
 
 /// From this percentage of their memory on, last values may soon be evicted.
 const NEARLY_FULL_PERCENT: u64 = 90;
@@ -23,6 +25,7 @@ const ABSENT: &str = "absent members";
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let (name, overview) = (facts.name(), facts.overview);
     let mut found = Vec::from_iter(absences(facts).into_iter().chain(values(overview)));
+    found.extend(without_replica(facts));
     match &overview.disk {
         Some(disk) => found.extend(of_disk(name, disk)),
         None if facts.local.has_peer_with_disk => {
@@ -56,6 +59,31 @@ fn values(overview: &Overview) -> Option<Finding> {
         VALUES_NEARLY_FULL.found(name, text)
     } else {
         return None;
+    })
+}
+
+/// A node that joins or leaves has no finding, so neither has a mesh that stops as a whole.
+fn without_replica(facts: Facts) -> Option<Finding> {
+    let (name, overview) = (facts.name(), facts.overview);
+    if !facts.local.is_alone || overview.node.state != "ready" {
+        return None;
+    }
+    if facts.local.needs_replica {
+        let text = format!("{name} is alone and has min-copies = 2: tasks and values get no acks");
+        return Some(ACKS_WAIT.found(name, text));
+    }
+    let is_gone = |it: &&Member| {
+        ["dead", "left"].contains(&&*it.state) || it.standby.as_deref() == Some("unreachable")
+    };
+    let gone = facts.members.iter().filter(is_gone).map(|it| &it.name);
+    // After a restart, only its disk remembers them.
+    let gone = gone.chain(&overview.absent_disks).filter(|it| *it != name);
+    let gone = Vec::from_iter(BTreeSet::from_iter(gone));
+    let has_data = overview.tasks.queues > 0 || overview.kept.topics > 0;
+    (has_data && !gone.is_empty()).then(|| {
+        let gone = some_of(&gone);
+        let text = format!("without {gone}, {name} acks tasks and values with a single copy");
+        SINGLE_COPY.found(name, text)
     })
 }
 
