@@ -115,7 +115,7 @@ check test test-nightly live: export RUSTC_WRAPPER ?= $(CURDIR)/.ci/rustc
 
 check: lint ## Format, clippy and the fast tests
 	$(CARGO) test --locked -p zmesh-gossip -p zmesh-partition -p zmesh-zmtp -p zmesh-core \
-		-p zmesh-handshake -p zmesh-client -p zmesh-node -p zmesh
+		-p zmesh-handshake -p zmesh-client -p zmesh-node-data -p zmesh-node -p zmesh
 
 # Most tests wait for nodes and clients, so four more than there are processors run at a time.
 TEST_THREADS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 4)))

@@ -5,9 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Words that look like metrics, but are libraries of this workspace.
-const NOT_METRICS: [&str; 6] = [
+const NOT_METRICS: [&str; 7] = [
     "zmesh_client",
     "zmesh_core",
+    "zmesh_data",
     "zmesh_gossip",
     "zmesh_node",
     "zmesh_partition",

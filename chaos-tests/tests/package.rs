@@ -13,13 +13,14 @@ use std::sync::Mutex;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The crates of the workspace, each after its dependencies.
-const MEMBERS: [&str; 9] = [
+const MEMBERS: [&str; 10] = [
     "zmesh-gossip",
     "zmesh-partition",
     "zmesh-zmtp",
     "zmesh-handshake",
     "zmesh-client",
     "zmesh-core",
+    "zmesh-node-data",
     "zmesh-node",
     "zmesh",
     "chaos-tests",

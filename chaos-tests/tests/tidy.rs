@@ -15,7 +15,7 @@ const MAX_FUNCTION_LINES: usize = 70;
 const MAX_COLUMNS: usize = 100;
 
 /// The permitted dependencies of each crate within this workspace.
-const ARROWS: [(&str, &[&str]); 8] = [
+const ARROWS: [(&str, &[&str]); 9] = [
     ("gossip", &[]),
     ("partition", &[]),
     ("node/zmtp", &[]),
@@ -26,10 +26,8 @@ const ARROWS: [(&str, &[&str]); 8] = [
         &["zmesh-gossip", "zmesh-partition", "zmesh-zmtp"],
     ),
     (
-        "node",
+        "node/data",
         &[
-            // For an example.
-            "zmesh-client",
             "zmesh-core",
             "zmesh-gossip",
             "zmesh-handshake",
@@ -37,20 +35,38 @@ const ARROWS: [(&str, &[&str]); 8] = [
             "zmesh-zmtp",
         ],
     ),
+    (
+        "node",
+        &[
+            // For an example.
+            "zmesh-client",
+            "zmesh-core",
+            "zmesh-data",
+            "zmesh-gossip",
+            "zmesh-handshake",
+            "zmesh-partition",
+        ],
+    ),
     ("cli", &["zmesh-client", "zmesh-core", "zmesh-node"]),
 ];
 
 /// The top-level modules of a crate. Each may only use those before it.
-const LAYERS: [(&str, &str); 2] = [
+const LAYERS: [(&str, &str); 3] = [
     (
         "node/core/src/",
         "text memory mesh stats names settings wire disk output command workers peers copies \
          pubsub values queues services rules core life dialing lib",
     ),
     (
+        "node/data/src/",
+        "clock text keys offload zmtp settings report refusals metrics events listen auth gossip \
+         disk driver link clients endpoints node lib",
+    ),
+    // Those before `settings` come from other crates.
+    (
         "node/src/",
-        "clock keys offload zmtp settings config report findings metrics events listen auth \
-         gossip disk driver link clients endpoints drain control node compat lib",
+        "clock keys zmtp metrics events listen auth gossip disk driver link clients endpoints \
+         settings config report findings drain control node compat lib",
     ),
 ];
 
@@ -62,16 +78,22 @@ struct Ban {
     why: &'static str,
 }
 
-const BANS: [Ban; 7] = [
+const BANS: [Ban; 8] = [
     Ban {
         word: "zmq",
-        within: "node/src/",
-        except: &["node/src/gossip"],
+        within: "node/data/src/",
+        except: &["node/data/src/gossip"],
         why: "libzmq has its own thread, where bulk data cannot starve failure detection",
     },
     Ban {
+        word: "zmq",
+        within: "node/src/",
+        except: &[],
+        why: "only gossip uses libzmq",
+    },
+    Ban {
         word: "link",
-        within: "node/src/clients",
+        within: "node/data/src/clients",
         except: &[],
         why: "clients and links meet in driver.rs",
     },
@@ -265,7 +287,7 @@ fn allows(line: &str) -> bool {
 
 #[test]
 fn every_documented_metric_exists() {
-    let sources = files("node/src", ".rs");
+    let sources = files("node/data/src", ".rs");
     let metrics = sources
         .iter()
         .filter(|source| source.path.contains("metrics"));
@@ -285,7 +307,7 @@ fn every_documented_metric_exists() {
         let exists = declared.contains(&metric) || base.is_some_and(|it| declared.contains(it));
         if !exists && !is_family {
             complaints.push(format!(
-                "{location}: {metric} is not declared in node/src/metrics"
+                "{location}: {metric} is not declared in node/data/src/metrics"
             ));
         }
     }

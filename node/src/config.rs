@@ -140,36 +140,32 @@ impl Config {
 
 impl From<Config> for NodeConfig {
     fn from(config: Config) -> Self {
-        Self {
-            name: config.name,
-            cluster: config.cluster,
-            bind: config.bind,
-            port: config.port,
-            gossip_port: config.gossip_port,
-            link_port: config.link_port,
-            advertise: config.advertise,
-            advertise_ports: config.advertise_ports,
-            http_hosts: config.http_hosts,
-            seeds: config.seeds,
-            join_timeout: config.join_timeout,
-            weight: config.weight,
-            zone: config.zone,
-            data_dir: config.data_dir,
-            limits: config.limits,
-            memory_limit: config.memory_limit,
-            queue: config.queue,
-            queue_rules: converted(config.queue_rules),
-            topic_rules: converted(config.topic_rules),
-            service_rules: converted(config.service_rules),
-            work_queue_rules: converted(config.work_queue_rules),
-            endpoints: converted(config.endpoints),
-            security: config.security.into(),
-            drain_timeout: config.drain_timeout,
-            link_compression: config.link_compression,
-            uplink: Default::default(),
-            edge_warn_after: crate::settings::EDGE_WARN_AFTER,
-            min_copies: 1,
-        }
+        let mut node = Self::named(config.name);
+        node.cluster = config.cluster;
+        node.bind = config.bind;
+        node.port = config.port;
+        node.gossip_port = config.gossip_port;
+        node.link_port = config.link_port;
+        node.advertise = config.advertise;
+        node.advertise_ports = config.advertise_ports;
+        node.http_hosts = config.http_hosts;
+        node.seeds = config.seeds;
+        node.join_timeout = config.join_timeout;
+        node.weight = config.weight;
+        node.zone = config.zone;
+        node.data_dir = config.data_dir;
+        node.limits = config.limits;
+        node.memory_limit = config.memory_limit;
+        node.queue = config.queue;
+        node.queue_rules = converted(config.queue_rules);
+        node.topic_rules = converted(config.topic_rules);
+        node.service_rules = converted(config.service_rules);
+        node.work_queue_rules = converted(config.work_queue_rules);
+        node.endpoints = converted(config.endpoints);
+        node.security = config.security.into();
+        node.drain_timeout = config.drain_timeout;
+        node.link_compression = config.link_compression;
+        node
     }
 }
 

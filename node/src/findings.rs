@@ -10,16 +10,16 @@ mod facts;
 mod kind;
 mod mesh;
 mod node;
-mod refusals;
 pub mod standby;
 #[cfg(test)]
 mod tests;
 pub mod words;
 
+pub(crate) use zmesh_data::refusals::Refusal;
+
 pub use self::changes::{between, dropped_between, lasting};
-pub(crate) use self::facts::{Facts, Local, Refusal, Signal};
+pub(crate) use self::facts::{Facts, Local, Signal};
 pub use self::kind::{About, Alert, Entry, Kind, Severity, Source};
 pub use self::mesh::{by_view, living, of_mesh, overviews, shown, sort};
 pub(crate) use self::node::{CERTIFICATE_NOTICE, edge_name, of_node};
-pub(crate) use self::refusals::Refusals;
 pub use crate::report::current::{Finding, Level};

@@ -40,8 +40,9 @@
 //!
 //! # Reading the code
 //!
-//! This crate has the threads and the sockets. All decisions are in the crate `zmesh-core`.
-//! Begin at [`Node::start`]. ARCHITECTURE.md shows the threads, and which of them communicate.
+//! This crate starts the threads, and serves HTTP. The crate `zmesh-node-data` has the sockets that
+//! carry messages, and all decisions are in `zmesh-core`. Begin at [`Node::start`]. ARCHITECTURE.md
+//! shows the threads, and which of them communicate.
 
 // Writing to a pipe that nobody reads would block. The log drops lines instead.
 #![warn(clippy::print_stderr, clippy::print_stdout)]
@@ -51,36 +52,19 @@ pub mod report;
 
 // These are public only for the program `zmesh` and for the simulation.
 #[doc(hidden)]
-pub mod auth;
-#[doc(hidden)]
-pub mod clients;
-#[doc(hidden)]
-pub mod disk;
-#[doc(hidden)]
 pub mod drain;
 #[doc(hidden)]
 pub mod findings;
 #[doc(hidden)]
-pub mod gossip;
-#[doc(hidden)]
-pub mod link;
-#[doc(hidden)]
-pub mod metrics;
-#[doc(hidden)]
 pub mod settings;
-#[doc(hidden)]
-pub mod zmtp;
 
-mod clock;
 mod compat;
 mod control;
-mod driver;
-mod endpoints;
-mod events;
-mod listen;
 mod node;
-mod offload;
 
+#[doc(hidden)]
+pub use zmesh_data::{auth, clients, disk, gossip, link, metrics, zmtp};
+use zmesh_data::{clock, driver, endpoints, events, listen};
 #[doc(inline)]
 pub use zmesh_handshake::keys;
 

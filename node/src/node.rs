@@ -1,13 +1,11 @@
 //! Starts and stops a node: its listeners, its threads, and the channels between them.
 
 mod addresses;
-mod data;
 mod latch;
 mod memory;
 mod ports;
 mod preflight;
 mod reload;
-mod trim;
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::atomic::AtomicU64;
@@ -21,10 +19,11 @@ use tokio::task::JoinHandle;
 use zmesh_core::disk::Rows;
 use zmesh_core::mesh::Instance;
 use zmesh_core::wire;
+use zmesh_data::node::data::{self, DataThread};
+use zmesh_data::node::trim;
 use zmesh_partition::PARTITIONS;
 
 use self::addresses::Addresses;
-use self::data::DataThread;
 use self::latch::Latch;
 use self::memory::log_memory;
 use self::ports::{bind, bind_endpoints, log_access, supported};

@@ -3,14 +3,11 @@
 //!
 //! Only the types that are `non_exhaustive` get the new fields, too. The others ignore them.
 
+mod backups;
 mod clients;
 #[doc(hidden)]
 pub mod current;
 mod differences;
-mod disk;
-mod edges;
-mod endpoints;
-mod events;
 mod findings;
 mod jobs;
 mod mesh;
@@ -23,14 +20,16 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 pub use zmesh_core::rules::{Difference, SettingValue};
 pub use zmesh_core::stats::Amount;
+pub(crate) use zmesh_data::report::EventKind;
+#[doc(inline)]
+pub use zmesh_data::report::{
+    Disk, Edge, EdgeBacklog, EdgeWait, Edges, Endpoint, Endpoints, Event, Uplink,
+};
 
+pub use self::backups::{BackupNode, BackupPage, BackupPlan};
 pub use self::differences::Differences;
-pub use self::disk::{BackupNode, BackupPage, BackupPlan, Disk};
-pub use self::edges::{Edge, EdgeBacklog, EdgeWait, Edges, Uplink};
-pub use self::endpoints::{Endpoint, Endpoints};
-pub(crate) use self::events::EventKind;
 pub use self::mesh::{
-    Event, Events, Explain, ExplainNode, Hop, LastDrop, Latency, Mesh, MeshNode, Overview, Reach,
+    Events, Explain, ExplainNode, Hop, LastDrop, Latency, Mesh, MeshNode, Overview, Reach,
     ReachAttempt, RequestStep, RequestTrace, Topic, Topics, Trace,
 };
 pub use self::queues::{

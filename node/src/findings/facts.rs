@@ -1,13 +1,10 @@
 //! What a node knows by itself, as the input of its findings.
 
-use std::fmt::Display;
-
 use zmesh_core::queues::DropReason;
 use zmesh_core::services::Failing;
-use zmesh_core::settings::Right;
+use zmesh_data::refusals::Refusal;
 
 use crate::report::current::{Difference, Drain, Edges, Member, Overview, Queue};
-use crate::zmtp::CloseReason;
 
 /// The state of one node.
 #[derive(Clone, Copy)]
@@ -38,30 +35,6 @@ pub(crate) struct Local {
     pub(crate) needs_replica: bool,
     /// The queues that have dropped tasks lately, why, and how many.
     pub(crate) drops: Vec<(String, DropReason, u64)>,
-}
-
-/// Clients that a node refuses now, with an example.
-#[derive(Clone, Debug)]
-pub(crate) enum Refusal {
-    /// It closes their connections. The text is an address.
-    Closed(CloseReason, String),
-    /// They lack a permission. The text names a client and what it asked for.
-    Denied(Right, String),
-    /// Their HTTP requests have a wrong password or token. The text is an address.
-    Password(String),
-    /// The same, for scrapes.
-    Scrape(String),
-}
-
-impl Refusal {
-    pub(crate) fn denied(right: Right, name: &str, address: impl Display) -> Self {
-        Self::Denied(right, format!("{name} for {address}"))
-    }
-
-    /// Whether both lack the same permission.
-    pub(crate) fn has_right_of(&self, other: &Self) -> bool {
-        matches!((self, other), (Self::Denied(one, _), Self::Denied(other, _)) if one == other)
-    }
 }
 
 /// The state of the link to a peer.

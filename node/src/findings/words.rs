@@ -1,5 +1,7 @@
 //! Numbers and names in the sentences of findings and commands.
 
+pub use zmesh_data::text::printable;
+
 use crate::report::current::{EdgeWait, Uplink};
 
 /// A whole number with thousands separators.
@@ -36,19 +38,6 @@ pub fn bytes(bytes: u64) -> String {
         "B" => format!("{bytes} B"),
         _ => format!("{value:.1} {unit}"),
     }
-}
-
-/// The text with control characters escaped, because they could move a terminal's cursor.
-pub fn printable(text: &str) -> String {
-    let mut clean = String::with_capacity(text.len());
-    for c in text.chars() {
-        if c.is_control() {
-            clean.extend(c.escape_default())
-        } else {
-            clean.push(c)
-        }
-    }
-    clean
 }
 
 /// Says that data may be missing, and names the remedy.

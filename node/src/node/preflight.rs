@@ -38,7 +38,11 @@ impl Node {
             }
             addresses.push((flag.to_string(), address));
         }
-        let wanted = |it: &NodeConfig| wanted(&NodeConfig { bind, ..it.clone() });
+        let wanted = |config: &NodeConfig| {
+            let mut config = config.clone();
+            config.bind = bind;
+            wanted(&config)
+        };
         let had = running.map(wanted).unwrap_or_default();
         for it in wanted(config) {
             addresses.extend(check_endpoint(&it, &had, &addresses)?);

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Asked, Connection, Endpoint, Kept, Member, Node, Queue, Requests, Service, Tasks};
+use super::{
+    Asked, Connection, Endpoint, Event, Kept, Member, Node, Queue, Requests, Service, Tasks,
+};
 
 /// `GET /api/v1/mesh`: the overviews of all nodes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -161,27 +163,6 @@ pub struct Topic {
 pub struct Events {
     /// Oldest first.
     pub events: Vec<Event>,
-}
-
-/// One event. This is also the second frame of messages on the topics `$zmesh.event.…`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Event {
-    /// The kind of event, such as `member.dead`. The topic of its message is `$zmesh.event.` and
-    /// this.
-    pub event: String,
-    /// The node that saw it.
-    pub node: String,
-    /// Number of the event at that node, increasing by one since its start.
-    pub seq: u64,
-    /// When, by that node's clock, in milliseconds since 1970.
-    pub at_ms: u64,
-    /// What it is about: the name of a member, or the address of a client.
-    pub subject: String,
-    /// A sentence for people.
-    pub text: String,
-    /// Further details, by name.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub fields: BTreeMap<String, String>,
 }
 
 /// `GET /api/v1/explain?topic=T`: where messages on a topic go, and why.

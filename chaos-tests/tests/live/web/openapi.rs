@@ -92,7 +92,8 @@ fn it_has_exactly_the_routes_of_the_node() {
 /// A mesh shows some fields only in rare states, so they are compared with the source, too.
 #[test]
 fn its_schemas_have_the_fields_of_the_reports() {
-    let files = fs::read_dir(root().join("node/src/report")).unwrap();
+    let folders = ["node/src/report", "node/data/src/report"].into_iter();
+    let files = folders.flat_map(|it| fs::read_dir(root().join(it)).unwrap());
     let files = files.map(|it| fs::read_to_string(it.unwrap().path()).unwrap());
     let (source, document) = (
         files.chain([read("report.rs")]).collect::<String>(),

@@ -1,0 +1,401 @@
+//! Accepts connections on the client port and on bound endpoints, and detects their protocol.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::net::TcpStream;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::task::spawn_local;
+use zmesh_core::core::ClientKind;
+
+use super::http::Purpose;
+use super::sniff::{Protocol, SNIFF_BYTES, is_tls, sniff};
+use super::socket_types::admit;
+use super::{http, session};
+use crate::driver::web::WebInfo;
+use crate::driver::{Crossing, EndpointState, Hub, Phase, frame_limits};
+use crate::keys::PublicKey;
+use crate::listen::Listener;
+use crate::metrics::DENIED;
+use crate::refusals::Refusal;
+use crate::settings::{ClientRule, Right};
+use crate::zmtp::CloseReason;
+use crate::zmtp::curve::cipher::Cipher;
+use crate::zmtp::greeting::{CLUSTER, ENDPOINT, INSTANCE, QUEUE, TOPIC};
+use crate::zmtp::handshake::{HandshakeError, Pending, Remote};
+use crate::zmtp::stream::{Peer, Stream};
+use crate::zmtp::transport::Transport;
+
+/// How often TCP checks whether the host of a silent client is still there.
+const KEEPALIVE: Duration = Duration::from_secs(10);
+
+/// How long a client with a refused key or permission stays connected, to slow its next attempt
+/// down.
+const REFUSED_PAUSE: Duration = Duration::from_secs(1);
+
+/// The property in the READY commands of an uplink.
+pub(crate) const UPLINK: &str = "X-Uplink";
+
+const NO_HUB: &str = "this node is part of an edge, and accepts no uplinks: connect to its hub";
+
+const OWN_KEY: &str = "give the program the public key of this endpoint: ZMQ_CURVE_SERVERKEY";
+
+/// A client after its handshake.
+pub(crate) struct Shaken {
+    pub(crate) stream: Transport,
+    pub(crate) peer: Peer,
+    /// `None` on the client port.
+    pub(crate) endpoint: Option<Rc<EndpointState>>,
+    pub(crate) cipher: Option<Cipher>,
+    pub(crate) remote: Remote,
+    pub(crate) kind: ClientKind,
+    /// Whether its socket drops messages if the node does not read it.
+    pub(crate) is_lossy: bool,
+    /// The handshake property with which an endpoint of another mesh describes itself.
+    pub(crate) told: Option<Vec<u8>>,
+    /// Set if it uses HTTP or WebSocket, with its permissions.
+    pub(crate) web: Option<(WebInfo, Option<Arc<ClientRule>>)>,
+    /// Asks the endpoint that has dialed it for a further connection.
+    pub(crate) successor: Option<oneshot::Sender<()>>,
+}
+
+/// Accepts clients for ever, on the client port or at an endpoint.
+pub(crate) async fn listen(hub: Rc<Hub>, listener: Listener, endpoint: Option<Rc<EndpointState>>) {
+    let is_for_workers = endpoint.as_ref().is_some_and(|it| it.is_short_form);
+    let port = if is_for_workers { "workers" } else { "clients" };
+    loop {
+        let (stream, peer) = listener.accept(port, &hub.metrics).await;
+        let permit = hub.permit();
+        let (hub, endpoint) = (Rc::clone(&hub), endpoint.clone());
+        drop(spawn_local(async move {
+            if let Err(reason) = serve(&hub, stream, peer, permit, endpoint.as_ref()).await {
+                closed(&hub, peer, reason);
+            }
+        }));
+    }
+}
+
+/// Serves a program that an endpoint has connected to. Returns why the connection has ended.
+pub(crate) async fn serve_dialed(hub: &Hub, shaken: Shaken) -> CloseReason {
+    let reason = session::run(hub, shaken).await;
+    hub.metrics.connection_closed(reason);
+    reason
+}
+
+/// Serves a connection. Without a permit, it can only be HTTP.
+async fn serve(
+    hub: &Hub,
+    stream: Stream,
+    peer: Peer,
+    permit: Option<OwnedSemaphorePermit>,
+    endpoint: Option<&Rc<EndpointState>>,
+) -> Result<(), CloseReason> {
+    let pending = match permit {
+        Some(_) => &hub.pending,
+        None => &hub.excess,
+    };
+    // Neither a client rule nor the endpoint's key applies to HTTP.
+    let config = endpoint.map(|it| &it.config);
+    let serves_http =
+        config.is_none_or(|it| it.socket.is_none() && it.client.is_none() && it.key.is_none());
+    let stream = match stream {
+        Stream::Tcp(stream) => match pending.within(detect(hub, &stream, serves_http)).await? {
+            Some(purpose) => return http::hand_over(hub, stream, purpose, permit),
+            None => Stream::Tcp(stream),
+        },
+        #[cfg(unix)]
+        ipc @ Stream::Ipc(_) => ipc,
+    };
+    let _permit = permit.ok_or(CloseReason::TooManyConnections)?;
+    // The connection is closed without an error message, because libzmq does not reconnect to an
+    // address that sent one.
+    await_ready(hub).await?;
+    let shaken = hub.pending.within(shake_hands(hub, stream, peer, endpoint));
+    let shaken = shaken.await?;
+    let (remote, key) = (&shaken.remote, shaken.remote.key.as_ref());
+    // The settings may have changed during the handshake.
+    if endpoint.is_some_and(|it| it.is_removed.get()) {
+        return Err(CloseReason::Leaving);
+    }
+    let rule = hub.guards.borrow().rule_at(key, config);
+    let refusal = hub.refusal(peer.ip(), key, remote.server_key.as_ref());
+    if let Some(reason) = refusal.or_else(|| hub.over_share(rule.as_deref())) {
+        return Err(reason);
+    }
+    if let Some((right, name)) = denied_work(hub, key, endpoint, &shaken.kind) {
+        note_refusal(hub, endpoint, peer, right.denial(name));
+        note_denied_work(hub, peer, rule.as_deref(), right, name);
+        // It reconnects at once.
+        tokio::time::sleep(REFUSED_PAUSE).await;
+        return Err(CloseReason::Denied);
+    }
+    let _crossing = shaken.told.as_ref().map(|it| Crossing::mirror(hub, it));
+    Err(session::run(hub, shaken).await)
+}
+
+/// Waits until the node has joined. Fails if it stops.
+pub(super) async fn await_ready(hub: &Hub) -> Result<(), CloseReason> {
+    let mut phase = hub.phase.clone();
+    match phase.wait_for(|phase| *phase != Phase::Joining).await {
+        Ok(phase) if *phase == Phase::Ready => Ok(()),
+        Ok(_) => Err(CloseReason::Leaving),
+        Err(_) => Err(CloseReason::Io),
+    }
+}
+
+fn count_denial(hub: &Hub, peer: Peer, right: Right, name: &[u8]) {
+    hub.metrics.add(&DENIED, &[right.name()], 1);
+    let refusal = Refusal::denied(right, &zmesh_core::text::of(name), peer);
+    hub.events
+        .refusals()
+        .note(refusal, std::time::Instant::now());
+}
+
+fn note_refusal(hub: &Hub, endpoint: Option<&Rc<EndpointState>>, peer: Peer, why: String) {
+    if let Some(endpoint) = endpoint {
+        endpoint.note_error(format!("{peer} was refused: {why}"), hub.now());
+    }
+}
+
+pub(super) fn closed(hub: &Hub, peer: Peer, reason: CloseReason) {
+    hub.metrics.connection_closed(reason);
+    hub.events.refusals().note_closed(reason, peer);
+    let (name, remedy) = (reason.name(), reason.remedy());
+    let is_news = || hub.should_log_refusal(peer.ip(), reason) | hub.should_log(name);
+    if reason.is_ordinary() || !is_news() {
+        tracing::debug!(%peer, reason = name, remedy, "connection closed");
+    } else if reason == CloseReason::WrongPort {
+        tracing::warn!(%peer, reason = name, remedy, "a node sends gossip to the client port");
+    } else {
+        tracing::info!(%peer, reason = name, remedy, "connection closed");
+    }
+}
+
+/// Waits for the first bytes. Returns what an HTTP connection asks for, or `None` for ZMTP.
+async fn detect(
+    hub: &Hub,
+    stream: &TcpStream,
+    serves_http: bool,
+) -> Result<Option<Purpose>, CloseReason> {
+    stream.set_nodelay(true)?;
+    let keepalive = TcpKeepalive::new()
+        .with_time(KEEPALIVE)
+        .with_interval(KEEPALIVE);
+    SockRef::from(stream).set_tcp_keepalive(&keepalive)?;
+    let mut first = [0; SNIFF_BYTES];
+    let peeked = tokio::time::timeout(hub.limits.handshake_timeout, stream.peek(&mut first));
+    let count = peeked.await.map_err(|_| CloseReason::HandshakeTimeout)??;
+    if serves_http && is_tls(&first[..count]) {
+        let has_certificate = hub.guards.borrow().tls().is_some();
+        return has_certificate
+            .then_some(Some(Purpose::Tls))
+            .ok_or(CloseReason::Tls);
+    }
+    match sniff(&first[..count])? == Protocol::Http && serves_http {
+        true => http::await_request(stream).await.map(Some),
+        false => Ok(None),
+    }
+}
+
+async fn shake_hands(
+    hub: &Hub,
+    mut stream: Stream,
+    peer: Peer,
+    endpoint: Option<&Rc<EndpointState>>,
+) -> Result<Shaken, CloseReason> {
+    let guard = Arc::clone(&hub.guards.borrow());
+    let accepts = |key: &PublicKey| guard.accepts_client(key);
+    let mut policy = guard.for_clients(peer.ip(), &accepts);
+    let own_key = endpoint.and_then(|it| it.config.key.as_ref());
+    if let Some(key) = own_key {
+        (policy.keys, policy.plain) = (std::slice::from_ref(key), false);
+    }
+    let shaken = async {
+        let pending = Pending::receive(&mut stream, &policy).await?;
+        let rule = guard.rule_at(pending.key(), endpoint.map(|it| &it.config));
+        if let Some((right, name)) = rule.and_then(|rule| denied(&rule, &pending)) {
+            count_denial(hub, peer, right, &name);
+            let reason = right.denial(&name);
+            pending.refuse(&mut stream, &reason).await?;
+            return Err(HandshakeError::Denied(reason));
+        }
+        // `zmesh pub` names its topic. It waits for the node, like an XPUB socket.
+        let waits = pending.property(TOPIC).is_some();
+        let told = pending.property(ENDPOINT);
+        let (mut remote, cipher, kind) = answer(hub, pending, &mut stream, endpoint).await?;
+        if kind == ClientKind::Uplink {
+            // It has pings of its own, whose rate the edge chooses.
+            let _ = stream.socket().set_keepalive(false);
+        }
+        // Such a connection outlasts a change of the mesh's keys.
+        remote.server_key.take_if(|_| own_key.is_some());
+        guard.note_use(remote.server_key.as_ref());
+        Ok(Shaken {
+            stream: stream.into(),
+            peer,
+            endpoint: endpoint.cloned(),
+            cipher,
+            is_lossy: remote.socket_type == "PUB" && !waits,
+            remote,
+            kind,
+            told,
+            web: None,
+            successor: None,
+        })
+    };
+    let error = match tokio::time::timeout(hub.limits.handshake_timeout, shaken).await {
+        Ok(Ok(shaken)) => return Ok(shaken),
+        Ok(Err(error)) => error,
+        Err(_) => return Err(CloseReason::HandshakeTimeout),
+    };
+    Err(refuse(hub, peer, endpoint, error).await)
+}
+
+/// Reports a failed handshake.
+async fn refuse(
+    hub: &Hub,
+    peer: Peer,
+    endpoint: Option<&Rc<EndpointState>>,
+    error: HandshakeError,
+) -> CloseReason {
+    let has_own_key = endpoint.is_some_and(|it| it.config.key.is_some());
+    let reason = CloseReason::from(&error);
+    let remedy = match reason {
+        CloseReason::Encryption | CloseReason::ServerKey if has_own_key => OWN_KEY,
+        _ => reason.remedy(),
+    };
+    log_refused(hub, peer, &error, remedy);
+    match reason {
+        reason if reason.is_ordinary() => {}
+        CloseReason::Encryption => {
+            note_refusal(hub, endpoint, peer, format!("{error}: {remedy}"));
+        }
+        _ => note_refusal(hub, endpoint, peer, error.to_string()),
+    }
+    if error.is_about_keys() {
+        // libzmq reconnects at once and without end, so the client gets in as soon as its key has
+        // been added.
+        tokio::time::sleep(REFUSED_PAUSE).await;
+    }
+    error.into()
+}
+
+/// Accepts or refuses a client by its socket type.
+async fn answer(
+    hub: &Hub,
+    pending: Pending,
+    stream: &mut Stream,
+    endpoint: Option<&Rc<EndpointState>>,
+) -> Result<(Remote, Option<Cipher>, ClientKind), HandshakeError> {
+    let instance = hub.me.instance.0.to_string();
+    let identity = [
+        (CLUSTER, hub.me.cluster.as_bytes()),
+        (INSTANCE, instance.as_bytes()),
+    ];
+    let identity = match pending.property(ENDPOINT) {
+        Some(_) => &identity[..],
+        // libzmq cannot ask, and shows in no other way which node a message is from.
+        None if pending
+            .property("Socket-Type")
+            .is_some_and(|it| it == b"XSUB") =>
+        {
+            &identity[1..]
+        }
+        None => &[],
+    };
+    let is_uplink = pending.property(UPLINK).is_some();
+    let identity = if is_uplink {
+        &[(UPLINK, b"1" as &[u8])]
+    } else {
+        identity
+    };
+    let mut kind = None;
+    let decide = |socket_type: &str, username: Option<&[u8]>| {
+        let (own, admitted) = admit(endpoint.map(Rc::as_ref), socket_type, username)?;
+        kind = Some(match admitted {
+            _ if !is_uplink => admitted,
+            _ if hub.is_own_uplink(&ClientKind::Uplink) => return Err(NO_HUB.into()),
+            ClientKind::Dealer => ClientKind::Uplink,
+            _ => return Err("an uplink connects to the client port".into()),
+        });
+        Ok(own)
+    };
+    let limits = Some(frame_limits(&hub.limits));
+    let (remote, cipher) = pending.accept(stream, limits, identity, decide).await?;
+    Ok((remote, cipher, kind.expect("it was admitted")))
+}
+
+/// The topic or queue in a client's READY command, if it has no permission for it.
+fn denied(rule: &ClientRule, pending: &Pending) -> Option<(Right, Vec<u8>)> {
+    let sends = [(Right::Publish, TOPIC), (Right::Push, QUEUE)];
+    let mut named_rights = sends
+        .map(|(right, kind)| (right, pending.property(kind)))
+        .into_iter();
+    named_rights.find_map(|(right, name)| {
+        name.filter(|it| !rule.allows(right, it))
+            .map(|it| (right, it))
+    })
+}
+
+/// Logs why a client was refused, once in a while for each address and reason.
+fn log_refused(hub: &Hub, peer: Peer, error: &HandshakeError, remedy: &str) {
+    let reason = CloseReason::from(error);
+    // One host can have sockets of several wrong types.
+    let is_other_type = match error {
+        HandshakeError::SocketType(socket_type, _) => ["PULL", "REP", "ROUTER", "PAIR"]
+            .into_iter()
+            .any(|it| it == socket_type && hub.should_log(it)),
+        _ => false,
+    };
+    if !reason.is_ordinary() && (hub.should_log_refusal(peer.ip(), reason) || is_other_type) {
+        tracing::warn!(%peer, reason = reason.name(), %error, remedy, "client refused");
+    } else {
+        tracing::debug!(%peer, %error, "client refused");
+    }
+}
+
+/// The service or queue of a REP, ROUTER or PULL socket, if it has no permission for it.
+pub(crate) fn denied_work<'a>(
+    hub: &Hub,
+    key: Option<&PublicKey>,
+    endpoint: Option<&Rc<EndpointState>>,
+    kind: &'a ClientKind,
+) -> Option<(Right, &'a Bytes)> {
+    let (right, name) = work_of(kind)?;
+    let rule = hub
+        .guards
+        .borrow()
+        .rule_at(key, endpoint.map(|it| &it.config))?;
+    (!rule.allows(right, name)).then_some((right, name))
+}
+
+/// The service or queue of such a socket, and the right that it needs.
+pub(super) fn work_of(kind: &ClientKind) -> Option<(Right, &Bytes)> {
+    match kind {
+        ClientKind::Rep(service) | ClientKind::Router { service, .. } => {
+            Some((Right::Serve, service))
+        }
+        ClientKind::Puller(queue) => Some((Right::Work, queue)),
+        _ => None,
+    }
+}
+
+/// Counts and logs the refusal of such a socket, which cannot receive an error.
+pub(super) fn note_denied_work(
+    hub: &Hub,
+    peer: Peer,
+    rule: Option<&ClientRule>,
+    right: Right,
+    name: &Bytes,
+) {
+    let reason = CloseReason::Denied;
+    count_denial(hub, peer, right, name);
+    if hub.should_log_refusal(peer.ip(), reason) {
+        let (why, reason, remedy) = (right.denial(name), reason.name(), reason.remedy());
+        let client = rule.map(|it| &it.name);
+        tracing::warn!(%peer, client, reason, why, remedy, "a worker may not do this");
+    }
+}

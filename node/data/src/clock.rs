@@ -1,0 +1,61 @@
+//! The clock of the cores and of gossip. It also runs while the machine is suspended, so that they
+//! notice this. [`std::time::Instant`] does so only on Windows.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// How soon a jump of the wall clock is noticed.
+const WALL_TICK: Duration = Duration::from_secs(5);
+
+/// The time since 1970 according to the wall clock, which can jump.
+pub fn wall() -> Duration {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    since.unwrap_or_default()
+}
+
+/// Waits until the wall clock shows this time.
+pub(crate) async fn sleep_until_wall(end: Duration) {
+    for pause in pauses(end, wall) {
+        tokio::time::sleep(pause).await;
+    }
+}
+
+fn pauses(end: Duration, mut now: impl FnMut() -> Duration) -> impl Iterator<Item = Duration> {
+    std::iter::from_fn(move || Some(end.checked_sub(now())?.min(WALL_TICK)))
+}
+
+/// The time since an arbitrary start.
+#[cfg(unix)]
+pub(crate) fn uptime() -> Duration {
+    use rustix::time::{ClockId, clock_gettime};
+
+    // On Linux, the monotonic clock stands still while the machine is suspended.
+    #[cfg(target_os = "linux")]
+    const CLOCK: ClockId = ClockId::Boottime;
+    #[cfg(not(target_os = "linux"))]
+    const CLOCK: ClockId = ClockId::Monotonic;
+
+    let time = clock_gettime(CLOCK);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
+/// The time since an arbitrary start.
+#[cfg(not(unix))]
+pub(crate) fn uptime() -> Duration {
+    use std::sync::LazyLock;
+    use std::time::Instant;
+
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    START.elapsed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_ends_soon_after_the_wall_clock_jumps_past_it() {
+        let mut times = [0, 5, 3600].map(Duration::from_secs).into_iter();
+        let pauses = pauses(Duration::from_secs(600), || times.next().unwrap());
+        assert_eq!(Vec::from_iter(pauses), [WALL_TICK; 2]);
+    }
+}

@@ -1,0 +1,380 @@
+//! The data folder: its lock, whose it is, and the files that are set aside in it.
+
+mod database;
+mod preflight;
+mod refusals;
+
+use std::fs::{self, DirBuilder, File, TryLockError};
+use std::io::{self, Read, Seek, Write};
+use std::path::{Path, PathBuf};
+
+use zmesh_core::core::Batch;
+use zmesh_core::disk::Rows;
+
+use self::refusals::{check_stamp, damaged, unusable, with_bad_sectors};
+use super::anchor::Anchor;
+use super::checksums::Checked;
+use super::file::{DataFile, FileError, Loaded, Stamp, sync_parent};
+use super::reserve::Reserve;
+
+const DATA: &str = "zmesh.redb";
+
+/// A database gets its name when it is complete, so an empty file is damage.
+const NEW: &str = "zmesh.new";
+
+/// The names of the node and its cluster. The database has them, too, but cannot be read while the
+/// node runs.
+const NAME: &str = "name";
+const CLUSTER: &str = "cluster";
+
+/// It also has the number of commits, which reveals a database that has gone back in time.
+const LOCK: &str = "lock";
+
+/// Exists while other disks may have replicas of everything, and lists the members. A damaged
+/// database can tell neither.
+const REPLICATED: &str = "replicated";
+
+/// The beginnings of the names of files that are set aside.
+const DAMAGED: &str = "damaged-";
+const STALE: &str = "stale-";
+
+/// Why a node cannot use its data folder. The text names the remedy.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct FolderError(String);
+
+/// A locked data folder.
+#[derive(Debug)]
+pub struct Folder {
+    path: PathBuf,
+    /// It is opened again after an error.
+    file: Option<DataFile>,
+    anchor: Option<Anchor>,
+    /// The database has shown damage, and has not been opened whole since then.
+    is_damaged: bool,
+    /// The size of the database, and of the keys and values in it.
+    file_bytes: u64,
+    row_bytes: u64,
+    reserve: Reserve,
+    lock: File,
+    stamp: Stamp,
+    is_replicated: bool,
+    /// The names in [`REPLICATED`].
+    members: Vec<String>,
+}
+
+impl Folder {
+    /// Locks or creates the folder of a node, and reads its rows if they fit into this memory.
+    pub fn open(
+        path: &Path,
+        cluster: &str,
+        name: &str,
+        memory: Option<usize>,
+    ) -> Result<(Self, Rows), FolderError> {
+        let members = fs::read_to_string(path.join(REPLICATED)).unwrap_or_default();
+        let mut folder = Self {
+            path: path.into(),
+            file: None,
+            anchor: None,
+            is_damaged: false,
+            lock: lock(path)?,
+            file_bytes: 0,
+            row_bytes: 0,
+            reserve: Reserve::new(path),
+            stamp: Stamp {
+                cluster: cluster.into(),
+                name: name.into(),
+                commits: 0,
+            },
+            is_replicated: path.join(REPLICATED).exists(),
+            members: members.lines().map(String::from).collect(),
+        };
+        let data = path.join(DATA);
+        let memory = memory.map(|it| it as u64);
+        let commits = witnessed(&folder.lock);
+        let mut rows = Rows::of_members(folder.members.clone());
+        let opened = match folder.with_reserve(|_| read(&data, memory)) {
+            Ok((file, stamp, loaded)) => {
+                folder.adopt(stamp, commits)?;
+                (folder.file, folder.row_bytes) = (Some(file), loaded.bytes);
+                rows = loaded.rows;
+                Ok(())
+            }
+            Err(FileError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {
+                if commits > 0 {
+                    tracing::error!(
+                        file = %data.display(),
+                        "the data file is gone, so this node starts empty. Unless other nodes have \
+                         replicas, add your last backup with `zmesh restore`"
+                    );
+                }
+                folder.with_reserve(Self::create)
+            }
+            Err(FileError::Damaged(why)) if folder.is_replicated => folder.replace_damaged(&why),
+            Err(error @ FileError::Damaged(_)) => return Err(damaged(&data, &error)),
+            Err(error) => Err(error),
+        };
+        let anchor = opened.and_then(|()| Ok(Anchor::open(&data)?));
+        folder.anchor = Some(anchor.map_err(|error| unusable(&data, &error))?);
+        if folder.stamp.commits < commits {
+            rows.note_loss(folder.is_replicated);
+        }
+        Ok((folder, rows))
+    }
+
+    /// Checks that a database is this node's, and that it has all commits.
+    fn adopt(&mut self, found: Option<Stamp>, commits: u64) -> Result<(), FolderError> {
+        let found = check_stamp(&self.path, &self.stamp, found, commits, self.is_replicated)?;
+        let (folder, missing) = (self.path.display(), commits.saturating_sub(found.commits));
+        if missing > 0 {
+            tracing::error!(
+                %folder,
+                missing,
+                "the data file lacks its last commits: replicas take their place. Check the disk"
+            );
+        }
+        self.stamp = found;
+        Ok(())
+    }
+
+    /// Begins an empty database.
+    fn create(&mut self) -> Result<(), FileError> {
+        let (new, data) = (self.path.join(NEW), self.path.join(DATA));
+        let file = DataFile::create_with(&new, Checked::All)?;
+        file.commit(&Rows::default(), Some(&self.stamp))?;
+        self.witness()?;
+        self.lock.sync_all()?;
+        file.finish(&new, &data)?;
+        self.file = Some(DataFile::open(&data)?);
+        Ok(())
+    }
+
+    fn replace_damaged(&mut self, why: &str) -> Result<(), FileError> {
+        let file = self.unused_name(DAMAGED);
+        fs::rename(self.path.join(DATA), &file)?;
+        tracing::error!(
+            file = %file.display(),
+            why,
+            "the data file is damaged, and was set aside: replicas take its place. Check the disk, \
+             and remove the file when the other nodes are back"
+        );
+        self.with_reserve(Self::create)
+    }
+
+    /// Saves rows that have missed ends which the mesh no longer remembers, as a backup.
+    pub(super) fn set_aside(&mut self, stale: &Rows) -> Result<(), FileError> {
+        let (new, path) = (self.path.join(NEW), self.unused_name(STALE));
+        let saved = DataFile::create(&new).and_then(|file| {
+            file.add(stale)?;
+            file.finish(&new, &path)
+        });
+        saved.inspect_err(|_| _ = fs::remove_file(&new))?;
+        tracing::warn!(
+            tasks = stale.tasks(),
+            topics = stale.topics(),
+            "this node was away for so long that some of its data could bring back finished tasks \
+             and deleted values, so that was set aside. Remove it, or import it with: \
+             zmesh restore {}",
+            path.display()
+        );
+        Ok(())
+    }
+
+    fn unused_name(&self, kind: &str) -> PathBuf {
+        let mut names = (1..).map(|number: u64| self.path.join(format!("{kind}{number}.redb")));
+        names
+            .find(|it| !it.exists())
+            .expect("there is no last name")
+    }
+
+    /// Writes and syncs a batch, unless that takes space from the reserve. After an error, repeat
+    /// it.
+    pub(super) fn write(&mut self, batch: &Batch) -> Result<(), FileError> {
+        self.reserve.refill()?;
+        self.commit(&batch.rows)?;
+        self.note_replicas(batch)
+    }
+
+    pub(super) fn note_replicas(&mut self, batch: &Batch) -> Result<(), FileError> {
+        let is_replicated = batch.is_replicated.unwrap_or(self.is_replicated);
+        self.with_reserve(|it| Ok(it.mark_replicated(is_replicated, batch.rows.members())?))
+    }
+
+    pub(super) fn commit(&mut self, rows: &Rows) -> Result<(), FileError> {
+        let stamp = Stamp {
+            commits: self.stamp.commits + 1,
+            ..self.stamp.clone()
+        };
+        let growth = self.with_file(|file| file.commit(rows, Some(&stamp)))?;
+        (self.stamp, self.row_bytes) = (stamp, self.row_bytes.saturating_add_signed(growth));
+        Ok(self.witness()?)
+    }
+
+    /// Repeats a write that finds the disk full, with the space of the reserve.
+    pub(super) fn with_reserve<T>(
+        &mut self,
+        mut write: impl FnMut(&mut Self) -> Result<T, FileError>,
+    ) -> Result<T, FileError> {
+        match write(self) {
+            Err(error) if error.is_full() => self.borrow(0.0, write),
+            written => written,
+        }
+    }
+
+    /// Writes while only this share of the reserve is held back.
+    fn borrow<T>(
+        &mut self,
+        share: f64,
+        write: impl FnOnce(&mut Self) -> Result<T, FileError>,
+    ) -> Result<T, FileError> {
+        self.reserve.release_down_to(share)?;
+        let written = write(self);
+        // Other programs would take what is left.
+        let _ = self.reserve.refill();
+        written
+    }
+
+    /// Shrinks the database on a full disk. Its file is sparse, so it could otherwise fail to use
+    /// its free pages, and could never pay the reserve back.
+    pub(super) fn reclaim(&mut self) -> Result<(), FileError> {
+        let is_mostly_free = self.row_bytes < self.allocated_bytes() / 4;
+        let share = match is_mostly_free {
+            true => 0.0,
+            // A compact file doubles at its next write, and on Windows, that takes space.
+            false if cfg!(windows) => return Ok(()),
+            // It may fail, and keep what it has borrowed.
+            false => 0.75,
+        };
+        self.borrow(share, |it| it.with_file(DataFile::compact))
+    }
+
+    /// Completes the reserve and the files with the names, as far as there is space.
+    pub(super) fn complete(&mut self) {
+        for (file, name) in [(NAME, &self.stamp.name), (CLUSTER, &self.stamp.cluster)] {
+            let path = self.path.join(file);
+            if name_in(&path).as_ref() != Some(name) {
+                let _ = fs::write(path, format!("{name}\n"));
+            }
+        }
+        self.reserve.fit(self.free_bytes().unwrap_or(u64::MAX));
+    }
+
+    pub(super) fn is_migrating(&self) -> bool {
+        self.file.as_ref().is_some_and(DataFile::is_migrating)
+    }
+
+    pub(super) fn row_bytes(&self) -> u64 {
+        self.row_bytes
+    }
+
+    pub(super) fn file_bytes(&self) -> u64 {
+        self.file_bytes
+    }
+
+    pub(super) fn free_bytes(&self) -> Option<u64> {
+        fs4::available_space(&self.path).ok()
+    }
+
+    /// The space that this node can use in all. Its own writes do not change it.
+    pub(super) fn room_bytes(&self) -> u64 {
+        let own = self.allocated_bytes() + self.reserve.bytes();
+        own.saturating_add(self.free_bytes().unwrap_or(0))
+    }
+
+    fn allocated_bytes(&self) -> u64 {
+        #[cfg(unix)]
+        let bytes = |it: fs::Metadata| std::os::unix::fs::MetadataExt::blocks(&it) * 512;
+        #[cfg(not(unix))]
+        let bytes = |it: fs::Metadata| it.len();
+        fs::metadata(self.path.join(DATA)).map_or(0, bytes)
+    }
+
+    /// Notes the number of commits. It needs no sync, because a lower one does no harm.
+    fn witness(&mut self) -> io::Result<()> {
+        let commits = self.stamp.commits;
+        self.lock.rewind()?;
+        self.lock
+            .write_all([commits, !commits].map(u64::to_be_bytes).as_flattened())
+    }
+
+    fn mark_replicated(&mut self, is_replicated: bool, members: Vec<String>) -> io::Result<()> {
+        let path = self.path.join(REPLICATED);
+        if is_replicated != self.is_replicated || is_replicated && members != self.members {
+            if is_replicated {
+                let mut file = File::create(&path)?;
+                file.write_all(members.join("\n").as_bytes())?;
+                file.sync_all()?;
+            } else if path.exists() {
+                fs::remove_file(&path)?;
+            }
+            sync_parent(&path)?;
+            (self.is_replicated, self.members) = (is_replicated, members);
+        }
+        Ok(())
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The number of files that are set aside.
+    pub(super) fn set_aside_files(&self) -> usize {
+        let files = fs::read_dir(&self.path).into_iter().flatten().flatten();
+        let names = files.filter_map(|it| it.file_name().into_string().ok());
+        names
+            .filter(|it| it.starts_with(DAMAGED) || it.starts_with(STALE))
+            .count()
+    }
+}
+
+/// The name of the node that a data folder belongs to.
+pub fn stored_name(folder: &Path) -> Option<String> {
+    let stamp = || DataFile::load_stamp(&folder.join(DATA)).ok()?;
+    name_in(&folder.join(NAME)).or_else(|| Some(stamp()?.name))
+}
+
+fn name_in(path: &Path) -> Option<String> {
+    Some(fs::read_to_string(path).ok()?.strip_suffix('\n')?.into())
+}
+
+fn read(path: &Path, memory: Option<u64>) -> Result<(DataFile, Option<Stamp>, Loaded), FileError> {
+    let read = || {
+        let file = DataFile::open(path)?;
+        // The version is in the first row. Other tables may differ in later formats.
+        let rows = file.rows(memory)?;
+        let stamp = file.stamp()?;
+        Ok((file, stamp, rows))
+    };
+    read().map_err(with_bad_sectors)
+}
+
+fn lock(folder: &Path) -> Result<File, FolderError> {
+    let open = || {
+        let mut builder = DirBuilder::new();
+        #[cfg(unix)]
+        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+        let path = std::path::absolute(folder)?;
+        let new = Vec::from_iter(path.ancestors().take_while(|it| !it.is_dir()));
+        builder.recursive(true).create(folder)?;
+        new.into_iter().try_for_each(sync_parent)?;
+        let mut options = File::options();
+        options.read(true).write(true).create(true).truncate(false);
+        options.open(folder.join(LOCK))
+    };
+    let file = open().map_err(|error| unusable(folder, &error.into()))?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => Err(unusable(folder, &FileError::InUse)),
+        Err(TryLockError::Error(error)) => Err(unusable(folder, &error.into())),
+    }
+}
+
+/// The number of commits in the lock file, or 0 if it has none or is damaged itself.
+fn witnessed(mut lock: &File) -> u64 {
+    let mut bytes = [[0; 8]; 2];
+    let is_read = lock.read_exact(bytes.as_flattened_mut()).is_ok();
+    match bytes.map(u64::from_be_bytes) {
+        [commits, check] if is_read && check == !commits => commits,
+        _ => 0,
+    }
+}

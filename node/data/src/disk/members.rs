@@ -1,0 +1,73 @@
+//! The file from which gossip finds the members again after a restart.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use super::file::sync_parent;
+use crate::gossip::view::View;
+
+const MEMBERS: &str = "members";
+
+/// It gets its name when it is complete.
+const NEW: &str = "members.new";
+
+/// Gossip stores 64 addresses at most.
+const MAX_BYTES: u64 = 64 << 10;
+
+/// Keeps the file up to date. Without it, a node only depends on its seeds, so errors stop nothing.
+pub(super) struct MembersFile {
+    folder: PathBuf,
+    views: watch::Receiver<Arc<View>>,
+    written: Vec<u8>,
+}
+
+impl MembersFile {
+    pub(super) fn new(folder: &Path, views: watch::Receiver<Arc<View>>) -> Self {
+        Self {
+            folder: folder.into(),
+            views,
+            written: stored_members(folder),
+        }
+    }
+
+    /// Gossip publishes at least once a second, so a write that fails is repeated.
+    pub(super) fn update(&mut self) {
+        let latest = self.views.borrow_and_update();
+        let stored = latest
+            .membership
+            .stored
+            .as_ref()
+            .filter(|_| latest.has_changed());
+        let changed = stored.filter(|it| **it != self.written).cloned();
+        // Gossip must not wait for the disk.
+        drop(latest);
+        if let Some(bytes) = changed {
+            match self.write(&bytes) {
+                Ok(()) => self.written = bytes,
+                Err(error) => tracing::debug!(%error, "cannot store the members' addresses"),
+            }
+        }
+    }
+
+    fn write(&self, bytes: &[u8]) -> io::Result<()> {
+        let (new, path) = (self.folder.join(NEW), self.folder.join(MEMBERS));
+        let mut file = File::create(&new)?;
+        file.write_all(bytes)?;
+        file.sync_all()?;
+        drop(file);
+        fs::rename(new, &path)?;
+        sync_parent(&path)
+    }
+}
+
+/// The content of the file, or nothing.
+pub fn stored_members(folder: &Path) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let file = File::open(folder.join(MEMBERS));
+    let read = file.and_then(|it| it.take(MAX_BYTES).read_to_end(&mut bytes));
+    read.map(|_| bytes).unwrap_or_default()
+}

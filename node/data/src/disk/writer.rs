@@ -1,0 +1,359 @@
+//! The disk thread. It writes one batch at a time, and repeats it until it succeeds.
+//!
+//! While a batch does not fit, its erasures are written with the space of the reserve, and it
+//! absorbs the later changes. So finished tasks stay finished, and make room for it.
+
+use std::collections::VecDeque;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use tokio::sync::{oneshot, watch};
+use zmesh_core::core::Batch;
+use zmesh_core::disk::Rows;
+
+use super::file::FileError;
+use super::folder::Folder;
+use super::members::MembersFile;
+use super::upkeep::Upkeep;
+use crate::gossip::view::View;
+use crate::metrics::{DISK_SYNC, Metrics};
+use crate::report;
+
+/// How often a failed batch is repeated, and how often the log says so.
+const RETRY_EVERY: Duration = Duration::from_secs(1);
+const LOG_EVERY: Duration = Duration::from_secs(60);
+
+/// How often a batch that does not fit asks for later erasures.
+const ERASE_EVERY: Duration = Duration::from_millis(200);
+
+/// How often the free space is read.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// How many syncs tell whether a disk is slow, and for how long.
+const COMPARED_SYNCS: usize = 5;
+const COMPARED_FOR: Duration = Duration::from_secs(60);
+
+/// How long a stopping node waits until the database is closed. An open one is recovered later.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
+
+type Job = (Batch, oneshot::Sender<Written>);
+
+enum Command {
+    Write(Box<Job>),
+    Verify(oneshot::Sender<()>),
+}
+
+/// What has become of a batch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Written {
+    /// It does not fit. The thread keeps it, and expects the later changes.
+    pub(crate) is_full: bool,
+    /// The space that the node can use in all.
+    pub(crate) room_bytes: u64,
+}
+
+#[derive(Debug, Default)]
+struct Status {
+    report: report::Disk,
+    /// When the current batch was passed to the thread.
+    writing_since: Option<Instant>,
+    /// When the last syncs ended, and how long they took; the latest first.
+    syncs: VecDeque<(Instant, Duration)>,
+}
+
+impl Status {
+    /// The median, in which missing syncs count as fast.
+    fn usual_sync(&self) -> Option<Duration> {
+        let recent = self.syncs.iter().filter(|it| it.0.elapsed() < COMPARED_FOR);
+        let mut times = Vec::from_iter(recent.map(|it| it.1));
+        times.sort_unstable();
+        times.into_iter().nth_back(COMPARED_SYNCS / 2)
+    }
+}
+
+/// A handle to the disk thread, which ends with it.
+#[derive(Debug)]
+pub(crate) struct Writer {
+    jobs: Option<mpsc::Sender<Command>>,
+    /// Disconnected when the thread has ended.
+    ended: mpsc::Receiver<()>,
+    is_lost: watch::Receiver<bool>,
+    status: Arc<Mutex<Status>>,
+}
+
+impl Writer {
+    pub(crate) fn start(
+        folder: Folder,
+        views: watch::Receiver<Arc<View>>,
+        metrics: Metrics,
+    ) -> io::Result<Self> {
+        let ((jobs, received), (end, ended)) = (mpsc::channel(), mpsc::channel());
+        let mut thread = DiskThread {
+            members: MembersFile::new(folder.path(), views),
+            folder,
+            jobs: received,
+            is_lost: watch::Sender::new(false),
+            status: Arc::default(),
+            metrics,
+            looked_at: Instant::now(),
+            logged_at: None,
+            upkeep: Upkeep::new(),
+            erasures: VecDeque::new(),
+            refused_at: None,
+            has_erased: false,
+            room_bytes: 0,
+        };
+        thread.look();
+        let is_lost = thread.is_lost.subscribe();
+        let (jobs, status) = (Some(jobs), Arc::clone(&thread.status));
+        thread::Builder::new().name("disk".into()).spawn(move || {
+            thread.run();
+            drop(end);
+        })?;
+        Ok(Self {
+            jobs,
+            ended,
+            is_lost,
+            status,
+        })
+    }
+
+    /// Completes when a batch is synced or does not fit. Returns `None` if the thread has ended.
+    pub(crate) async fn write(&self, batch: Batch) -> Option<Written> {
+        let (done, written) = oneshot::channel();
+        lock(&self.status)
+            .writing_since
+            .get_or_insert_with(Instant::now);
+        let command = Command::Write(Box::new((batch, done)));
+        self.jobs.as_ref()?.send(command).ok()?;
+        written.await.ok()
+    }
+
+    /// Whether the disk has lost what it had synced.
+    pub(crate) fn loss(&self) -> watch::Receiver<bool> {
+        self.is_lost.clone()
+    }
+
+    /// The answer comes when [`Writer::loss`] is up to date.
+    pub(crate) fn verify(&self) -> Option<oneshot::Receiver<()>> {
+        let (done, verified) = oneshot::channel();
+        self.jobs.as_ref()?.send(Command::Verify(done)).ok()?;
+        Some(verified)
+    }
+
+    pub(crate) fn report(&self) -> report::Disk {
+        let status = lock(&self.status);
+        let waited = status.writing_since.map(|it| it.elapsed());
+        report::Disk {
+            syncing_for_seconds: waited.unwrap_or_default().as_secs_f64(),
+            usual_sync_seconds: status.usual_sync().map(|it| it.as_secs_f64()),
+            ..status.report.clone()
+        }
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        self.jobs = None;
+        let _ = self.ended.recv_timeout(CLOSE_TIMEOUT);
+    }
+}
+
+/// The lock is never held while the disk is used.
+fn lock(status: &Mutex<Status>) -> MutexGuard<'_, Status> {
+    status.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+struct DiskThread {
+    folder: Folder,
+    members: MembersFile,
+    jobs: mpsc::Receiver<Command>,
+    is_lost: watch::Sender<bool>,
+    status: Arc<Mutex<Status>>,
+    metrics: Metrics,
+    looked_at: Instant,
+    logged_at: Option<Instant>,
+    upkeep: Upkeep,
+    /// The parts of the current batch that must be written before its rest.
+    erasures: VecDeque<Rows>,
+    /// When the current batch last found the disk full, and whether rows were erased since then.
+    refused_at: Option<Instant>,
+    has_erased: bool,
+    room_bytes: u64,
+}
+
+impl DiskThread {
+    fn run(mut self) {
+        loop {
+            self.members.update();
+            let pause = match self.upkeep.step(&mut self.folder) {
+                true => Duration::ZERO,
+                false => LOOK_EVERY,
+            };
+            match self.next_job(pause).map(|job| self.complete(job)) {
+                Ok(None) | Err(RecvTimeoutError::Disconnected) => break,
+                _ => self.look_if_due(),
+            }
+        }
+        self.members.update();
+        self.verify();
+    }
+
+    fn next_job(&mut self, timeout: Duration) -> Result<Job, RecvTimeoutError> {
+        loop {
+            match self.jobs.recv_timeout(timeout)? {
+                Command::Write(job) => return Ok(*job),
+                Command::Verify(done) => {
+                    self.verify();
+                    let _ = done.send(());
+                }
+            }
+        }
+    }
+
+    /// An idle node must notice a removed or overwritten file, too.
+    fn verify(&mut self) {
+        if let Err(error) = self.folder.verify() {
+            self.note_failure(&error);
+        }
+        let is_lost = self.folder.is_lost();
+        self.is_lost
+            .send_if_modified(|it| std::mem::replace(it, is_lost) != is_lost);
+    }
+
+    /// Repeats a batch until it is synced. Returns `None` if the node has stopped.
+    fn complete(&mut self, (mut batch, mut done): Job) -> Option<()> {
+        loop {
+            let start = Instant::now();
+            match self.write(&mut batch) {
+                Ok(true) => {
+                    self.note_success(start);
+                    return done.send(self.written(false)).ok();
+                }
+                Ok(false) => {
+                    self.sleep(ERASE_EVERY)?;
+                    done.send(self.written(true)).ok()?;
+                    let later;
+                    (later, done) = self.next_job(Duration::MAX).ok()?;
+                    batch.absorb(later);
+                }
+                Err(error) => {
+                    self.note_failure(&error);
+                    self.sleep(RETRY_EVERY)?;
+                }
+            }
+            self.look_if_due();
+        }
+    }
+
+    fn sleep(&mut self, time: Duration) -> Option<()> {
+        let ended = self.next_job(time);
+        matches!(ended, Err(RecvTimeoutError::Timeout)).then_some(())
+    }
+
+    fn written(&self, is_full: bool) -> Written {
+        let room_bytes = self.room_bytes;
+        Written {
+            is_full,
+            room_bytes,
+        }
+    }
+
+    /// Returns whether the whole batch is synced, and not only its erasures.
+    fn write(&mut self, batch: &mut Batch) -> Result<bool, FileError> {
+        if let Some(stale) = &batch.stale {
+            self.folder.set_aside(stale)?;
+            batch.stale = None;
+        }
+        if self.refused_at.is_none() && self.try_whole(batch)? {
+            return Ok(true);
+        }
+        self.erasures.extend(batch.take_erasures());
+        self.folder.with_reserve(|folder| {
+            while let Some(rows) = self.erasures.front() {
+                folder.commit(rows)?;
+                self.erasures.pop_front();
+                self.has_erased = true;
+            }
+            Ok(())
+        })?;
+        if !batch.needs_room() {
+            self.folder.with_reserve(|it| it.commit(&batch.rows))?;
+            return self.folder.note_replicas(batch).map(|()| true);
+        }
+        if self.refused_at.is_some_and(|at| at.elapsed() < RETRY_EVERY) {
+            return Ok(false);
+        }
+        if std::mem::take(&mut self.has_erased) {
+            // The batch may fit anyway, and reports the error if not.
+            let _ = self.folder.reclaim();
+        }
+        self.try_whole(batch)
+    }
+
+    /// Returns whether the batch has fitted.
+    fn try_whole(&mut self, batch: &Batch) -> Result<bool, FileError> {
+        match self.folder.write(batch) {
+            Err(error) if error.is_full() => {
+                if batch.needs_room() {
+                    self.note_failure(&error);
+                }
+                // Earlier batches have erased rows, too.
+                self.has_erased |= self.refused_at.replace(Instant::now()).is_none();
+                self.look();
+                Ok(false)
+            }
+            written => written.map(|()| true),
+        }
+    }
+
+    fn note_success(&mut self, start: Instant) {
+        self.refused_at = None;
+        self.metrics.observe(&DISK_SYNC, start.elapsed());
+        let mut status = lock(&self.status);
+        status.syncs.push_front((Instant::now(), start.elapsed()));
+        status.syncs.truncate(COMPARED_SYNCS);
+        (status.writing_since, status.report.file_bytes) = (None, self.folder.file_bytes());
+        if status.report.error.take().is_some() {
+            tracing::info!("the disk works again");
+        }
+    }
+
+    fn note_failure(&mut self, error: &FileError) {
+        let remedy = match error {
+            _ if error.is_full() => "free some space, or finish or purge tasks",
+            FileError::Io(error) if error.kind() != io::ErrorKind::NotFound => {
+                "free some space, or repair the disk"
+            }
+            _ => "save the data with `zmesh backup`, restart the node, and run `zmesh restore`",
+        };
+        let mut status = lock(&self.status);
+        status.report.failures_total += 1;
+        status.report.error = Some(format!("{error}; {remedy}"));
+        if self.logged_at.is_none_or(|at| at.elapsed() >= LOG_EVERY) {
+            self.logged_at = Some(Instant::now());
+            let folder = self.folder.path().display();
+            tracing::error!(%folder, %error, "cannot write to the disk, so acks wait: {remedy}");
+        }
+    }
+
+    fn look_if_due(&mut self) {
+        if self.looked_at.elapsed() >= LOOK_EVERY {
+            self.look();
+        }
+    }
+
+    fn look(&mut self) {
+        self.looked_at = Instant::now();
+        self.verify();
+        self.folder.complete();
+        self.room_bytes = self.folder.room_bytes();
+        let free = self.folder.free_bytes();
+        let files = self.folder.set_aside_files() as u64;
+        let report = &mut lock(&self.status).report;
+        (report.free_bytes, report.set_aside_files) = (free, files);
+        report.file_bytes = self.folder.file_bytes();
+    }
+}

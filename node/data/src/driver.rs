@@ -1,0 +1,426 @@
+//! The centre of the data thread: it owns the node's core, and wakes the tasks of connections
+//! according to the core's outputs.
+//!
+//! All of this stays on one thread. A task borrows the core for one input at a time, and never
+//! across an `await`.
+
+mod admission;
+mod client_info;
+mod crossing;
+mod dialing;
+mod differing;
+mod disk;
+mod edges;
+mod endpoints;
+mod handle;
+mod http;
+mod incomplete;
+mod life;
+mod links;
+mod outputs;
+mod permits;
+pub mod settings;
+mod signals;
+mod tunnels;
+mod turn;
+pub mod web;
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use tokio::sync::{Notify, Semaphore, watch};
+use zmesh_core::core::{Core, Input};
+use zmesh_core::dialing::Dialing;
+use zmesh_core::life::Life;
+use zmesh_core::mesh::{ClientId, Instance, Time};
+use zmesh_core::output::Hop;
+use zmesh_core::pubsub::Stats;
+use zmesh_core::stats::Amount;
+use zmesh_gossip::NodeId;
+use zmesh_zmtp::pool::{POOL_BYTES, Pool};
+
+pub use self::client_info::ClientInfo;
+pub(crate) use self::crossing::{Crossing, Direction};
+pub(crate) use self::dialing::Access;
+pub(crate) use self::differing::report;
+pub(crate) use self::disk::{Storage, store};
+pub(crate) use self::endpoints::{EndpointState, State};
+pub use self::handle::DataHandle;
+pub(crate) use self::handle::Query;
+pub use self::http::{
+    HEADER_BYTES, HEADER_TIMEOUT, HttpConnection, HttpReceiver, HttpSender, http_channel,
+};
+pub(crate) use self::incomplete::{Hold, Incomplete};
+pub use self::permits::HttpPermit;
+pub use self::settings::frame_limits;
+pub(crate) use self::turn::{ReadTurn, Taken, after_woken_tasks};
+use crate::auth::Guards;
+use crate::clock::uptime;
+use crate::events::Events;
+use crate::gossip::GossipCommands;
+use crate::gossip::view::Membership;
+use crate::keys::PublicKey;
+use crate::listen::Pending;
+use crate::metrics::Metrics;
+use crate::settings::{Limits, LinkCompression, NodeConfig};
+use crate::zmtp::CloseReason;
+use crate::zmtp::intake::Arena;
+
+/// The core has the ids after this one.
+const LAST_CLIENT: u32 = ClientId::INTERNAL.0 - 1;
+
+/// How many stages of trace messages are remembered.
+const HOPS: usize = 1024;
+
+/// How often the log repeats the same reason for closed connections.
+const LOG_AGAIN: Time = Time::from_secs(10);
+
+/// How many HTTP connections are accepted beyond `max-connections`, so that a full node can be
+/// observed, and how many connections may wait for this.
+pub const HTTP_PERMITS: usize = 64;
+const MOST_EXCESS: usize = 512;
+
+/// One of the two connections between two nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Side {
+    /// This node dialed it: messages go out, and acks come in.
+    Dialed,
+    /// The peer dialed it: messages come in, and acks go out.
+    Accepted,
+}
+
+/// Shared state of the core and the task of a connection.
+#[derive(Debug, Default)]
+pub struct Handle {
+    pub(crate) wake: Notify,
+    /// When a link last received anything.
+    pub(crate) received_at: Cell<Time>,
+    /// Set when a link must send its next ping.
+    pub(crate) is_ping_due: Cell<bool>,
+    /// The round-trip time of a link's last ping.
+    pub(crate) rtt: Cell<Option<Time>>,
+    /// In how many of the last 30 seconds it has lost packets.
+    pub(crate) lossy_seconds: Cell<u32>,
+    /// The address of the peer, if this node has dialed it directly.
+    pub(crate) address: Cell<Option<SocketAddr>>,
+    /// Set if the connection must be closed.
+    pub(crate) closing: Cell<bool>,
+    /// Number of messages that a client has sent, of any kind.
+    pub received_messages: Cell<u64>,
+    /// Messages that a client's session took from the core and has not written.
+    pub unwritten: Cell<Amount>,
+    /// The reason for closing, if the settings no longer allow the client.
+    pub(crate) refused: Cell<Option<CloseReason>>,
+    /// The key that the peer of an encrypted link has proved to own.
+    pub(crate) key: Cell<Option<PublicKey>>,
+    /// When the session half-closed the connection, because the node is stopping.
+    pub half_closed: Cell<Option<Time>>,
+    /// Whether the client's host has everything that was written before.
+    pub arrived: Cell<bool>,
+}
+
+/// The progress of stopping, as seen by clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum DrainPhase {
+    /// The node is not stopping.
+    Running,
+    /// The node disconnects its publishers.
+    Leaving,
+    /// Subscribers get no new messages. They are disconnected when they have read the waiting ones.
+    Withdrawn,
+}
+
+/// The phase of a node's life.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// It learns the members and their subscriptions.
+    Joining,
+    /// It accepts clients and messages.
+    Ready,
+    /// It hands over its messages and accepts no more clients.
+    Leaving,
+}
+
+impl Phase {
+    /// Its name in the HTTP API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Joining => "joining",
+            Self::Ready => "ready",
+            Self::Leaving => "leaving",
+        }
+    }
+}
+
+/// This process.
+#[derive(Clone, Debug)]
+pub struct Me {
+    pub instance: Instance,
+    pub id: [u8; 16],
+    pub name: String,
+    pub cluster: String,
+    /// The host that it advertises.
+    pub host: String,
+}
+
+/// State of the data thread, shared by the tasks of all its connections.
+pub struct Hub {
+    pub(crate) me: Me,
+    pub(crate) limits: Limits,
+    pub(crate) metrics: Metrics,
+    pub(crate) events: Events,
+    pub gossip: GossipCommands,
+    pub guards: Guards,
+    /// Names the peers in the log.
+    pub(crate) membership: RefCell<Arc<Membership>>,
+    /// Passes on HTTP connections from the client address.
+    pub(crate) http: HttpSender,
+    /// Clients are accepted while the phase is `Ready`.
+    pub(crate) phase: watch::Receiver<Phase>,
+    phase_sender: watch::Sender<Phase>,
+    pub(crate) arena: RefCell<Arena>,
+    /// Bytes that were read ahead from paused clients, and their limit.
+    pub(crate) ahead: Cell<usize>,
+    pub(crate) most_ahead: usize,
+    pub(crate) incomplete: Incomplete,
+    pub clients: RefCell<BTreeMap<ClientId, ClientInfo>>,
+    pub(crate) endpoints: RefCell<Vec<Rc<EndpointState>>>,
+    pub tunnels: tunnels::TunnelTasks,
+    pub(crate) uplink: RefCell<edges::UplinkState>,
+    pub edge_warn_after: Cell<Time>,
+    /// Permits for connections on the client address, whatever their protocol.
+    pub(crate) permits: Arc<Semaphore>,
+    /// Permits for HTTP connections when there are no `permits`.
+    pub(crate) http_permits: Arc<Semaphore>,
+    idle_connections: Arc<permits::IdleConnections>,
+    /// Connections on the client address without a finished handshake.
+    pub(crate) pending: Pending,
+    /// Connections beyond `max-connections` that may turn out to be HTTP.
+    pub(crate) excess: Pending,
+    pub(crate) drain_phase: Cell<DrainPhase>,
+    pub compression: Cell<LinkCompression>,
+    pub drained: Arc<Notify>,
+    core: RefCell<Core>,
+    life: RefCell<Life>,
+    dialing: RefCell<Dialing>,
+    pub(crate) dialing_due: Notify,
+    /// The connections that this node relays now, and the bytes that it has relayed.
+    pub relaying: Cell<usize>,
+    pub relayed_bytes: Cell<u64>,
+    storage: Option<Storage>,
+    /// The deadline that the timer task waits for. `due` wakes it if there is an earlier one.
+    alarm: Cell<Time>,
+    pub(crate) due: Notify,
+    /// See [`Hub::ring_second`].
+    pub(crate) second: Notify,
+    /// When each reason for a closed connection was last logged.
+    logged_at: RefCell<HashMap<&'static str, Time>>,
+    /// When a refused client at this address was last logged for this reason.
+    refused: RefCell<HashMap<(IpAddr, CloseReason), Time>>,
+    /// The last stages of trace messages at this node, and when they were reached.
+    hops: RefCell<VecDeque<(u64, Hop, SystemTime)>>,
+    links: RefCell<HashMap<(Instance, Side), Rc<Handle>>>,
+    /// The value of [`uptime`] when the hub was created.
+    start: Time,
+    last_client: Cell<ClientId>,
+    /// How often the task of a client was woken.
+    pub(crate) woken_clients: Cell<u64>,
+}
+
+/// Handles to other parts of the node that the hub needs.
+pub struct Handles {
+    pub me: Me,
+    pub metrics: Metrics,
+    pub events: Events,
+    pub gossip: GossipCommands,
+    pub guards: Guards,
+    pub http: HttpSender,
+    pub phase: watch::Sender<Phase>,
+}
+
+impl Hub {
+    pub(crate) fn new(config: &NodeConfig, handles: Handles, storage: Option<Storage>) -> Self {
+        let mut core = Core::new(handles.me.instance, settings::limits(config), Time::ZERO);
+        core.handle(Input::Clock(crate::clock::wall()), Time::ZERO);
+        settings::apply(config, &mut core, Time::ZERO);
+        Self {
+            core: RefCell::new(core),
+            life: RefCell::new(Life::new(config.weight == 0)),
+            dialing: RefCell::new(Dialing::new(NodeId(handles.me.id))),
+            dialing_due: Notify::new(),
+            relaying: Cell::default(),
+            relayed_bytes: Cell::default(),
+            drained: Arc::default(),
+            storage,
+            alarm: Cell::new(Time::ZERO),
+            due: Notify::new(),
+            second: Notify::new(),
+            me: handles.me,
+            limits: config.limits.clone(),
+            metrics: handles.metrics,
+            events: handles.events,
+            hops: RefCell::default(),
+            gossip: handles.gossip,
+            guards: handles.guards,
+            membership: RefCell::default(),
+            http: handles.http,
+            phase: handles.phase.subscribe(),
+            phase_sender: handles.phase,
+            arena: RefCell::new(Arena::with_pool(Pool::new(config.fitted(POOL_BYTES, 128)))),
+            ahead: Cell::default(),
+            most_ahead: config.fitted(settings::AHEAD_BYTES, 32),
+            incomplete: Incomplete::new(config.fitted(settings::INCOMPLETE_BYTES, 64)),
+            clients: RefCell::default(),
+            endpoints: RefCell::default(),
+            tunnels: Default::default(),
+            uplink: RefCell::new(edges::UplinkState {
+                settings: config.uplink.clone(),
+                joined: Rc::default(),
+                last_error: None,
+            }),
+            edge_warn_after: Cell::new(config.edge_warn_after),
+            permits: Arc::new(Semaphore::new(config.limits.max_connections)),
+            http_permits: Arc::new(Semaphore::new(HTTP_PERMITS)),
+            idle_connections: Arc::default(),
+            pending: Pending::new(config.limits.max_connections / 2),
+            excess: Pending::new(MOST_EXCESS),
+            drain_phase: Cell::new(DrainPhase::Running),
+            compression: Cell::new(config.link_compression),
+            links: RefCell::default(),
+            logged_at: RefCell::default(),
+            refused: RefCell::default(),
+            start: uptime(),
+            last_client: Cell::new(ClientId(0)),
+            woken_clients: Cell::default(),
+        }
+    }
+
+    pub fn now(&self) -> Time {
+        uptime().saturating_sub(self.start)
+    }
+
+    /// Gives the core inputs, and then acts on its outputs.
+    pub fn input<T>(&self, input: impl FnOnce(&mut Core, Time) -> T) -> T {
+        let mut core = self.core.borrow_mut();
+        let result = input(&mut core, self.now());
+        while let Some(output) = core.poll_output() {
+            self.act_on(output);
+        }
+        if core.next_deadline() < self.alarm.get() {
+            self.alarm.set(Time::ZERO);
+            self.due.notify_one();
+        }
+        result
+    }
+
+    /// Passes one input to the core.
+    pub fn handle(&self, input: Input<'_>) {
+        self.input(|core, now| core.handle(input, now));
+    }
+
+    /// The core's next deadline. `due` is notified if an earlier one appears before that.
+    pub(crate) fn next_alarm(&self) -> Time {
+        let next = self.life.borrow().next_deadline();
+        let next = self.read(Core::next_deadline).min(next);
+        self.alarm.set(next);
+        next
+    }
+
+    /// Calls a method of the core that has no outputs.
+    pub(crate) fn ask<T>(&self, question: impl FnOnce(&mut Core) -> T) -> T {
+        question(&mut self.core.borrow_mut())
+    }
+
+    /// Reads from the core.
+    pub fn read<T>(&self, query: impl FnOnce(&Core) -> T) -> T {
+        query(&self.core.borrow())
+    }
+
+    /// The core's counters. Messages that sessions have taken count as waiting until they are
+    /// written, and as delivered only then, so that this number never decreases.
+    pub fn stats(&self) -> Stats {
+        let mut stats = self.read(|core| core.router().stats());
+        for client in self.clients.borrow().values() {
+            let Amount { messages, bytes } = client.handle.unwritten.get();
+            stats.delivered_messages -= messages;
+            stats.delivered_bytes -= bytes;
+            stats.queued_messages += messages;
+            stats.queued_bytes += bytes as usize;
+        }
+        stats
+    }
+
+    /// Whether a reason was not logged for a while. A refused client returns ten times a second;
+    /// the counters include each time.
+    pub fn should_log(&self, reason: &'static str) -> bool {
+        let now = self.now();
+        let mut logged_at = self.logged_at.borrow_mut();
+        let last = logged_at.get(reason).copied();
+        let is_due = last.is_none_or(|last| now.saturating_sub(last) >= LOG_AGAIN);
+        if is_due {
+            logged_at.insert(reason, now);
+        }
+        is_due
+    }
+
+    fn note_hop(&self, id: u64, hop: Hop) {
+        let mut hops = self.hops.borrow_mut();
+        if hops.len() >= HOPS {
+            hops.pop_front();
+        }
+        hops.push_back((id, hop, SystemTime::now()));
+    }
+
+    /// The stages of a trace message at this node, in order.
+    pub fn hops(&self, id: u64) -> Vec<(Hop, SystemTime)> {
+        let hops = self.hops.borrow();
+        let those = hops.iter().filter(|(of, _, _)| *of == id);
+        those.map(|(_, hop, at)| (hop.clone(), *at)).collect()
+    }
+
+    fn wake_client(&self, id: ClientId, close: bool) {
+        self.woken_clients.set(self.woken_clients.get() + 1);
+        if let Some(client) = self.clients.borrow().get(&id) {
+            client
+                .handle
+                .closing
+                .set(client.handle.closing.get() || close);
+            client.handle.wake.notify_one();
+        }
+    }
+
+    /// An id for a new client.
+    pub(crate) fn next_client(&self) -> ClientId {
+        let id = unused_after(self.last_client.get(), &self.clients.borrow());
+        self.last_client.set(id);
+        id
+    }
+}
+
+/// The next id that no client has. Ids start again at 1 after [`LAST_CLIENT`], when clients that
+/// connected long ago may still be there.
+fn unused_after<T>(ClientId(mut id): ClientId, clients: &BTreeMap<ClientId, T>) -> ClientId {
+    loop {
+        id = id % LAST_CLIENT + 1;
+        if !clients.contains_key(&ClientId(id)) {
+            return ClientId(id);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_of_connected_clients_are_not_given_again() {
+        let clients = [1, 2, 4, LAST_CLIENT].map(|id| (ClientId(id), ()));
+        let clients = BTreeMap::from(clients);
+        let after = |id| unused_after(ClientId(id), &clients).0;
+        assert_eq!([after(0), after(3), after(LAST_CLIENT - 1)], [3, 5, 3]);
+    }
+}

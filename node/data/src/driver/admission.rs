@@ -1,0 +1,126 @@
+//! Decides which clients and links stay connected after the settings for keys and clients have
+//! changed.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use zmesh_core::core::{ClientKind, Input};
+use zmesh_core::mesh::Time;
+
+use super::{EndpointState, Hub};
+use crate::keys::PublicKey;
+use crate::settings::ClientRule;
+use crate::zmtp::CloseReason;
+
+/// The rule for clients without one: everything is allowed.
+static NO_RULE: ClientRule = ClientRule::ANY;
+
+/// How often refused clients at one address are logged, and for how many addresses.
+const REFUSED_AGAIN: Time = Time::from_secs(60);
+const MOST_REFUSED: usize = 100;
+
+impl Hub {
+    /// Why a client with this key, or without one, is refused now; `None` if it is accepted.
+    /// `server_key` is the key of the mesh that it has connected with.
+    pub(crate) fn refusal(
+        &self,
+        peer: IpAddr,
+        key: Option<&PublicKey>,
+        server_key: Option<&PublicKey>,
+    ) -> Option<CloseReason> {
+        let guard = self.guards.borrow();
+        if server_key.is_some_and(|key| !guard.is_of_mesh(key)) {
+            return Some(CloseReason::ServerKey);
+        }
+        match key {
+            Some(key) => (!guard.accepts_client(key)).then_some(CloseReason::UnknownKey),
+            None => (!guard.takes_plain(peer)).then_some(CloseReason::Encryption),
+        }
+    }
+
+    /// Refuses a restricted client that has as many connections as are still free.
+    pub(crate) fn over_share(&self, rule: Option<&ClientRule>) -> Option<CloseReason> {
+        let (rule, clients) = (rule?, self.clients.borrow());
+        let free = self.limits.max_connections.saturating_sub(clients.len());
+        let rules = clients.values().filter_map(|it| it.rule.as_ref());
+        let mut own = rules.filter(|it| it.name == rule.name);
+        let is_over = clients.len() >= free && own.nth(free.saturating_sub(1)).is_some();
+        is_over.then_some(CloseReason::TooManyConnections)
+    }
+
+    /// Applies new settings to existing connections. Clients that are no longer accepted are
+    /// disconnected. So are workers and group members whose permissions have changed: they
+    /// reconnect and register again.
+    pub fn check_connections(&self) {
+        let guard = Arc::clone(&self.guards.borrow());
+        let mut changed = Vec::new();
+        for (id, client) in self.clients.borrow_mut().iter_mut() {
+            if self.is_own_uplink(&client.kind) {
+                continue;
+            }
+            let (key, endpoint) = (client.key.as_ref(), client.endpoint.as_deref());
+            let config = endpoint.map(|it| &it.config);
+            let grant = client
+                .web
+                .as_ref()
+                .map(|it| it.grant(&guard, client.peer.ip()));
+            let rule = match (&grant, config.and_then(|it| it.client.as_ref())) {
+                (Some(Ok(grant)), _) => grant.rule.clone(),
+                // The rule has gone with its endpoint, whose connections finish as they are.
+                (_, Some(name)) if !guard.has_rule(name) => client.rule.clone(),
+                _ => guard.rule_at(key, config),
+            };
+            let works = matches!(&client.socket_type[..], "REP" | "ROUTER" | "PULL")
+                || self.read(|core| {
+                    core.services().serves(*id) || core.queues().works(*id) || core.has_proxy(*id)
+                });
+            let [before, now] = [&client.rule, &rule].map(|it| it.as_deref().unwrap_or(&NO_RULE));
+            let refusal = match grant {
+                Some(grant) => grant.is_err().then_some(CloseReason::Denied),
+                None => self.refusal(client.peer.ip(), key, client.server_key.as_ref()),
+            };
+            let refusal = refusal.filter(|_| !endpoint.is_some_and(EndpointState::connects));
+            let loses_work = works && before.differs_for_workers(now)
+                || client.kind == ClientKind::Uplink && before != now;
+            let reason = refusal.or(loses_work.then_some(CloseReason::Denied));
+            if reason.is_some() {
+                client.handle.refused.set(reason);
+                client.handle.closing.set(true);
+                client.handle.wake.notify_one();
+            } else if client.rule != rule {
+                client.rule.clone_from(&rule);
+                changed.push((*id, rule));
+            }
+        }
+        for (id, rule) in changed {
+            self.handle(Input::ClientAllowed(id, rule));
+        }
+        // These links reconnect with the current keys, and their sessions continue.
+        for link in self.links.borrow().values() {
+            if !guard.keeps_link(link.key.get().as_ref()) {
+                link.closing.set(true);
+                link.wake.notify_one();
+            }
+        }
+    }
+
+    /// Records which keys are in use by clients. An open link does not need its key any more: it
+    /// connects again with another one. Gossip shows which keys the nodes use.
+    pub fn note_key_uses(&self) {
+        let guard = self.guards.borrow();
+        for client in self.clients.borrow().values() {
+            guard.note_use(client.server_key.as_ref());
+        }
+    }
+
+    /// Whether no refused client at this address was logged lately for this reason.
+    pub fn should_log_refusal(&self, address: IpAddr, reason: CloseReason) -> bool {
+        let (mut refused, now) = (self.refused.borrow_mut(), self.now());
+        refused.retain(|_, at| now < *at + REFUSED_AGAIN);
+        let should_log = refused.len() < MOST_REFUSED && !refused.contains_key(&(address, reason));
+        if should_log {
+            refused.insert((address, reason), now);
+        }
+        should_log
+    }
+}

@@ -1,0 +1,68 @@
+//! Gives the tasks of links access to the node's [`Dialing`].
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use zmesh_core::dialing::{Dialing, Output};
+use zmesh_core::mesh::{Instance, Time};
+
+use super::{Hub, Side};
+use crate::gossip::view::View;
+use crate::zmtp::handshake::Keys;
+
+/// How the dialed link to a peer has connected. Further connections do the same.
+#[derive(Clone, Debug)]
+pub struct Access {
+    pub address: SocketAddr,
+    pub keys: Option<Keys>,
+}
+
+impl Hub {
+    /// Passes an input, and wakes the task that acts on the outputs.
+    pub(crate) fn dial(&self, input: impl FnOnce(&mut Dialing, Time)) {
+        input(&mut self.dialing.borrow_mut(), self.now());
+        self.dialing_due.notify_one();
+    }
+
+    /// Keeps links to the members of a view.
+    pub(crate) fn dial_members(&self, view: &View) {
+        let members = view.membership.members.iter().map(|it| &it.member);
+        let has_session = |peer| self.read(|core| core.router().has_member(peer));
+        self.dial(|it, now| it.handle_members(members, has_session, now));
+    }
+
+    /// This happens for each ack, so the task is only woken if it has something to do.
+    pub(crate) fn note_answer(&self, peer: Instance, now: Time) {
+        if self.dialing.borrow_mut().handle_answer(peer, now) {
+            self.dialing_due.notify_one();
+        }
+    }
+
+    pub(crate) fn poll_dialing(&self) -> Option<Output> {
+        let mut dialing = self.dialing.borrow_mut();
+        dialing.handle_timeout(self.now());
+        self.read(|core| dialing.poll_output(core.mesh()))
+    }
+
+    pub fn read_dialing<T>(&self, query: impl FnOnce(&Dialing) -> T) -> T {
+        query(&self.dialing.borrow())
+    }
+
+    /// Returns `None` unless the peer has a direct link.
+    pub fn access(&self, peer: Instance) -> Option<Access> {
+        let links = self.links.borrow();
+        let link = links.get(&(peer, Side::Dialed))?;
+        Some(Access {
+            address: link.address.get()?,
+            keys: link.key.get().and(self.guards.borrow().to_nodes()),
+        })
+    }
+
+    /// The name of the relay of each relayed link, by the name of its peer.
+    pub fn relayed_links(&self) -> BTreeMap<String, String> {
+        let dialing = self.dialing.borrow();
+        let name = |peer| Some(dialing.target(peer)?.name.clone());
+        let names = |peer| name(dialing.relay_of(peer)?).and_then(|it| Some((name(peer)?, it)));
+        dialing.peers().filter_map(names).collect()
+    }
+}

@@ -1,0 +1,63 @@
+//! Reports as events when settings begin to differ between members, and when they agree again.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use zmesh_core::rules::Difference;
+
+use super::Hub;
+use crate::events::Events;
+use crate::report::EventKind;
+
+/// The hub's rules reach all nodes of an edge within this time.
+const SPREADING: Duration = Duration::from_secs(3);
+
+/// Reports changes for as long as the node runs.
+pub(crate) async fn report(hub: Rc<Hub>) {
+    let (mut reported, mut seen) = (Vec::new(), 0);
+    loop {
+        // Nodes that reload at the same time rarely differ for this long.
+        hub.second.notified().await;
+        let changes = hub.read(|core| core.rules().changes());
+        if std::mem::replace(&mut seen, changes) == changes {
+            continue;
+        }
+        if hub.uplink.borrow().settings.is_edge() {
+            tokio::time::sleep(SPREADING).await;
+            if hub.read(|core| core.rules().changes()) != changes {
+                continue;
+            }
+        }
+        let differences = hub.read(|core| core.rules().differences(hub.now()));
+        let is_reported = |new: &Difference| {
+            let is_same =
+                |old: &Difference| subject(old) == subject(new) && old.values == new.values;
+            reported.iter().any(is_same)
+        };
+        let new = differences.iter().filter(|it| !is_reported(it));
+        new.for_each(|it| report_difference(&hub.events, it));
+        if differences.is_empty() && !reported.is_empty() {
+            let text = "the members' settings no longer differ";
+            hub.events.emit(EventKind::SettingsAgree, "", text, &[]);
+        }
+        reported = differences;
+    }
+}
+
+/// The setting, with its prefix and its queue.
+fn subject(it: &Difference) -> (&str, Option<&str>, Option<&str>) {
+    (&it.setting, it.prefix.as_deref(), it.queue.as_deref())
+}
+
+fn report_difference(events: &Events, difference: &Difference) {
+    let (setting, prefix, queue) = subject(difference);
+    let fields = [("prefix", prefix), ("queue", queue)].into_iter();
+    let fields = fields.filter_map(|(name, value)| Some((name, value?.to_string())));
+    let fields: Vec<_> = fields.collect();
+    events.emit(
+        EventKind::SettingsDiffer,
+        setting,
+        &difference.text,
+        &fields,
+    );
+}

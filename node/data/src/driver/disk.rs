@@ -1,0 +1,95 @@
+//! Carries batches from the core to the disk thread, and reports their syncs.
+
+use std::rc::Rc;
+
+use tokio::sync::{Notify, oneshot};
+use zmesh_core::disk::Rows;
+
+use super::Hub;
+use crate::disk::Writer;
+use crate::report;
+
+/// The disk of a node, as the data thread sees it.
+pub(crate) struct Storage {
+    writer: Writer,
+    /// Notified when the core has a batch.
+    pub(super) due: Notify,
+}
+
+impl Storage {
+    pub(crate) fn new(writer: Writer) -> Self {
+        let due = Notify::new();
+        Self { writer, due }
+    }
+}
+
+impl Hub {
+    /// Passes the stored rows to the core. It must not have met other nodes yet.
+    pub(crate) fn open_disk(&self, rows: Rows) {
+        self.input(|core, now| core.open_disk(rows, now));
+    }
+
+    /// Has the disk looked at now, if the data of this node stays nowhere else.
+    pub fn verify_last_disk(&self) -> Option<oneshot::Receiver<()>> {
+        let is_last = self.read(|core| core.mesh().stops_on_disk());
+        self.storage.as_ref().filter(|_| is_last)?.writer.verify()
+    }
+
+    /// Tells the core whether the disk has lost what it had synced, and returns that.
+    pub fn update_disk_loss(&self) -> bool {
+        let is_lost = self.storage.iter().any(|it| *it.writer.loss().borrow());
+        self.input(|core, now| core.handle_disk_loss(is_lost, now));
+        is_lost
+    }
+
+    pub fn disk_report(&self) -> Option<report::Disk> {
+        self.storage.as_ref().map(|it| it.writer.report())
+    }
+}
+
+/// Serves the disk for as long as the node runs.
+pub(crate) async fn store(hub: Rc<Hub>) {
+    let Some(Storage { writer, due }) = &hub.storage else {
+        return;
+    };
+    tokio::join!(write_batches(&hub, writer, due), follow_loss(&hub, writer));
+}
+
+async fn follow_loss(hub: &Hub, writer: &Writer) {
+    let mut loss = writer.loss();
+    while loss.changed().await.is_ok() {
+        hub.update_disk_loss();
+    }
+}
+
+/// Changes accumulate while a batch is being written.
+async fn write_batches(hub: &Hub, writer: &Writer, due: &Notify) {
+    loop {
+        due.notified().await;
+        let mut next = hub.input(|core, now| core.take_batch(now));
+        while let Some(batch) = next {
+            let Some(written) = writer.write(batch).await else {
+                return tracing::error!("the disk thread has ended: this is a bug");
+            };
+            next = hub.input(|core, now| {
+                if written.is_full {
+                    return core.handle_full(written.room_bytes, now);
+                }
+                core.handle_room(written.room_bytes);
+                core.handle_synced(now);
+                None
+            });
+        }
+    }
+}
+
+pub(super) fn log_restoring(tasks: usize, topics: usize, missing: &[String]) {
+    if !missing.is_empty() {
+        tracing::warn!(
+            missing = ?missing.join(", "),
+            "some members have not returned: until they do, their tasks and values may be \
+             missing, and finished tasks may be delivered again"
+        );
+    }
+    tracing::info!(tasks, topics, "restoring from the disk");
+}

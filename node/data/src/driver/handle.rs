@@ -1,0 +1,34 @@
+//! Lets other threads run a function on the data thread.
+
+use tokio::sync::{mpsc, oneshot};
+
+use super::Hub;
+
+pub(crate) type Query = Box<dyn FnOnce(&Hub) + Send>;
+
+/// A handle to the data thread.
+#[derive(Clone)]
+pub struct DataHandle {
+    pub(crate) queries: mpsc::Sender<Query>,
+}
+
+impl DataHandle {
+    /// Runs a function on the data thread. Returns `None` if the thread has ended.
+    pub async fn ask<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(&Hub) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (answer, answered) = oneshot::channel();
+        let query = Box::new(move |hub: &Hub| {
+            // Nobody waits for the answer if the requester's connection has ended.
+            let _ = answer.send(query(hub));
+        });
+        self.queries.send(query).await.ok()?;
+        answered.await.ok()
+    }
+
+    /// Completes when the data thread has ended.
+    pub async fn closed(&self) {
+        self.queries.closed().await;
+    }
+}

@@ -1,0 +1,122 @@
+//! Runs the node's [`Life`](zmesh_core::life::Life), and passes its events to the other threads.
+
+use zmesh_core::life::{Act, Connections, Event};
+use zmesh_core::mesh::{Time, Topology};
+use zmesh_gossip::{Role, Standby};
+
+use super::{DrainPhase, Handle, Hub, Phase};
+use crate::report::EventKind;
+
+/// How long to wait for a client to close after it was sent everything. Its host must have all data
+/// before this process ends: if the client sends anything later, the operating system drops what it
+/// has not delivered.
+const CLOSE_TIMEOUT: Time = Time::from_secs(2);
+
+impl Hub {
+    pub(crate) fn handle_topology(&self, topology: Topology) {
+        self.input(|core, now| self.life.borrow_mut().handle_topology(core, topology, now));
+        self.poll_life();
+        self.due.notify_one();
+    }
+
+    /// Starts to drain: publishers are disconnected. `drained` is notified at the end.
+    pub fn leave(&self) {
+        self.input(|core, now| self.life.borrow_mut().leave(core, now));
+        self.enter(DrainPhase::Leaving);
+        self.gossip.set_leaving();
+        self.due.notify_one();
+    }
+
+    pub fn drain_waits_for(&self) -> &'static str {
+        self.life.borrow().waits_for()
+    }
+
+    pub(crate) fn poll_life(&self) {
+        let mut life = self.life.borrow_mut();
+        while let Some(event) =
+            self.input(|core, now| life.poll(core, |_| self.connections(now), now))
+        {
+            match event {
+                Event::Joined { is_complete: false } => tracing::warn!(
+                    "joining without the subscriptions of some nodes, because there is no link \
+                     from them"
+                ),
+                Event::Role { old, new } => {
+                    self.gossip.set_role(new);
+                    if self.drain_phase.get() == DrainPhase::Running {
+                        log_role(old, new);
+                    }
+                }
+                Event::Rules => self.gossip.set_rules(life.rules()),
+                Event::Ready if self.uplink.borrow().settings.is_edge() => {
+                    self.uplink.borrow().joined.notify_one();
+                }
+                Event::Ready => self.become_ready(),
+                Event::Drain(Act::AnnounceHandOff) => self.gossip.set_handed_off(),
+                Event::Drain(Act::Withdraw) => self.enter(DrainPhase::Withdrawn),
+                Event::Drain(Act::Leave) => self.drained.notify_one(),
+                _ => {}
+            }
+        }
+    }
+
+    pub(crate) fn become_ready(&self) {
+        self.phase_sender.send_if_modified(|phase| {
+            let is_joining = *phase == Phase::Joining;
+            if is_joining {
+                *phase = Phase::Ready;
+                let (name, events) = (&self.me.name, &self.events);
+                events.emit(
+                    EventKind::NodeReady,
+                    name,
+                    &format!("{name} is ready for clients"),
+                    &[],
+                );
+            }
+            is_joining
+        });
+    }
+
+    fn connections(&self, now: Time) -> Connections {
+        let clients = self.clients.borrow();
+        let is_flushed = |handle: &Handle| {
+            let half_closed = handle.half_closed.get();
+            handle.arrived.get() && half_closed.is_some_and(|at| now >= at + CLOSE_TIMEOUT)
+        };
+        Connections {
+            has_publishers: clients.values().any(|it| it.kind.only_sends()),
+            are_flushed: clients.values().all(|it| is_flushed(&it.handle)),
+        }
+    }
+
+    fn enter(&self, phase: DrainPhase) {
+        self.drain_phase.set(phase.max(self.drain_phase.get()));
+        for client in self.clients.borrow().values() {
+            client.handle.wake.notify_one();
+        }
+    }
+}
+
+fn log_role(old: Role, new: Role) {
+    let what = match new.owns {
+        true => "this node owns data only because no other can",
+        false => "this node owns no data",
+    };
+    match new.reason {
+        _ if (old.owns, old.reason) == (new.owns, new.reason) => {}
+        Some(Standby::Unreachable) => tracing::warn!(
+            "{what}: all its incoming or outgoing links fail. Open the link ports in the \
+             firewall, and check `bind`, `advertise` and the MTU"
+        ),
+        Some(Standby::DiskFailing) => {
+            tracing::warn!("{what}: its disk keeps failing. Free some space, or repair the disk")
+        }
+        Some(Standby::Flapping) => tracing::warn!(
+            "{what} for up to 30 s: it has failed and returned several times. Check its host and \
+             its network"
+        ),
+        Some(_) => tracing::info!("{what}: its weight is 0"),
+        None if old.reason.is_some() => tracing::info!("this node can own data again"),
+        None => {}
+    }
+}

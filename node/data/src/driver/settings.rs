@@ -1,0 +1,125 @@
+//! Turns the settings into the limits and rules of the core.
+
+use zmesh_core::core::{self, Core, Input, Rules};
+use zmesh_core::mesh::Time;
+use zmesh_core::names::Prefixes;
+use zmesh_core::{pubsub, queues, services};
+
+use crate::settings::{Limits, LinkCompression, NodeConfig, TASKS_FRACTION};
+use crate::zmtp::frames::{FrameLimits, WIDEST};
+
+/// How much may be read ahead from all clients together. This is enough for fifty that send as fast
+/// as they can from the start and have heartbeats of 5 s.
+pub(super) const AHEAD_BYTES: usize = 512 << 20;
+
+/// The budget of large messages that have not arrived completely.
+pub(super) const INCOMPLETE_BYTES: usize = 128 << 20;
+
+/// The budget of the data on its way to and from edges.
+const UPLINK_BYTES: usize = 512 << 20;
+
+pub(super) fn limits(config: &NodeConfig) -> core::Limits {
+    let limits = &config.limits;
+    let (requests, tasks) = (services::Limits::default(), queues::Limits::default());
+    // What waits for one client or link must have room for the largest message.
+    let one_message = |default: usize| {
+        let fitted = config.fitted(default, 16);
+        default.min(fitted.max(limits.max_message_bytes))
+    };
+    let queue_bytes = queues::Limits::EMPTY_QUEUE_BYTES;
+    let has_fitted_budget = config.memory_limit.is_some()
+        && limits.tasks_budget_bytes == config.fitted(tasks.all_bytes, TASKS_FRACTION);
+    core::Limits {
+        router: pubsub::Limits {
+            frames: WIDEST,
+            connection_budget: limits.connection_budget_bytes,
+            node_budget: limits.node_budget_bytes,
+            subscriptions: limits.max_subscriptions,
+            queue: config.queue,
+            queue_budget: limits.queue_budget_bytes,
+        },
+        services: services::Limits {
+            bytes: one_message(requests.bytes),
+            ..requests
+        },
+        queues: queues::Limits {
+            queues: config.fitted(tasks.queues * queue_bytes, 4) / queue_bytes,
+            unused_queues: config.fitted(usize::MAX, 16) / queue_bytes,
+            all_bytes: limits.tasks_budget_bytes,
+            shared_bytes: match has_fitted_budget {
+                true => config.fitted(tasks.all_bytes, 32),
+                false => tasks.shared_bytes,
+            },
+            all_dead_bytes: config.fitted(tasks.all_dead_bytes, 32),
+            uncommitted_bytes: config.fitted(tasks.uncommitted_bytes, 32),
+            client_bytes: one_message(tasks.client_bytes),
+            ..tasks
+        },
+    }
+}
+
+/// Passes the settings that can change while the core runs.
+pub fn apply(config: &NodeConfig, core: &mut Core, now: Time) {
+    let rules = Rules {
+        queue: config.queue,
+        queue_budget: config.limits.queue_budget_bytes,
+        queue_rules: &config.queue_rules,
+        topics: &config.topic_rules,
+        kept_size: config.limits.kept_bytes,
+        services: &config.service_rules,
+        queues: &config.work_queue_rules,
+    };
+    core.configure_edges(edges(config));
+    core.set_uplink_ping(config.uplink.ping_every());
+    core.handle(Input::Memory(config.memory_limit), now);
+    core.handle(Input::MinCopies(config.min_copies), now);
+    core.handle(Input::ClientRules(&config.security.expanded_rules()), now);
+    core.handle(Input::Rules(rules), now);
+}
+
+fn edges(config: &NodeConfig) -> core::EdgeSettings {
+    let uplink = &config.uplink;
+    let is_named = uplink.is_edge()
+        && config.cluster != NodeConfig::named("").cluster
+        && config.cluster != config.name;
+    core::EdgeSettings {
+        local: uplink.is_edge().then(|| Prefixes::of(&uplink.local)),
+        name: match is_named {
+            true => format!("{}/{}", config.cluster, config.name),
+            false => config.name.clone(),
+        },
+        version: env!("CARGO_PKG_VERSION").into(),
+        limits: frame_limits(&config.limits),
+        budget: config
+            .fitted(UPLINK_BYTES, 16)
+            .max(2 * config.limits.max_message_bytes),
+        refuses_overflow: uplink.refuses_overflow,
+        compresses: match config.link_compression {
+            LinkCompression::Auto => None,
+            choice => Some(choice == LinkCompression::On),
+        },
+    }
+}
+
+/// Limits of one message on a client connection.
+pub fn frame_limits(limits: &Limits) -> FrameLimits {
+    FrameLimits {
+        message_bytes: limits.max_message_bytes,
+        frames: limits.max_frames,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn half_a_gibibyte_holds_60_000_tasks_of_a_kibibyte_and_all_queues() {
+        let mut config = NodeConfig::named("a");
+        config.fit_to_memory(512 << 20);
+        let queues = limits(&config).queues;
+        assert!(queues.all_bytes >= 60_000 * (1024 + 9 + 128));
+        let others = (queues.shared_bytes, queues.queues, queues.unused_queues);
+        assert_eq!(others, (16 << 20, 10_000, 4096));
+    }
+}

@@ -1,0 +1,96 @@
+//! Passes the core's outputs about tunnels to the tasks of their connections.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use tokio::sync::Notify;
+use zmesh_core::core::Tunnels;
+use zmesh_core::mesh::Time;
+use zmesh_core::output::TunnelId;
+
+use super::Hub;
+
+/// Invariant: each connection of the core is in `dials`, or has a task that removes it in the end.
+#[derive(Debug, Default)]
+pub struct TunnelTasks {
+    wakers: RefCell<BTreeMap<TunnelId, Rc<Notify>>>,
+    dials: RefCell<VecDeque<(TunnelId, String, String)>>,
+    /// The fingerprints of the connections that this node has dialed.
+    dialed: RefCell<BTreeMap<TunnelId, String>>,
+    ahead_bytes: Cell<usize>,
+    busy_until: Cell<Time>,
+    dial_due: Notify,
+    bytes: Cell<[u64; 2]>,
+}
+
+impl TunnelTasks {
+    pub(crate) fn register(&self, id: TunnelId) -> Rc<Notify> {
+        Rc::clone(self.wakers.borrow_mut().entry(id).or_default())
+    }
+
+    pub(crate) fn unregister(&self, id: TunnelId) {
+        self.wakers.borrow_mut().remove(&id);
+        self.dialed.borrow_mut().remove(&id);
+    }
+
+    pub(crate) fn note_dialed(&self, id: TunnelId, fingerprint: String) {
+        self.dialed.borrow_mut().insert(id, fingerprint);
+    }
+
+    pub(crate) fn has_dialed(&self, fingerprint: &str) -> bool {
+        self.dialed.borrow().values().any(|it| it == fingerprint)
+    }
+
+    /// The memory that connections use for reading ahead.
+    pub(crate) fn ahead_bytes(&self) -> &Cell<usize> {
+        &self.ahead_bytes
+    }
+
+    /// Until when a connection counts as busy, so that a leaving node keeps the others.
+    pub(crate) fn busy_until(&self) -> &Cell<Time> {
+        &self.busy_until
+    }
+
+    /// The next connection that this node must dial, its tunnel, and its client's fingerprint.
+    pub(crate) async fn next_dial(&self) -> (TunnelId, String, String) {
+        loop {
+            if let Some(dial) = self.dials.borrow_mut().pop_front() {
+                return dial;
+            }
+            self.dial_due.notified().await;
+        }
+    }
+
+    pub(crate) fn count(&self, read: usize, written: usize) {
+        let add = |all: [u64; 2]| [all[0] + read as u64, all[1] + written as u64];
+        self.bytes.set(add(self.bytes.get()));
+    }
+
+    /// The bytes that were read from programs, and written to them.
+    pub fn bytes(&self) -> [u64; 2] {
+        self.bytes.get()
+    }
+
+    pub fn connections(&self) -> usize {
+        self.wakers.borrow().len()
+    }
+
+    pub(super) fn wake(&self, id: TunnelId) {
+        if let Some(waker) = self.wakers.borrow().get(&id) {
+            waker.notify_one();
+        }
+    }
+
+    pub(super) fn dial(&self, id: TunnelId, name: String, client: String) {
+        self.dials.borrow_mut().push_back((id, name, client));
+        self.dial_due.notify_one();
+    }
+}
+
+impl Hub {
+    /// Gives the core's tunnels inputs.
+    pub(crate) fn tunnel<T>(&self, input: impl FnOnce(&mut Tunnels<'_>) -> T) -> T {
+        self.input(|core, now| input(&mut core.tunnels(now)))
+    }
+}

@@ -1,0 +1,149 @@
+//! Runs the node's endpoints: one task for each, which binds or connects, until the settings no
+//! longer have it.
+
+mod bind;
+mod connect;
+mod dial;
+mod loops;
+mod tunnel;
+mod uplink;
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::task::spawn_local;
+use zmesh_core::core::ClientKind;
+
+pub(crate) use self::tunnel::dial_tunnels;
+pub(crate) use self::uplink::keep_uplink;
+use crate::driver::{EndpointState, Hub};
+use crate::listen::Bound;
+use crate::settings::{Endpoint, EndpointAddress, NodeConfig, Role};
+
+/// How long the subscribers and requesters of a removed endpoint may take to finish. Other programs
+/// have no limit, because their messages, tasks or replies would be lost.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The pause before the second attempt to bind or connect. It doubles up to [`LAST_PAUSE`].
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LAST_PAUSE: Duration = Duration::from_secs(2);
+
+/// An endpoint in the settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Wanted {
+    pub endpoint: Endpoint,
+    /// It is a `rep-port` or `pull-port`.
+    pub is_short_form: bool,
+}
+
+/// An endpoint with its task.
+struct Running {
+    state: Rc<EndpointState>,
+    /// The task ends when this is dropped.
+    stop: watch::Sender<()>,
+    ended: Ended,
+}
+
+/// Is closed when the task of an endpoint has ended.
+type Ended = watch::Receiver<()>;
+
+/// All endpoints in the settings, including the short forms.
+pub fn wanted(config: &NodeConfig) -> Vec<Wanted> {
+    let long = config.endpoints.iter().cloned().map(|it| (it, false));
+    let all = long.chain(config.worker_ports().map(|it| (it, true)));
+    let wanted = all.map(|(endpoint, is_short_form)| Wanted {
+        endpoint,
+        is_short_form,
+    });
+    wanted.collect()
+}
+
+/// Keeps the endpoints as the settings want them. `bound` has the listeners of the first ones.
+pub(crate) async fn follow(
+    hub: Rc<Hub>,
+    mut settings: watch::Receiver<Vec<Wanted>>,
+    mut bound: Vec<Option<Bound>>,
+) {
+    let mut running: Vec<Running> = Vec::new();
+    let mut removed: Vec<(EndpointAddress, Ended)> = Vec::new();
+    loop {
+        let wanted = settings.borrow_and_update().clone();
+        let mut stays = |wanted: &Wanted| {
+            let at = running.iter().position(|it| it.is(wanted));
+            at.map(|at| running.swap_remove(at))
+        };
+        let staying: Vec<Option<Running>> = wanted.iter().map(&mut stays).collect();
+        removed.retain(|(_, ended)| ended.has_changed().is_ok());
+        removed.extend(running.drain(..).map(|it| it.remove(&hub)));
+        let mut listeners = std::mem::take(&mut bound).into_iter();
+        for (wanted, staying) in wanted.into_iter().zip(staying) {
+            let listener = listeners.next().flatten();
+            let former = removed.iter().filter(|it| it.0 == wanted.endpoint.address);
+            let former = former.map(|it| it.1.clone()).collect();
+            running.push(staying.unwrap_or_else(|| Running::start(&hub, wanted, listener, former)));
+        }
+        *hub.endpoints.borrow_mut() = running.iter().map(|it| Rc::clone(&it.state)).collect();
+        if settings.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+impl Running {
+    /// Starts it when the `former` endpoints with its address have ended.
+    fn start(hub: &Rc<Hub>, wanted: Wanted, listener: Option<Bound>, former: Vec<Ended>) -> Self {
+        let state = Rc::new(EndpointState::new(
+            wanted.endpoint,
+            wanted.is_short_form,
+            hub.now(),
+        ));
+        let ((stop, stopped), (end, ended)) = (watch::channel(()), watch::channel(()));
+        let (hub, shared) = (Rc::clone(hub), Rc::clone(&state));
+        spawn_local(async move {
+            for mut former in former {
+                // Nothing is ever sent.
+                let _ = former.changed().await;
+            }
+            match shared.config.role {
+                _ if shared.is_removed.get() => {}
+                _ if shared.config.tunnel.is_some() => {
+                    tunnel::run(hub, shared, listener, stopped).await
+                }
+                Role::Bind => bind::run(hub, shared, listener, stopped).await,
+                Role::Connect => connect::run(hub, shared, stopped).await,
+            }
+            drop(end);
+        });
+        Self { state, stop, ended }
+    }
+
+    fn is(&self, wanted: &Wanted) -> bool {
+        self.state.config == wanted.endpoint && self.state.is_short_form == wanted.is_short_form
+    }
+
+    /// Begins to close it. Its task ends when it no longer binds or connects.
+    fn remove(self, hub: &Rc<Hub>) -> (EndpointAddress, Ended) {
+        let Self { state, stop, ended } = self;
+        tracing::info!(endpoint = %state.config, "endpoint removed");
+        hub.remove_endpoint(&state);
+        drop(stop);
+        let (hub, address) = (Rc::clone(hub), state.config.address.clone());
+        spawn_local(async move {
+            tokio::time::sleep(REMOVAL_TIMEOUT).await;
+            hub.close_endpoint(&state, |kind| {
+                use ClientKind::{Dealer, Req, Requester, Subscriber};
+                matches!(kind, Subscriber | Requester { .. } | Req | Dealer)
+            });
+        });
+        (address, ended)
+    }
+}
+
+/// Notes why an endpoint does not work. Each new reason is logged once.
+fn report_error(hub: &Hub, endpoint: &EndpointState, error: String) {
+    match endpoint.note_error(error.clone(), hub.now()) {
+        true => tracing::warn!(endpoint = %endpoint.config, error, "an endpoint is down"),
+        false => tracing::debug!(endpoint = %endpoint.config, error, "an endpoint is down"),
+    }
+}

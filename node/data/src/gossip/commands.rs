@@ -1,0 +1,247 @@
+//! Commands to the gossip thread: a bounded queue, and a socket that wakes the thread.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use zmesh_gossip::{Member, Role};
+
+/// How many commands may wait for the gossip thread. Further refused addresses and member records
+/// are dropped, because they will be reported again.
+const COMMANDS: usize = 1024;
+
+/// A command to the gossip thread.
+#[derive(Debug)]
+pub(super) enum Command {
+    Refused(String),
+    Reset(String),
+    Record(Box<Member>),
+    Replaced(u64),
+    Forget(String),
+    Resolved(String, Vec<SocketAddr>),
+    Checked {
+        address: String,
+        refused: bool,
+    },
+    Stop,
+    /// Ends the thread without an announcement, like a crash.
+    #[cfg(test)]
+    Abort,
+}
+
+/// Wakes the gossip thread, which sleeps in libzmq, so it takes a libzmq message to wake it.
+#[derive(Clone)]
+struct Waker {
+    /// Locked for one non-blocking send, and only if the thread is not awake already.
+    socket: Arc<Mutex<zmq::Socket>>,
+    awake: Arc<AtomicBool>,
+}
+
+/// The data thread reports its lag every quarter of a second. If it reports nothing for longer than
+/// this, it hangs, and the silence counts as lag.
+const BEAT_TIMEOUT_MS: u64 = 1000;
+
+/// Values of which only the latest counts, and commands that a full queue must not drop.
+#[derive(Default)]
+struct Marks {
+    /// When the data thread last reported its lag, in milliseconds since `born`, and the lag.
+    beat_ms: AtomicU64,
+    lag_ms: AtomicU64,
+    /// When the links were last examined, and how long before that each peer's link had received
+    /// data.
+    signs: Mutex<Option<(Instant, BTreeMap<u64, Duration>)>>,
+    role: Mutex<Option<Role>>,
+    rules: Mutex<Option<Vec<u8>>>,
+    seeds: Mutex<Option<Vec<String>>>,
+    leaving: AtomicBool,
+    handed_on: AtomicBool,
+}
+
+/// Commands since the last call.
+pub(super) struct Asked {
+    pub(super) role: Option<Role>,
+    pub(super) rules: Option<Vec<u8>>,
+    pub(super) seeds: Option<Vec<String>>,
+    pub(super) leaving: bool,
+    pub(super) handed_on: bool,
+}
+
+/// Sends commands to the gossip thread, without ever blocking.
+#[derive(Clone)]
+pub struct GossipCommands {
+    queue: SyncSender<Command>,
+    waker: Waker,
+    marks: Arc<Marks>,
+    born: Instant,
+}
+
+impl GossipCommands {
+    /// Creates the handle and its receiver. `wake` is the socket that wakes the thread.
+    pub(super) fn new(wake: zmq::Socket) -> (Self, Receiver<Command>) {
+        let (queue, received) = sync_channel(COMMANDS);
+        let waker = Waker {
+            socket: Arc::new(Mutex::new(wake)),
+            awake: Arc::default(),
+        };
+        (
+            Self {
+                queue,
+                waker,
+                marks: Arc::default(),
+                born: Instant::now(),
+            },
+            received,
+        )
+    }
+
+    /// Announces whether this node owns partitions.
+    pub(crate) fn set_role(&self, role: Role) {
+        *lock(&self.marks.role) = Some(role);
+        self.waker.wake();
+    }
+
+    /// Announces rules for the members that no link reaches.
+    pub(crate) fn set_rules(&self, rules: &[u8]) {
+        *lock(&self.marks.rules) = Some(rules.to_vec());
+        self.waker.wake();
+    }
+
+    /// Replaces the seeds.
+    pub fn set_seeds(&self, seeds: Vec<String>) {
+        *lock(&self.marks.seeds) = Some(seeds);
+        self.waker.wake();
+    }
+
+    /// This node wants to hand its partitions over.
+    pub(crate) fn set_leaving(&self) {
+        self.marks.leaving.store(true, Ordering::Release);
+        self.waker.wake();
+    }
+
+    /// This node has handed all its messages over.
+    pub(crate) fn set_handed_off(&self) {
+        self.marks.handed_on.store(true, Ordering::Release);
+        self.waker.wake();
+    }
+
+    /// A connection to this `host:port` of a member was refused.
+    pub(crate) fn refused(&self, address: String) {
+        self.send(Command::Refused(address));
+    }
+
+    /// An established connection to this `host:port` of a member broke.
+    pub(crate) fn reset(&self, address: String) {
+        self.send(Command::Reset(address));
+    }
+
+    /// A link has delivered a member's record.
+    pub(crate) fn record(&self, member: Member) {
+        self.send(Command::Record(Box::new(member)));
+    }
+
+    /// The mesh lacks no data of the dead process with this nonce.
+    pub(crate) fn mark_replaced(&self, nonce: u64) {
+        self.send(Command::Replaced(nonce));
+    }
+
+    /// An operator removes a member that has gone.
+    pub fn forget(&self, name: String) {
+        self.send(Command::Forget(name));
+    }
+
+    /// Reports the lag of the data thread. This costs one store, so it may be called often.
+    pub(crate) fn lag(&self, lag: Duration) {
+        let ms = u64::try_from(lag.as_millis()).unwrap_or(u64::MAX);
+        self.marks.lag_ms.store(ms, Ordering::Relaxed);
+        self.marks.beat_ms.store(self.age_ms(), Ordering::Relaxed);
+    }
+
+    /// Reports how long ago each peer's link last received data, by the nonces of the peers. This
+    /// does not wake the thread, which reads it before any decision that depends on it.
+    pub(crate) fn link_activity(&self, ago: BTreeMap<u64, Duration>) {
+        // The old value is freed after the lock is released.
+        let before = lock(&self.marks.signs).replace((Instant::now(), ago));
+        drop(before);
+    }
+
+    /// The signs of life since the last call.
+    pub(super) fn latest_signs(&self) -> Option<BTreeMap<u64, Duration>> {
+        let (at, mut ago) = lock(&self.marks.signs).take()?;
+        let since = at.elapsed();
+        ago.values_mut().for_each(|ago| *ago += since);
+        Some(ago)
+    }
+
+    fn age_ms(&self) -> u64 {
+        u64::try_from(self.born.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    pub(super) fn send(&self, command: Command) {
+        if self.queue.try_send(command).is_err() {
+            tracing::debug!("a command to the gossip thread was dropped");
+        }
+        self.waker.wake();
+    }
+
+    /// Waits for room in the queue: the thread drains it whenever it is awake.
+    pub(super) fn send_blocking(&self, command: Command) {
+        self.waker.wake();
+        if self.queue.send(command).is_err() {
+            tracing::debug!("the gossip thread has ended already");
+        }
+        self.waker.wake();
+    }
+
+    /// Wakes the thread.
+    pub(super) fn wake(&self) {
+        self.waker.wake();
+    }
+
+    /// The thread is awake and about to read everything. Later commands must wake it again.
+    pub(super) fn rearm_waker(&self) {
+        // This is a swap, not a store, so that the thread's next reads cannot happen before it.
+        self.waker.awake.swap(false, Ordering::AcqRel);
+    }
+
+    pub(super) fn latest_lag(&self) -> Duration {
+        let beat = self.marks.beat_ms.load(Ordering::Relaxed);
+        // Before the first report, the data thread does not exist yet.
+        let silent = if beat == 0 {
+            0
+        } else {
+            self.age_ms().saturating_sub(beat)
+        };
+        let overdue = silent.saturating_sub(BEAT_TIMEOUT_MS);
+        Duration::from_millis(self.marks.lag_ms.load(Ordering::Relaxed).max(overdue))
+    }
+
+    pub(super) fn asked(&self) -> Asked {
+        let take = |mark: &AtomicBool| mark.swap(false, Ordering::AcqRel);
+        Asked {
+            role: lock(&self.marks.role).take(),
+            rules: lock(&self.marks.rules).take(),
+            seeds: lock(&self.marks.seeds).take(),
+            leaving: take(&self.marks.leaving),
+            handed_on: take(&self.marks.handed_on),
+        }
+    }
+}
+
+impl Waker {
+    fn wake(&self) {
+        if self.awake.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let socket = lock(&self.socket);
+        if let Err(error) = socket.send(zmq::Message::new(), zmq::DONTWAIT) {
+            tracing::debug!(%error, "cannot wake the gossip thread");
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,136 @@
+//! Decides when a link compresses, and moves its messages through the packer.
+
+use std::future::{pending, poll_fn};
+use std::time::Duration;
+
+use zmesh_core::mesh::{Instance, Time};
+
+use super::bottleneck::Bottleneck;
+use super::pieces::{PIECE_BYTES, Packer};
+use crate::driver::Hub;
+use crate::metrics::{COMPRESSION_INPUT, COMPRESSION_OUTPUT};
+use crate::offload::{Lendable, WORTHWHILE_BYTES};
+use crate::settings::LinkCompression;
+use crate::zmtp::heartbeat;
+use crate::zmtp::pipe::Pipe;
+
+/// A single message hardly shrinks. So on a limited link, messages gather for this time after a
+/// piece with fewer bytes than these.
+const GATHER: Duration = Duration::from_millis(5);
+const SMALL_BYTES: usize = 32 << 10;
+
+/// If so many bytes have shrunk by less than a tenth, compression pauses for this time.
+const SAMPLE_BYTES: usize = 64 << 10;
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The compression of a link that this node has dialed.
+#[derive(Debug)]
+pub(super) struct Compressor {
+    peer: Instance,
+    pub(super) bottleneck: Bottleneck,
+    packer: Lendable<Packer>,
+    /// The bytes of the last pieces before and after compression.
+    sample: (usize, usize),
+    paused_until: Time,
+    /// Until when messages gather in the core.
+    gathers_until: Option<Time>,
+}
+
+/// What [`Compressor::fill`] has done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Filled {
+    /// It has queued a piece.
+    Piece,
+    /// Nothing can be queued now.
+    Nothing,
+    /// The next messages are to be sent as they are.
+    Uncompressed,
+}
+
+impl Compressor {
+    pub(super) fn new(peer: Instance) -> Self {
+        Self {
+            peer,
+            bottleneck: Bottleneck::default(),
+            packer: Lendable::new(Packer::default()),
+            sample: (0, 0),
+            paused_until: Time::ZERO,
+            gathers_until: None,
+        }
+    }
+
+    /// Queues the next piece. `take` adds messages to the packer, until it has enough for one.
+    pub(super) fn fill(
+        &mut self,
+        hub: &Hub,
+        pipe: &mut Pipe,
+        take: impl FnOnce(&mut Packer),
+    ) -> Filled {
+        let (now, setting) = (hub.now(), hub.compression.get());
+        let is_limited = setting != LinkCompression::Off && self.is_limited(hub, pipe, now);
+        let is_wanted = is_limited || setting == LinkCompression::On;
+        self.gathers_until.take_if(|until| *until <= now);
+        if self.queue_packed(hub, pipe, now) {
+            return Filled::Piece;
+        }
+        let Some(packer) = self.packer.get().filter(|it| it.packed.is_none()) else {
+            return Filled::Nothing;
+        };
+        let compresses = is_wanted && now >= self.paused_until;
+        if !compresses && packer.waiting_bytes() == 0 {
+            return Filled::Uncompressed;
+        }
+        if !pipe.has_room() || self.gathers_until.is_some() {
+            return Filled::Nothing;
+        }
+        if compresses && packer.waiting_bytes() < PIECE_BYTES {
+            take(packer);
+        }
+        let bytes = packer.waiting_bytes();
+        if bytes > 0 {
+            self.gathers_until = (is_limited && bytes < SMALL_BYTES).then(|| now + GATHER);
+            self.packer.run(bytes >= WORTHWHILE_BYTES, Packer::pack);
+        }
+        match self.queue_packed(hub, pipe, now) {
+            true => Filled::Piece,
+            false => Filled::Nothing,
+        }
+    }
+
+    /// Waits until [`Compressor::fill`] can do more, apart from new messages and room in the pipe.
+    pub(super) async fn ready(&mut self, hub: &Hub) {
+        match (self.packer.peek(), self.gathers_until) {
+            (None, _) => poll_fn(|context| self.packer.poll_return(context)).await,
+            (Some(packer), _) if packer.packed.is_some() => {}
+            (_, Some(until)) => tokio::time::sleep(until.saturating_sub(hub.now())).await,
+            (_, None) => pending().await,
+        }
+    }
+
+    fn is_limited(&mut self, hub: &Hub, pipe: &mut Pipe, now: Time) -> bool {
+        if let Some(number) = self.bottleneck.next_probe(pipe.written(), now) {
+            pipe.queue(heartbeat::numbered_ping(number).into());
+        }
+        let is_busy = || hub.read(|core| core.router().is_either_busy(self.peer));
+        self.bottleneck.is_network(pipe.written(), now, is_busy)
+    }
+
+    /// Returns whether a piece was ready.
+    fn queue_packed(&mut self, hub: &Hub, pipe: &mut Pipe, now: Time) -> bool {
+        let Some((message, length)) = self.packer.get().and_then(|it| it.packed.take()) else {
+            return false;
+        };
+        hub.metrics.add(&COMPRESSION_INPUT, &[], length as u64);
+        hub.metrics
+            .add(&COMPRESSION_OUTPUT, &[], message.len() as u64);
+        self.sample = (self.sample.0 + length, self.sample.1 + message.len());
+        if self.sample.0 >= SAMPLE_BYTES {
+            let (before, after) = std::mem::take(&mut self.sample);
+            if after > before - before / 10 {
+                self.paused_until = now + PAUSE;
+            }
+        }
+        pipe.queue(message);
+        true
+    }
+}

@@ -1,0 +1,116 @@
+//! Relays: a member copies the bytes of a connection between two others.
+//!
+//! The request is a ZMTP handshake on the relay's link port. After it, the connection is like one
+//! to the target. So encryption, numbering and resending stay end to end.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+use zmesh_core::mesh::Instance;
+
+use super::timing::{CONNECT_TIMEOUT, within};
+use crate::driver::{Access, Hub};
+use crate::zmtp::handshake::{self, HandshakeError, Pending};
+
+/// The socket type of both sides of the request.
+pub(super) const RELAY: &str = "RELAY";
+
+/// The properties of the request: the target's instance, and one of its ports.
+const TARGET: &str = "X-Target";
+const PORT: &str = "X-Port";
+
+/// Enough for the only member that reaches 50 others, and leaves room for its own links.
+const MAX_RELAYED: usize = 3072;
+
+/// The most that a relay holds of one direction. An idle connection holds nothing.
+const BUFFER_BYTES: usize = 32 << 10;
+
+/// Ends a connection whose two hosts are gone. No HTTP request between nodes takes this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(70);
+
+/// A port of the target.
+#[derive(Clone, Copy, Debug)]
+pub enum Port {
+    Link,
+    /// For HTTP in a mesh without a key.
+    Client,
+}
+
+impl Port {
+    fn name(self) -> &'static [u8] {
+        match self {
+            Self::Link => b"link",
+            Self::Client => b"client",
+        }
+    }
+}
+
+/// Connects to a port of the target through a relay.
+pub async fn connect(
+    relay: Access,
+    target: Instance,
+    port: Port,
+) -> Result<TcpStream, HandshakeError> {
+    let mut stream = TcpStream::connect(relay.address).await?;
+    super::socket::configure(&stream)?;
+    let target = target.0.to_le_bytes();
+    let request = [(TARGET, &target[..]), (PORT, port.name())];
+    handshake::connect_with(&mut stream, RELAY, &request, relay.keys).await?;
+    Ok(stream)
+}
+
+/// The address for a request, or why it is declined. It is always on a host at which a member has
+/// answered this node's hello.
+pub(super) fn destination(hub: &Hub, request: &Pending) -> Result<SocketAddr, &'static str> {
+    const NO_LINK: &str = "the relay has no direct link to this member";
+    if hub.relaying.get() >= MAX_RELAYED {
+        return Err("the relay has too many connections");
+    }
+    let target = request.property(TARGET).and_then(|it| it.try_into().ok());
+    let target = target.map(|it| Instance(u64::from_le_bytes(it)));
+    let target = target.filter(|it| hub.read_dialing(|all| all.relays_to(*it, hub.now())));
+    let target = target.ok_or(NO_LINK)?;
+    let mut address = hub.access(target).ok_or(NO_LINK)?.address;
+    let port = request.property(PORT).unwrap_or_default();
+    if port == Port::Client.name() && !hub.guards.borrow().is_closed() {
+        let port =
+            hub.read_dialing(|it| it.target(target)?.client.rsplit_once(':')?.1.parse().ok());
+        address.set_port(port.ok_or(NO_LINK)?);
+    } else if port != Port::Link.name() {
+        return Err("the relay only connects to link ports");
+    }
+    Ok(address)
+}
+
+/// Copies bytes both ways, until both sides have closed or one fails.
+pub(super) async fn serve(hub: &Hub, mut dialer: TcpStream, to: SocketAddr) -> io::Result<()> {
+    hub.relaying.set(hub.relaying.get() + 1);
+    let copied = async {
+        let mut target = within(CONNECT_TIMEOUT, TcpStream::connect(to)).await?;
+        super::socket::configure(&target)?;
+        let (dialer, target) = (dialer.split(), target.split());
+        tokio::try_join!(copy(hub, dialer.0, target.1), copy(hub, target.0, dialer.1))
+    };
+    let copied = copied.await;
+    hub.relaying.set(hub.relaying.get() - 1);
+    copied.map(drop)
+}
+
+async fn copy(hub: &Hub, mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
+    while within(IDLE_TIMEOUT, from.peek(&mut [0])).await? > 0 {
+        let mut buffer = Vec::with_capacity(BUFFER_BYTES);
+        let count = from.read_buf(&mut buffer).await?;
+        within(IDLE_TIMEOUT, to.write_all(&buffer)).await?;
+        hub.relayed_bytes
+            .set(hub.relayed_bytes.get() + count as u64);
+        if count == BUFFER_BYTES {
+            // The relay's own clients get their turn.
+            tokio::task::yield_now().await;
+        }
+    }
+    to.shutdown().await
+}

@@ -1,0 +1,115 @@
+//! Metrics of members and gossip.
+
+use zmesh_core::stats::Times;
+use zmesh_gossip::RTT_BOUNDS;
+
+use crate::metrics::metric::{Metric, counter, gauge, histogram};
+
+pub const MEMBERS: Metric = gauge(
+    "zmesh_members",
+    &["state"],
+    "Known members, by state (alive, suspect, dead, left).",
+);
+pub const VIEW_HASH: Metric = gauge(
+    "zmesh_view_hash",
+    &[],
+    "Upper 48 bits of the hash of the view. Nodes with the same view have the same value.",
+);
+pub const VIEW_MEMBERS: Metric = gauge("zmesh_view_members", &[], "Members that share the topics.");
+pub const VIEW_CHANGES: Metric = counter("zmesh_view_changes_total", &[], "Changes of the view.");
+pub const SUSPICIONS: Metric = counter(
+    "zmesh_gossip_suspicions_total",
+    &[],
+    "Members that became suspect.",
+);
+pub const REFUTATIONS: Metric = counter(
+    "zmesh_gossip_refutations_total",
+    &[],
+    "Reports that this node is suspect or dead, which it refuted.",
+);
+pub const DEATHS: Metric = counter(
+    "zmesh_gossip_deaths_total",
+    &[],
+    "Members that this node declared dead, or that others reported dead.",
+);
+pub const LEAVES: Metric = counter(
+    "zmesh_gossip_leaves_total",
+    &[],
+    "Members that left gracefully.",
+);
+pub const JOINS: Metric = counter(
+    "zmesh_gossip_joins_total",
+    &[],
+    "Nodes that joined through this one.",
+);
+pub const FLAPS: Metric = counter(
+    "zmesh_gossip_flaps_total",
+    &[],
+    "Members that were reported dead and then alive again.",
+);
+pub const STALLS: Metric = counter(
+    "zmesh_gossip_stalls_total",
+    &[],
+    "Long pauses of this process.",
+);
+pub const HEALTH: Metric = gauge(
+    "zmesh_gossip_health",
+    &[],
+    "How unreliable this node's own probes are, from 0 (reliable) to 8: it rises when probes fail \
+     or this process is late.",
+);
+pub const SYNCS: Metric = counter(
+    "zmesh_gossip_syncs_total",
+    &[],
+    "Member tables that this node requested because digests differed.",
+);
+pub(crate) const JOINS_REFUSED: Metric = counter(
+    "zmesh_joins_refused_total",
+    &["reason", "by"],
+    "Refused joins, by the value that differs (cluster, version, partitions), and by who refused: \
+     this node or one of its seeds.",
+);
+pub const PROBE_RTT: Metric = histogram(
+    "zmesh_gossip_probe_rtt_seconds",
+    &RTT_BOUNDS,
+    "Round-trip time of probes.",
+);
+pub const PROBES: Metric = counter(
+    "zmesh_gossip_probes_total",
+    &["stage"],
+    "Probes of members: started, sent through other members (indirect), failed, skipped because \
+     the link had received data (spared), answered by another node (wrong_target), started at \
+     once because the member refused a connection (refused) or closed one (reset).",
+);
+pub const GOSSIP_PACKETS: Metric = counter(
+    "zmesh_gossip_packets_total",
+    &["type", "direction"],
+    "Gossip packets, by type and direction (sent, received).",
+);
+pub const GOSSIP_BYTES: Metric = counter(
+    "zmesh_gossip_bytes_total",
+    &["type", "direction"],
+    "Bytes of gossip packets, by type and direction. Invalid packets have the type unreadable.",
+);
+pub const GOSSIP_REJECTED: Metric = counter(
+    "zmesh_gossip_packets_rejected_total",
+    &["reason"],
+    "Gossip packets that were invalid (malformed), from another cluster (foreign), not encrypted \
+     (plain), or encrypted with an unknown key (other_key).",
+);
+pub(crate) const GOSSIP_CLOSED: Metric = counter(
+    "zmesh_gossip_connections_closed_total",
+    &["reason"],
+    "Closed connections to the gossip port, by reason.",
+);
+pub(crate) const GOSSIP_LAG: Metric = histogram(
+    "zmesh_gossip_lag_seconds",
+    &Times::BOUNDS,
+    "Delay of the gossip thread. If it grows, the thread gets too little processor time.",
+);
+pub const STANDBY: Metric = gauge(
+    "zmesh_standby",
+    &["reason"],
+    "1 for the reason why this node should own no data (unreachable, disk_failing, flapping, \
+     weight_0), 0 for the others.",
+);

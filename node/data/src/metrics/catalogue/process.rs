@@ -1,0 +1,16 @@
+//! Metrics of the process: dropped log lines and missing file descriptors.
+
+use crate::metrics::metric::{Metric, counter};
+
+pub const LOG_LINES_DROPPED: Metric = counter(
+    "zmesh_log_lines_dropped_total",
+    &[],
+    "Log lines that were dropped because stderr was not read in time.",
+);
+pub(crate) const SHORTAGES: Metric = counter(
+    "zmesh_descriptor_shortages_total",
+    &["wanted_for"],
+    "Connections that failed because no file descriptor was free: incoming ones at the port for \
+     clients, workers, links or gossip, which are retried ten times a second, or outgoing ones to \
+     another node (dial).",
+);

@@ -1,0 +1,117 @@
+//! Metrics of work queues.
+
+use crate::metrics::metric::{Metric, counter, gauge};
+
+pub const TASKS_TAKEN: Metric = counter(
+    "zmesh_tasks_taken_total",
+    &[],
+    "Committed tasks of this node's pushers, and committed messages of its publishers for groups: \
+     the owner of the queue and its replica have them.",
+);
+pub const TASKS_UNCOMMITTED: Metric = gauge(
+    "zmesh_tasks_untaken",
+    &[],
+    "Tasks of this node's pushers that are not committed yet. A pusher with too many has to wait.",
+);
+pub const TASKS_GIVEN: Metric = counter(
+    "zmesh_tasks_given_total",
+    &["attempt"],
+    "Deliveries of tasks to workers, from queues that this node owns: first deliveries (first) \
+     and redeliveries (again).",
+);
+pub const TASKS_ENDED: Metric = counter(
+    "zmesh_tasks_ended_total",
+    &["outcome"],
+    "Tasks of this node's queues that were done, became dead letters (dead), were dropped as the \
+     oldest dead letters (dead_dropped) or at their `max-age` (too_old), were cancelled, or were \
+     removed by an operator (purged); messages for groups that were dropped (unclaimed); and \
+     invalid or too large messages of PUSH sockets (refused).",
+);
+pub const TASKS: Metric = gauge(
+    "zmesh_tasks",
+    &["state"],
+    "Tasks of the queues that this node owns: waiting for a worker (ready) or for their time \
+     (delayed), in flight (given), and dead letters (dead).",
+);
+pub const QUEUE_TASKS: Metric = gauge(
+    "zmesh_queue_tasks",
+    &["queue", "state"],
+    "Tasks of each of the node's twenty busiest queues, by state. The queue of a group is \
+     $group.NAME PREFIX.",
+);
+pub const QUEUE_USAGE: Metric = gauge(
+    "zmesh_work_queue_usage_ratio",
+    &["queue"],
+    "How full each of the node's twenty fullest work queues is, by its `tasks`, its `size` or \
+     `tasks-budget`. At 1, its pushers wait.",
+);
+pub const GROUP_MESSAGES: Metric = gauge(
+    "zmesh_group_messages",
+    &[],
+    "Messages of groups among the tasks that wait for a worker or are in flight.",
+);
+pub const TASKS_UNATTENDED: Metric = gauge(
+    "zmesh_tasks_unattended",
+    &[],
+    "Waiting tasks of queues that have no worker and are not paused.",
+);
+pub const JOBS_EXPIRED: Metric = counter(
+    "zmesh_jobs_expired_total",
+    &[],
+    "Jobs that exceeded the `time-limit` of their queue while they reported progress.",
+);
+pub const QUEUES_STOPPED: Metric = gauge(
+    "zmesh_work_queues_stopped",
+    &["reason"],
+    "Work queues of this node that an operator has paused (paused), or whose tasks all \
+     fail (outage).",
+);
+pub const TASK_BYTES: Metric = gauge(
+    "zmesh_tasks_bytes",
+    &[],
+    "Bytes of the tasks in this node's queues, plus 128 for each task.",
+);
+pub const QUEUES: Metric = gauge(
+    "zmesh_work_queues",
+    &["copy"],
+    "Work queues that this node owns, by the state of their replica (complete, incomplete). \
+     Without a complete replica, the tasks are lost if this node dies.",
+);
+pub const STRAY_QUEUES: Metric = gauge(
+    "zmesh_stray_queues",
+    &[],
+    "Work queues of this node that have only got tasks of one frame, and never a worker. Many of \
+     them indicate a PUSH socket that sends no queue name.",
+);
+pub const QUEUE_WORKERS: Metric = gauge(
+    "zmesh_queue_workers",
+    &[],
+    "Clients of this node that work for a queue.",
+);
+pub const QUEUES_USAGE: Metric = gauge(
+    "zmesh_work_queues_usage_ratio",
+    &[],
+    "How full the node's fullest work queue is. It needs no password.",
+);
+pub const QUEUE_OLDEST: Metric = gauge(
+    "zmesh_work_queue_oldest_task_seconds",
+    &["queue"],
+    "How long the oldest task of a queue has waited for a worker at this owner, for the twenty \
+     queues with the longest times. A delay does not count.",
+);
+pub const TASKS_OLDEST: Metric = gauge(
+    "zmesh_tasks_oldest_seconds",
+    &[],
+    "The longest of these times at this node, or 0. It needs no password.",
+);
+pub const TASK_OPEN_BYTES: Metric = gauge(
+    "zmesh_tasks_open_bytes",
+    &[],
+    "Bytes of the tasks that count against `tasks-budget`: the committed ones, without \
+     dead letters.",
+);
+pub const TASK_BUDGET: Metric = gauge(
+    "zmesh_tasks_budget_bytes",
+    &[],
+    "The node's `tasks-budget`.",
+);

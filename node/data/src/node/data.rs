@@ -1,0 +1,217 @@
+//! The data thread: serves clients and links, and runs the core, on a single-threaded tokio
+//! runtime.
+
+use std::net::TcpListener as StdListener;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{io, thread};
+
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::{LocalSet, spawn_local};
+use tokio::time::Instant;
+use zmesh_core::core::Input;
+use zmesh_core::disk::Rows;
+use zmesh_core::mesh::Copies;
+use zmesh_gossip::NodeId;
+
+use crate::disk::{Folder, Writer};
+use crate::driver::web::WebClient;
+use crate::driver::{DataHandle, Handles, Hub, Query, Storage};
+use crate::endpoints::Wanted;
+use crate::gossip::view::View;
+use crate::link::timing::PING_EVERY;
+use crate::listen::Bound;
+use crate::metrics::DATA_LAG;
+use crate::report::Event;
+use crate::settings::NodeConfig;
+use crate::{clients, driver, endpoints, link};
+
+/// How many queries may wait for the data thread.
+const QUERIES: usize = 64;
+
+/// How often to check whether the data thread has ended.
+const STOP_POLL: Duration = Duration::from_millis(10);
+
+/// How long to wait for the data thread to end before the process exits without it.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The data thread is busy if it works for this fraction of the time.
+const BUSY: f64 = 0.8;
+
+/// The running data thread.
+pub struct DataThread {
+    queries: DataHandle,
+    stop: oneshot::Sender<()>,
+    thread: thread::JoinHandle<()>,
+}
+
+/// The settings and sockets of the data thread.
+pub struct Settings {
+    pub config: NodeConfig,
+    pub clients: StdListener,
+    pub links: StdListener,
+    /// The endpoints, and the listener of each that binds at the start.
+    pub endpoints: watch::Receiver<Vec<Wanted>>,
+    pub bound: Vec<Option<Bound>>,
+    /// The data folder, with its rows.
+    pub disk: Option<(Folder, Rows)>,
+    pub view: watch::Receiver<Arc<View>>,
+    /// Events, for clients that subscribe to them.
+    pub events: mpsc::Receiver<Event>,
+    pub web_clients: mpsc::Receiver<WebClient>,
+}
+
+impl DataThread {
+    /// Starts the thread. Its sockets are already listening.
+    pub fn start(settings: Settings, handles: Handles) -> io::Result<Self> {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let (sender, receiver) = mpsc::channel(QUERIES);
+        let queries = DataHandle { queries: sender };
+        let (stop, stopped) = oneshot::channel();
+        let thread = thread::Builder::new().name("data".into()).spawn(move || {
+            let local = LocalSet::new();
+            let result = local.block_on(&runtime, run(settings, handles, receiver, stopped));
+            if let Err(error) = result {
+                tracing::error!(%error, "the data thread has ended");
+            }
+        })?;
+        Ok(Self {
+            queries,
+            stop,
+            thread,
+        })
+    }
+
+    pub fn handle(&self) -> DataHandle {
+        self.queries.clone()
+    }
+
+    /// Ends the thread, which closes its connections.
+    pub fn stop(self) {
+        drop(self.stop);
+        let asked = std::time::Instant::now();
+        while !self.thread.is_finished() {
+            if asked.elapsed() > STOP_TIMEOUT {
+                tracing::error!("the data thread hangs, exiting without it: this is a bug");
+                return;
+            }
+            thread::sleep(STOP_POLL);
+        }
+        if self.thread.join().is_err() {
+            tracing::error!("the data thread has panicked");
+        }
+    }
+}
+
+async fn run(
+    settings: Settings,
+    handles: Handles,
+    mut queries: mpsc::Receiver<Query>,
+    mut stopped: oneshot::Receiver<()>,
+) -> io::Result<()> {
+    let (folder, rows) = settings.disk.unzip();
+    let writer = folder.map(|it| Writer::start(it, settings.view.clone(), handles.metrics.clone()));
+    let storage = writer.transpose()?.map(Storage::new);
+    let hub = Rc::new(Hub::new(&settings.config, handles, storage));
+    rows.into_iter().for_each(|rows| hub.open_disk(rows));
+    spawn_local(driver::store(Rc::clone(&hub)));
+    let clients = Bound::Tcp(settings.clients).register()?;
+    let links = TcpListener::from_std(settings.links)?;
+    spawn_local(clients::listen(Rc::clone(&hub), clients, None));
+    spawn_local(clients::serve_web(Rc::clone(&hub), settings.web_clients));
+    spawn_local(endpoints::follow(
+        Rc::clone(&hub),
+        settings.endpoints,
+        settings.bound,
+    ));
+    spawn_local(endpoints::dial_tunnels(Rc::clone(&hub)));
+    spawn_local(endpoints::keep_uplink(Rc::clone(&hub)));
+    spawn_local(link::listen(Rc::clone(&hub), links));
+    spawn_local(link::dial(Rc::clone(&hub)));
+    spawn_local(follow_view(Rc::clone(&hub), settings.view));
+    spawn_local(super::trim::trim_after_backlogs(Rc::clone(&hub)));
+    spawn_local(keep_time(Rc::clone(&hub)));
+    spawn_local(pass_events(Rc::clone(&hub), settings.events));
+    spawn_local(driver::report(Rc::clone(&hub)));
+    loop {
+        tokio::select! {
+            _ = &mut stopped => return Ok(()),
+            query = queries.recv() => match query {
+                Some(query) => query(&hub),
+                None => return Ok(()),
+            },
+        }
+    }
+}
+
+/// Passes each view to the core, and keeps a link to every live member.
+async fn follow_view(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
+    // A link carries this node's record, which would replace a running node with the same name.
+    if views.wait_for(|it| it.membership.joined).await.is_err() {
+        return;
+    }
+    loop {
+        let view = Arc::clone(&views.borrow_and_update());
+        hub.membership.replace(Arc::clone(&view.membership));
+        let topology = view.topology(NodeId(hub.me.id));
+        hub.input(|core, now| core.handle_silent_seeds(&view.membership.silent_seeds, now));
+        hub.handle_topology(topology);
+        for name in &view.membership.forgotten {
+            hub.input(|core, now| core.forget_member(name, now));
+        }
+        for process in view.unreplaced() {
+            if hub.read(|core| core.copies_of(process)) == Copies::Replaced {
+                hub.gossip.mark_replaced(process.0);
+            }
+        }
+        hub.dial_members(&view);
+        if views.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Triggers the core's timeouts. The delay of this task is the lag of the data thread. Gossip
+/// spreads it, so that other nodes notice a data thread that hangs. Gossip also learns which peers'
+/// links have received data.
+async fn keep_time(hub: Rc<Hub>) {
+    let runtime = tokio::runtime::Handle::current().metrics();
+    let (mut measured, mut rung_at) = ((Instant::now(), Duration::ZERO), hub.now());
+    loop {
+        let due = Instant::now() + hub.next_alarm().saturating_sub(hub.now());
+        tokio::select! {
+            () = tokio::time::sleep_until(due) => {}
+            () = hub.due.notified() => continue,
+        }
+        hub.metrics.observe(&DATA_LAG, due.elapsed());
+        hub.gossip.lag(due.elapsed());
+        // This is too expensive for each deadline of a request.
+        if hub.read(|core| core.router().next_deadline()) <= hub.now() {
+            hub.gossip.link_activity(hub.link_activity());
+            let now = (Instant::now(), runtime.worker_total_busy_duration(0));
+            let (at, busy) = std::mem::replace(&mut measured, now);
+            hub.handle(Input::Busy(now.1 - busy >= (now.0 - at).mul_f64(BUSY)));
+            if hub.now() >= rung_at + PING_EVERY {
+                rung_at = hub.now();
+                hub.ring_second();
+            }
+        }
+        hub.handle(Input::Clock(crate::clock::wall()));
+        hub.handle(Input::Timeout);
+        hub.poll_life();
+    }
+}
+
+/// Passes events to the core, for clients that subscribe to them.
+async fn pass_events(hub: Rc<Hub>, mut events: mpsc::Receiver<Event>) {
+    while let Some(event) = events.recv().await {
+        if let Ok(json) = serde_json::to_vec(&event) {
+            let (name, json) = (&event.event, &json);
+            hub.handle(Input::Event { name, json });
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Returns the memory of a past backlog to the system. glibc keeps it for the process otherwise.
+
+use std::rc::Rc;
+
+use zmesh_core::core::Core;
+
+use crate::driver::Hub;
+
+/// For how many checks, one a second, a backlog must be gone. One that returns at once reuses its
+/// memory.
+const CHECKS: u32 = 10;
+
+/// Less is not worth it: other threads cannot allocate while their memory is searched.
+const WORTHWHILE_BYTES: usize = 4 << 20;
+
+/// The highest use of memory since the last trim.
+#[derive(Debug, Default)]
+struct Peak {
+    bytes: usize,
+    checks_below: u32,
+}
+
+impl Peak {
+    /// Notes the current use. Returns whether it is time to trim.
+    fn has_passed(&mut self, bytes: usize) -> bool {
+        self.bytes = self.bytes.max(bytes);
+        let is_below = self.bytes - bytes >= WORTHWHILE_BYTES.max(self.bytes / 4);
+        self.checks_below = if is_below { self.checks_below + 1 } else { 0 };
+        let has_passed = self.checks_below >= CHECKS;
+        if has_passed {
+            (self.bytes, self.checks_below) = (bytes, 0);
+        }
+        has_passed
+    }
+}
+
+/// Runs as long as the data thread.
+pub(super) async fn trim_after_backlogs(hub: Rc<Hub>) {
+    let mut peak = Peak::default();
+    loop {
+        hub.second.notified().await;
+        let mut arena = hub.arena.borrow_mut();
+        arena.pool().expire(hub.now());
+        if peak.has_passed(hub.read(Core::held_bytes) + arena.pool().bytes()) {
+            trim();
+        }
+    }
+}
+
+/// Maps each large buffer separately, so that freeing it returns its memory. Otherwise the heap of
+/// each thread keeps the gaps: under overload, this was 60 MiB more on a node with 512 MiB. Each
+/// such buffer then costs page faults.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[allow(unsafe_code, reason = "no library offers this function")]
+pub fn fit_allocator(memory: usize) {
+    use nix::libc::{M_MMAP_THRESHOLD, M_TRIM_THRESHOLD, mallopt};
+
+    // By itself, glibc raises the threshold up to 32 MiB.
+    if let Ok(large @ ..0x200_0000) = i32::try_from((memory / 256).max(1 << 20)) {
+        // SAFETY: it takes no pointer, and only sets numbers that later allocations compare with.
+        unsafe {
+            mallopt(M_MMAP_THRESHOLD, large);
+            mallopt(M_TRIM_THRESHOLD, 4 * large);
+        }
+    }
+}
+
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+pub fn fit_allocator(_memory: usize) {}
+
+/// After a backlog of a million tasks, this frees nine tenths of a node's memory.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[allow(unsafe_code, reason = "no library offers this function")]
+fn trim() {
+    // SAFETY: it takes no pointer, and any thread may call it at any time.
+    unsafe { nix::libc::malloc_trim(0) };
+}
+
+/// Other allocators return memory by themselves.
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+fn trim() {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_is_trimmed_once_after_a_backlog_and_never_under_a_steady_load() {
+        let trims = |mebibytes: &mut dyn Iterator<Item = usize>| {
+            let mut peak = Peak::default();
+            mebibytes.filter(|it| peak.has_passed(it << 20)).count()
+        };
+        assert_eq!(trims(&mut [200].into_iter().chain([1; 100])), 1);
+        assert_eq!(trims(&mut [200, 1, 1, 1].into_iter().cycle().take(400)), 0);
+        assert_eq!(trims(&mut [3].into_iter().chain([0; 100])), 0);
+    }
+}

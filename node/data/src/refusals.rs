@@ -1,0 +1,118 @@
+//! Remembers whom a node has refused lately.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt::Display;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use zmesh_core::settings::Right;
+
+use crate::zmtp::CloseReason;
+
+/// A refused ZeroMQ socket tries again about once a second. A mistyped command does not.
+const REPEATED: (usize, Duration) = (5, Duration::from_secs(30));
+
+/// libzmq gives up at the first error message, so its program stays disconnected in silence.
+const FINAL: (usize, Duration) = (1, Duration::from_secs(90));
+
+const SINGLE: (usize, Duration) = (1, Duration::from_secs(30));
+
+/// Clients that a node refuses now, with an example.
+#[derive(Clone, Debug)]
+pub enum Refusal {
+    /// It closes their connections. The text is an address.
+    Closed(CloseReason, String),
+    /// They lack a permission. The text names a client and what it asked for.
+    Denied(Right, String),
+    /// Their HTTP requests have a wrong password or token. The text is an address.
+    Password(String),
+    /// The same, for scrapes.
+    Scrape(String),
+}
+
+impl Refusal {
+    pub fn denied(right: Right, name: &str, address: impl Display) -> Self {
+        Self::Denied(right, format!("{name} for {address}"))
+    }
+
+    /// Whether both lack the same permission.
+    pub fn has_right_of(&self, other: &Self) -> bool {
+        matches!((self, other), (Self::Denied(one, _), Self::Denied(other, _)) if one == other)
+    }
+}
+
+/// The last refusals of each kind and reason. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct Refusals(Arc<Mutex<BTreeMap<(u8, &'static str), Recent>>>);
+
+#[derive(Debug)]
+struct Recent {
+    last: Refusal,
+    times: VecDeque<Instant>,
+}
+
+impl Refusals {
+    /// Notes a closed connection, if its reason shows a program that cannot work.
+    pub(crate) fn note_closed(&self, reason: CloseReason, address: impl ToString) {
+        if reason.refusal().is_some() {
+            self.note(Refusal::Closed(reason, address.to_string()), Instant::now());
+        }
+    }
+
+    pub fn note(&self, refusal: Refusal, now: Instant) {
+        let key = match &refusal {
+            Refusal::Closed(reason, _) => (0, reason.name()),
+            Refusal::Denied(right, _) => (1, right.name()),
+            Refusal::Password(_) => (2, ""),
+            Refusal::Scrape(_) => (3, ""),
+        };
+        let mut all = self.lock();
+        let mut times = all.remove(&key).map(|it| it.times).unwrap_or_default();
+        times.push_front(now);
+        times.truncate(threshold(&refusal).0);
+        let last = refusal;
+        all.insert(key, Recent { last, times });
+    }
+
+    /// The last refusal of each kind and reason that is frequent enough.
+    pub fn current(&self, now: Instant) -> Vec<Refusal> {
+        let is_current = |it: &&Recent| {
+            let (count, within) = threshold(&it.last);
+            let first = it.times.get(count - 1);
+            first.is_some_and(|at| now.saturating_duration_since(*at) < within)
+        };
+        let all = self.lock();
+        Vec::from_iter(all.values().filter(is_current).map(|it| it.last.clone()))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(u8, &'static str), Recent>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// How many refusals, within which time, are a finding.
+fn threshold(refusal: &Refusal) -> (usize, Duration) {
+    match refusal {
+        Refusal::Closed(CloseReason::UnsupportedSocketType, _) => FINAL,
+        Refusal::Closed(..) | Refusal::Password(_) => REPEATED,
+        Refusal::Denied(..) | Refusal::Scrape(_) => SINGLE,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_that_tries_again_counts_until_it_stops_and_a_single_attempt_does_not() {
+        let (refusals, start) = (Refusals::default(), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        for second in 0..10 {
+            assert_eq!(refusals.current(at(second)).len(), usize::from(second >= 5));
+            let refusal = Refusal::Closed(CloseReason::Encryption, String::new());
+            refusals.note(refusal, at(second));
+        }
+        assert_eq!(refusals.current(at(34)).len(), 1);
+        assert!(refusals.current(at(35)).is_empty());
+    }
+}

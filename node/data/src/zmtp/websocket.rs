@@ -1,0 +1,171 @@
+//! Reads WebSocket messages (RFC 6455) in pieces, so that a large one needs no buffer here.
+
+use std::io::Cursor;
+
+use bytes::Bytes;
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
+use tungstenite::protocol::frame::FrameHeader;
+use tungstenite::protocol::frame::coding::{Control, Data, OpCode};
+
+use super::CloseReason;
+
+/// The size of each buffer of a WebSocket.
+pub const BUFFER_BYTES: usize = 16 << 10;
+
+const MAX_HEADER_BYTES: usize = 14;
+const MAX_CONTROL_BYTES: u64 = 125;
+
+/// What a client has sent.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Piece {
+    /// A part of a binary message.
+    Data {
+        /// Empty only if its frame is.
+        bytes: Bytes,
+        /// How many bytes follow in this message. That is known in its last fragment.
+        left: Option<usize>,
+    },
+    /// A Ping frame with its data.
+    Ping(Bytes),
+    /// A Pong frame with its data.
+    Pong(Bytes),
+}
+
+/// Why no more pieces come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    /// A Close frame, or the end of the connection.
+    Closed,
+    /// Text, or a violation of the protocol.
+    Invalid,
+    /// A message over the limit.
+    TooLarge,
+}
+
+/// The client's side of a WebSocket.
+///
+/// Invariant: the pieces of one message have at most `limit` bytes together.
+pub struct Incoming<R> {
+    stream: BufReader<R>,
+    limit: usize,
+    /// The announced bytes of a message whose last fragment has not begun.
+    fragmented: Option<usize>,
+    /// The unread bytes of the current frame, and the mask from the next of them on.
+    left: usize,
+    mask: [u8; 4],
+}
+
+impl<R: AsyncRead + Unpin> Incoming<R> {
+    /// Reads messages of up to `limit` bytes.
+    pub fn new(stream: R, limit: usize) -> Self {
+        Self {
+            stream: BufReader::with_capacity(BUFFER_BYTES, stream),
+            limit,
+            fragmented: None,
+            left: 0,
+            mask: [0; 4],
+        }
+    }
+
+    /// The next piece. After an error, or if this is cancelled, the connection must end.
+    pub async fn next(&mut self) -> Result<Piece, End> {
+        if self.left == 0 {
+            let (header, length) = self.read_header().await?;
+            match (header.opcode, self.fragmented) {
+                (OpCode::Control(kind), _) if header.is_final && length <= MAX_CONTROL_BYTES => {
+                    return self.read_control(kind, length as usize).await;
+                }
+                (OpCode::Data(Data::Binary), None) | (OpCode::Data(Data::Continue), Some(_)) => {}
+                _ => return Err(End::Invalid),
+            }
+            let before = self.fragmented.unwrap_or(0);
+            if length > (self.limit - before) as u64 {
+                return Err(End::TooLarge);
+            }
+            self.left = length as usize;
+            self.fragmented = (!header.is_final).then_some(before + self.left);
+        }
+        let bytes = self.read_data().await?;
+        let left = self.fragmented.is_none().then_some(self.left);
+        Ok(Piece::Data { bytes, left })
+    }
+
+    /// Reads until the connection ends.
+    pub async fn skip_rest(&mut self) {
+        // An error ends it, too.
+        let _ = tokio::io::copy_buf(&mut self.stream, &mut tokio::io::sink()).await;
+    }
+
+    async fn read_header(&mut self) -> Result<(FrameHeader, u64), End> {
+        let (mut bytes, mut known) = ([0; MAX_HEADER_BYTES], 0);
+        loop {
+            let arrived = self.arrived(MAX_HEADER_BYTES - known).await?;
+            let count = arrived.len();
+            bytes[known..][..count].copy_from_slice(arrived);
+            let mut cursor = Cursor::new(&bytes[..known + count]);
+            let parsed = FrameHeader::parse(&mut cursor).map_err(|_| End::Invalid)?;
+            if let Some((header, length)) = parsed {
+                self.stream.consume(cursor.position() as usize - known);
+                let has_extension = header.rsv1 || header.rsv2 || header.rsv3;
+                let mask = header.mask.filter(|_| !has_extension);
+                self.mask = mask.ok_or(End::Invalid)?;
+                return Ok((header, length));
+            }
+            self.stream.consume(count);
+            known += count;
+        }
+    }
+
+    async fn read_control(&mut self, kind: Control, length: usize) -> Result<Piece, End> {
+        let mut data = vec![0; length];
+        let read = self.stream.read_exact(&mut data).await;
+        read.map_err(|_| End::Closed)?;
+        match kind {
+            Control::Ping => Ok(Piece::Ping(self.unmask(data))),
+            Control::Pong => Ok(Piece::Pong(self.unmask(data))),
+            Control::Close => Err(End::Closed),
+            Control::Reserved(_) => Err(End::Invalid),
+        }
+    }
+
+    async fn read_data(&mut self) -> Result<Bytes, End> {
+        if self.left == 0 {
+            return Ok(Bytes::new());
+        }
+        let data = self.arrived(self.left).await?.to_vec();
+        self.stream.consume(data.len());
+        self.left -= data.len();
+        Ok(self.unmask(data))
+    }
+
+    /// Waits for at least one byte, and returns at most so many.
+    async fn arrived(&mut self, most: usize) -> Result<&[u8], End> {
+        match self.stream.fill_buf().await {
+            Ok([]) | Err(_) => Err(End::Closed),
+            Ok(bytes) => Ok(&bytes[..most.min(bytes.len())]),
+        }
+    }
+
+    fn unmask(&mut self, mut data: Vec<u8>) -> Bytes {
+        let (words, rest) = data.as_chunks_mut();
+        let mask = u32::from_ne_bytes(self.mask);
+        for word in words {
+            *word = (u32::from_ne_bytes(*word) ^ mask).to_ne_bytes();
+        }
+        for byte in rest {
+            *byte ^= self.mask[0];
+            self.mask.rotate_left(1);
+        }
+        data.into()
+    }
+}
+
+impl From<End> for CloseReason {
+    fn from(end: End) -> Self {
+        match end {
+            End::Closed => Self::PeerClosed,
+            End::Invalid => Self::BadFrame,
+            End::TooLarge => Self::MessageTooLarge,
+        }
+    }
+}
