@@ -4,10 +4,12 @@ use std::fs;
 use std::path::Path;
 
 /// The modules that define documented types.
-const MODULES: [&str; 8] = [
+const MODULES: [&str; 10] = [
     "../gossip/src",
     "../partition/src",
     "client/src",
+    "data/src/report",
+    "data/src/settings",
     "src/config",
     "handshake/src/keys",
     "src/node",
