@@ -241,7 +241,7 @@ impl Origin {
             stamp: None,
         };
         let served = owner.serve(context, receiver, &mut self.in_flight, source, record);
-        debug_assert!(
+        assert!(
             served.is_ok(),
             "messages were found whole when they were taken"
         );

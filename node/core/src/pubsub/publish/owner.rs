@@ -191,7 +191,7 @@ impl Owner {
             }
             (key, messages, bytes) = (next, messages + 1, bytes + span.range().len() as u64);
         });
-        debug_assert!(counted.is_ok(), "the messages were found whole");
+        assert!(counted.is_ok(), "the messages were found whole");
         topics.count(key, messages * weight, bytes * weight);
     }
 
@@ -306,7 +306,7 @@ fn route(
     if slot == SELF {
         context.stats.acked_messages += messages;
         let delivered = receiver.deliver(context, record);
-        return debug_assert!(delivered.is_ok(), "messages are matched before");
+        return assert!(delivered.is_ok(), "messages are matched before");
     }
     let peer = context.peers.get_mut(slot);
     if !peer.is_member() {

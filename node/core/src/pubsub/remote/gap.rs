@@ -31,7 +31,7 @@ impl Gap {
                 }
             }
         });
-        debug_assert!(read.is_ok(), "messages are matched before");
+        assert!(read.is_ok(), "messages are matched before");
     }
 
     /// Notes the partition of dropped messages.

@@ -315,7 +315,7 @@ fn common_policy(peer: &Peer, chunk: &Bytes, ranges: &[Range<usize>]) -> Option<
             let number = |it: Option<(usize, _)>| it.map(|it| it.0);
             is_common &= number(*first.get_or_insert(policy)) == number(policy);
         });
-        debug_assert!(read.is_ok(), "messages are matched before");
+        assert!(read.is_ok(), "messages are matched before");
     }
     first?.filter(|_| is_common).map(|it| Rc::clone(it.1))
 }
