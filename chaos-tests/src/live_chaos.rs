@@ -17,7 +17,7 @@ use std::path::PathBuf;
 pub use runner::run;
 
 /// Messages per second of all publishers together, unless `--rate` is given. Debug builds are slow.
-const RATE: u32 = if cfg!(debug_assertions) { 4000 } else { 20_000 };
+const RATE: u32 = if zmesh::IS_DEBUG_BUILD { 4000 } else { 20_000 };
 
 /// `live`
 #[derive(Clone, Debug, Args)]
@@ -61,7 +61,7 @@ pub struct LiveArgs {
 impl LiveArgs {
     /// Whether time limits apply.
     fn timed(&self) -> bool {
-        let is_debug = cfg!(debug_assertions) && std::env::var_os("ZMESH_PROGRAM").is_none();
+        let is_debug = zmesh::IS_DEBUG_BUILD && std::env::var_os("ZMESH_PROGRAM").is_none();
         !self.untimed && !is_debug
     }
 }

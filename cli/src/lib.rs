@@ -51,6 +51,10 @@ use clap::{Arg, CommandFactory, FromArgMatches};
 #[cfg(windows)]
 use crate::windows::service as service_manager;
 
+/// Whether this is a slow build for development. The tests then expect less speed.
+#[doc(hidden)]
+pub const IS_DEBUG_BUILD: bool = cfg!(debug_assertions);
+
 static VERSION: OnceLock<String> = OnceLock::new();
 
 /// Runs the command on the command line.
