@@ -8,6 +8,7 @@ pub mod fuzz;
 pub mod growth;
 pub mod live;
 pub mod live_chaos;
+pub mod oracle;
 pub mod overload;
 pub mod page;
 pub mod performance;

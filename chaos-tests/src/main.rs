@@ -13,7 +13,6 @@ use chaos_tests::power::{self, PowerArgs};
 use chaos_tests::sim::plan::Plan;
 use chaos_tests::sim::search::{Runner, Search, search};
 use chaos_tests::sim::tables::Tables;
-use chaos_tests::sim::watch::Stamp;
 use chaos_tests::sim::{edges, swarm, trial};
 use chaos_tests::soak::{self, SoakArgs};
 use chaos_tests::upgrade::{self, UpgradeArgs};
@@ -57,13 +56,10 @@ enum Verb {
 
 #[derive(Debug, Args)]
 struct Sim {
-    /// Run this seed, and print its plan, excuses and violations
+    /// Run this seed, and print its plan, statistics and violations
     #[arg(long)]
     seed: Option<u64>,
-    /// Trace this message of the run. Violations contain these numbers
-    #[arg(long, value_name = "PUBLISHER.TOPIC.NUMBER", requires = "seed")]
-    follow: Option<Stamp>,
-    /// Print the faults of the run, the events of its nodes, all acked values, and the verdicts
+    /// Print the faults of the run, and what becomes of each task and value
     #[arg(long, requires = "seed")]
     trace: bool,
     /// Also print the messages about queues and last values that arrive on links
@@ -73,7 +69,7 @@ struct Sim {
     #[arg(long)]
     trial: bool,
     /// Simulate a hub with edges instead of one mesh
-    #[arg(long, conflicts_with_all = ["trial", "nodes", "follow"])]
+    #[arg(long, conflicts_with_all = ["trial", "nodes"])]
     edges: bool,
     /// Number of nodes at the start [default: depends on the seed]
     #[arg(long)]
@@ -140,14 +136,13 @@ impl Sim {
 
     fn replay(&self, seed: u64) -> ExitCode {
         let mut plan = Plan::of_seed(seed, self.nodes);
-        (plan.follow, plan.is_traced) = (self.follow, self.trace);
-        plan.traces_links = self.links;
+        (plan.is_traced, plan.traces_links) = (self.trace, self.links);
         if self.edges {
             plan = edges::plan_of(&plan);
         }
         println!("{plan:#?}");
         let outcome = self.runner()(plan, &mut Tables::default());
-        println!("{:#?}\n{}", outcome.counts, outcome.tally);
+        println!("{:#?}\nallowed: {:?}", outcome.counts, outcome.allowed);
         println!("recovery: {:.3?}", outcome.converged_after);
         println!("trace: {}", outcome.trace);
         for (kind, text) in &outcome.violations {

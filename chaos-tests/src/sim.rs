@@ -2,7 +2,7 @@
 //!
 //! A simulated process runs the node's own membership, partition tables, core and wire formats.
 //! Only sockets, clocks and disks are models. The seed determines the parameters of a run
-//! ([`plan`]), [`world`] executes it, and [`watch`] checks it. A [`trial`] follows.
+//! ([`plan`]), [`world`] executes it, and [`watch`] records it for the oracle. A [`trial`] follows.
 //! Runs with [`edges`] have several meshes, and clients and checks of their own.
 
 pub mod agenda;
@@ -11,14 +11,13 @@ pub mod clients;
 pub mod clocks;
 pub mod combined;
 pub mod data;
+mod deaths;
 pub mod detect;
 pub mod dice;
 pub mod disk;
-pub mod drains;
 pub mod edges;
 pub mod faults;
 pub mod gossiper;
-pub mod health;
 pub mod keys;
 pub mod links;
 pub mod network;
@@ -26,12 +25,14 @@ pub mod outside;
 pub mod patterns;
 pub mod plan;
 pub mod process;
+pub mod rounds;
 pub mod scripted;
 pub mod search;
 pub mod site;
 pub mod stream;
 pub mod swarm;
 pub mod tables;
+pub mod tags;
 pub mod trial;
 pub mod watch;
 pub mod world;

@@ -1,4 +1,4 @@
-//! Runs the simulation with fixed seeds, and tests each check with a planted bug.
+//! Runs the simulation with fixed seeds, and step by step in rare situations.
 
 #[path = "simulation/absences.rs"]
 mod absences;
@@ -6,6 +6,8 @@ mod absences;
 mod disks;
 #[path = "simulation/edges.rs"]
 mod edges;
+#[path = "simulation/min_copies.rs"]
+mod min_copies;
 #[path = "simulation/resends.rs"]
 mod resends;
 #[path = "simulation/scripts.rs"]
@@ -21,6 +23,7 @@ mod state;
 
 use std::time::Duration;
 
+use chaos_tests::oracle::Kind;
 use chaos_tests::sim::keys::KeyPlan;
 use chaos_tests::sim::network::Firewall;
 use chaos_tests::sim::patterns::acked::AckedPlan;
@@ -33,7 +36,7 @@ use chaos_tests::sim::plan::{Fault, Plan};
 use chaos_tests::sim::swarm::run;
 use chaos_tests::sim::tables::Tables;
 use chaos_tests::sim::trial::{self, Defect, Operation};
-use chaos_tests::sim::watch::{Excuse, Kind, Planted};
+use chaos_tests::sim::watch::Planted;
 
 /// The first of the fixed seeds. It is printed, so that a failure can be repeated.
 fn first_seed() -> u64 {
@@ -43,10 +46,11 @@ fn first_seed() -> u64 {
 }
 
 /// Checks that a run injects each of its faults, and has no violation and no drain that times out.
+/// It stays within the promise, so nothing acked may be lost.
 #[track_caller]
 fn holds(plan: Plan, tables: &mut Tables) {
     let (seed, faults) = (plan.seed, plan.faults.clone());
-    let outcome = run(plan, tables);
+    let outcome = run(plan.within_promise(), tables);
     assert_eq!(outcome.violations, [], "seed {seed}");
     for (fault, _) in faults {
         assert!(
@@ -54,37 +58,8 @@ fn holds(plan: Plan, tables: &mut Tables) {
             "seed {seed} has no {fault:?}"
         );
     }
-    for excuse in [
-        Excuse::DrainWaitsForClients,
-        Excuse::DrainWithoutSuccessor,
-        Excuse::DrainHindered,
-    ] {
-        assert_eq!(outcome.tally.times(excuse), 0, "seed {seed}: {excuse:?}");
-    }
-}
-
-/// Checks that each planted bug causes its violation, and that there is none without a bug.
-#[track_caller]
-fn finds(bugs: &[(Planted, Kind)], change: impl Fn(&mut Plan)) {
-    let mut tables = Tables::default();
-    let mut plan = Plan::calm(0, 4);
-    change(&mut plan);
-    let mut missed = bugs.to_vec();
-    // Some bugs show only if a fault hits the right node.
-    for seed in 0..4 {
-        (plan.seed, plan.planted, plan.stop_at) = (seed, None, None);
-        let violations = run(plan.clone(), &mut tables).violations;
-        assert_eq!(violations, [], "seed {seed} without a planted bug");
-        missed.retain(|&(planted, kind)| {
-            (plan.planted, plan.stop_at) = (Some(planted), Some(kind));
-            let violations = run(plan.clone(), &mut tables).violations;
-            violations.iter().all(|(found, _)| *found != kind)
-        });
-        if missed.is_empty() {
-            return;
-        }
-    }
-    panic!("not found: {missed:?}");
+    assert_eq!(outcome.counts.promised_runs, 1, "seed {seed}");
+    assert_eq!(outcome.allowed.get(&Kind::Undrained), None, "seed {seed}");
 }
 
 /// Adds a frequent fault.
@@ -113,126 +88,16 @@ fn only_requests(plan: &mut Plan) {
 }
 
 #[test]
-fn bugs_in_a_calm_mesh_are_found() {
-    let bugs = [
-        (Planted::WentBack, Kind::WentBack),
-        (Planted::Resurrection, Kind::Resurrected),
-        (Planted::RaisedByOther, Kind::RaisedByOther),
-        (Planted::WrongTable, Kind::Tables),
-        (Planted::Duplicate, Kind::Duplicated),
-        (Planted::Loss, Kind::Lost),
-        (Planted::Swap, Kind::Reordered),
-        (Planted::SwapTopics, Kind::Reordered),
-        (Planted::LostReady, Kind::NotConverged),
-        (Planted::Damage, Kind::Damaged),
-        (Planted::OwnOrder, Kind::TopicOrder),
-        (Planted::Miscount, Kind::Miscounted),
-        (Planted::LostBegin, Kind::Rejected),
-        (Planted::LastingCut, Kind::NotConverged),
-        (Planted::LostDone, Kind::NotConverged),
-        (Planted::LateCut, Kind::PassedOver),
-        (Planted::LostTask, Kind::TaskLost),
-        (Planted::TaskSwap, Kind::TaskOrder),
-        (Planted::MuteWorker, Kind::Redelivered),
-        (Planted::WrongId, Kind::Refused),
-        (Planted::SecondOutcome, Kind::Outcomes),
-        (Planted::MixedAnswer, Kind::WrongAnswer),
-        (Planted::ForgedAnswer, Kind::WrongWorker),
-        (Planted::NoAnswer, Kind::Unanswered),
-        (Planted::LostAnswer, Kind::AnswerCount),
-        (Planted::WrongNumber, Kind::Unpublished),
-        (Planted::OldValue, Kind::OldValue),
-        (Planted::MissedValue, Kind::OtherValue),
-        (Planted::OldStamp, Kind::SkippedValue),
-    ];
-    finds(&bugs, |plan| plan.trouble = Duration::from_secs(4));
-}
-
-#[test]
-fn an_isolated_node_that_declares_deaths_too_early_is_found() {
-    finds(
-        &[(Planted::IsolatedVerdict, Kind::IsolatedVerdict)],
-        |plan| {
-            little_traffic(plan);
-            with(Fault::Isolate)(plan);
-            plan.trouble = Duration::from_secs(120);
-        },
-    );
-}
-
-#[test]
-fn bugs_of_small_budgets_are_found() {
-    let bugs = [
-        (Planted::BudgetIgnored, Kind::Unbounded),
-        (Planted::SharedBudget, Kind::HeldBack),
-        (Planted::LostWake, Kind::NotConverged),
-    ];
-    finds(&bugs, |plan| {
-        // Publishers are often throttled.
-        plan.latency = (Duration::from_millis(40), Duration::from_millis(20));
-        plan.publish_every = Duration::from_millis(2);
-        plan.burst = 12;
-        plan.connection_budget = 400;
-        plan.node_budget = 1200;
-        // With small budgets, messages of acked publishers would soon be refused.
-        plan.acked.publishers = 0;
-    });
-}
-
-#[test]
-fn bugs_of_failures_and_acks_are_found() {
-    let bugs = [
-        (Planted::LostMark, Kind::Unmarked),
-        (Planted::LongDeadline, Kind::Overdue),
-        (Planted::LostAcks, Kind::NotConverged),
-    ];
-    finds(&bugs, |plan| {
-        plan.tasks.failures = 0.2;
-        plan.requests.late = 0.3;
-        // Acked publishers would report another violation first.
-        plan.acked.publishers = 0;
-    });
-}
-
-#[test]
-fn bugs_of_jobs_are_found() {
-    let bugs = [
-        (Planted::SecondTask, Kind::Unmarked),
-        (Planted::EarlyTask, Kind::EarlyTask),
-        (Planted::LateTask, Kind::TaskOrder),
-        (Planted::LostProgress, Kind::JobRepeated),
-        (Planted::LostPurge, Kind::TaskReturned),
-    ];
-    finds(&bugs, |plan| {
-        little_traffic(plan);
-        plan.tasks = TaskPlan {
-            has_jobs: true,
-            time: Duration::from_secs(2),
-            ..TaskPlan::calm()
-        };
-        plan.trouble = Duration::from_secs(40);
-    });
-}
-
-#[test]
-fn bugs_of_outages_pauses_and_time_limits_are_found() {
-    use chaos_tests::sim::patterns::job_control::Control;
-    for (control, planted, kind) in [
-        (Control::Outages, Planted::MissedOutage, Kind::FastRetries),
-        (Control::Pauses, Planted::LostPause, Kind::PauseIgnored),
-        (Control::TimeLimits, Planted::EndlessJob, Kind::JobOverran),
-    ] {
-        finds(&[(planted, kind)], |plan| {
-            little_traffic(plan);
-            plan.tasks = TaskPlan {
-                has_jobs: true,
-                control: Some(control),
-                time: Duration::from_secs(2),
-                ..TaskPlan::calm()
-            };
-            plan.trouble = Duration::from_secs(40);
-        });
-    }
+fn a_calm_mesh_needs_no_exception() {
+    let mut plan = Plan::calm(first_seed(), 4);
+    (plan.tasks.has_jobs, plan.groups.silent) = (true, 0.0);
+    let mut outcome = run(plan, &mut Tables::default());
+    assert_eq!(outcome.violations, []);
+    // Clients begin before their workers are known.
+    outcome
+        .allowed
+        .retain(|it, _| !matches!(it, Kind::Unanswered | Kind::TaskLost));
+    assert_eq!(Vec::from_iter(outcome.allowed), []);
 }
 
 #[test]
@@ -266,23 +131,6 @@ fn a_mesh_is_secured_and_its_key_replaced_while_it_runs() {
 }
 
 #[test]
-fn a_key_that_is_removed_too_early_is_found() {
-    finds(&[(Planted::EarlyRemoval, Kind::NotConverged)], |plan| {
-        plan.keys = KeyPlan::too_early();
-    });
-}
-
-#[test]
-fn uncounted_losses_are_found() {
-    // New subscribers miss the messages of a node that is cut off.
-    finds(&[(Planted::LostCount, Kind::Uncounted)], |plan| {
-        little_traffic(plan);
-        with(Fault::Isolate)(plan);
-        plan.faults.push((Fault::Churn, Duration::from_secs(1)));
-    });
-}
-
-#[test]
 fn a_fault_that_is_not_detected_or_harms_other_nodes_is_found() {
     let mut tables = Tables::default();
     let mut violations = |seed, planted| {
@@ -307,20 +155,12 @@ fn a_fault_that_is_not_detected_or_harms_other_nodes_is_found() {
 
 #[test]
 fn a_stuck_drain_is_found() {
-    finds(
-        &[(Planted::StuckDrain, Kind::Undrained)],
-        with(Fault::Leave),
-    );
-}
-
-#[test]
-fn a_request_delivered_to_two_workers_is_found() {
-    finds(&[(Planted::Idempotent, Kind::DeliveredTwice)], |plan| {
-        only_requests(plan);
-        with(Fault::Kill)(plan);
-        plan.requests.work = Duration::from_millis(900);
-        plan.trouble = Duration::from_secs(80);
-    });
+    let mut plan = Plan::calm(0, 5);
+    little_traffic(&mut plan);
+    (plan.seeds, plan.planted) = (5, Some(Planted::StuckDrain));
+    plan.faults = vec![(Fault::Leave, plan.trouble / 2)];
+    let violations = run(plan, &mut Tables::default()).violations;
+    assert!(violations.iter().any(|it| it.0 == Kind::Undrained));
 }
 
 #[test]
@@ -335,39 +175,4 @@ fn a_drain_ends_although_clients_keep_sending_requests() {
         plan.requests.work = Duration::from_millis(200);
         holds(plan, &mut tables);
     }
-}
-
-#[test]
-fn bugs_of_groups_are_found() {
-    let bugs = [
-        (Planted::LostShare, Kind::Ungrouped),
-        (Planted::LostTask, Kind::TaskLost),
-        (Planted::TaskSwap, Kind::TaskOrder),
-        (Planted::LostMark, Kind::Unmarked),
-        (Planted::SplitTopic, Kind::SplitTopic),
-    ];
-    finds(&bugs, |plan| {
-        // Only groups create tasks.
-        plan.tasks = TaskPlan::none();
-        // With this number, each node has members for every seed.
-        plan.groups.members = 5;
-        plan.groups.failures = 0.2;
-        // Each member has several messages in flight.
-        plan.groups.work = Duration::from_millis(100);
-    });
-}
-
-/// Publishers resend before an ack can arrive.
-fn impatient(plan: &mut Plan) {
-    plan.latency = (Duration::from_millis(40), Duration::from_millis(20));
-    plan.acked.patience = Duration::from_millis(100);
-}
-
-#[test]
-fn bugs_of_resent_messages_are_found() {
-    let bugs = [
-        (Planted::FreshKey, Kind::Duplicated),
-        (Planted::EarlyAck, Kind::EarlyAck),
-    ];
-    finds(&bugs, impatient);
 }

@@ -11,8 +11,8 @@ use super::patterns::{Node, Program, Socket};
 use super::plan::Plan;
 use super::process::ProcessId;
 use super::swarm::CONVERGENCE;
-use super::watch::{Kind, Planted};
 use super::world::World;
+use crate::oracle::Kind;
 
 /// The prefix of topics that may be evicted.
 pub(super) const CACHE: &str = "w.";
@@ -53,12 +53,12 @@ impl BudgetPlan {
         limits
     }
 
-    pub(super) fn add_rules(&self, rules: &mut Vec<TopicRule>, planted: Option<Planted>) {
+    pub(super) fn add_rules(&self, rules: &mut Vec<TopicRule>) {
         let kept = rules.iter_mut().find(|it| it.prefix == KEPT);
         if let Some(kept) = kept.filter(|_| self.kept_size.is_some()) {
             let mut cache = kept.clone();
             cache.prefix = CACHE.into();
-            kept.is_protected = planted != Some(Planted::Unprotected);
+            kept.is_protected = true;
             rules.push(cache);
         }
     }
@@ -139,11 +139,17 @@ impl World {
             self.set_memory(new, None);
             self.await_rest();
         }
-        if let Some(old) = self.dice.pick(&old) {
+        self.end_round();
+        if let Some(old) = self
+            .dice
+            .pick(&old)
+            .filter(|_| self.owners() > 2 || self.plan.min_copies < 2)
+        {
             self.leave(old);
             self.undo.clear();
             self.await_rest();
         }
+        self.end_round();
     }
 
     fn await_rest(&mut self) {

@@ -1,16 +1,18 @@
-//! Clients of the nodes: publishers, whose messages contain their number, and subscribers.
+//! Clients of the nodes: publishers and subscribers.
 
 use bytes::Bytes;
 use zmesh_core::core::{ClientMessages, Core, Input, Segment};
 use zmesh_core::mesh::ClientId;
-use zmesh_node::zmtp::frames::{FrameLimits, Item, Span, item_at, put_header};
+use zmesh_node::zmtp::frames::{FrameLimits, Item, Span, item_at};
 
 use super::Time;
 use super::budgets::CACHE;
 use super::outside::Outside;
 use super::patterns::values::KEPT;
+use super::patterns::{message, split_messages};
 use super::process::ProcessId;
-use super::watch::Stamp;
+use super::tags::Tag;
+use super::watch::Watch;
 
 /// Limits of a message.
 pub const FRAMES: FrameLimits = FrameLimits {
@@ -28,16 +30,15 @@ pub const ORDERED: &str = "b";
 pub const PREFIXES: [&str; 11] = ["", "a", "a ", "a 1", "ab", "b", "b.", "c", "d", "x", "e."];
 
 /// The system topic that reports when a subscription is ready.
-const READY: &[u8] = b"$zmesh.ready";
+pub const READY: &[u8] = b"$zmesh.ready";
+
+/// The system topic that reports the messages that a full queue has dropped.
+pub const DROPPED: &[u8] = b"$zmesh.dropped";
 
 /// A client that publishes numbered messages.
 pub struct Publisher {
     process: ProcessId,
     client: ClientId,
-    /// Its number, unique in the run.
-    pub number: u32,
-    /// The number of the next message on each topic.
-    next: [u32; TOPICS.len()],
     next_at: Time,
     mean: Time,
     burst: usize,
@@ -47,19 +48,10 @@ pub struct Publisher {
 
 impl Publisher {
     /// A publisher that sends bursts of messages, with this mean time between them.
-    pub fn new(
-        process: ProcessId,
-        client: ClientId,
-        number: u32,
-        mean: Time,
-        burst: usize,
-        now: Time,
-    ) -> Self {
+    pub fn new(process: ProcessId, client: ClientId, mean: Time, burst: usize, now: Time) -> Self {
         Self {
             process,
             client,
-            number,
-            next: [1; TOPICS.len()],
             next_at: now,
             mean,
             burst,
@@ -114,21 +106,15 @@ impl Publisher {
     ) -> bool {
         if !core.may_read(self.client) {
             self.paused = true;
-            let stats = core.router().client_stats(self.client);
-            let undone = stats.map_or(0, |stats| stats.undone_bytes);
-            outside.watch.held_back(self.process, self.client, undone);
             return false;
         }
         let mut bytes = Vec::new();
         for &topic in topics {
-            let stamp = Stamp {
-                publisher: self.number,
-                topic: topic as u16,
-                number: self.next[topic],
-            };
-            self.next[topic] += 1;
-            put(&stamp, outside.dice.below(40), &mut bytes);
-            outside.watch.published(self.process, stamp, outside.now);
+            let id = (outside.watch).publishes((self.process, self.client), TOPICS[topic], false);
+            bytes.extend(message(&[
+                TOPICS[topic].as_bytes(),
+                &Tag::Message(id).body(),
+            ]));
         }
         let chunk = Bytes::from(bytes);
         let spans = spans(&chunk);
@@ -151,8 +137,6 @@ pub struct Subscriber {
     pace: Time,
     /// Time of its next read, if messages wait.
     read_at: Option<Time>,
-    /// Number of messages that it has received.
-    pub delivered: u64,
 }
 
 impl Subscriber {
@@ -163,7 +147,6 @@ impl Subscriber {
             client,
             pace,
             read_at: None,
-            delivered: 0,
         }
     }
 
@@ -190,29 +173,38 @@ impl Subscriber {
                 self.read_at = None;
                 return;
             };
-            self.delivered += u64::from(segment.messages);
-            self.take(&segment.bytes, outside);
+            for message in split_messages(&segment.bytes) {
+                if self.take(&message, outside.now, outside.watch).is_none() {
+                    outside.watch.refused(self.process, &format!("{message:?}"));
+                }
+            }
             self.read_at = Some(now + self.pace);
         }
     }
 
-    fn take(&self, bytes: &Bytes, outside: &mut Outside<'_>) {
-        for span in spans(bytes) {
-            let topic = span.topic(bytes);
-            let body = &bytes[span.topic_end as usize + 2..span.end as usize];
-            if topic.starts_with(KEPT.as_bytes()) || topic.starts_with(CACHE.as_bytes()) {
-                // `patterns/values.rs` checks values.
-                continue;
+    fn take(&self, message: &[Bytes], now: Time, watch: &mut Watch) -> Option<()> {
+        let (client, kept) = (
+            (self.process, self.client),
+            [KEPT, CACHE].map(str::as_bytes),
+        );
+        match message {
+            // Values have subscribers of their own.
+            [topic, _] if kept.iter().any(|it| topic.starts_with(it)) => {}
+            [topic, prefix] if topic == READY => {
+                let subscription = watch.subscription(client, prefix).into_iter();
+                subscription.for_each(|it| _ = it.ready.get_or_insert(now));
             }
-            if topic == READY {
-                outside.watch.note_ready(self.process, self.client, body);
-                continue;
+            [topic, count, ..] if topic == DROPPED => {
+                let count: u64 = std::str::from_utf8(count).ok()?.parse().ok()?;
+                watch.subscriber(client).dropped += count;
             }
-            match stamp(topic, body) {
-                Some(stamp) => outside.watch.received(self.process, self.client, stamp),
-                None => outside.watch.damaged(self.process, &bytes[span.range()]),
+            [topic, body] => {
+                let id = watch.message_of(topic, body)?;
+                watch.subscriber(client).received.push((id, now));
             }
+            _ => return None,
         }
+        Some(())
     }
 
     /// Describes messages that wait for it.
@@ -221,54 +213,6 @@ impl Subscriber {
         let waiting = stats.queue_messages;
         (waiting > 0).then(|| format!("{waiting} messages wait for {:?}", self.client))
     }
-}
-
-fn put(stamp: &Stamp, padding: usize, out: &mut Vec<u8>) {
-    let topic = TOPICS[usize::from(stamp.topic)];
-    put_header(out, true, topic.len());
-    out.extend_from_slice(topic.as_bytes());
-    put_header(out, false, 12 + padding);
-    out.extend_from_slice(&stamp.publisher.to_be_bytes());
-    out.extend_from_slice(&stamp.number.to_be_bytes());
-    // A checksum, to detect changed messages.
-    let sum = stamp.publisher ^ stamp.number.rotate_left(16) ^ u32::from(stamp.topic);
-    out.extend_from_slice(&sum.to_be_bytes());
-    out.resize(out.len() + padding, stamp.number as u8);
-}
-
-/// The message of this stamp, and the end of its topic. The same stamp gives the same message.
-pub fn message_of(stamp: &Stamp) -> (Vec<u8>, usize) {
-    let mut bytes = Vec::new();
-    put(stamp, stamp.number as usize % 40, &mut bytes);
-    (bytes, 2 + TOPICS[usize::from(stamp.topic)].len())
-}
-
-/// The topic of a message between nodes, without the mark of deduplicated messages.
-pub fn plain_topic(topic: &[u8]) -> &[u8] {
-    let marked = topic.strip_prefix(b"$zmesh.once ");
-    marked.and_then(|rest| rest.get(33..)).unwrap_or(topic)
-}
-
-/// The stamp of a message, or `None` if the message was changed.
-pub fn stamp(topic: &[u8], body: &[u8]) -> Option<Stamp> {
-    let topic = TOPICS.iter().position(|it| it.as_bytes() == topic)? as u16;
-    let word = |at: usize| Some(u32::from_be_bytes(body.get(at..at + 4)?.try_into().ok()?));
-    let (publisher, number, sum) = (word(0)?, word(4)?, word(8)?);
-    let intact = sum == publisher ^ number.rotate_left(16) ^ u32::from(topic)
-        && body[12..].iter().all(|byte| *byte == number as u8);
-    intact.then_some(Stamp {
-        publisher,
-        topic,
-        number,
-    })
-}
-
-/// The stamps of the messages in a buffer.
-pub fn stamps(bytes: &[u8]) -> impl Iterator<Item = Stamp> {
-    spans(bytes).into_iter().filter_map(|span| {
-        let body = bytes.get(span.topic_end as usize + 2..span.end as usize)?;
-        stamp(plain_topic(span.topic(bytes)), body)
-    })
 }
 
 /// The positions of the messages in a buffer.

@@ -75,11 +75,6 @@ impl World {
         if lost.len() == self.processes.len() {
             return None;
         }
-        self.watch.health.loses_zone = true;
-        for id in lost {
-            self.crash(id, fault);
-        }
-        self.watch.health.loses_zone = false;
-        Some(())
+        self.lose_together(&lost, |world, id| world.crash_now(id, fault))
     }
 }

@@ -27,6 +27,7 @@ use super::patterns::Program;
 use super::plan::Plan;
 use super::process::ProcessId;
 use super::watch::Planted;
+use crate::oracle::Kind;
 
 /// Default of `drain-timeout` in the node.
 pub const DRAIN_TIMEOUT: Time = Time::from_secs(30);
@@ -59,8 +60,6 @@ pub struct Data {
     pub disk: Option<Disk>,
     /// The wall clock at the start of the process.
     pub(super) started_at: Time,
-    /// When the node has joined.
-    pub(super) joined_at: Option<Time>,
     id: NodeId,
     /// The id of this process.
     pub me: Instance,
@@ -77,14 +76,8 @@ pub struct Data {
     pub withdrawn: bool,
     /// Whether it has announced that it leaves.
     gone: bool,
-    /// Whether it knew no other live member then, or only leaving ones and kept its values.
-    pub has_left_alone: bool,
-    /// Whether it has reported values as left.
-    pub has_reported_values: bool,
     /// Whether the drain timed out.
     pub overdue: bool,
-    /// For how long clients have held up the drain.
-    pub held_up: Time,
     /// Clients that publish.
     pub publishers: BTreeMap<ClientId, Publisher>,
     /// Clients that subscribe.
@@ -94,8 +87,6 @@ pub struct Data {
     /// Clients whose connection has ended, and that will connect to another node.
     pub reconnecting: Vec<Box<dyn Program>>,
     next_client: u32,
-    /// Messages delivered to clients that have disconnected.
-    delivered_before: u64,
     dirty: Dirty,
 }
 
@@ -111,6 +102,7 @@ impl Data {
         let instance = Instance(me.instance);
         let mut core = plan.core(instance, host, Time::ZERO);
         core.handle(Input::Clock(wall), Time::ZERO);
+        core.handle(Input::MinCopies(plan.min_copies), Time::ZERO);
         Self {
             process,
             core,
@@ -118,7 +110,6 @@ impl Data {
             uplinks: Uplinks::new(&plan.edges, host),
             disk: None,
             started_at: wall,
-            joined_at: None,
             id: NodeId(me.id),
             links: Links::new(process, host, me, guard),
             me: instance,
@@ -129,16 +120,12 @@ impl Data {
             exit_at: None,
             withdrawn: false,
             gone: false,
-            has_left_alone: false,
-            has_reported_values: false,
             overdue: false,
-            held_up: Time::ZERO,
             publishers: BTreeMap::new(),
             subscribers: BTreeMap::new(),
             programs: BTreeMap::new(),
             reconnecting: Vec::new(),
             next_client: 1,
-            delivered_before: 0,
             dirty: Dirty::default(),
         }
     }
@@ -234,12 +221,6 @@ impl Data {
             .unwrap_or(Time::MAX)
     }
 
-    /// Messages delivered to this node's clients.
-    pub fn delivered(&self) -> u64 {
-        let reading = self.subscribers.values().map(|it| it.delivered);
-        self.delivered_before + reading.sum::<u64>()
-    }
-
     /// What this node still has to do, or `None` if it is idle.
     pub fn pending_work(&self) -> Option<String> {
         let stats = self.core.router().stats();
@@ -271,13 +252,13 @@ impl Data {
 
     fn follow(&mut self, membership: Arc<Membership>, now: Time, outside: &mut Outside<'_>) {
         let ring = outside.tables.ring(&membership);
-        outside
-            .watch
-            .table(outside.tables, &membership, outside.dice);
-        outside
-            .watch
-            .contacts
-            .note_ring(self.process, &ring, outside.now);
+        if membership.view_hash != 0
+            && outside.dice.chance(0.02)
+            && !outside.tables.agrees(&membership)
+        {
+            let text = format!("two tables for the view {:016x}", membership.view_hash);
+            outside.watch.report(Kind::Invariant, text);
+        }
         let ring_hash = membership.view_hash;
         self.view = Arc::new(View {
             membership,
@@ -288,9 +269,6 @@ impl Data {
             return;
         }
         let topology = self.view.topology(self.id);
-        outside
-            .watch
-            .topology(self.process, &topology, &self.view.membership, outside.now);
         self.core
             .handle_silent_seeds(&self.view.membership.silent_seeds, now);
         self.life.handle_topology(&mut self.core, topology, now);
@@ -309,18 +287,15 @@ impl Data {
             };
             let forced = self.overdue.then_some(Event::Drain(Act::Leave));
             match forced.or_else(|| self.life.poll(&mut self.core, connections, now)) {
-                Some(Event::Joined { .. }) => {
-                    self.joined_at = Some(now);
-                    outside.watch.note_joined(self.process);
-                }
+                Some(Event::Joined { .. }) => {}
                 Some(Event::Role { new, .. }) => gossiper.machine.set_role(new, now),
                 Some(Event::Rules) => gossiper.machine.set_rules(self.life.rules(), now),
                 Some(Event::Ready) => self.phase = Phase::Ready,
                 Some(Event::Drain(Act::AnnounceHandOff)) => gossiper.machine.set_handed_off(now),
                 Some(Event::Drain(Act::Withdraw)) => self.withdrawn = true,
                 Some(Event::Drain(Act::Leave)) => {
-                    self.announce_leave(now, gossiper);
-                    outside.watch.node_leaves(self.process);
+                    self.gone = true;
+                    gossiper.machine.leave(now);
                 }
                 _ => return,
             }
@@ -345,18 +320,6 @@ impl Data {
         self.life.waits_for()
     }
 
-    fn announce_leave(&mut self, now: Time, gossiper: &mut Gossiper) {
-        let members = self.view.membership.members.iter().map(|it| &it.member);
-        let mut others = members.filter(|it| it.is_live() && it.id != self.id);
-        self.has_reported_values = self.core.kept().topics_left() > 0;
-        let has_reported = self.has_reported_values || self.core.queues().tasks_left() > 0;
-        self.has_left_alone = others.all(|it| has_reported && !it.in_view());
-        self.has_left_alone |= self.core.mesh().stops_on_disk();
-        self.has_reported_values |= self.core.kept().topics_abandoned() > 0;
-        self.gone = true;
-        gossiper.machine.leave(now);
-    }
-
     fn clients_due(&mut self, now: Time, outside: &mut Outside<'_>) {
         if self.phase == Phase::Ready {
             for publisher in self.publishers.values_mut() {
@@ -376,9 +339,8 @@ impl Data {
     /// Disconnects a client.
     pub fn close_client(&mut self, client: ClientId, now: Time, outside: &mut Outside<'_>) {
         let subscriber = self.subscribers.remove(&client);
-        self.delivered_before += subscriber.as_ref().map_or(0, |it| it.delivered);
         if self.publishers.remove(&client).is_some() || subscriber.is_some() {
-            outside.watch.client_closed(self.process, client);
+            outside.watch.closed((self.process, client));
             self.core.handle(Input::ClientClosed(client), now);
         }
         self.close_program(client, now, outside);

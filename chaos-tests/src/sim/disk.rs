@@ -4,8 +4,6 @@
 mod volume;
 
 use zmesh_core::core::{Batch, Core};
-use zmesh_core::disk::Rows;
-use zmesh_core::mesh::Instance;
 
 pub use self::volume::Volume;
 use super::Time;
@@ -14,9 +12,10 @@ use super::faults::Undo;
 use super::network::HostId;
 use super::outside::Outside;
 use super::plan::Fault;
-use super::process::{Process, ProcessId};
-use super::watch::{Ended, Kind, Planted, Strain, Watch};
+use super::process::{Ended, Process, ProcessId};
+use super::watch::{Strain, Watch};
 use super::world::World;
+use crate::oracle::{Effect, Kind};
 
 /// How often a batch that does not fit asks for later changes, as in the node's disk thread.
 const ERASE_EVERY: Time = Time::from_millis(200);
@@ -59,10 +58,8 @@ impl DiskPlan {
 pub struct Disk {
     volume: Volume,
     process: ProcessId,
-    /// The members that were alive when the current batch was made.
-    witnesses: Vec<Instance>,
-    /// How many clock jumps the world had seen by then.
-    jumps: usize,
+    /// Whether an earlier process has written to it.
+    pub(super) has_returned: bool,
     /// Whether the current batch has not fitted.
     is_full: bool,
     sync: Time,
@@ -70,10 +67,6 @@ pub struct Disk {
     writing: Option<(Batch, Time)>,
     /// No sync ends before this time.
     pub stalled_until: Time,
-    /// Planted bug: it stores nothing.
-    is_fake: bool,
-    /// Planted bug: batches that it has reported as synced, and writes with the current one.
-    cached: Vec<Batch>,
 }
 
 impl Disk {
@@ -96,14 +89,9 @@ impl Disk {
                 .is_some_and(|it| it.1 < self.stalled_until)
     }
 
-    /// The process that has written last, and the members that it knew then.
-    pub(super) fn last_writer(&self) -> Option<&(ProcessId, Vec<Instance>)> {
-        self.volume.last_writer.as_ref()
-    }
-
-    /// How many clock jumps came before the last write.
-    pub(super) fn stored_jumps(&self) -> usize {
-        self.volume.jumps
+    /// What is synced.
+    pub(super) fn volume(&self) -> &Volume {
+        &self.volume
     }
 
     /// Takes the next batch of the core.
@@ -111,16 +99,7 @@ impl Disk {
         let Some(batch) = core.take_batch(now) else {
             return;
         };
-        self.witnesses = core.mesh().live().iter().copied().collect();
-        self.jumps = outside.watch.jump_count();
-        let mut synced_at = now + outside.dice.time(Time::ZERO, self.sync);
-        if outside.watch.planted == Some(Planted::EarlySync) {
-            if let Some((earlier, at)) = self.writing.take() {
-                self.cached.push(earlier);
-                synced_at = at;
-            }
-            core.handle_synced(now);
-        }
+        let synced_at = now + outside.dice.time(Time::ZERO, self.sync);
         self.writing = Some((batch, synced_at));
     }
 
@@ -130,7 +109,6 @@ impl Disk {
             return;
         }
         let rest = self.write(watch);
-        let rest = rest.filter(|_| watch.planted != Some(Planted::FullDiskSyncs));
         let was_full = std::mem::replace(&mut self.is_full, rest.is_some());
         if was_full != self.is_full {
             watch.trace(|| format!("the disk of {:?} is full: {}", self.process, !was_full));
@@ -144,81 +122,61 @@ impl Disk {
         }
         let later = core.handle_full(self.volume.room_bytes(), now);
         batch.absorb(later.expect("the core waits for this batch"));
-        self.witnesses = core.mesh().live().iter().copied().collect();
-        self.jumps = watch.jump_count();
         self.writing = Some((batch, now + ERASE_EVERY));
     }
 
     /// Writes the current batch. If that does not fit, writes its erasures and returns the rest.
     fn write(&mut self, watch: &mut Watch) -> Option<Batch> {
-        for batch in std::mem::take(&mut self.cached) {
-            self.commit(&batch.rows, watch);
-        }
-        let (mut batch, _) = self.writing.take().filter(|_| !self.is_fake)?;
+        let (mut batch, _) = self.writing.take()?;
         if batch.stale.take().is_some() {
             let text = "a disk was set aside, although no id is forgotten".into();
-            watch.report(Kind::Erased, text);
+            watch.report(Kind::Invariant, text);
         }
         if self.is_full || !self.volume.fits(&batch.rows) {
             for rows in batch.take_erasures() {
-                self.commit(&rows, watch);
+                self.volume.commit(&rows);
             }
             if batch.needs_room() && !self.volume.fits(&batch.rows) {
                 return Some(batch);
             }
         }
-        self.commit(&batch.rows, watch);
+        self.volume.commit(&batch.rows);
         None
-    }
-
-    fn commit(&mut self, rows: &Rows, watch: &mut Watch) {
-        self.volume.commit(rows, watch);
-        self.volume.jumps = self.jumps;
-        if self
-            .last_writer()
-            .is_none_or(|it| it.0 != self.process || it.1 != self.witnesses)
-        {
-            watch.stored_members(self.process, &self.witnesses);
-            self.volume.last_writer = Some((self.process, self.witnesses.clone()));
-        }
     }
 }
 
 impl World {
     /// Gives a new process the disk of its host, if there is one.
     pub(super) fn mount(&mut self, process: &mut Process) {
-        let is_fake = !self.plan.disks.hosts.contains(&process.host);
-        let has_disk = !is_fake || self.plan.planted == Some(Planted::FakeDisk);
-        self.watch.note_disk(process.id, has_disk);
+        let has_disk = self.plan.disks.hosts.contains(&process.host);
         let Some(data) = process.data.as_mut().filter(|_| has_disk) else {
             return;
         };
         let volume = self.disks.remove(&process.host).unwrap_or_default();
+        let has_returned = volume.rows().next().is_some();
         data.core.open_disk(volume.read(), Time::ZERO);
         data.disk = Some(Disk {
+            has_returned,
             volume,
             process: process.id,
-            witnesses: Vec::new(),
-            jumps: 0,
             is_full: false,
             sync: self.plan.disks.sync,
             writing: None,
             stalled_until: Time::ZERO,
-            is_fake,
-            cached: Vec::new(),
         });
     }
 
     /// Takes the disk of a process that ends. Returns whether it survives, to return later.
-    pub(super) fn unmount(&mut self, process: &mut Process) -> bool {
+    pub(super) fn unmount(&mut self, process: &mut Process, may_damage: bool) -> bool {
         let Some(mut disk) = process.data.as_mut().and_then(|it| it.disk.take()) else {
             return false;
         };
         if self.dice.chance(0.3) {
             disk.write(&mut self.watch);
         }
-        // A damaged file is set aside. After the faults, no node returns any more.
-        let survives = !self.quiet && !self.dice.chance(self.plan.disks.damage);
+        // A damaged file is set aside.
+        let may_damage = may_damage && self.may_lose(&[], 1);
+        let survives = !(may_damage && self.dice.chance(self.plan.disks.damage));
         if survives {
             self.disks.insert(process.host, disk.volume);
         }
@@ -228,18 +186,12 @@ impl World {
         survives
     }
 
-    /// Starts the nodes of all disks that have survived.
-    pub(super) fn return_disks(&mut self) {
-        for host in Vec::from_iter(self.disks.keys().copied()) {
-            self.restart(host, false);
-        }
-    }
-
     /// Lets no sync of a process succeed for this time. The node repeats a failed one.
     pub fn stall_disk(&mut self, id: ProcessId, time: Time) -> Option<()> {
         let process = self.processes.get_mut(&id)?;
         let until = process.clock(self.now) + time;
         process.data.as_mut()?.disk.as_mut()?.stalled_until = until;
+        self.watch.fault(Effect::Delay, &[id], false);
         self.watch
             .trace(|| format!("the disk of {id:?} stalls for {time:.3?}"));
         Some(())
@@ -265,6 +217,7 @@ impl World {
         for host in hosts.into_iter().filter(|it| are_all || *it == one) {
             let free_bytes = self.dice.pick(&[isize::MIN, -500, 0, 2000]);
             self.limit_disk(host, free_bytes);
+            self.watch.fault(Effect::Delay, &[], false);
             let time = self.dice.time(Time::from_secs(1), Time::from_secs(40));
             self.schedule(time, Undo::FreeDisk(host));
         }
@@ -277,7 +230,10 @@ impl World {
             let time = self.dice.time(Time::ZERO, longest);
             return self.stall_disk(some, time);
         }
-        for id in self.ids() {
+        // Nodes without a disk come first, so that a damaged disk does not add to their loss.
+        let mut ids = Some(self.ids()).filter(|it| self.may_lose(it, 0))?;
+        ids.sort_by_key(|it| self.plan.disks.hosts.contains(&self.processes[it].host));
+        for id in ids {
             let host = self.processes[&id].host;
             match fault {
                 Fault::StopAll => drop(self.leave(id)),

@@ -29,8 +29,8 @@ use super::plan::Plan;
 use super::process::ProcessId;
 use super::swarm::{CONVERGENCE, Outcome};
 use super::tables::Tables;
-use super::watch::Kind;
 use super::world::World;
+use crate::oracle::Kind;
 
 /// The time between two looks at the meshes.
 const TICK: Time = Time::from_millis(100);
@@ -52,7 +52,7 @@ pub fn execute(plan: Plan, tables: &mut Tables) -> Outcome {
         served: BTreeSet::new(),
         slow_lines: Vec::new(),
     };
-    (run.world.watch.is_orderly, run.world.has_programs) = (false, false);
+    run.world.has_programs = false;
     let recovery = run.execute().unwrap_or_default();
     run.world.outcome(recovery, tables)
 }

@@ -4,8 +4,6 @@ mod bad_nodes;
 
 use std::time::Duration;
 
-use zmesh_gossip::{Member, State};
-
 pub use self::bad_nodes::Absence;
 use super::Time;
 use super::agenda::Event;
@@ -13,9 +11,9 @@ use super::clocks::CORRECT;
 use super::data::Phase;
 use super::network::HostId;
 use super::plan::Fault;
-use super::process::{Process, ProcessId};
-use super::watch::{Ended, Obstacle, Planted};
+use super::process::{Ended, ProcessId};
 use super::world::World;
+use crate::oracle::Effect;
 
 /// The end of a fault, or its next step.
 #[derive(Clone, Debug)]
@@ -50,6 +48,9 @@ impl World {
             .iter()
             .map(|(_, mean)| self.now + self.dice.wait(*mean))
             .collect();
+        if self.plan.may_block() && self.plan.slow_subscribers > 0.0 {
+            self.watch.fault(Effect::Delay, &[], false);
+        }
         self.begin_key_rotation();
         self.enter_script();
     }
@@ -81,16 +82,14 @@ impl World {
         self.enter_script();
     }
 
-    /// Ends all faults. Some of the stopped nodes restart; the mesh must handle everything else
-    /// itself.
+    /// Ends all faults. Some of the stopped nodes restart.
     pub fn end_trouble(&mut self) {
         self.next_faults.clear();
         let undo = std::mem::take(&mut self.undo);
-        let lasting = self.plan.planted == Some(Planted::LastingCut);
         for undo in undo.into_values() {
             let comes_back = self.dice.chance(0.5);
             match undo {
-                Undo::Restart(host, _) if !comes_back && !self.plan.site.needs(host) => {}
+                Undo::Restart(..) if !comes_back => {}
                 Undo::Drain(_) | Undo::Kill(_) | Undo::Flap(..) => {}
                 undo => self.undo(undo),
             }
@@ -98,12 +97,8 @@ impl World {
         let path = self.plan.path();
         for (from, to) in self.pairs() {
             *self.net.path(from, to) = path.clone();
-            if lasting && (from.0 == 0 || to.0 == 0) {
-                self.net.path(from, to).open = false;
-            }
         }
-        self.keep_a_seed();
-        self.return_disks();
+        self.undo.clear();
         self.net.all_run();
         let now = self.now;
         for (id, process) in &mut self.processes {
@@ -113,26 +108,6 @@ impl World {
             disk.into_iter()
                 .for_each(|it| it.stalled_until = Time::ZERO);
             self.agenda.add(now, Event::Wake(*id));
-        }
-    }
-
-    /// Ensures that a seed is running, because restarted nodes need one to join.
-    fn keep_a_seed(&mut self) {
-        let seeds = self.plan.seeds.min(self.plan.nodes) as u16;
-        let at_seed = self.processes.values().filter(|it| it.host.0 < seeds);
-        let leaves = |process: &Process| {
-            let phase = process.data.as_ref().map(|data| data.phase);
-            phase == Some(Phase::Leaving)
-        };
-        let (leaving, staying): (Vec<_>, Vec<_>) = at_seed.partition(|it| leaves(it));
-        if !staying.is_empty() {
-            return;
-        }
-        if let Some(id) = leaving.first().map(|process| process.id) {
-            self.kill(id);
-        }
-        if let Some(host) = self.free_hosts().into_iter().find(|host| host.0 < seeds) {
-            self.restart(host, false);
         }
     }
 
@@ -177,7 +152,6 @@ impl World {
             Undo::OpenPort(host) => self.net.open_port(host),
             Undo::Flap(host, how, times) => self.flap(host, how, times),
         }
-        self.observe();
     }
 
     fn is_draining(&self, host: HostId) -> bool {
@@ -241,10 +215,6 @@ impl World {
     pub fn inject(&mut self, fault: Fault) {
         if self.try_inject(fault).is_some() {
             *self.watch.counts.faults.entry(fault).or_default() += 1;
-            if matches!(fault, Fault::Reset | Fault::ClockJump) {
-                self.watch.health.interrupt();
-            }
-            self.observe();
             self.note(&("fault", fault));
             self.watch.trace(|| format!("fault: {fault:?}"));
         }
@@ -269,8 +239,7 @@ impl World {
             Fault::Reset => {
                 let open = self.net.open_connections();
                 let conn = self.dice.pick(&open)?;
-                let hosts = self.net.hosts_of(conn);
-                self.watch.contacts.note(hosts, Obstacle::Delay, self.now);
+                self.watch.fault(Effect::Delay, &[], false);
                 self.net.reset(conn, self.now, &mut self.agenda);
                 Some(())
             }
@@ -306,6 +275,7 @@ impl World {
 
     /// Starts to drain a node. It may restart later.
     pub fn leave(&mut self, id: ProcessId) -> Option<()> {
+        self.processes.get(&id).filter(|_| self.may_drain(id))?;
         self.watch.trace(|| format!("{id:?} drains"));
         let (mut outside, processes) = self.outside();
         let process = processes.get_mut(&id)?;
@@ -313,6 +283,7 @@ impl World {
         let data = process.data.as_mut()?;
         data.leave(now, &mut process.gossiper, &mut outside);
         self.agenda.add(self.now, Event::Wake(id));
+        self.record_drain(id);
         if self.dice.chance(0.7) || self.plan.site.needs(host) {
             self.later(Undo::Restart(host, false));
         }
@@ -321,11 +292,16 @@ impl World {
 
     /// Kills a process or loses its host, unless it is the last one. It may restart later.
     pub(super) fn crash(&mut self, id: ProcessId, fault: Fault) -> Option<()> {
-        let host = self
-            .processes
-            .get(&id)
-            .filter(|_| self.processes.len() > 1)?
-            .host;
+        self.may_crash(id).then(|| self.crash_now(id, fault))
+    }
+
+    /// Whether a process runs beside another one, and the run may lose it.
+    pub(super) fn may_crash(&self, id: ProcessId) -> bool {
+        self.processes.contains_key(&id) && self.processes.len() > 1 && self.may_lose(&[id], 0)
+    }
+
+    pub(super) fn crash_now(&mut self, id: ProcessId, fault: Fault) {
+        let host = self.processes[&id].host;
         if fault == Fault::Kill {
             self.end(id, Ended::Crashed);
         } else {
@@ -335,7 +311,6 @@ impl World {
             let lost_clock = self.dice.chance(0.2);
             self.later(Undo::Restart(host, lost_clock));
         }
-        Some(())
     }
 
     fn inject_process_fault(&mut self, fault: Fault) -> Option<()> {
@@ -354,13 +329,12 @@ impl World {
             }
             _ => {
                 process.jump(time);
-                self.watch.note_clock_jump(id, time, self.now);
-                // After a clock jump, many time-outs are due at once. They do not count as late.
-                process.freeze(self.now);
-                self.watch.excuse_silence(id, self.now);
-                self.watch.writes.note_clock(id, process.wall(), self.now);
+                self.watch.fault(Effect::Clock, &[id], false);
+                self.round.has_jumped = true;
             }
         }
+        // A node cannot tell a jump of its clock from a pause.
+        self.record_apart(Effect::Pause, &[id]);
         self.agenda.add(self.now, Event::Wake(id));
         Some(())
     }
@@ -372,18 +346,15 @@ impl World {
         self.watch
             .trace(|| format!("{id:?} is paused for {time:.3?}"));
         self.net.note_paused(id, until);
-        self.watch.note_paused(id, self.now, until);
-        self.watch.excuse_silence(id, until);
+        self.record_apart(Effect::Pause, &[id]);
         self.agenda.add(self.now, Event::Wake(id));
         Some(())
     }
 
     /// Interrupts these directions for a random time.
     pub fn cut(&mut self, paths: Vec<(HostId, HostId)>) -> Option<()> {
-        for (from, to) in &paths {
-            self.net.path(*from, *to).open = false;
-        }
-        self.later(Undo::Open(paths));
+        let time = (self.dice).time(Duration::from_millis(100), self.plan.longest_fault);
+        self.cut_for(paths, time);
         Some(())
     }
 
@@ -423,6 +394,7 @@ impl World {
             }
         }
         self.later(Undo::RestorePaths(pairs));
+        self.record_apart(Effect::Cut, &[]);
         Some(())
     }
 
@@ -449,30 +421,5 @@ impl World {
             _ => self.subscribe(at, reader?),
         }
         Some(())
-    }
-
-    /// Plants a false report that a member is alive, which the checks must find.
-    pub fn plant(&mut self, ended: Option<Member>) {
-        let Some(id) = self.in_phase(Phase::Ready).pop() else {
-            return;
-        };
-        let Some(process) = self.processes.get_mut(&id) else {
-            return;
-        };
-        let machine = &mut process.gossiper.machine;
-        let me = machine.id();
-        let mut others = machine.members().map(|known| known.member);
-        let other = others.find(|it| it.id != me).cloned();
-        drop(others);
-        let Some(mut record) = ended.or(other) else {
-            return;
-        };
-        record.incarnation += 3;
-        record.state = State::Alive;
-        record.age = Time::ZERO;
-        record.accusers.clear();
-        let now = process.clock(self.now);
-        process.gossiper.machine.handle_record(record, now);
-        self.agenda.add(self.now, Event::Wake(id));
     }
 }

@@ -214,7 +214,6 @@ impl Gossiper {
                     if let Ok((packet, encrypted)) = self.guard.open(span.topic(&chunk)) {
                         self.sealing.note(&self.guard, &packet, encrypted);
                         self.machine.handle_packet(&packet, now);
-                        outside.watch.heard(self.process);
                     }
                 }
                 Incoming::Command(body) => {
@@ -323,7 +322,7 @@ impl Gossiper {
                 Output::Send { to, packet } => self.send(&to, packet, now, outside),
                 Output::Resolve { seed } => self.lookups.push_back((now + LOOKUP, seed)),
                 Output::MembersChanged => {
-                    outside.watch.members(self.process, &self.machine);
+                    outside.watch.check_members(self.process, &self.machine);
                     self.publish_soon(PUBLISH_SOONEST);
                 }
                 Output::View { ids, .. } => {
@@ -343,22 +342,12 @@ impl Gossiper {
     }
 
     fn report_event(&self, event: &Event, outside: &mut Outside<'_>) {
-        if let Event::Stalled { gap } = event {
-            return outside.watch.stalled(self.process, *gap);
-        }
-        let (Event::Died { name } | Event::Suspected { name }) = event else {
+        let Event::Died { name } = event else {
             return;
         };
-        let members = || self.machine.members().map(|known| known.member);
-        let live = members().filter(|member| member.is_live()).count();
-        let Some(subject) = members().find(|member| member.name == *name) else {
-            return;
-        };
-        let instance = Instance(subject.nonce);
-        if matches!(event, Event::Died { .. }) {
-            outside.watch.died(self.process, instance, live + 1);
-        } else {
-            outside.watch.suspected(self.process, instance);
+        let mut members = self.machine.members().map(|known| known.member);
+        if let Some(subject) = members.find(|member| member.name == *name) {
+            outside.watch.died(self.process, Instance(subject.nonce));
         }
     }
 

@@ -11,8 +11,8 @@ use super::Time;
 use super::agenda::Event;
 use super::dice::Dice;
 use super::network::HostId;
-use super::watch::Planted;
 use super::world::World;
+use crate::oracle::Effect;
 
 /// The successive security settings of the hosts. All hosts get one before any host gets the next.
 #[derive(Clone, Debug)]
@@ -41,11 +41,6 @@ impl KeyPlan {
     /// The steps of docs/security.md to replace the key.
     pub fn rotation() -> Self {
         Self::with_keys(&[&[1], &[1, 2], &[2, 1], &[2]])
-    }
-
-    /// Planted bug: the old key is removed before all hosts have the new one.
-    pub fn too_early() -> Self {
-        Self::with_keys(&[&[1], &[2]])
     }
 
     /// A random plan. In most runs, the mesh has no key.
@@ -95,6 +90,11 @@ impl Rotation {
             next: Time::MAX,
         }
     }
+
+    /// Whether some hosts are still to get other settings.
+    pub fn is_under_way(&self) -> bool {
+        self.next < Time::MAX
+    }
 }
 
 impl World {
@@ -119,15 +119,14 @@ impl World {
         self.key_rotation.next = self.now + self.plan.keys.every;
         let steps = &mut self.key_rotation.steps;
         let last = self.plan.keys.steps.len() - 1;
-        let is_half = steps.iter().filter(|step| **step == last).count() >= self.plan.nodes / 2;
-        let stops = self.plan.planted == Some(Planted::EarlyRemoval) && is_half;
         let behind = (0..steps.len()).min_by_key(|host| steps[*host]);
-        let Some(host) = behind.filter(|host| steps[*host] < last && !stops) else {
+        let Some(host) = behind.filter(|host| steps[*host] < last) else {
             self.key_rotation.next = Time::MAX;
             return;
         };
         steps[host] += 1;
         self.watch.counts.key_changes += 1;
+        self.watch.fault(Effect::Delay, &[], false);
         let host = HostId(host as u16);
         self.note(&("key", host));
         let guard = self.guard_of(host);

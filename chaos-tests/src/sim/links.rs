@@ -14,7 +14,7 @@ use foldhash::fast::FixedState;
 use zmesh_core::core::{Core, Input, Urgency};
 use zmesh_core::dialing::{Attempt, Dialing, Failure, Route};
 use zmesh_core::mesh::Instance;
-use zmesh_core::wire::{self, Carried, Head, Hello, pubsub::Message};
+use zmesh_core::wire::{self, Head, Hello};
 use zmesh_gossip::NodeId;
 use zmesh_node::auth::Guard;
 use zmesh_node::gossip::view::View;
@@ -307,28 +307,11 @@ impl Links {
                     core.handle(Input::LinkAccepted(peer), now);
                 }
                 Some(peer) => {
-                    let mut message = wire::decode(&chunk, &span).ok()?;
-                    if outside.watch.drops_silently(&message) {
-                        continue;
-                    }
-                    let (watch, bytes) = (&mut outside.watch, &chunk[span.range()]);
-                    watch.carried(self.process, peer, &mut message, bytes);
-                    let greets = matches!(message, Carried::Core(Message::Greeting { .. }));
-                    let published = match &message {
-                        Carried::Core(Message::Publish(batch, _)) => batch.body.clone(),
-                        _ => Vec::new(),
-                    };
-                    let accepted = core.router().accepted_from(peer);
+                    let message = wire::decode(&chunk, &span).ok()?;
+                    outside.watch.trace_link(self.process, peer, &message);
                     if let Err(error) = core.handle_message(peer, message, now) {
                         outside.watch.rejected_message(peer, error);
                         return None;
-                    }
-                    if core.router().accepted_from(peer) != accepted {
-                        outside.watch.given_to_owner(&published);
-                    }
-                    // A resent greeting is not handled again, and can be older than the session.
-                    if greets && core.router().knows_interest_of(peer) {
-                        outside.watch.greeted(self.process, peer);
                     }
                 }
             }

@@ -109,7 +109,6 @@ impl Network {
             hosts,
             service,
             is_misaddressed: false,
-            is_rejected: false,
             ends: Default::default(),
         };
         self.conns.insert(self.opened, conn);
@@ -226,15 +225,6 @@ impl Network {
         open
     }
 
-    /// The processes that have written bytes to a link which arrive after this time.
-    pub fn backlogged(&self, time: Time) -> BTreeSet<ProcessId> {
-        let is_open = |it: &&Conn| it.ends.iter().all(|end| end.process.is_some());
-        let links = self.conns.values().filter(|it| it.service == Service::Link);
-        let ends = links.filter(is_open).flat_map(|it| &it.ends);
-        let late = ends.filter(|it| it.last_due > time);
-        late.filter_map(|it| it.process).collect()
-    }
-
     /// Closes all connections of a process that has ended. Its host is still up.
     pub fn process_ended(
         &mut self,
@@ -349,9 +339,6 @@ impl Network {
             .get(&(to, service))
             .copied()
             .filter(|_| is_open);
-        self.conns
-            .entry(id)
-            .and_modify(|it| it.is_rejected = !is_open);
         let answered = now + trip + trip;
         agenda.add(
             answered,

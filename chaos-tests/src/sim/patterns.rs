@@ -24,6 +24,7 @@ use super::clients::spans;
 use super::data::Data;
 use super::outside::Outside;
 use super::process::ProcessId;
+use super::watch::ClientAt;
 use super::world::World;
 
 /// The socket type of a client.
@@ -89,6 +90,11 @@ pub trait Program {
         false
     }
 
+    /// Whether it writes values. A node that has never met one with their rule keeps none.
+    fn needs_rules(&self) -> bool {
+        false
+    }
+
     /// Whether it disconnects now, to connect to another node.
     fn switches_node(&self) -> bool {
         false
@@ -110,6 +116,20 @@ pub struct Node<'a, 'b> {
 }
 
 impl Node<'_, '_> {
+    /// The client with its node.
+    pub fn at(&self) -> ClientAt {
+        (self.process, self.client)
+    }
+
+    /// Reads all messages for the client, and reports those that `take` finds invalid.
+    pub fn take_all(&mut self, mut take: impl FnMut(&[Bytes], &mut Self) -> Option<()>) {
+        for message in self.receive() {
+            if take(&message, self).is_none() {
+                (self.outside.watch).refused(self.process, &format!("{message:?}"));
+            }
+        }
+    }
+
     /// Sends a message of these frames.
     pub fn send(&mut self, parts: &[&[u8]]) {
         self.send_as(b"", parts);
@@ -160,7 +180,7 @@ pub fn message(parts: &[&[u8]]) -> Bytes {
 }
 
 /// The frames of all messages in a buffer.
-fn split_messages(chunk: &Bytes) -> Vec<Vec<Bytes>> {
+pub(super) fn split_messages(chunk: &Bytes) -> Vec<Vec<Bytes>> {
     let bodies = |span: &Span| frames(chunk, span.range()).map(|(_, body)| chunk.slice(body));
     spans(chunk)
         .iter()
@@ -186,11 +206,7 @@ impl Data {
         let Some(program) = self.programs.remove(&client) else {
             return;
         };
-        outside.watch.note_reordering();
-        outside.watch.member_gone(self.process, client);
-        outside.watch.publisher_gone((self.process, client));
-        outside.watch.requester_gone((self.process, client));
-        outside.watch.values_reader_gone((self.process, client));
+        outside.watch.closed((self.process, client));
         self.core.handle(Input::ClientClosed(client), now);
         if program.outlives_connection() {
             self.reconnecting.push(program);
@@ -256,8 +272,7 @@ impl World {
     pub fn open_patterns(&mut self, at: ProcessId) {
         let plan = self.plan.tasks.clone();
         for _ in 0..self.dice.between(0, plan.pushers as u64) {
-            let number = self.fresh() as u32;
-            self.open_program(at, Box::new(Pusher::new(number, &plan)));
+            self.open_program(at, Box::new(Pusher::new(&plan)));
         }
         for _ in 0..self.dice.between(0, plan.workers as u64) {
             self.open_program(at, Box::new(Worker::new(&plan)));
@@ -295,20 +310,17 @@ impl World {
         });
     }
 
-    /// Checks all patterns when the mesh is idle.
-    pub fn check_patterns(&mut self) {
-        let (mut dead, mut unclaimed) = (Vec::new(), 0);
+    /// Records the dead letters, as an operator lists them.
+    pub fn list_dead_letters(&mut self) {
         for data in self.processes.values().filter_map(|it| it.data.as_ref()) {
-            let queues = data.core.queues();
-            unclaimed += queues.stats().counts.unclaimed;
             for queue in queue_names() {
-                let tasks = queues.dead_tasks(&queue, usize::MAX);
-                dead.extend(tasks.into_iter().map(|task| task.id));
+                for letter in data.core.queues().dead_tasks(&queue, usize::MAX) {
+                    if let Some(task) = self.watch.stored_task(&queue, &letter.body) {
+                        self.watch.history.tasks[task as usize].is_dead = true;
+                    }
+                }
             }
         }
-        self.watch.check_tasks(&dead, unclaimed);
-        self.watch.check_groups();
-        self.watch.check_answers();
     }
 
     /// The state of all work queues, as text.
@@ -348,8 +360,9 @@ impl World {
             self.open_program(at, Box::new(worker));
         }
         if self.plan.groups.members > 0 {
-            let member = Member::of_all(&self.plan.groups);
-            self.open_program(at, Box::new(member));
+            for member in Member::of_all(&self.plan.groups) {
+                self.open_program(at, Box::new(member));
+            }
         }
         if self.plan.values.writers > 0 {
             self.open_reader(at);

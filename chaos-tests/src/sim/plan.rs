@@ -1,6 +1,7 @@
 //! All parameters of a run that the seed determines in advance.
 
 mod fault;
+mod promise;
 
 use std::time::Duration;
 
@@ -8,7 +9,6 @@ use zmesh_core::core::{self, Core, Input, Rules};
 use zmesh_core::mesh::Instance;
 use zmesh_core::pubsub::Limits;
 use zmesh_core::settings::{QueueConfig, QueuePolicy, QueueRule};
-use zmesh_gossip::Config;
 
 pub use self::fault::Fault;
 use self::fault::draw_faults;
@@ -26,9 +26,10 @@ use super::patterns::requests::RequestPlan;
 use super::patterns::state::WritePlan;
 use super::patterns::tasks::TaskPlan;
 use super::patterns::values::ValuePlan;
+use super::rounds::OWNERS;
 use super::site::Site;
 use super::trial::Defect;
-use super::watch::{Kind, Planted, Stamp};
+use super::watch::Planted;
 
 /// Default limit of the memory for all subscribers' queues of a node.
 const QUEUE_BUDGET: usize = 16 << 20;
@@ -48,7 +49,13 @@ pub struct Plan {
     pub nodes: usize,
     /// Number of hosts. Joining nodes need free ones.
     pub hosts: usize,
-    /// Duration of the phase with faults.
+    /// The setting of all nodes.
+    pub min_copies: u8,
+    /// Whether the harness destroys at most one node's data in each round.
+    pub keeps_promise: bool,
+    /// Number of rounds, each with faults and the time to repair.
+    pub rounds: u32,
+    /// Duration of the faults of a round.
     pub trouble: Time,
     /// Kinds of faults, with the mean time between two faults of each kind.
     pub faults: Vec<(Fault, Time)>,
@@ -108,11 +115,7 @@ pub struct Plan {
     pub trial: Option<Defect>,
     /// A planted bug, to test the checks.
     pub planted: Option<Planted>,
-    /// The run ends early, at the first violation of this kind.
-    pub stop_at: Option<Kind>,
-    /// A message to trace.
-    pub follow: Option<Stamp>,
-    /// Whether faults, the events of the nodes and all acked values are printed.
+    /// Whether the faults, and what becomes of tasks and values, are printed.
     pub is_traced: bool,
     /// Whether messages about queues and last values are printed, too.
     pub traces_links: bool,
@@ -129,16 +132,22 @@ fn draw_nodes(dice: &mut Dice) -> usize {
 }
 
 impl Plan {
-    /// A random run. Without a given number, it has 2 to 16 nodes.
+    /// A random run. Without a given number, it has 2 to 16 nodes. Even seeds stay within the
+    /// manual's promise.
     pub fn of_seed(seed: u64, nodes: Option<usize>) -> Self {
-        Self::in_memory(seed, nodes)
-            .with_disks()
-            .with_bad_nodes()
-            .with_shortages()
+        let is_even = seed.is_multiple_of(2) && nodes.is_none_or(|it| it >= OWNERS);
+        let drawn = Self::in_memory(seed, nodes).nodes;
+        let nodes = drawn.max(if is_even { OWNERS } else { 0 });
+        let plan = Self::in_memory(seed, Some(nodes));
+        let plan = plan.with_disks().with_bad_nodes().with_shortages();
+        match is_even {
+            true => plan.with_promise(),
+            false => plan.without_promise(),
+        }
     }
 
     /// The same run without disks, bad nodes, shortages and a trial.
-    pub fn in_memory(seed: u64, nodes: Option<usize>) -> Self {
+    fn in_memory(seed: u64, nodes: Option<usize>) -> Self {
         let dice = &mut Dice::new(seed ^ 0x5eed_0f91);
         let drawn = draw_nodes(dice);
         let nodes = nodes.unwrap_or(drawn);
@@ -156,6 +165,9 @@ impl Plan {
             seed,
             nodes,
             hosts: nodes + 3,
+            min_copies: 1,
+            keeps_promise: false,
+            rounds: 1,
             trouble: dice.time(seconds(15), seconds(if large { 40 } else { 90 })),
             faults,
             longest_fault: seconds(dice.pick(&[2, 8, 30]).unwrap_or(8)),
@@ -197,8 +209,6 @@ impl Plan {
             edges: EdgePlan::default(),
             trial: None,
             planted: None,
-            stop_at: None,
-            follow: None,
             is_traced: false,
             traces_links: false,
         }
@@ -290,7 +300,7 @@ impl Plan {
     }
 
     /// Adds disks and their faults to most runs with tasks or values.
-    pub fn with_disks(mut self) -> Self {
+    fn with_disks(mut self) -> Self {
         let dice = &mut Dice::new(self.seed ^ 0xd15c_0000);
         if !self.has_state() || dice.chance(0.4) {
             return self;
@@ -363,14 +373,7 @@ impl Plan {
         self.tasks.pushers + self.groups.members + self.writes.writers + self.values.writers > 0
     }
 
-    /// Whether the policy `block` lets slow subscribers throttle publishers.
-    pub fn may_block(&self) -> bool {
-        let rules = self.queue_rules.iter().map(|rule| rule.policy);
-        let mut policies = rules.chain([self.queue.policy]);
-        policies.any(|policy| policy == QueuePolicy::Block)
-    }
-
-    /// A run without faults and with high limits, so a violation can only come from a planted bug.
+    /// A run without faults and with high limits, for tests that add one thing.
     pub fn calm(seed: u64, nodes: usize) -> Self {
         Self {
             faults: Vec::new(),
@@ -401,30 +404,8 @@ impl Plan {
     }
 
     /// Whether nodes and clients only join and leave gracefully.
-    pub fn is_orderly(&self) -> bool {
+    fn is_orderly(&self) -> bool {
         self.faults.iter().all(|(fault, _)| fault.is_orderly())
-    }
-
-    /// Whether faults can pause a node. Then other nodes stop reading from their publishers until
-    /// it acks.
-    pub fn stops_nodes(&self) -> bool {
-        use Fault::{ClockJump, Flap, PauseThenKill, Slow, Stall};
-        let stops = |fault| matches!(fault, Stall | Slow | ClockJump | PauseThenKill | Flap);
-        self.faults.iter().any(|(fault, _)| stops(*fault))
-    }
-
-    /// The membership settings that the checks expect.
-    pub fn watched_config(&self) -> Config {
-        Config::local()
-    }
-
-    /// The membership settings of the nodes, with the planted bug.
-    pub fn config(&self) -> Config {
-        let mut config = self.watched_config();
-        if self.planted == Some(Planted::IsolatedVerdict) {
-            config.isolation_silence = Time::MAX;
-        }
-        config
     }
 
     /// The core of a new node.
@@ -443,26 +424,24 @@ impl Plan {
     /// Passes the rules of a host to its core. Without a `kept-size`, all values fit.
     pub fn load_rules(&self, core: &mut Core, host: HostId, kept_size: Option<usize>, now: Time) {
         let mut topics = self.site.topic_rules(host, self.values.keep);
-        self.budgets.add_rules(&mut topics, self.planted);
+        self.budgets.add_rules(&mut topics);
         let rules = Rules {
             queue: self.queue,
             queue_budget: self.queue_budget,
             queue_rules: &self.queue_rules,
             topics: &topics,
             kept_size: kept_size.unwrap_or(16 << 20),
-            services: &self.requests.node_rules(self.planted),
-            queues: &self.tasks.rules(self.planted),
+            services: &self.requests.rules(),
+            queues: &self.tasks.rules(),
         };
         core.handle(Input::Rules(rules), now);
     }
 
     fn limits(&self) -> Limits {
-        let hoards = self.planted == Some(Planted::BudgetIgnored);
-        let times = if hoards { 50 } else { 1 };
         Limits {
             frames: FRAMES,
-            connection_budget: self.connection_budget * times,
-            node_budget: self.node_budget * times,
+            connection_budget: self.connection_budget,
+            node_budget: self.node_budget,
             subscriptions: 100,
             queue: self.queue,
             queue_budget: self.queue_budget,

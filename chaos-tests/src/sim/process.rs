@@ -16,7 +16,6 @@ use super::gossiper::Gossiper;
 use super::network::{HostId, Service};
 use super::outside::Outside;
 use super::plan::Plan;
-use super::watch::Planted;
 
 /// The cluster of every simulated node.
 pub const CLUSTER: &str = "sim";
@@ -70,8 +69,6 @@ pub struct Process {
     born: Time,
     /// How far its clock is ahead of the world's time.
     ahead: Time,
-    /// The setting of its host's wall clock.
-    wall: Time,
     /// The end of its current pause.
     pub frozen_until: Time,
     /// Security settings that it has not loaded yet.
@@ -88,6 +85,15 @@ pub struct Process {
     /// The time of its next event in the agenda. The agenda may contain later events of this
     /// process, which have no effect.
     wake_at: Time,
+}
+
+/// How a process has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Ended {
+    /// It was killed, or its host was lost.
+    Crashed,
+    /// It left gracefully.
+    Departed,
 }
 
 /// The result of a run of the process.
@@ -110,9 +116,7 @@ impl Process {
         let Start { id, name, host, .. } = start.clone();
         let site = start.plan.as_ref().map(|plan| &plan.site);
         let wall = site.map_or(CORRECT, |site| site.wall(host));
-        outside.watch.note_wall(id, wall);
-        let has_zone = |_: &_| outside.watch.planted != Some(Planted::NoZones);
-        let zone = site.filter(has_zone).map(|site| site.zone_name(host));
+        let zone = site.map(|site| site.zone_name(host));
         let me = Me {
             cluster: CLUSTER.into(),
             name: name.clone(),
@@ -151,7 +155,6 @@ impl Process {
             data,
             born: outside.now,
             ahead: Time::ZERO,
-            wall,
             frozen_until: Time::ZERO,
             programs_wait: false,
             replaces: None,
@@ -176,14 +179,8 @@ impl Process {
         })
     }
 
-    /// What its wall clock would show at the world's time zero, with all jumps.
-    pub fn wall(&self) -> Time {
-        self.wall + self.ahead
-    }
-
     /// Sets its wall clock, by what that would show at the world's time zero.
     pub fn set_wall(&mut self, wall: Time) {
-        self.wall = wall;
         if let Some(data) = &mut self.data {
             data.started_at = wall + self.born;
         }

@@ -1,6 +1,6 @@
 //! Runs many seeds in parallel, and reports the violations.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use super::plan::Plan;
 use super::swarm::Outcome;
 use super::tables::Tables;
-use super::watch::{Counts, Tally};
+use super::watch::Counts;
+use crate::oracle::Kind;
 
 /// Executes a plan, or only its trial.
 pub type Runner = fn(Plan, &mut Tables) -> Outcome;
@@ -38,8 +39,8 @@ pub struct Found {
     pub seeds: u64,
     /// The sum of their statistics.
     pub counts: Counts,
-    /// How often each excuse applied.
-    pub tally: Tally,
+    /// How many outcomes of each kind only an exception of the manual has allowed.
+    pub allowed: BTreeMap<Kind, u64>,
     /// The longest recovery of a mesh.
     pub slowest: Duration,
     /// For each seed with a violation, the command that repeats the run.
@@ -56,7 +57,7 @@ pub fn check(run: Runner, seed: u64, nodes: Option<usize>, tables: &mut Tables) 
     let broken = match catch_unwind(AssertUnwindSafe(|| run(plan, tables))) {
         Ok(outcome) => {
             let broken = summary(&outcome);
-            (found.counts, found.tally) = (outcome.counts, outcome.tally);
+            (found.counts, found.allowed) = (outcome.counts, outcome.allowed);
             found.slowest = outcome.converged_after;
             broken
         }
@@ -74,7 +75,13 @@ fn summary(outcome: &Outcome) -> Option<String> {
     let (kind, text) = outcome.violations.first()?;
     let kinds: BTreeSet<_> = outcome.violations.iter().map(|(it, _)| it).collect();
     let count = outcome.violations.len();
-    Some(format!("{count} of {kinds:?}. {kind:?}: {text}"))
+    let is_promised = outcome.counts.promised_runs > 0;
+    let promise = if is_promised {
+        " within the promise"
+    } else {
+        ""
+    };
+    Some(format!("{count} of {kinds:?}{promise}. {kind:?}: {text}"))
 }
 
 /// Runs seeds until all are done or the time is over. Passes each violation to `report`.
@@ -114,7 +121,9 @@ impl Found {
     pub fn add(&mut self, other: Self) {
         self.seeds += other.seeds;
         self.counts.add(&other.counts);
-        self.tally.add(&other.tally);
+        for (kind, count) in other.allowed {
+            *self.allowed.entry(kind).or_default() += count;
+        }
         self.slowest = self.slowest.max(other.slowest);
         self.broken.extend(other.broken);
     }
@@ -125,17 +134,19 @@ impl std::fmt::Display for Found {
         let it = &self.counts;
         write!(
             f,
-            "{} seeds, {} with violations; {} faults injected, {} messages published, {} \
-             delivered, {} promised; {} tasks pushed, {} dead letters; {} values written, {} gets; \
-             {} requests, {} failed; {} false deaths; {} events; longest recovery {:.1} s\n\
+            "{} seeds, {} with violations; {} within the promise, with {} losses of a node's data\n\
+             {} faults injected, {} messages published, {} delivered; {} tasks, {} dead letters; \
+             {} values written, {} gets; {} requests, {} failed; {} false deaths; {} events; \
+             longest recovery {:.1} s\n\
              {} operations judged beside a bad node or link: {:?}\n\
-             shortages and wrong clocks: {:?}\n{}",
+             shortages: {:?}\nallowed by the manual: {:?}",
             self.seeds,
             self.broken.len(),
+            it.promised_runs,
+            it.survived_losses,
             it.faults.values().sum::<u64>(),
             it.published,
             it.delivered,
-            it.promised,
             it.tasks,
             it.dead_tasks,
             it.writes,
@@ -148,7 +159,7 @@ impl std::fmt::Display for Found {
             it.judged.values().sum::<u64>(),
             it.judged,
             it.strains,
-            self.tally,
+            self.allowed,
         )
     }
 }

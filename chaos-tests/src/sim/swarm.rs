@@ -1,29 +1,26 @@
-//! A run: a phase with faults, and then one without, in which the mesh must recover without help.
+//! A run: rounds of faults, and then a phase without any, in which everything must succeed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use zmesh_core::mesh::ClientId;
-use zmesh_core::pubsub::{DropReason, Stats};
-use zmesh_gossip::{Member, NodeId, Standby, State};
+use zmesh_gossip::{NodeId, Standby, State};
 
 use super::Time;
 use super::clients::TOPICS;
 use super::network::HostId;
 use super::plan::Plan;
-use super::process::{Process, ProcessId};
+use super::process::{Ended, Process, ProcessId};
+use super::rounds::REPAIR;
 use super::tables::Tables;
 use super::trial;
-use super::watch::{Counts, Ended, Kind, Planted, Tally};
+use super::watch::Counts;
 use super::world::World;
+use crate::oracle::Kind;
 
 /// Maximum time until nodes that start together have joined each other.
 const START: Time = Duration::from_secs(40);
 /// Maximum time until the mesh has recovered from all faults and has delivered all messages.
 pub const CONVERGENCE: Time = Duration::from_secs(60);
-/// For this long after the faults, a node may still learn that other nodes have ended their session
-/// with it, because it was paused or unreachable.
-const AFTERMATH: Time = Duration::from_secs(30);
 
 /// Memory that the unacked messages of a publisher need for each message of a burst. A publisher
 /// can send a whole burst as long as it is not throttled.
@@ -38,22 +35,16 @@ pub struct Outcome {
     pub trace: u64,
     /// Statistics of the run.
     pub counts: Counts,
-    /// How often each excuse applied.
-    pub tally: Tally,
-    /// Time that the mesh needed to recover from the faults.
+    /// How many outcomes of each kind only an exception of the manual has allowed.
+    pub allowed: BTreeMap<Kind, u64>,
+    /// The longest time that the mesh has needed to be whole again after a round.
     pub converged_after: Time,
 }
 
 /// Executes a plan. The caller keeps `tables` for the next run.
 pub fn run(plan: Plan, tables: &mut Tables) -> Outcome {
     let mut world = World::new(plan, std::mem::take(tables));
-    let mut converged_after = Time::ZERO;
-    if world.begin() {
-        world.begin_trouble();
-        let trouble = world.plan.trouble;
-        world.run(trouble);
-        converged_after = world.recover();
-    }
+    let converged_after = world.execute().unwrap_or_default();
     let plan = world.plan.clone();
     let mut outcome = world.outcome(converged_after, tables);
     let trial = trial::run(plan, tables);
@@ -70,8 +61,8 @@ impl World {
         Outcome {
             trace: self.trace_hash(),
             counts: self.watch.counts,
-            tally: self.watch.tally,
-            violations: self.watch.violations,
+            allowed: self.watch.verdict.allowed,
+            violations: self.watch.verdict.violations,
             converged_after,
         }
     }
@@ -92,6 +83,7 @@ impl World {
                 .report(Kind::NotConverged, format!("at the start: {why}"));
             return false;
         }
+        self.end_round();
         true
     }
 
@@ -109,45 +101,42 @@ impl World {
         true
     }
 
-    /// Ends the faults. Returns the time until the mesh has recovered.
-    fn recover(&mut self) -> Time {
-        self.end_trouble();
-        let ended = self.end_one();
-        let stopped = self.now;
-        self.wind_down_programs();
-        let well = |world: &mut Self| world.pending_work().is_none();
-        let mended = self
-            .run_until(CONVERGENCE, well)
-            .then(|| self.now - stopped);
-        // Get the reason now, because it may have disappeared by the time of the report.
-        let late = self.pending_work();
-        self.run((stopped + AFTERMATH).saturating_sub(self.now));
-        self.watch.note_recovered();
-        match self.plan.planted {
-            Some(Planted::RaisedByOther) => self.plant(None),
-            Some(Planted::Resurrection) => self.plant(ended),
-            _ => {}
+    /// Returns the longest recovery. A run that gets stuck is not judged.
+    fn execute(&mut self) -> Option<Time> {
+        self.begin().then_some(())?;
+        let mut slowest = Time::ZERO;
+        for _ in 0..self.plan.rounds {
+            slowest = slowest.max(self.run_round()?);
         }
-        self.run(Duration::from_secs(1));
-        let (Some(mended), true) = (mended, self.run_until(START, well)) else {
-            let why = self.pending_work().or(late).unwrap_or_default();
-            self.watch.report(Kind::NotConverged, why);
-            return self.now - stopped;
-        };
-        self.check_at_rest();
+        self.wind_down_programs();
+        self.await_idle("after the faults")?;
+        // Circuit breakers close, and sessions with dead nodes end.
+        self.run(REPAIR);
+        self.await_idle("after the faults")?;
+        self.watch.history.quiet_from = Some(self.now);
         self.final_round();
-        mended
+        self.await_idle("at the end")?;
+        for data in self.processes.values().flat_map(|it| &it.data) {
+            (self.watch).check_counters(data.process, &data.core.router().stats());
+        }
+        self.list_dead_letters();
+        self.squeeze();
+        self.read_values();
+        self.watch.judge();
+        Some(slowest)
+    }
+
+    fn await_idle(&mut self, when: &str) -> Option<()> {
+        if self.run_until(CONVERGENCE, |world| world.pending_work().is_none()) {
+            return Some(());
+        }
+        let why = self.pending_work().unwrap_or_default();
+        (self.watch).report(Kind::NotConverged, format!("{when}: {why}"));
+        None
     }
 
     /// Publishes once more on every topic from every node. Now each message must arrive.
     fn final_round(&mut self) {
-        self.watch.forget_promises();
-        let superseded = self.superseded_values();
-        if self.plan.planted == Some(Planted::LateCut) {
-            for (from, to) in self.paths_of(HostId(0)) {
-                self.net.path(from, to).open = false;
-            }
-        }
         for _ in 0..3 {
             for id in self.ready() {
                 self.with_data(id, |data, now, outside| {
@@ -160,27 +149,6 @@ impl World {
             }
             self.run(Duration::from_millis(20));
         }
-        if self.run_until(CONVERGENCE, |world| world.pending_work().is_none()) {
-            self.check_at_rest();
-            self.watch.check_topic_order();
-            self.watch.check_values();
-            if self.superseded_values() > superseded {
-                let text = "a whole mesh has skipped a new value".into();
-                self.watch.report(Kind::SkippedValue, text);
-            }
-            self.squeeze();
-            self.check_state();
-        } else {
-            let why = self.pending_work().unwrap_or_default();
-            self.watch
-                .report(Kind::NotConverged, format!("at the end: {why}"));
-        }
-    }
-
-    fn superseded_values(&self) -> u64 {
-        let all = self.processes.values().filter_map(|it| it.data.as_ref());
-        all.map(|it| it.core.router().stats().superseded_messages)
-            .sum()
     }
 
     fn wind_down_programs(&mut self) {
@@ -203,52 +171,13 @@ impl World {
         }
     }
 
-    /// Planted bug: a node ends permanently, and is later reported as alive.
-    fn end_one(&mut self) -> Option<Member> {
-        if self.plan.planted != Some(Planted::Resurrection) {
-            return None;
-        }
-        let (id, process) = self.processes.last_key_value()?;
-        let (id, record) = (*id, process.gossiper.machine.me().clone());
-        self.kill(id);
-        Some(record)
-    }
-
-    fn check_at_rest(&mut self) {
-        let mut dropped: BTreeMap<(ProcessId, ClientId), u64> = BTreeMap::new();
-        let mut stats = Vec::new();
-        for (id, process) in &self.processes {
-            let Some(data) = &process.data else { continue };
-            stats.push((*id, data.core.router().stats(), data.delivered()));
-            for client in data.subscribers.keys() {
-                let drops = data.core.router().client_stats(*client);
-                let drops = drops.map_or(0, |stats| stats.dropped_messages);
-                dropped.insert((*id, *client), drops);
-            }
-        }
-        let unreached = stats.iter().map(|(_, stats, _)| unreached(stats));
-        let unreached = unreached.sum::<u64>() + self.unreached_before;
-        for (id, stats, delivered) in stats {
-            self.watch.check_counts(id, &stats, delivered);
-        }
-        self.watch.check_losses(&dropped, unreached);
-        self.check_patterns();
-    }
-
     /// Returns what is not done yet, or `None` if the mesh is idle and complete.
     pub fn pending_work(&mut self) -> Option<String> {
         if let Some(why) = self.is_one_mesh() {
             return Some(why);
         }
-        for (id, process) in &self.processes {
-            let Some(data) = &process.data else { continue };
-            let pending_work = data.pending_work();
-            let dropped = |client| {
-                let stats = data.core.router().client_stats(client);
-                stats.is_some_and(|stats| stats.dropped_messages > 0)
-            };
-            let waits = || self.watch.waits_for_ready(*id, dropped);
-            if let Some(why) = pending_work.or_else(waits) {
+        for process in self.processes.values() {
+            if let Some(why) = process.data.as_ref().and_then(|it| it.pending_work()) {
                 return Some(format!("{}: {why}{}", process.name, self.describe_tasks()));
             }
         }
@@ -350,7 +279,6 @@ impl World {
         for text in grown {
             self.watch.report(Kind::Unbounded, text);
         }
-        self.check_requests();
     }
 
     /// A process is killed.
@@ -381,11 +309,4 @@ fn wrong_member(process: &Process, nonces: &BTreeMap<NodeId, u64>) -> Option<Str
         .filter(|member| nonces.contains_key(&member.id))
         .count();
     (held < nonces.len()).then(|| format!("{name} knows {held} live members of {}", nonces.len()))
-}
-
-/// Messages that were dropped because an interested node was unreachable.
-pub fn unreached(stats: &Stats) -> u64 {
-    use DropReason::{InterestUnknown, PassedOver, Unreachable};
-    let reasons = [Unreachable, PassedOver, InterestUnknown];
-    reasons.map(|it| stats.dropped[it as usize]).iter().sum()
 }

@@ -16,8 +16,6 @@ type Members = Vec<([u8; 16], u8)>;
 pub struct Tables {
     tables: BTreeMap<Members, Table>,
     rings: BTreeMap<u64, Arc<Ring>>,
-    /// Planted bug: rings lack one member.
-    pub lacks_member: bool,
 }
 
 impl Tables {
@@ -27,8 +25,7 @@ impl Tables {
             return Arc::clone(ring);
         }
         let members = members_in_view(membership);
-        let known = &members[usize::from(self.lacks_member && !members.is_empty())..];
-        let table = self.table(known).clone();
+        let table = self.table(&members).clone();
         let instances = members
             .iter()
             .map(|member| (member.id.0, Instance(member.nonce)))

@@ -22,8 +22,9 @@ use super::process::ProcessId;
 use super::site::Site;
 use super::swarm::Outcome;
 use super::tables::Tables;
-use super::watch::{Kind, Planted};
+use super::watch::Planted;
 use super::world::World;
+use crate::oracle::Kind;
 
 /// The hosts with lower numbers are seeds.
 const SEEDS: usize = 2;
@@ -45,7 +46,7 @@ fn plan_of(run: &Plan, defect: Defect) -> Plan {
     (plan.latency, plan.window, plan.seeds) = (run.latency, run.window, SEEDS);
     (plan.connection_budget, plan.node_budget) = (1 << 22, 1 << 24);
     (plan.is_traced, plan.traces_links) = (run.is_traced, run.traces_links);
-    (plan.planted, plan.stop_at) = (run.planted, run.stop_at);
+    plan.planted = run.planted;
     plan.site = Site {
         zones: run.site.zones,
         weightless: (WEIGHTED as u16..plan.hosts as u16).map(HostId).collect(),
@@ -64,12 +65,12 @@ pub fn run(run: Plan, tables: &mut Tables) -> Outcome {
         return Outcome::default();
     };
     let mut world = World::new(plan_of(&run, defect), std::mem::take(tables));
-    (world.watch.is_orderly, world.has_programs) = (false, false);
+    world.has_programs = false;
     world.watch.trace(|| format!("trial: {defect:?}"));
     if world.start_mesh() {
         Trial::new(&mut world, defect).run();
     }
-    for (_, text) in &mut world.watch.violations {
+    for (_, text) in &mut world.watch.verdict.violations {
         text.insert_str(0, &format!("in the trial of {defect:?}: "));
     }
     world.outcome(Time::ZERO, tables)

@@ -7,10 +7,11 @@ use std::time::Duration;
 use foldhash::fast::FixedState;
 use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::mesh::{ClientId, Instance};
+use zmesh_gossip::Config;
 
 use super::Time;
 use super::agenda::{Agenda, Event};
-use super::clients::{PREFIXES, Publisher, Subscriber};
+use super::clients::{DROPPED, PREFIXES, Publisher, READY, Subscriber};
 use super::clocks::CORRECT;
 use super::data::{Data, Phase};
 use super::dice::Dice;
@@ -22,13 +23,16 @@ use super::network::{HostId, Network, Service};
 use super::outside::{Outside, address};
 use super::patterns::Program;
 use super::plan::Plan;
-use super::process::{Fate, Process, ProcessId, Start};
-use super::swarm::unreached;
+use super::process::{Ended, Fate, Process, ProcessId, Start};
+use super::rounds::Round;
 use super::tables::Tables;
-use super::watch::{Ended, Planted, Tally, Watch};
+use super::watch::Watch;
 
 /// Interval between two checks of a condition.
 const CHECK_INTERVAL: Time = Duration::from_millis(50);
+
+/// Without a fault, a message has arrived after this time.
+const TRANSIT: Time = Duration::from_secs(2);
 
 /// The state of a run.
 pub struct World {
@@ -46,7 +50,7 @@ pub struct World {
     pub processes: BTreeMap<ProcessId, Process>,
     /// The disks of the hosts without a process.
     pub disks: BTreeMap<HostId, Volume>,
-    /// The checks.
+    /// The record of the run.
     pub watch: Watch,
     /// The cache of partition tables.
     pub tables: Tables,
@@ -54,9 +58,8 @@ pub struct World {
     pub undo: BTreeMap<(Time, u64), Undo>,
     /// The next time of each kind of fault.
     pub next_faults: Vec<Time>,
-    /// Messages that nodes had dropped because others were unreachable, counted over all nodes that
-    /// have ended.
-    pub unreached_before: u64,
+    /// The current round of faults.
+    pub round: Round,
     /// Clients that have to connect to another node.
     pub reconnecting: Vec<Box<dyn Program>>,
     /// Whether clients have stopped publishing by themselves, and read at once.
@@ -66,7 +69,6 @@ pub struct World {
     /// The operator's progress with the keys.
     pub key_rotation: Rotation,
     started: u32,
-    publishers: u32,
     counter: u64,
     trace: u64,
 }
@@ -75,13 +77,11 @@ impl World {
     /// A world with hosts, but without processes.
     pub fn new(plan: Plan, mut tables: Tables) -> Self {
         tables.start_over();
-        tables.lacks_member = plan.planted == Some(Planted::WrongTable);
-        let mut watch = Watch::new(plan.watched_config(), plan.planted);
-        (watch.follow, watch.traces_links) = (plan.follow, plan.traces_links);
-        watch.is_traced = plan.is_traced || plan.follow.is_some();
-        watch.is_orderly = plan.is_orderly();
-        watch.tally = Tally::of_seed(plan.seed);
-        watch.is_fair = !plan.may_block() && !plan.stops_nodes();
+        let mut watch = Watch::default();
+        (watch.planted, watch.is_traced) = (plan.planted, plan.is_traced);
+        watch.traces_links = plan.traces_links;
+        (watch.history.min_copies, watch.history.transit) = (plan.min_copies, TRANSIT);
+        watch.expect_groups(&plan.groups);
         let net = Network::new(plan.hosts, &plan.path(), plan.window);
         Self {
             dice: Dice::new(plan.seed),
@@ -94,13 +94,12 @@ impl World {
             tables,
             undo: BTreeMap::new(),
             next_faults: Vec::new(),
-            unreached_before: 0,
+            round: Round::default(),
             reconnecting: Vec::new(),
             quiet: false,
             has_programs: true,
             key_rotation: Rotation::new(plan.hosts),
             started: 0,
-            publishers: 0,
             counter: 0,
             trace: 0,
             plan,
@@ -122,6 +121,7 @@ impl World {
     pub fn step(&mut self, end: Time) -> bool {
         let Some((at, event)) = self.agenda.next(end) else {
             self.now = end;
+            self.watch.tick(end);
             return false;
         };
         self.now = self.now.max(at);
@@ -145,22 +145,17 @@ impl World {
         self.run_until(time, |_| false);
     }
 
-    /// Simulates until the condition holds. Returns `false` if it does not hold before `limit`, or
-    /// if the run ends early. The condition is checked every [`CHECK_INTERVAL`].
+    /// Simulates until the condition holds. Returns `false` if it does not hold before `limit`.
+    /// The condition is checked every [`CHECK_INTERVAL`].
     pub fn run_until(&mut self, limit: Time, mut done: impl FnMut(&mut Self) -> bool) -> bool {
         let end = self.now + limit;
         while self.now < end {
-            if self.watch.has_found(self.plan.stop_at) {
-                return false;
-            }
             if done(self) {
                 return true;
             }
             let next_check = (self.now + CHECK_INTERVAL).min(end);
-            self.time_drains(next_check.saturating_sub(self.now));
             while self.step(next_check) {}
             self.check_bounds();
-            self.observe_regularly();
             self.reconnect_programs();
             self.rotate_keys();
         }
@@ -194,7 +189,7 @@ impl World {
             nonce,
             seed: self.dice.number(),
             seeds: self.seeds_for(host),
-            config: self.plan.config(),
+            config: Config::local(),
             guard: self.guard_of(host),
             plan: Some(self.plan.clone()),
         };
@@ -208,19 +203,9 @@ impl World {
             process.gossiper.quiet = Quiet::Lossless;
             data.links.quiet = true;
         }
-        let (node, wall) = (process.node, process.wall());
         self.processes.insert(id, process);
-        self.watch.began(id, Instance(nonce), node);
-        self.watch.contacts.began(id, host);
-        self.watch.writes.note_clock(id, wall, self.now);
-        if let Some(rule) = self
-            .plan
-            .site
-            .topic_rules(host, self.plan.values.keep)
-            .last()
-        {
-            self.watch.keeps_values(id, rule.keep);
-        }
+        self.watch.began(id, Instance(nonce));
+        self.record_start(id);
         self.agenda.add(self.now, Event::Wake(id));
         id
     }
@@ -301,7 +286,6 @@ impl World {
             (Fate::Failed, _) => self.end(id, Ended::Crashed),
         }
         if opens {
-            self.observe();
             self.open_programs(id);
         }
         self.drain_replaced(id);
@@ -346,24 +330,11 @@ impl World {
             return;
         };
         self.take_reconnecting(&mut process);
-        if let Some(data) = &process.data {
-            self.watch.queues_ended(id, data.core.queues());
+        self.watch.trace(|| format!("{id:?} has ended: {how:?}"));
+        if let Some(data) = process.data.as_ref().filter(|_| how == Ended::Departed) {
+            self.watch.check_counters(id, &data.core.router().stats());
         }
-        let exit = self.exit_of(&process, how);
-        let has_disk = self.unmount(&mut process);
-        self.watch.copies_ended((id, process.host), exit, has_disk);
-        if let Some(data) = process.data {
-            let stats = data.core.router().stats();
-            self.unreached_before += unreached(&stats);
-            // No check sees what the clients within an uplink receive.
-            if how == Ended::Departed && !data.uplinks.is_enabled() {
-                self.watch.check_counts(id, &stats, data.delivered());
-            }
-        }
-        self.watch.ended(id, how);
-        if !self.watch.health.loses_zone {
-            self.observe();
-        }
+        self.record_end(process, how);
     }
 
     /// Number of processes that were ever started.
@@ -399,14 +370,13 @@ impl World {
 
     /// Connects a new publisher to a node.
     pub fn open_publisher(&mut self, at: ProcessId) {
-        self.publishers += 1;
-        let (number, plan, quiet) = (self.publishers, self.plan.clone(), self.quiet);
+        let (plan, quiet) = (self.plan.clone(), self.quiet);
         let mean = self
             .dice
             .time(plan.publish_every / 2, plan.publish_every * 2);
         self.with_data(at, |data, now, _| {
             let client = data.open_client(ClientKind::Publisher, now);
-            let mut publisher = Publisher::new(at, client, number, mean, plan.burst, now);
+            let mut publisher = Publisher::new(at, client, mean, plan.burst, now);
             if quiet {
                 publisher.stop();
             }
@@ -423,13 +393,16 @@ impl World {
         } else {
             Time::ZERO
         };
-        let client = self.with_data(at, |data, now, outside| {
+        let may_drop = !self.plan.has_ample_queues();
+        let client = self.with_data(at, |data, now, _| {
             let client = data.open_client(ClientKind::Subscriber, now);
             let subscriber = Subscriber::new(at, client, pace);
             data.subscribers.insert(client, subscriber);
-            let taken = data.core.subscribe(client, b"$zmesh.ready", now);
-            debug_assert!(taken.is_ok(), "the first subscription is within limits");
-            let _ = outside;
+            // Without the reports, no hole in an ample queue is allowed.
+            for topic in [READY].into_iter().chain(may_drop.then_some(DROPPED)) {
+                let taken = data.core.subscribe(client, topic, now);
+                taken.expect("subscriptions are within limits");
+            }
             client
         });
         let Some(client) = client else { return };
@@ -440,15 +413,15 @@ impl World {
 
     /// Adds a random subscription to a client.
     pub fn subscribe(&mut self, at: ProcessId, client: ClientId) {
-        let Some(prefix) = self.dice.pick(&PREFIXES) else {
-            return;
-        };
+        // In runs with groups, one topic has no other receivers.
+        let prefixes = &PREFIXES[usize::from(self.plan.groups.members > 0)..];
+        let prefix = prefixes[self.dice.below(prefixes.len())];
         self.with_data(at, |data, now, outside| {
             if data.subscribers.contains_key(&client)
-                && outside.watch.subscribed(at, client, prefix)
+                && outside.watch.subscribes((at, client), prefix)
             {
                 let taken = data.core.subscribe(client, prefix.as_bytes(), now);
-                debug_assert!(taken.is_ok(), "subscriptions are within limits");
+                taken.expect("subscriptions are within limits");
             }
         });
     }
@@ -459,7 +432,8 @@ impl World {
             return;
         };
         self.with_data(at, |data, now, outside| {
-            if outside.watch.unsubscribed(at, client, prefix) {
+            if let Some(it) = outside.watch.subscription((at, client), prefix.as_bytes()) {
+                it.until = Some(outside.now);
                 let input = Input::Unsubscribe(client, prefix.as_bytes());
                 data.core.handle(input, now);
             }

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use chaos_tests::oracle::Kind;
 use chaos_tests::sim::edges::{FAULTS, execute, plan_of, run};
 use chaos_tests::sim::plan::{Fault, Plan};
 use chaos_tests::sim::search::{Found, check};
 use chaos_tests::sim::tables::Tables;
-use chaos_tests::sim::watch::{Kind, Planted};
+use chaos_tests::sim::watch::Planted;
 
 use super::first_seed;
 

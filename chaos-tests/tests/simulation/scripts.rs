@@ -99,7 +99,7 @@ impl Mesh {
     }
 
     /// The owner of a name, and its replica.
-    fn holders(&self, name: &str) -> [ProcessId; 2] {
+    pub(super) fn holders(&self, name: &str) -> [ProcessId; 2] {
         let partition = Partition::of_topic(name.as_bytes());
         let process = |it: Option<_>| self.0.watch.process_of(it.unwrap()).unwrap();
         let owner = process(self.node(FIRST).core.mesh().owner_of(partition));
@@ -136,7 +136,7 @@ impl Mesh {
         worker
     }
 
-    fn waiting_tasks(&self) -> usize {
+    pub(super) fn waiting_tasks(&self) -> usize {
         let nodes = self.0.ids().into_iter();
         nodes
             .map(|it| self.node(it).core.queues().stats().ready)

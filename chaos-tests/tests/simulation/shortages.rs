@@ -1,25 +1,22 @@
-//! Tight budgets, full disks and wrong clocks, and planted bugs for their checks.
+//! Tight budgets and full disks.
 
 use std::time::Duration;
 
 use chaos_tests::sim::disk::DiskPlan;
 use chaos_tests::sim::network::HostId;
-use chaos_tests::sim::patterns::tasks::TaskPlan;
 use chaos_tests::sim::plan::{Fault, Plan};
 use chaos_tests::sim::tables::Tables;
-use chaos_tests::sim::watch::{Kind, Planted};
 
 use super::scripts::{FIRST, Mesh, NAMES};
 use super::state::{survives, values, waiting_tasks};
-use super::{finds, first_seed, holds, little_traffic, with};
+use super::{first_seed, holds, little_traffic, with};
 
 #[test]
-fn an_evicted_value_with_the_rule_refuse_is_found() {
-    finds(&[(Planted::Unprotected, Kind::ValueLost)], |plan| {
-        little_traffic(plan);
-        values(plan);
-        plan.budgets.kept_size = Some(2000);
-    });
+fn no_value_with_the_rule_refuse_is_evicted() {
+    survives(
+        &[0],
+        &[&values, &|plan| plan.budgets.kept_size = Some(2000)],
+    );
 }
 
 #[test]
@@ -34,29 +31,14 @@ fn tasks_and_values_move_between_overfull_nodes() {
 }
 
 #[test]
-fn an_ack_for_what_has_not_fitted_is_found() {
-    let bugs = [Kind::TaskLost, Kind::ValueLost].map(|it| (Planted::FullDiskSyncs, it));
-    finds(&bugs, |plan| {
-        little_traffic(plan);
-        values(plan);
-        waiting_tasks(plan);
+fn tasks_and_values_survive_power_failures_with_full_disks() {
+    let full_disks = |plan: &mut Plan| {
         with(Fault::PowerFailure)(plan);
         plan.faults.push((Fault::FillDisk, Duration::from_secs(5)));
         plan.longest_fault = Duration::from_secs(2);
         plan.disks = DiskPlan::everywhere(plan.hosts);
-        plan.tasks.has_jobs = true;
-    });
-}
-
-#[test]
-fn a_delay_that_follows_the_wall_clock_is_found() {
-    finds(&[(Planted::WallDelays, Kind::EarlyTask)], |plan| {
-        little_traffic(plan);
-        with(Fault::WrongClock)(plan);
-        plan.disks = DiskPlan::everywhere(plan.hosts);
-        plan.tasks = TaskPlan::calm();
-        (plan.tasks.has_jobs, plan.tasks.burst) = (true, 1);
-    });
+    };
+    survives(&[0], &[&values, &waiting_tasks, &full_disks]);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::sim::Time;
 use crate::sim::gossiper::Gossiper;
 use crate::sim::links::DialError;
 use crate::sim::outside::Outside;
-use crate::sim::watch::{Planted, Strain};
+use crate::sim::watch::Strain;
 
 /// Links and clients that the last outputs of the core affect.
 #[derive(Default)]
@@ -24,8 +24,6 @@ pub(super) struct Dirty {
 impl Data {
     /// Handles all outputs of the core.
     pub fn settle(&mut self, now: Time, gossiper: &mut Gossiper, outside: &mut Outside<'_>) {
-        let has_session = |peer| self.core.router().has_member(peer);
-        outside.watch.note_sessions(self.process, has_session);
         loop {
             let mut any = false;
             while let Some(output) = self.core.poll_output() {
@@ -69,19 +67,11 @@ impl Data {
             Output::CloseClient(client) | Output::Replaced(client) => {
                 self.dirty.closing.push(client);
             }
-            Output::SubscriptionReady(_) => {
-                outside
-                    .watch
-                    .note_confirmed(self.process, self.core.router());
-            }
             Output::Learned(record) => {
                 if let Ok(member) = Member::decode(&record) {
                     gossiper.machine.handle_record(member, now);
                 }
             }
-            // Runs with edges check their own groups.
-            Output::Grouped(_) if self.uplinks.is_enabled() => {}
-            Output::Grouped(messages) => outside.watch.grouped(self.process, &messages),
             Output::Dropped(_, text) if text.contains("kept-size") => {
                 outside.watch.counts.note(Strain::ValueRefused);
             }
@@ -92,13 +82,13 @@ impl Data {
                     disk.begin(&mut self.core, now, outside);
                 }
             }
-            Output::Restoring { .. } => {
-                let process = self.process;
-                outside.watch.trace(|| format!("{process:?}: {output:?}"));
-                self.note_downtime(now, outside.watch);
+            Output::Restoring { .. } | Output::PassedOver(_) | Output::JoinedWithout(_) => {
+                (outside.watch).trace(|| format!("{:?}: {output:?}", self.process));
             }
             // No client has permissions here.
             Output::Denied(..)
+            | Output::SubscriptionReady(_)
+            | Output::Grouped(_)
             | Output::Slow(..)
             | Output::SlowLink(_)
             | Output::Hop(..)
@@ -115,15 +105,11 @@ impl Data {
             | Output::TaskTimeout(..)
             | Output::Outage(..)
             | Output::Inner(_) => {}
-            Output::PassedOver(peer) => outside.watch.passed_over(self.process, peer),
-            Output::JoinedWithout(peer) => outside.watch.joined_without(self.process, peer),
         }
     }
 
     fn wake_client(&mut self, client: ClientId, now: Time, outside: &mut Outside<'_>) {
-        if let Some(publisher) = self.publishers.get_mut(&client)
-            && outside.watch.planted != Some(Planted::LostWake)
-        {
+        if let Some(publisher) = self.publishers.get_mut(&client) {
             publisher.wake(now);
         }
         if let Some(subscriber) = self.subscribers.get_mut(&client) {

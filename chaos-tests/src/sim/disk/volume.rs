@@ -4,15 +4,6 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 
 use zmesh_core::disk::{Rows, Write};
-use zmesh_core::mesh::Instance;
-use zmesh_core::wire::queues::TaskId;
-
-use crate::sim::process::ProcessId;
-use crate::sim::watch::{Planted, Watch};
-
-/// The first bytes of the keys of finished ids and of tasks: see docs/storage-format.md.
-const FINISHED: u8 = 3;
-const TASK: u8 = 4;
 
 /// The size of an empty database with its reserve, and the room of a disk that is not full.
 const EMPTY_BYTES: usize = 2 << 20;
@@ -23,9 +14,6 @@ const AMPLE_BYTES: usize = 1 << 30;
 pub struct Volume {
     table: BTreeMap<Vec<u8>, Vec<u8>>,
     limit_bytes: Option<usize>,
-    pub(super) last_writer: Option<(ProcessId, Vec<Instance>)>,
-    /// How many clock jumps came before the last write.
-    pub(super) jumps: usize,
 }
 
 impl Volume {
@@ -35,6 +23,11 @@ impl Volume {
             rows.read(key, value).expect("a node reads its own rows");
         }
         rows
+    }
+
+    /// The keys and the values.
+    pub(in crate::sim) fn rows(&self) -> impl Iterator<Item = (&Vec<u8>, &Vec<u8>)> {
+        self.table.iter()
     }
 
     pub(super) fn leave_free(&mut self, bytes: Option<isize>) {
@@ -63,17 +56,12 @@ impl Volume {
         })
     }
 
-    pub(super) fn commit(&mut self, rows: &Rows, watch: &mut Watch) {
-        let loses_ends = watch.planted == Some(Planted::LostEnds);
-        let (table, mut added, mut erased) = (&mut self.table, Vec::new(), Vec::new());
+    pub(super) fn commit(&mut self, rows: &Rows) {
+        let table = &mut self.table;
         let Ok(()) = rows.write(|write| {
             match write {
-                Write::Put([FINISHED, ..], _) | Write::Erase(_) if loses_ends => {}
-                Write::Put(key, value) => {
-                    let is_new = table.insert(key.to_vec(), value.to_vec()).is_none();
-                    added.extend(task_of(key).filter(|_| is_new));
-                }
-                Write::Erase(key) => erased.extend(table.remove(key).and(task_of(key))),
+                Write::Put(key, value) => _ = table.insert(key.to_vec(), value.to_vec()),
+                Write::Erase(key) => _ = table.remove(key),
                 Write::EraseRange(from, to) => {
                     let keys = table.range(from.to_vec()..to.to_vec());
                     for key in Vec::from_iter(keys.map(|it| it.0.clone())) {
@@ -83,14 +71,5 @@ impl Volume {
             }
             Ok::<(), Infallible>(())
         });
-        watch.stored(&added, &erased);
     }
-}
-
-fn task_of(key: &[u8]) -> Option<TaskId> {
-    let (rest, number) = key.strip_prefix(&[TASK])?.split_last_chunk()?;
-    Some(TaskId {
-        origin: u64::from_be_bytes(*rest.last_chunk()?),
-        number: u64::from_be_bytes(*number),
-    })
 }

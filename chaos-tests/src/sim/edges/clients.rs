@@ -5,10 +5,10 @@ use std::rc::Rc;
 
 use super::ledger::{Ledger, Operation, Stage};
 use super::plan::HUB;
+use crate::oracle::Kind;
 use crate::sim::Time;
 use crate::sim::patterns::{Node, Program, Socket};
-use crate::sim::watch::Verdict::Violation;
-use crate::sim::watch::{Counts, Excuse, Kind, Planted, Verdict};
+use crate::sim::watch::{Counts, Planted};
 
 /// The end of each body that no uplink may carry.
 pub(super) const STAYS: &str = " stays here";
@@ -43,13 +43,10 @@ pub(super) trait Role {
             }
             ["$zmesh.error", "busy" | "timeout", _, id] => {
                 let operation = client.find(id)?;
-                let verdict = Violation.unless(
-                    !client.is_calm_since(operation.sent),
-                    Excuse::ErrorDuringFaults,
-                );
+                let is_allowed = !client.is_calm_since(operation.sent);
                 client.judge(
-                    Kind::Unpublished,
-                    verdict,
+                    Kind::Unanswered,
+                    is_allowed,
                     &format!("{message:?} for {operation:?}"),
                 );
             }
@@ -149,9 +146,9 @@ impl Client<'_, '_, '_> {
         taken.expect("subscriptions are within limits");
     }
 
-    pub(super) fn judge(&mut self, kind: Kind, verdict: Verdict, text: &str) {
+    pub(super) fn judge(&mut self, kind: Kind, is_allowed: bool, text: &str) {
         let (process, mesh) = (self.node.process, self.mesh);
-        self.node.outside.watch.judge(kind, verdict, |_| {
+        self.node.outside.watch.reject(kind, is_allowed, || {
             format!("at {process:?} of mesh {mesh}: {text}")
         });
     }
@@ -228,7 +225,7 @@ impl<R: Role> Program for Running<R> {
                 let times = 1 + u8::from(client.has_bug(Planted::Duplicate))
                     - u8::from(R::MAY_MISS && client.has_bug(Planted::Loss));
                 if (0..times).any(|_| role.take(client, &message).is_none()) {
-                    client.judge(Kind::Refused, Violation, &format!("unexpected {message:?}"));
+                    client.judge(Kind::Refused, false, &format!("unexpected {message:?}"));
                 }
             });
         }

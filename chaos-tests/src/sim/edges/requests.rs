@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::clients::{Client, LONGEST_TURN, Role};
 use super::plan::HUB;
+use crate::oracle::Kind;
 use crate::sim::Time;
-use crate::sim::watch::Verdict::Violation;
-use crate::sim::watch::{Excuse, Kind, Planted};
+use crate::sim::watch::Planted;
 
 /// The default deadline, with a margin.
 const DEADLINE: Time = Time::from_millis(5500);
@@ -36,7 +36,7 @@ impl Role for Worker {
             .replace(id.into())
             .is_some()
         {
-            client.judge(Kind::DeliveredTwice, Violation, &format!("{request:?}"));
+            client.judge(Kind::DeliveredTwice, false, &format!("{request:?}"));
         }
         let mesh = client.mesh + usize::from(client.has_bug(Planted::ForgedAnswer));
         let body = if client.has_bug(Planted::MixedAnswer) {
@@ -71,7 +71,7 @@ impl Role for Requester {
 
     fn tick(&mut self, client: &mut Client<'_, '_, '_>) {
         for (id, _) in self.open.iter().filter(|it| *it.1 > DEADLINE) {
-            client.judge(Kind::Overdue, Violation, &format!("{:?}", client.find(id)));
+            client.judge(Kind::Overdue, false, &format!("{:?}", client.find(id)));
         }
         self.open.retain(|_, age| *age <= DEADLINE);
         let passed = client.now() - std::mem::replace(&mut self.ticked_at, client.now());
@@ -90,34 +90,23 @@ impl Role for Requester {
             || request.name == service_of(client.mesh)
             || request.name == EVERYWHERE[0] && client.mesh != HUB;
         let stays = is_near && client.is_calm_since(request.sent);
-        let (kind, verdict) = match *message {
-            _ if self.open.remove(id).is_none() => (Kind::Outcomes, Violation),
+        let (kind, is_allowed) = match *message {
+            _ if self.open.remove(id).is_none() => (Kind::Outcomes, false),
             // A circuit breaker stays open after the faults, until a request has succeeded.
             ["$zmesh.error", "busy", text, _] if text.contains("of this service failed") => {
                 client.counts().failed_requests += 1;
-                (
-                    Kind::Unanswered,
-                    Violation.unless(!stays, Excuse::ServiceBusy),
-                )
+                (Kind::Unanswered, !stays)
             }
             ["$zmesh.error", code, ..] => {
                 client.counts().failed_requests += 1;
                 let is_true = request.given_as.is_none() || !matches!(code, "no_worker" | "busy");
-                (
-                    Kind::Unanswered,
-                    Violation.unless(
-                        is_true && !stays && !request.is_final,
-                        Excuse::ErrorDuringFaults,
-                    ),
-                )
+                (Kind::Unanswered, is_true && !stays && !request.is_final)
             }
-            [_, _, body, _] if body.split(' ').next() != Some(id) => (Kind::WrongAnswer, Violation),
-            [.., mesh] if stays && mesh.parse() != Ok(client.mesh) => {
-                (Kind::WrongWorker, Violation)
-            }
+            [_, _, body, _] if body.split(' ').next() != Some(id) => (Kind::WrongAnswer, false),
+            [.., mesh] if stays && mesh.parse() != Ok(client.mesh) => (Kind::WrongWorker, false),
             _ => return Some(()),
         };
-        client.judge(kind, verdict, &format!("{message:?} for {request:?}"));
+        client.judge(kind, is_allowed, &format!("{message:?} for {request:?}"));
         Some(())
     }
 }

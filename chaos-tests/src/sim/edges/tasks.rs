@@ -7,10 +7,10 @@ use zmesh_core::core::Core;
 use super::clients::{Client, Role};
 use super::ledger::{Ledger, Operation, Stage};
 use super::plan::HUB;
+use crate::oracle::Kind;
 use crate::sim::patterns::tasks::QUEUES;
 use crate::sim::process::ProcessId;
-use crate::sim::watch::Verdict::Violation;
-use crate::sim::watch::{Excuse, Kind, Planted, Watch};
+use crate::sim::watch::{Planted, Watch};
 
 /// The queues with workers at the hub, at the edges, and in the pusher's own mesh.
 const FOR_HUB: &str = QUEUES[0];
@@ -97,10 +97,10 @@ impl Worker {
             let was_split = client
                 .ledger
                 .was_split(&[HUB, task.mesh], task.sent..client.now());
-            let verdict = Violation.unless(was_split, Excuse::TaskRerouted);
+            let is_allowed = was_split;
             client.judge(
                 Kind::TaskOrder,
-                verdict,
+                is_allowed,
                 &format!("{task:?} follows {later}"),
             );
         }
@@ -136,7 +136,7 @@ impl Role for Worker {
         }
         // A new session or owner does not know the tasks of the last one.
         if self.held.len() > CREDIT && client.ledger.always_resumes {
-            client.judge(Kind::Unbounded, Violation, "more tasks than credit");
+            client.judge(Kind::Unbounded, false, "more tasks than credit");
         }
         if let Some(first) = &task.given_as {
             check_repeat(client, &task, first, id);
@@ -169,16 +169,12 @@ fn check_repeat(client: &mut Client<'_, '_, '_>, task: &Operation, first: &str, 
     };
     let origin = if task.name == SALES { task.mesh } else { home };
     let is_forgotten = task.name == SALES && ledger.meshes[HUB].outages.last() >= Some(&task.sent);
-    let verdict = Violation
-        .unless(is_marked && had_fault, Excuse::Redelivery)
-        .unless(
-            ledger.was_split(&[home, origin], task.sent..client.now()),
-            Excuse::TaskOnBothSides,
-        )
-        .unless(is_forgotten, Excuse::IdLost);
+    let is_allowed = is_marked && had_fault
+        || ledger.was_split(&[home, origin], task.sent..client.now())
+        || is_forgotten;
     client.judge(
         Kind::TaskReturned,
-        verdict,
+        is_allowed,
         &format!("{task:?} comes again as {id}"),
     );
 }
@@ -195,12 +191,7 @@ pub(super) fn check_losses(ledger: &Ledger, watch: &mut Watch) {
         .flat_map(|it| ledger.named(it))
         .filter(|it| it.given_as.is_none())
     {
-        let verdict = Violation
-            .unless(
-                task.acked.is_none() && !task.is_final,
-                Excuse::UncommittedTaskLost,
-            )
-            .unless(ledger.was_wiped(task), Excuse::AckedTaskLost);
-        watch.judge(Kind::TaskLost, verdict, |_| format!("{task:?}"));
+        let is_allowed = task.acked.is_none() && !task.is_final || ledger.was_wiped(task);
+        watch.reject(Kind::TaskLost, is_allowed, || format!("{task:?}"));
     }
 }

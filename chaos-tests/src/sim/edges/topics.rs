@@ -6,11 +6,11 @@ use super::clients::{Client, Role, UNWANTED};
 use super::ledger::Operation;
 use super::plan::HUB;
 use super::tasks::SALES;
+use crate::oracle::Kind;
 use crate::sim::Time;
 use crate::sim::patterns::Socket;
 use crate::sim::process::ProcessId;
-use crate::sim::watch::Verdict::Violation;
-use crate::sim::watch::{Excuse, Kind, Planted};
+use crate::sim::watch::Planted;
 
 /// A node may keep a message this long for a member that is away.
 const IN_FLIGHT: Time = Time::from_secs(15);
@@ -97,10 +97,8 @@ impl Role for Subscriber {
                 && kind == Kind::Duplicated
                 && ![HUB, it.mesh].contains(&client.mesh)
                 && !client.ledger.meshes[HUB].is_calm_since(it.sent);
-            let verdict = Violation
-                .unless(was_split, Excuse::OrderOfTwoOwners)
-                .unless(is_resent, Excuse::IdLost);
-            client.judge(kind, verdict, &format!("{it:?}"));
+            let is_allowed = was_split || is_resent;
+            client.judge(kind, is_allowed, &format!("{it:?}"));
         }
         Some(())
     }
@@ -143,16 +141,10 @@ impl Subscriber {
                 .crashes
                 .get(&it.process)
                 .is_some_and(|at| *at <= it.sent + IN_FLIGHT);
-        let verdict = match it.is_final {
-            true => Violation,
-            false => Violation
-                .unless(is_reported, Excuse::UnackedMessageDropped)
-                .unless(has_crashed, Excuse::UnackedMessageLost)
-                .unless(
-                    ledger.was_split(&[HUB, it.mesh, client.mesh], it.sent..it.sent + IN_FLIGHT),
-                    Excuse::UnackedMessageApart,
-                ),
-        };
-        client.judge(Kind::Lost, verdict, &format!("{it:?}"));
+        let is_allowed = !it.is_final
+            && (is_reported
+                || has_crashed
+                || ledger.was_split(&[HUB, it.mesh, client.mesh], it.sent..it.sent + IN_FLIGHT));
+        client.judge(Kind::Lost, is_allowed, &format!("{it:?}"));
     }
 }

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use super::clients::{Client, Role};
 use super::ledger::{Ledger, Operation, Stage};
 use super::plan::{HUB, LOCAL};
+use crate::oracle::Kind;
 use crate::sim::Time;
 use crate::sim::patterns::Socket;
 use crate::sim::patterns::values::KEPT;
-use crate::sim::watch::Verdict::Violation;
-use crate::sim::watch::{Excuse, Kind, Planted, Verdict};
+use crate::sim::watch::Planted;
 use crate::sim::world::World;
 
 /// The stamps of two meshes agree within the delays of their lines.
@@ -80,7 +80,7 @@ impl Role for Subscriber {
         }
         let (ledger, now) = (&*client.ledger, client.now());
         if let Some(before) = before.map(|it| &ledger.operations[it])
-            && let Some((verdict, text)) = judge(ledger, &self.view, before, client.mesh)
+            && let Some((is_allowed, text)) = judge(ledger, &self.view, before, client.mesh)
         {
             let was_split = ledger.was_split(&[HUB, before.mesh, client.mesh], before.sent..now);
             // The hub passes a write on before it has stored it. The writer's edge sends it again.
@@ -89,11 +89,7 @@ impl Role for Subscriber {
                     .outages
                     .iter()
                     .any(|at| before.sent <= *at);
-            client.judge(
-                Kind::OldValue,
-                verdict.unless(was_split || is_resent, Excuse::ValueRestored),
-                &text,
-            );
+            client.judge(Kind::OldValue, is_allowed || was_split || is_resent, &text);
         }
         Some(())
     }
@@ -141,7 +137,7 @@ impl Role for Getter {
                 let may_fail = !self.is_kept || !client.is_calm_since(self.asked_at);
                 client.judge(
                     Kind::Unanswered,
-                    Violation.unless(may_fail, Excuse::ErrorDuringFaults),
+                    may_fail,
                     &format!("a get ends with {message:?}"),
                 );
             }
@@ -170,12 +166,12 @@ impl Getter {
                 && it.acked.is_some_and(|at| at < self.asked_at)
         };
         let found = last_writes(ledger, is_due).filter_map(|write| {
-            let (verdict, text) = judge(ledger, view, write, mesh)?;
+            let (is_allowed, text) = judge(ledger, view, write, mesh)?;
             let was_split = ledger.was_split(&[HUB, mesh], write.sent..now);
-            Some((verdict.unless(was_split, Excuse::GetWhileApart), text))
+            Some((is_allowed || was_split, text))
         });
-        for (verdict, text) in Vec::from_iter(found) {
-            client.judge(Kind::ValueLost, verdict, &format!("a get has {text}"));
+        for (is_allowed, text) in Vec::from_iter(found) {
+            client.judge(Kind::ValueLost, is_allowed, &format!("a get has {text}"));
         }
     }
 }
@@ -190,15 +186,10 @@ fn last_writes(
 }
 
 /// Judges a view in a mesh, if it has neither this write nor one that may be later.
-fn judge(
-    ledger: &Ledger,
-    view: &View,
-    write: &Operation,
-    mesh: usize,
-) -> Option<(Verdict, String)> {
+fn judge(ledger: &Ledger, view: &View, write: &Operation, mesh: usize) -> Option<(bool, String)> {
     let shown = view.get(&write.name).map(|it| &ledger.operations[*it]);
     let is_shown = |it: &&Operation| shown.map_or(it.is_deletion, |shown| shown.id == it.id);
-    let mut verdict = Violation;
+    let mut is_allowed = false;
     // Deletions look alike, so any of them may be the cause.
     for other in ledger
         .named(&write.name)
@@ -209,17 +200,12 @@ fn judge(
         let has_lost_time = [other, write].iter().any(|it| may_misdate(ledger, it.mesh));
         let were_apart =
             other.mesh != write.mesh || ledger.was_split(&[write.mesh], other.sent..write.sent);
-        verdict = verdict
-            .unless(
-                were_apart && write.sent < acked + STAMP_ERROR,
-                Excuse::ClocksWhileApart,
-            )
-            .unless(were_apart && has_lost_time, Excuse::ClockJumped);
+        is_allowed = is_allowed
+            || were_apart && write.sent < acked + STAMP_ERROR
+            || were_apart && has_lost_time;
     }
-    let verdict = verdict
-        .unless(write.acked.is_none(), Excuse::UnackedValueLost)
-        .unless(ledger.was_wiped(write), Excuse::AckedValueLost);
-    Some((verdict, format!("{shown:?} after {write:?}")))
+    let is_allowed = is_allowed || write.acked.is_none() || ledger.was_wiped(write);
+    Some((is_allowed, format!("{shown:?} after {write:?}")))
 }
 
 /// Whether only wrong wall clocks could tell when a mesh has taken a write. That needs two
@@ -252,11 +238,11 @@ pub(super) fn check_views(ledger: &Ledger, world: &mut World) {
                     format!("{topic} ends as {values:?} in the meshes {mesh} and {other_mesh}");
                 world.watch.report(Kind::StaleValue, text);
             } else if first == index
-                && let Some((verdict, text)) = judge(ledger, view, write, *mesh)
+                && let Some((is_allowed, text)) = judge(ledger, view, write, *mesh)
             {
-                world
-                    .watch
-                    .judge(Kind::ValueLost, verdict, |_| format!("all end with {text}"));
+                world.watch.reject(Kind::ValueLost, is_allowed, || {
+                    format!("all end with {text}")
+                });
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Faults that leave a node running, but unfit to own data or hard to reach.
 
 use super::Undo;
+use crate::oracle::Effect;
 use crate::sim::Time;
 use crate::sim::network::{Firewall, HostId};
 use crate::sim::plan::Fault;
@@ -35,6 +36,7 @@ impl World {
                 self.watch.trace(|| format!("{host:?}: {how:?}"));
                 self.net.close_port(host, how, self.now, &mut self.agenda);
                 self.schedule(time, Undo::OpenPort(host));
+                self.watch.fault(Effect::Cut, &[], true);
             }
             Fault::Star => self.cut_for(self.paths_without(host), time),
             Fault::Flap => {
@@ -47,6 +49,7 @@ impl World {
                 (self.plan.named_seeds || usize::from(host.0) >= self.plan.seeds).then_some(())?;
                 self.watch.trace(|| format!("{host:?} gets a new address"));
                 self.net.change_address(host);
+                self.watch.fault(Effect::Cut, &[], true);
             }
             _ => self.stall_disk(id, time + Time::from_secs(10))?,
         }
@@ -67,7 +70,7 @@ impl World {
         match (how, self.process_at(host)) {
             (Absence::Pause, Some(id)) => drop(self.stall(id, time)),
             (Absence::Cut, _) => self.cut_for(self.paths_of(host), time),
-            (Absence::Crash, Some(id)) if self.processes.len() > 1 => {
+            (Absence::Crash, Some(id)) if self.may_crash(id) => {
                 self.kill(id);
                 self.schedule(time, Undo::Restart(host, false));
             }
@@ -99,5 +102,6 @@ impl World {
             self.net.path(*from, *to).open = false;
         }
         self.schedule(time, Undo::Open(paths));
+        self.record_apart(Effect::Cut, &[]);
     }
 }

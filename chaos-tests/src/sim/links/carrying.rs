@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use zmesh_core::core::{Core, Input, Turn};
 use zmesh_core::mesh::Instance;
-use zmesh_core::wire::{self, Carried};
+use zmesh_core::wire;
 use zmesh_node::link::timing::{PING_EVERY, SILENCE};
 use zmesh_node::zmtp::frames::{Span, command_parts};
 use zmesh_node::zmtp::heartbeat;
@@ -85,14 +85,6 @@ impl Carrying {
             while self.stream.has_room()
                 && let Some(message) = core.take_message(peer, &mut turn)
             {
-                match &*message {
-                    Carried::Core(message) => outside.watch.leaves(peer, message),
-                    Carried::Queue(message) => outside.watch.note_returned(message),
-                    Carried::Request(_)
-                    | Carried::Kept(_)
-                    | Carried::Tunnel(_)
-                    | Carried::Edge(_) => {}
-                }
                 wire::encode_carried(&message, |bytes| self.stream.queue(bytes));
                 any = true;
             }

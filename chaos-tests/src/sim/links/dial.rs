@@ -34,11 +34,6 @@ impl Links {
             && accepted.is_some_and(|it| is_recent(&it.carrying))
     }
 
-    /// Whether the link to a peer goes through a relay.
-    pub fn is_relayed(&self, peer: Instance) -> bool {
-        self.dialing.relay_of(peer).is_some()
-    }
-
     /// Whether there is nobody to dial.
     pub fn is_alone(&self) -> bool {
         self.dialing.peers().next().is_none()
@@ -177,9 +172,6 @@ impl Links {
         if outside.net.status(end) == Status::Connecting {
             return Ok(());
         }
-        if let Some(host) = outside.net.rejected_by(end) {
-            outside.watch.rejected(self.process, host);
-        }
         if let Some(connecting) = self.connecting.get_mut(&attempt) {
             match connecting.read(now, outside)? {
                 Some(Step::Reached) => self.dialing.handle_reached(attempt, now),
@@ -209,9 +201,7 @@ impl Links {
         let carrying = &mut self.dialed.get_mut(&peer)?.carrying;
         for (chunk, span) in carrying.read(peer, core, now, outside)? {
             let message = wire::decode(&chunk, &span).ok()?;
-            if !outside.watch.drops_silently(&message)
-                && let Err(error) = core.handle_reply(peer, message, now)
-            {
+            if let Err(error) = core.handle_reply(peer, message, now) {
                 outside.watch.rejected_message(peer, error);
                 return None;
             }

@@ -43,7 +43,7 @@ impl Network {
     }
 
     /// How the link port of a host is closed, if it is.
-    pub fn firewall(&self, host: HostId) -> Option<Firewall> {
+    fn firewall(&self, host: HostId) -> Option<Firewall> {
         self.interfaces[usize::from(host.0)].firewall
     }
 
@@ -55,12 +55,6 @@ impl Network {
                 self.reset(id, now, agenda);
             }
         }
-    }
-
-    /// The host whose firewall has refused this connection, if one has.
-    pub fn rejected_by(&self, end: End) -> Option<HostId> {
-        let conn = self.conns.get(&end.conn).filter(|it| it.is_rejected)?;
-        Some(conn.hosts[1])
     }
 
     /// Opens the link port of a host.

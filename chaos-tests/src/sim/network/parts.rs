@@ -112,8 +112,6 @@ pub(super) struct Conn {
     pub(super) service: Service,
     /// One of its addresses belongs to no host any more.
     pub(super) is_misaddressed: bool,
-    /// A firewall has refused it.
-    pub(super) is_rejected: bool,
     pub(super) ends: [EndState; 2],
 }
 

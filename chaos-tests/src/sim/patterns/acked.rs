@@ -4,18 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use zmesh_core::output::PublishError;
+use bytes::Bytes;
 
 use super::{Node, Program, Socket};
+use crate::oracle::Id;
 use crate::sim::Time;
-use crate::sim::clients::{TOPICS, message_of};
+use crate::sim::clients::TOPICS;
 use crate::sim::dice::Dice;
 use crate::sim::process::Process;
-use crate::sim::watch::Stamp;
+use crate::sim::tags::Tag;
 use crate::sim::world::World;
-
-/// First number of these publishers. Other publishers have lower ones.
-pub const FIRST: u32 = 1 << 20;
 
 /// Maximum number of unanswered messages of a publisher.
 const MOST_OPEN: usize = 50;
@@ -72,12 +70,11 @@ impl AckedPlan {
 pub struct AckedPublisher {
     /// Its routing id, which is the same at each node.
     number: u32,
-    next: [u32; TOPICS.len()],
     mean: Time,
-    /// Unacked messages, with the time when they were first sent.
-    open: BTreeMap<Stamp, Time>,
+    /// Unacked messages, with their topic and the time when they were first sent.
+    open: BTreeMap<Id, (usize, Time)>,
     /// Unacked messages that wait in the socket to be resent.
-    unsent: BTreeSet<Stamp>,
+    unsent: BTreeSet<Id>,
     next_at: Time,
     /// If no answer arrives until then, it resends.
     patient_until: Time,
@@ -95,8 +92,7 @@ impl AckedPublisher {
     /// A publisher with a unique number.
     pub fn new(number: u32, plan: &AckedPlan) -> Self {
         Self {
-            number: FIRST + number,
-            next: [1; TOPICS.len()],
+            number,
             mean: plan.every,
             open: BTreeMap::new(),
             unsent: BTreeSet::new(),
@@ -116,30 +112,30 @@ impl AckedPublisher {
             self.paused = true;
             return false;
         }
-        let stamp = Stamp {
-            publisher: self.number,
-            topic: topic as u16,
-            number: self.next[topic],
-        };
-        self.next[topic] += 1;
+        let id = node.outside.watch.publishes(node.at(), TOPICS[topic], true);
         if self.open.is_empty() {
             self.patient_until = node.now + self.patience;
         }
-        self.open.insert(stamp, node.outside.now);
-        node.publish_acked(stamp);
+        self.open.insert(id, (topic, node.outside.now));
+        self.send(id, topic, node);
         true
+    }
+
+    fn send(&self, id: Id, topic: usize, node: &mut Node<'_, '_>) {
+        let (name, body) = (id.to_be_bytes(), Tag::Message(id).body());
+        let frames = [
+            &b"$zmesh.publish"[..],
+            &name,
+            TOPICS[topic].as_bytes(),
+            &body,
+        ];
+        node.send_as(&self.number.to_be_bytes(), &frames);
     }
 
     /// Resends all unacked messages, and doubles the time until the next resend.
     fn publish_again(&mut self, node: &mut Node<'_, '_>) {
         let now = node.outside.now;
-        self.open.retain(|stamp, since| {
-            let is_old = now.saturating_sub(*since) >= GIVE_UP;
-            if is_old {
-                node.outside.watch.gave_up(*stamp);
-            }
-            !is_old
-        });
+        self.open.retain(|_, (_, since)| now < *since + GIVE_UP);
         self.unsent = self.open.keys().copied().collect();
         self.patience = (self.patience * 3 / 2).min(LONGEST_TIMEOUT);
         self.patient_until = node.now + self.patience;
@@ -148,57 +144,45 @@ impl AckedPublisher {
 
     /// Sends the messages that wait in the socket, as long as the node reads.
     fn send_waiting(&mut self, node: &mut Node<'_, '_>) {
-        while let Some(stamp) = self.unsent.first().copied() {
+        while let Some(id) = self.unsent.first().copied() {
             if !node.core.may_read(node.client) {
                 self.paused = true;
                 return;
             }
-            self.unsent.remove(&stamp);
-            if self.open.contains_key(&stamp) {
-                node.publish_acked(stamp);
+            self.unsent.remove(&id);
+            if let Some((topic, _)) = self.open.get(&id) {
+                node.outside.watch.attempt(node.at(), Tag::Message(id));
+                self.send(id, *topic, node);
             }
         }
     }
-}
 
-impl AckedPublisher {
-    fn read(&mut self, node: &mut Node<'_, '_>) {
-        for parts in node.receive() {
-            let (id, answer) = match &parts[..] {
-                [verb, id, count] if verb == "$zmesh.published" => (id, Ok(number(count))),
-                [verb, code, text, id] if verb == "$zmesh.error" => {
-                    (id, Err(publish_error(code, text)))
-                }
-                _ => (&parts[0], Ok(None)),
-            };
-            let stamp = std::str::from_utf8(id).ok().and_then(|id| id.parse().ok());
-            let (Some(stamp), Ok(Some(_)) | Err(_)) = (stamp, answer) else {
-                let text = format!("{parts:?}");
-                node.outside.watch.refused(node.process, &text);
-                continue;
-            };
-            let answer = answer.map(Option::unwrap_or_default);
-            let client = (node.process, node.client);
-            node.outside.watch.check_answer(client, stamp, answer);
-            // A refused message is resent later.
-            if answer.is_ok() {
-                self.open.remove(&stamp);
+    fn take(&mut self, message: &[Bytes], node: &mut Node<'_, '_>) -> Option<()> {
+        let (id, is_ack) = answer_of(message, "$zmesh.published")?;
+        node.outside
+            .watch
+            .answered(node.at(), Tag::Message(id), is_ack)?;
+        // A refused message is resent later.
+        if is_ack {
+            self.open.remove(&id);
+            if message.get(2)? != "0" {
+                node.outside.watch.counted(id);
             }
         }
+        Some(())
     }
 }
 
-fn number(verb: &[u8]) -> Option<u32> {
-    std::str::from_utf8(verb).ok()?.parse().ok()
-}
-
-/// The reason why a message was refused. A node that is about to exit refuses all.
-fn publish_error(code: &[u8], text: &[u8]) -> PublishError {
-    match code {
-        b"busy" if text.starts_with(b"this node is about to end") => PublishError::Leaving,
-        b"busy" => PublishError::Full,
-        _ => PublishError::Late,
-    }
+/// The id in an answer to a valid command, and whether it is this ack.
+pub(super) fn answer_of(message: &[Bytes], ack: &str) -> Option<(Id, bool)> {
+    let (id, is_ack) = match message {
+        [verb, id, ..] if verb == ack => (id, true),
+        [verb, code, _, id] if verb == "$zmesh.error" && (code == "busy" || code == "timeout") => {
+            (id, false)
+        }
+        _ => return None,
+    };
+    Some((Id::from_be_bytes(id[..].try_into().ok()?), is_ack))
 }
 
 impl Program for AckedPublisher {
@@ -228,7 +212,7 @@ impl Program for AckedPublisher {
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
         if self.read_at.take().is_some() {
-            self.read(node);
+            node.take_all(|message, node| self.take(message, node));
             self.send_waiting(node);
         }
         if !self.open.is_empty() && self.patient_until <= node.now && !self.moves {
@@ -265,22 +249,6 @@ impl Program for AckedPublisher {
     }
 }
 
-impl Node<'_, '_> {
-    /// Publishes a message from a DEALER socket, for the first time or again.
-    fn publish_acked(&mut self, stamp: Stamp) {
-        let at = self.outside.now;
-        let watch = &mut self.outside.watch;
-        let identity = watch.publishes_acked((self.process, self.client), stamp, at);
-        let (message, topic_end) = message_of(&stamp);
-        let topic = TOPICS[usize::from(stamp.topic)].as_bytes();
-        // Another frame follows the topic.
-        let body = &message[topic_end + 2..];
-        let id = stamp.to_string();
-        let frames = [&b"$zmesh.publish"[..], id.as_bytes(), topic, body];
-        self.send_as(&identity, &frames);
-    }
-}
-
 impl World {
     /// Creates the acked publishers, which then connect to a node.
     pub fn open_acked_publishers(&mut self) {
@@ -305,7 +273,6 @@ impl World {
         if self.plan.acked.publishers + self.plan.writes.writers == 0 && !self.plan.tasks.has_jobs {
             return;
         }
-        self.check_published();
         for id in self.ids() {
             let data = self.processes.get(&id).and_then(|it| it.data.as_ref());
             let programs = data.into_iter().flat_map(|data| &data.programs);
@@ -317,24 +284,13 @@ impl World {
             let reconnecting = data.map(|data| std::mem::take(&mut data.reconnecting));
             self.reconnecting.extend(reconnecting.into_iter().flatten());
         }
-        let ready = self.ready();
         for program in std::mem::take(&mut self.reconnecting) {
+            let mut ready = self.ready();
+            ready.retain(|it| !program.needs_rules() || self.knows_rules(*it));
             match self.dice.pick(&ready) {
                 Some(at) => self.open_program(at, program),
                 None => self.reconnecting.push(program),
             }
         }
-    }
-
-    /// Checks that acked messages have reached their subscribers, or wait in their queues.
-    fn check_published(&mut self) {
-        let processes = &self.processes;
-        self.watch.check_published(|at, client| {
-            let data = processes.get(&at).and_then(|it| it.data.as_ref());
-            // Subscribers of a draining node get the queued messages, but no later ones.
-            let data = data.filter(|data| !data.withdrawn);
-            let stats = data.and_then(|data| data.core.router().client_stats(client));
-            stats.is_none_or(|it| it.queue_messages > 0 || it.dropped_messages > 0)
-        });
     }
 }

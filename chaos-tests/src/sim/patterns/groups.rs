@@ -38,12 +38,16 @@ impl Share {
 
 /// The groups with their prefixes. Some topics match two prefixes of `bills`; the longer one
 /// applies.
-pub const SHARES: [Share; 4] = [
+pub const SHARES: [Share; 5] = [
     Share::of("risk", "a", true),
     Share::of("bills", "b", false),
     Share::of("bills", "b.", false),
     Share::of("audit", "b.x", true),
+    COUNTED,
 ];
+
+/// No subscriber shares the topic of this group, so an ack tells whether the group has the message.
+pub const COUNTED: Share = Share::of("feed", "f", false);
 
 /// The credit of members after the last message was published.
 const FINAL_CREDIT: u32 = 1000;
@@ -134,13 +138,16 @@ impl Member {
         }
     }
 
-    /// A member of all groups.
-    pub fn of_all(plan: &GroupPlan) -> Self {
-        Self {
-            shares: (0..SHARES.len()).collect(),
+    /// A member with all shares for each group.
+    pub fn of_all(plan: &GroupPlan) -> Vec<Self> {
+        let all = Vec::from_iter(0..SHARES.len());
+        let groups = all.chunk_by(|one, other| SHARES[*one].group == SHARES[*other].group);
+        let member = |shares: &[usize]| Self {
+            shares: shares.into(),
             credit: Some(FINAL_CREDIT),
             ..Self::new(plan)
-        }
+        };
+        groups.map(member).collect()
     }
 
     fn draw(&mut self, dice: &mut Dice) {
@@ -159,7 +166,7 @@ impl Member {
     fn join(&mut self, node: &mut Node<'_, '_>) {
         self.is_in = true;
         for share in &self.shares {
-            node.join_group(&SHARES[*share], self.credit);
+            node.join_group(*share, self.credit);
         }
     }
 
@@ -171,35 +178,31 @@ impl Member {
         }
         self.is_in = false;
         for share in &self.shares {
-            node.leave_group(&SHARES[*share]);
+            node.leave_group(*share);
         }
     }
 
-    fn read(&mut self, node: &mut Node<'_, '_>) {
-        for parts in node.receive() {
-            let member = (node.process, node.client);
-            let watch = &mut node.outside.watch;
-            if let [verb, prefix, group] = &parts[..]
-                && verb == "$zmesh.subscribed"
-            {
-                watch.joined(member.0, member.1, &groups::name(group, prefix));
-                continue;
+    fn take(&mut self, message: &[Bytes], node: &mut Node<'_, '_>) -> Option<()> {
+        let (member, watch) = (node.at(), &mut node.outside.watch);
+        let (id, topic, body) = match (message, self.credit) {
+            ([verb, prefix, _], _) if verb == "$zmesh.subscribed" => {
+                let share = self
+                    .shares
+                    .iter()
+                    .find(|it| SHARES[**it].prefix == prefix)?;
+                watch.joined(member, *share);
+                return Some(());
             }
-            let tag = match (&parts[..], self.credit) {
-                ([id, topic, body], Some(_)) => watch.shared(member, id, topic, body),
-                ([topic, body], None) => {
-                    let group = SHARES[self.shares[0]].group;
-                    watch.shared_silently(member, group, topic, body)
-                }
-                _ => None,
-            };
-            match tag {
-                None => watch.refused(node.process, &format!("{parts:?}")),
-                // Without acks, a message is done when it arrives.
-                Some(tag) if self.credit.is_none() => watch.done(member, tag),
-                Some(tag) => self.tasks.take(parts[0].clone(), tag, node),
-            }
+            ([id, topic, body], Some(_)) => (Some(id), topic, body),
+            ([topic, body], None) => (None, topic, body),
+            _ => return None,
+        };
+        let task = watch.task_of(watch.message_of(topic, body)?, SHARES[self.shares[0]].group)?;
+        watch.delivered(member, id.map(|it| &it[..]), task)?;
+        if let Some(id) = id {
+            self.tasks.take(id.clone(), task, node);
         }
+        Some(())
     }
 }
 
@@ -226,7 +229,7 @@ impl Program for Member {
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
         if self.tasks.reads() {
-            self.read(node);
+            node.take_all(|message, node| self.take(message, node));
         }
         self.tasks.end_due(node);
         if self.deadline().is_some_and(|at| at <= node.now) {
@@ -247,9 +250,9 @@ impl Program for Member {
 
 impl Node<'_, '_> {
     /// Joins a group from a DEALER socket.
-    fn join_group(&mut self, share: &Share, credit: Option<u32>) {
-        let name = share.queue();
-        self.outside.watch.joins(self.process, self.client, &name);
+    fn join_group(&mut self, share: usize, credit: Option<u32>) {
+        self.outside.watch.changes_group(self.at(), share, true);
+        let share = SHARES[share];
         let Share { group, prefix, .. } = share;
         let credit = credit.map(|credit| credit.to_string());
         let mut frames = vec!["$zmesh.subscribe", prefix, group];
@@ -260,13 +263,9 @@ impl Node<'_, '_> {
     }
 
     /// Leaves a group.
-    fn leave_group(&mut self, share: &Share) {
-        let name = share.queue();
-        let watch = &mut self.outside.watch;
-        watch.leaves_group(self.process, self.client, &name);
-        // Messages in flight to this member are redelivered to others.
-        watch.note_reordering();
-        let Share { group, prefix, .. } = share;
+    fn leave_group(&mut self, share: usize) {
+        self.outside.watch.changes_group(self.at(), share, false);
+        let Share { group, prefix, .. } = SHARES[share];
         self.send(&[b"$zmesh.unsubscribe", prefix.as_bytes(), group.as_bytes()]);
     }
 }

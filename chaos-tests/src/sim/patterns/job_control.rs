@@ -4,14 +4,12 @@
 use bytes::Bytes;
 use zmesh_core::queues::Operation;
 use zmesh_core::settings::JobRule;
-use zmesh_partition::Partition;
 
 use super::tasks::{QUEUES, TaskPlan};
 use super::{Node, Program, Socket};
 use crate::sim::Time;
 use crate::sim::dice::Dice;
 use crate::sim::process::ProcessId;
-use crate::sim::watch::Planted;
 use crate::sim::world::World;
 
 /// The database is away in the second half of each such period.
@@ -58,13 +56,10 @@ impl TaskPlan {
 
 /// Fails a task if the database is away. Returns whether it is.
 pub(super) fn fail_in_outage(node: &mut Node<'_, '_>, id: &[u8], tag: u32) -> bool {
-    let (period, watch) = (OUTAGE_PERIOD.as_secs(), &mut node.outside.watch);
+    let period = OUTAGE_PERIOD.as_secs();
     if node.outside.now.as_secs() % period < period / 2 {
         return false;
     }
-    let queue = QUEUES[watch.queue_of(tag)].as_bytes();
-    let owner = node.core.mesh().owner_of(Partition::of_topic(queue));
-    watch.failed_in_outage((node.process, node.client), tag, owner);
     match tag.is_multiple_of(4) {
         true => node.send(&[b"$zmesh.retry", id, b"1500", b"no database"]),
         false => node.send(&[b"$zmesh.failed", id, b"no database"]),
@@ -76,8 +71,8 @@ pub(super) fn fail_in_outage(node: &mut Node<'_, '_>, id: &[u8], tag: u32) -> bo
 #[derive(Default)]
 struct Pauser {
     look_at: Time,
-    /// For each queue, the change of a pause that is not confirmed yet.
-    unconfirmed: [Option<u64>; QUEUES.len()],
+    /// For each queue, the change of a pause that is not confirmed yet, and its time.
+    unconfirmed: [Option<(u64, Time)>; QUEUES.len()],
     quiet: bool,
 }
 
@@ -89,22 +84,17 @@ impl Pauser {
             return;
         };
         let (wall, watch) = (node.outside.now, &mut node.outside.watch);
-        if change.is_some_and(|it| node.core.queues().is_replicated(&name, it)) {
-            watch.pause_confirmed(node.process, stats.replica.map(|it| it.0), queue);
+        if let Some((_, at)) = change.filter(|it| node.core.queues().is_replicated(&name, it.0)) {
+            watch.paused(QUEUES[queue], at);
         }
         let switches = node.outside.dice.chance(SWITCHES);
         if stats.is_paused && (switches || self.quiet) {
-            watch.resumed(queue);
+            watch.resumes(QUEUES[queue]);
             node.core.operate(&name, Operation::Resume(wall), node.now);
         } else if switches && !self.quiet {
-            let operation = match watch.planted {
-                Some(Planted::LostPause) => Operation::Resume(wall),
-                _ => Operation::Pause(wall),
-            };
-            let operated = node.core.operate(&name, operation, node.now);
+            let operated = node.core.operate(&name, Operation::Pause(wall), node.now);
             if operated.exists && !operated.is_partial {
-                watch.pause_requested(node.process, queue);
-                self.unconfirmed[queue] = Some(operated.change);
+                self.unconfirmed[queue] = Some((operated.change, wall));
             }
         }
     }

@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use zmesh_core::mesh::ClientId;
 use zmesh_core::queues::Operation;
 
+use super::acked::answer_of;
 use super::job_control::{Control, fail_in_outage};
 use super::tasks::{QUEUES, TaskPlan};
 use super::{Node, Program, Socket};
 use crate::sim::Time;
 use crate::sim::process::ProcessId;
-use crate::sim::watch::Planted;
+use crate::sim::tags::Tag;
 use crate::sim::world::World;
 
 /// A pusher resends after this time without an ack, and gives up before nodes forget its ids.
@@ -21,9 +21,6 @@ const GIVE_UP: Time = Time::from_secs(45);
 
 const MAX_UNACKED: usize = 20;
 const MAX_DELAY: Time = Time::from_secs(10);
-
-/// A worker must learn within this time that its job has exceeded the time limit.
-const GRACE: Time = Time::from_secs(10);
 
 /// Mean time between two purges of an operator.
 const PURGE_EVERY: Time = Time::from_secs(10);
@@ -50,14 +47,16 @@ struct AckedPusher {
 
 impl AckedPusher {
     fn push(&mut self, node: &mut Node<'_, '_>) {
+        if !node.core.may_read(node.client) {
+            return;
+        }
         let (now, dice) = (node.outside.now, &mut node.outside.dice);
         let queue = dice.below(QUEUES.len());
         let delay = match dice.chance(0.3) {
             true => Time::from_millis(dice.between(1, MAX_DELAY.as_millis() as u64)),
             false => Time::ZERO,
         };
-        let watch = &mut node.outside.watch;
-        let tag = watch.pushes_acked(node.process, self.number, queue, delay);
+        let tag = (node.outside.watch).pushes(node.at(), QUEUES[queue], true, delay);
         let pushed = Pushed {
             queue,
             delay,
@@ -83,46 +82,31 @@ impl AckedPusher {
     }
 
     fn send(&self, tag: u32, pushed: Pushed, is_resent: bool, node: &mut Node<'_, '_>) {
-        let planted = node.outside.watch.planted;
-        let is_stranger = is_resent && planted == Some(Planted::SecondTask);
-        let identity = format!("pusher {} {is_stranger}", self.number);
-        let delay = match planted {
-            Some(Planted::EarlyTask) => pushed.delay / 2,
-            Some(Planted::LateTask) if tag.is_multiple_of(2) => pushed.delay * 2,
-            _ => pushed.delay,
-        };
-        let (id, delay) = (tag.to_be_bytes(), delay.as_millis().to_string());
-        let queue = QUEUES[pushed.queue].as_bytes();
-        let numbered = |node: &Node<'_, '_>| {
-            let stats = node.core.queues().stats();
-            stats.taken + stats.uncommitted as u64
-        };
-        let before = numbered(node);
-        if node.core.may_read(node.client) {
-            let later = [&b"$zmesh.push-later"[..], &id, queue, delay.as_bytes(), &id];
-            match pushed.delay.is_zero() {
-                true => node.send_as(identity.as_bytes(), &[b"$zmesh.push", &id, queue, &id]),
-                false => node.send_as(identity.as_bytes(), &later),
-            }
+        if is_resent && !node.core.may_read(node.client) {
+            return;
+        } else if is_resent {
+            node.outside.watch.attempt(node.at(), Tag::Task(tag));
         }
-        if numbered(node) > before {
-            node.outside.watch.accepted(node.process, tag, is_resent);
+        let (identity, body) = (format!("pusher {}", self.number), Tag::Task(tag).body());
+        let (id, delay) = (tag.to_be_bytes(), pushed.delay.as_millis().to_string());
+        let queue = QUEUES[pushed.queue].as_bytes();
+        let later = [
+            &b"$zmesh.push-later"[..],
+            &id,
+            queue,
+            delay.as_bytes(),
+            &body,
+        ];
+        match pushed.delay.is_zero() {
+            true => node.send_as(identity.as_bytes(), &[b"$zmesh.push", &id, queue, &body]),
+            false => node.send_as(identity.as_bytes(), &later),
         }
     }
 
-    fn read(&mut self, node: &mut Node<'_, '_>) {
-        for parts in node.receive() {
-            let watch = &mut node.outside.watch;
-            match &parts[..] {
-                [verb, id] if verb == "$zmesh.pushed" && id.len() == 4 => {
-                    let tag = id.iter().fold(0, |tag, byte| tag << 8 | u32::from(*byte));
-                    self.unacked.remove(&tag);
-                    watch.push_acked(tag);
-                }
-                [_, code, _, _] if code == "busy" || code == "timeout" => {}
-                _ => watch.refused(node.process, &format!("{parts:?}")),
-            }
-        }
+    fn take(&mut self, message: &[Bytes], node: &mut Node<'_, '_>) -> Option<()> {
+        let (tag, is_ack) = answer_of(message, "$zmesh.pushed")?;
+        self.unacked.retain(|it, _| !is_ack || *it != tag);
+        (node.outside.watch).answered(node.at(), Tag::Task(tag), is_ack)
     }
 }
 
@@ -148,7 +132,7 @@ impl Program for AckedPusher {
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
         if self.read_at.take().is_some() {
-            self.read(node);
+            node.take_all(|message, node| self.take(message, node));
         }
         if !self.unacked.is_empty() && self.resend_at <= node.now && !self.moves {
             self.moves = node.outside.dice.chance(0.5);
@@ -188,10 +172,8 @@ struct Job {
     tag: u32,
     /// In the time of the world, because each node has its own clock.
     done_at: Time,
-    /// When it began, until it is reported as too long.
-    began_at: Option<Time>,
-    /// The connection that received it.
-    worker: (ProcessId, ClientId),
+    /// Until then, it is certain to be within its time limit.
+    ends_at: Time,
 }
 
 /// A worker that reports progress on one job at a time.
@@ -208,49 +190,39 @@ struct LongWorker {
 }
 
 impl LongWorker {
-    fn read(&mut self, node: &mut Node<'_, '_>) {
-        for parts in node.receive() {
-            let (watch, worker) = (&mut node.outside.watch, (node.process, node.client));
-            let tag = match &parts[..] {
-                [id, body] => watch.given(worker, id, body),
-                [_, code, _, id] if code == "time_limit" && self.time_limit.is_some() => {
-                    self.end(id, node);
-                    continue;
-                }
-                _ => None,
-            };
-            let Some(tag) = tag else {
-                watch.refused(node.process, &format!("{parts:?}"));
-                continue;
-            };
-            if self.has_outages && !self.quiet && fail_in_outage(node, &parts[0], tag) {
-                continue;
+    fn take(&mut self, message: &[Bytes], node: &mut Node<'_, '_>) -> Option<()> {
+        let (id, tag) = match message {
+            [id, body] => (id, node.outside.watch.given(node.at(), Some(id), body)?),
+            [_, code, _, id] if code == "time_limit" && self.time_limit.is_some() => {
+                self.end(id, node);
+                return Some(());
             }
-            let done_at = match self.time_limit.is_some() && node.outside.dice.chance(0.3) {
-                true => Time::MAX,
-                false => node.outside.now + node.outside.dice.time(self.time, 3 * self.time),
-            };
-            let id = parts[0].clone();
-            self.jobs.push(Job {
-                id,
-                tag,
-                done_at,
-                began_at: Some(node.outside.now),
-                worker,
-            });
-            self.report_at = node.now;
+            _ => return None,
+        };
+        if self.has_outages && !self.quiet && fail_in_outage(node, id, tag) {
+            return Some(());
         }
+        let now = node.outside.now;
+        let done_at = match self.time_limit.is_some() && node.outside.dice.chance(0.3) {
+            true => Time::MAX,
+            false => now + node.outside.dice.time(self.time, 3 * self.time),
+        };
+        self.jobs.push(Job {
+            id: id.clone(),
+            tag,
+            done_at,
+            ends_at: self
+                .time_limit
+                .map_or(Time::MAX, |it| now + it - self.time / 2),
+        });
+        self.report_at = node.now;
+        Some(())
     }
 
     /// Ends a job whose time is up.
     fn end(&mut self, id: &Bytes, node: &mut Node<'_, '_>) {
-        if node.outside.watch.planted == Some(Planted::EndlessJob) {
-            return;
-        }
         for job in self.jobs.extract_if(.., |it| it.id == id) {
-            node.outside
-                .watch
-                .failed((node.process, node.client), job.tag);
+            node.outside.watch.holds(job.tag, node.outside.now);
             node.send(&[b"$zmesh.failed", id, b"too long"]);
         }
         self.report(node);
@@ -258,28 +230,17 @@ impl LongWorker {
 
     fn report(&mut self, node: &mut Node<'_, '_>) {
         self.report_at = node.now + self.time / 8;
-        let (now, worker) = (node.outside.now, (node.process, node.client));
-        for mut job in std::mem::take(&mut self.jobs) {
+        let now = node.outside.now;
+        for job in std::mem::take(&mut self.jobs) {
             if self.quiet || job.done_at <= now {
-                node.outside.watch.job_done(worker, job.tag);
+                node.outside.watch.holds(job.tag, now);
+                node.outside.watch.finished(job.tag);
                 node.send(&[b"$zmesh.done", &job.id]);
                 continue;
             }
-            node.outside
-                .watch
-                .job_reported(node.process, job.tag, self.time, self.time_limit);
-            if let Some(limit) = self.time_limit
-                && job.began_at.is_some_and(|at| now > at + limit + GRACE)
-                && now > node.outside.watch.resumed_at(node.process) + GRACE
-                && let Some(began_at) = job.began_at.take()
-            {
-                node.outside
-                    .watch
-                    .job_overran(job.tag, began_at, job.worker == worker);
-            }
-            if node.outside.watch.planted != Some(Planted::LostProgress) {
-                node.send(&[b"$zmesh.working", &job.id]);
-            }
+            let until = job.ends_at.min(now + self.time / 2);
+            node.outside.watch.holds(job.tag, until);
+            node.send(&[b"$zmesh.working", &job.id]);
             self.jobs.push(job);
         }
         if self.jobs.is_empty() && !std::mem::replace(&mut self.is_registered, true) {
@@ -295,6 +256,7 @@ impl Program for LongWorker {
 
     fn begin(&mut self, node: &mut Node<'_, '_>) {
         (self.is_registered, self.read_at) = (false, None);
+        node.outside.watch.churn(node.at());
         self.report(node);
     }
 
@@ -309,7 +271,7 @@ impl Program for LongWorker {
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
         if self.read_at.take().is_some() {
-            self.read(node);
+            node.take_all(|message, node| self.take(message, node));
         }
         if !self.jobs.is_empty() && self.report_at <= node.now {
             self.report(node);
@@ -357,10 +319,11 @@ impl Program for Operator {
             .core
             .queues()
             .waiting_tasks(&queue, usize::MAX, node.now);
-        let is_lost = node.outside.watch.planted == Some(Planted::LostPurge);
-        if is_lost || node.core.operate(&queue, Operation::Purge, node.now).tasks > 0 {
+        if node.core.operate(&queue, Operation::Purge, node.now).tasks > 0 {
             for task in waiting {
-                node.outside.watch.purged(node.process, task.id);
+                let tag = node.outside.watch.stored_task(&queue, &task.body);
+                tag.into_iter()
+                    .for_each(|it| node.outside.watch.finished(it));
             }
         }
     }

@@ -31,8 +31,8 @@ pub struct SerialWorker {
     /// Since when it can read.
     read_at: Option<Time>,
     beat_at: Time,
-    /// Its current request: when it will be done, its id and its tag.
-    in_flight: Option<(Time, Bytes, u32)>,
+    /// Its current request: when it will be done, its id and its reply.
+    in_flight: Option<(Time, Bytes, Vec<u8>)>,
     /// Whether it was told to disconnect. A real worker connects again then.
     is_dismissed: bool,
 }
@@ -58,47 +58,28 @@ impl SerialWorker {
         self.beat_at = node.now + HEARTBEAT;
     }
 
-    fn read(&mut self, node: &mut Node<'_, '_>) {
-        let worker = (node.process, node.client);
-        for parts in node.receive() {
-            let (id, body) = match (self.protocol, &parts[..]) {
-                (Protocol::Rep, [empty, body @ ..]) if empty.is_empty() => (None, body),
-                (Protocol::Majordomo, [_, _, command, id, _, body @ ..]) if command[..] == [2] => {
-                    (Some(id), body)
-                }
-                (Protocol::Majordomo, [_, _, command]) if command[..] == [4] => continue,
-                (Protocol::Majordomo, [_, _, command]) if command[..] == [5] => {
-                    self.is_dismissed = true;
-                    continue;
-                }
-                _ => {
-                    let text = format!("{parts:?}");
-                    node.outside.watch.refused(node.process, &text);
-                    continue;
-                }
-            };
-            let tag = node
-                .outside
-                .watch
-                .check_delivery(worker, id.map(|id| &id[..]), body);
-            let (Some(tag), None) = (tag, &self.in_flight) else {
-                let text = format!("{parts:?}, with the request {:?}", self.in_flight);
-                node.outside.watch.refused(node.process, &text);
-                continue;
-            };
-            let through = node.now + node.outside.dice.wait(self.mean);
-            self.in_flight = Some((through, id.cloned().unwrap_or_default(), tag));
-        }
+    fn take(&mut self, message: &[Bytes], node: &mut Node<'_, '_>) -> Option<()> {
+        let (id, body) = match (self.protocol, message) {
+            (Protocol::Rep, [empty, body @ ..]) if empty.is_empty() => (empty, body),
+            (Protocol::Majordomo, [_, _, command, id, _, body @ ..]) if command[..] == [2] => {
+                (id, body)
+            }
+            (Protocol::Majordomo, [_, _, command]) if matches!(command[..], [4 | 5]) => {
+                self.is_dismissed |= command[0] == 5;
+                return Some(());
+            }
+            _ => return None,
+        };
+        let reply = node.outside.watch.serves(node.at(), body)?;
+        let through = node.now + node.outside.dice.wait(self.mean);
+        let earlier = self.in_flight.replace((through, id.clone(), reply));
+        earlier.is_none().then_some(())
     }
 
-    fn answer(&mut self, id: &Bytes, tag: u32, node: &mut Node<'_, '_>) {
-        let worker = (node.process, node.client);
-        let Some(body) = node.outside.watch.answer(worker, tag) else {
-            return;
-        };
+    fn answer(&mut self, id: &Bytes, reply: &[u8], node: &mut Node<'_, '_>) {
         match self.protocol {
-            Protocol::Rep => node.send(&[b"", &body]),
-            Protocol::Majordomo => self.send(&[&[3], id, b"", &body], node),
+            Protocol::Rep => node.send(&[b"", reply]),
+            Protocol::Majordomo => self.send(&[&[3], id, b"", reply], node),
         }
     }
 }
@@ -131,10 +112,10 @@ impl Program for SerialWorker {
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
         if self.read_at.take().is_some() {
-            self.read(node);
+            node.take_all(|message, node| self.take(message, node));
         }
-        if let Some((_, id, tag)) = self.in_flight.take_if(|(at, ..)| *at <= node.now) {
-            self.answer(&id, tag, node);
+        if let Some((_, id, reply)) = self.in_flight.take_if(|(at, ..)| *at <= node.now) {
+            self.answer(&id, &reply, node);
         }
         if self.protocol == Protocol::Majordomo && !self.is_dismissed && self.beat_at <= node.now {
             self.send(&[&[4]], node);
@@ -180,7 +161,9 @@ impl Program for Puller {
         Socket::Pull(self.queue)
     }
 
-    fn begin(&mut self, _: &mut Node<'_, '_>) {}
+    fn begin(&mut self, node: &mut Node<'_, '_>) {
+        node.outside.watch.churn(node.at());
+    }
 
     fn deadline(&self) -> Option<Time> {
         self.read_at
@@ -192,17 +175,10 @@ impl Program for Puller {
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
         self.read_at = None;
-        for parts in node.receive() {
-            let worker = (node.process, node.client);
-            let known = match &parts[..] {
-                [body] => node.outside.watch.pulled(worker, body),
-                _ => false,
-            };
-            if !known {
-                let text = format!("{parts:?}");
-                node.outside.watch.refused(node.process, &text);
-            }
-        }
+        node.take_all(|message, node| match message {
+            [body] => node.outside.watch.given(node.at(), None, body).map(drop),
+            _ => None,
+        });
     }
 
     fn wind_down(&mut self, _: Time) {}

@@ -9,22 +9,17 @@ use zmesh_core::settings::ServiceRule;
 
 use super::others::SerialWorker;
 use super::{Node, Program, Socket};
+use crate::oracle::Request;
 use crate::sim::Time;
 use crate::sim::dice::Dice;
 use crate::sim::process::ProcessId;
-use crate::sim::watch::Planted;
 use crate::sim::world::World;
 
 /// The services. They have different owners and settings.
 pub const SERVICES: [&str; 4] = ["prices", "orders", "risk", "reports"];
-/// The idempotent service.
-pub const PRICES: usize = 0;
-/// The service with a circuit breaker.
-pub const RISK: usize = 2;
-/// The service with a limit of concurrent requests.
-pub const REPORTS: usize = 3;
+
 /// The limit of `reports`.
-pub const MOST_REPORTS: u32 = 6;
+const MOST_REPORTS: u32 = 6;
 
 /// Failures in a row that open the circuit breaker.
 const BREAKER: u32 = 3;
@@ -34,12 +29,6 @@ const REGISTER_INTERVAL: Time = Duration::from_secs(1);
 
 /// Mean time of requests that a worker answers late.
 const LATE: Time = Duration::from_secs(5);
-
-/// Tolerance for timers and clients.
-const ALLOWANCE: Time = Duration::from_millis(100);
-
-/// Tolerance at a process that is slow, or was slow recently.
-const SLOW: Time = Duration::from_secs(2);
 
 /// The parameters of request/reply in a run.
 #[derive(Clone, Copy, Debug)]
@@ -109,7 +98,7 @@ impl RequestPlan {
     }
 
     /// The settings of each service.
-    fn rules(&self) -> [ServiceRule; SERVICES.len()] {
+    pub fn rules(&self) -> [ServiceRule; SERVICES.len()] {
         let rule = |name, times: u32| ServiceRule {
             deadline: self.deadline * times,
             breaker: 0,
@@ -131,19 +120,6 @@ impl RequestPlan {
                 ..rule(reports, 3)
             },
         ]
-    }
-
-    /// The settings that the nodes use. A planted bug can make them wrong.
-    pub fn node_rules(&self, planted: Option<Planted>) -> Vec<ServiceRule> {
-        let mut rules = self.rules();
-        for rule in &mut rules {
-            match planted {
-                Some(Planted::LongDeadline) => rule.deadline += Duration::from_secs(1),
-                Some(Planted::Idempotent) => rule.idempotent = true,
-                _ => {}
-            }
-        }
-        rules.into()
     }
 }
 
@@ -197,42 +173,32 @@ impl Requester {
             if self.protocol == Protocol::Req && std::mem::replace(&mut self.waits, true) {
                 return true;
             }
-            let had_open_breaker = node.core.services().stats().breakers_open > 0;
-            let until = node.now + rules[service].deadline;
-            let requester = (node.process, node.client);
-            let watch = &mut node.outside.watch;
-            let tag = watch.asked(requester, service, until, had_open_breaker);
-            let name = tag.to_be_bytes();
-            let dice = &mut node.outside.dice;
-            let body = [&name[..], &vec![tag as u8; dice.below(40)]].concat();
-            let more = vec![tag as u8; dice.below(3)];
+            let rule = &rules[service];
+            let settings = Request {
+                deadline: rule.deadline,
+                is_idempotent: rule.idempotent,
+                may_be_busy: rule.breaker > 0 || rule.in_flight == MOST_REPORTS,
+                ..Request::default()
+            };
+            let tag = (node.outside.watch).asks(node.at(), SERVICES[service], settings);
+            let body = tag.body();
             let service = SERVICES[service].as_bytes();
             match self.protocol {
-                Protocol::Req => node.send(&[b"", service, &body, &more]),
-                Protocol::Plain => node.send(&[service, &body, &more]),
-                Protocol::Named => node.send(&[b"$zmesh.request", &name, service, &body, &more]),
+                Protocol::Req => node.send(&[b"", service, &body, b""]),
+                Protocol::Plain => node.send(&[service, &body, b""]),
+                Protocol::Named => node.send(&[b"$zmesh.request", &body, service, &body, b""]),
             }
         }
         true
     }
 
-    fn read(&mut self, node: &mut Node<'_, '_>) {
-        let requester = (node.process, node.client);
-        for mut parts in node.receive() {
-            self.waits = false;
-            if self.protocol == Protocol::Req && parts[0].is_empty() {
-                parts.remove(0);
-            }
-            let watch = &mut node.outside.watch;
-            match &parts[..] {
-                [verb, code, text, id] if verb == "$zmesh.error" => {
-                    watch.check_error(requester, id, [code, text]);
-                }
-                [verb, name, body @ ..] if verb == "$zmesh.reply" => {
-                    watch.check_reply(requester, Some(name), body);
-                }
-                body => watch.check_reply(requester, None, body),
-            }
+    fn take(&mut self, message: &[Bytes], node: &mut Node<'_, '_>) -> Option<()> {
+        self.waits = false;
+        let (me, watch) = (node.at(), &mut node.outside.watch);
+        match &message[usize::from(self.protocol == Protocol::Req && message[0].is_empty())..] {
+            [verb, code, _, id] if verb == "$zmesh.error" => watch.failed(me, id, code),
+            [verb, id, reply @ ..] if verb == "$zmesh.reply" => watch.replied(me, Some(id), reply),
+            reply => watch.replied(me, None, reply),
         }
     }
 }
@@ -266,7 +232,7 @@ impl Program for Requester {
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
         if self.read_at.take().is_some() {
-            self.read(node);
+            node.take_all(|message, node| self.take(message, node));
         }
         while self.deadline().is_some_and(|at| at <= node.now) {
             let dice = &mut node.outside.dice;
@@ -299,8 +265,8 @@ pub struct Worker {
     register_at: Time,
     /// Since when it can read.
     read_at: Option<Time>,
-    /// Its current requests, by the time when they will be done: id and tag.
-    in_flight: BTreeMap<(Time, u64), (Bytes, u32)>,
+    /// Its current requests, by the time when they will be done: id and reply.
+    in_flight: BTreeMap<(Time, u64), (Bytes, Vec<u8>)>,
     /// Number of received requests.
     got: u64,
 }
@@ -346,23 +312,14 @@ impl Worker {
         }
     }
 
-    fn read(&mut self, node: &mut Node<'_, '_>) {
-        let worker = (node.process, node.client);
-        for parts in node.receive() {
-            let watch = &mut node.outside.watch;
-            let tag = match &parts[..] {
-                [id, body @ ..] => watch.check_delivery(worker, Some(id), body),
-                [] => None,
-            };
-            let Some(tag) = tag else {
-                watch.refused(node.process, &format!("{parts:?}"));
-                continue;
-            };
-            self.got += 1;
-            let through = self.through(node);
-            let request = (parts[0].clone(), tag);
-            self.in_flight.insert((through, self.got), request);
-        }
+    fn take(&mut self, message: &[Bytes], node: &mut Node<'_, '_>) -> Option<()> {
+        let (id, body) = message.split_first()?;
+        let reply = node.outside.watch.serves(node.at(), body)?;
+        self.got += 1;
+        let through = self.through(node);
+        self.in_flight
+            .insert((through, self.got), (id.clone(), reply));
+        Some(())
     }
 }
 
@@ -394,16 +351,13 @@ impl Program for Worker {
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
         if self.read_at.take().is_some() {
-            self.read(node);
+            node.take_all(|message, node| self.take(message, node));
         }
         while let Some(entry) = self.in_flight.first_entry()
             && entry.key().0 <= node.now
         {
-            let (id, tag) = entry.remove();
-            let worker = (node.process, node.client);
-            if let Some(body) = node.outside.watch.answer(worker, tag) {
-                node.send(&[&id, &body]);
-            }
+            let (id, reply) = entry.remove();
+            node.send(&[&id, &reply]);
         }
         if self.register_at <= node.now {
             self.send(node);
@@ -439,20 +393,6 @@ impl World {
         if self.dice.chance(0.3) {
             let servant = SerialWorker::new(&mut self.dice, &plan);
             self.open_program(at, Box::new(servant));
-        }
-    }
-
-    /// Checks that no request exceeds its deadline. Periods in which its process was paused do not
-    /// count.
-    pub fn check_requests(&mut self) {
-        for (id, process) in &self.processes {
-            let was_slow = process.may_run_at() + SLOW > self.now;
-            let allowance = if was_slow { SLOW } else { ALLOWANCE };
-            let stood_until = process.clock(process.frozen_until);
-            let now = process.clock(self.now).saturating_sub(allowance);
-            if stood_until < now {
-                self.watch.check_open(*id, now);
-            }
         }
     }
 }

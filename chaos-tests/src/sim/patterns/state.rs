@@ -5,17 +5,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::acked::answer_of;
+use super::values::KEPT;
 use super::{Node, Program, Socket};
+use crate::oracle::{Get, Id, Kind};
 use crate::sim::Time;
 use crate::sim::dice::Dice;
-use crate::sim::watch::{Kind, Planted, Snapshot, WriteId};
+use crate::sim::rounds::REPAIR;
+use crate::sim::tags::Tag;
 use crate::sim::world::World;
 
 /// The prefix of the topics. Two digits follow.
-pub const STATE: &str = "v.s";
+const STATE: &str = "v.s";
 
 /// The number of topics.
-pub const STATES: usize = 24;
+const STATES: usize = 24;
 
 /// A publisher resends a write only for this long, because nodes soon forget its id.
 const GIVE_UP: Time = Duration::from_secs(30);
@@ -35,15 +39,8 @@ const FINAL_READING: Time = Duration::from_secs(3);
 /// After this time, the nodes no longer wait for lost hosts.
 const LOST_FOR_GOOD: Time = Duration::from_secs(610);
 
-/// The name of a topic.
-pub fn topic_name(topic: usize) -> String {
+fn topic_name(topic: usize) -> String {
     format!("{STATE}{topic:02}")
-}
-
-/// The number of the topic with this name.
-pub fn topic_index(name: &[u8]) -> Option<usize> {
-    let digits = std::str::from_utf8(name.strip_prefix(STATE.as_bytes())?).ok()?;
-    digits.parse().ok().filter(|topic| *topic < STATES)
 }
 
 /// The parameters of acked values in a run.
@@ -93,7 +90,7 @@ impl WritePlan {
 /// A write, as its publisher remembers it.
 #[derive(Clone, Copy, Debug)]
 struct Sent {
-    id: WriteId,
+    id: Id,
     topic: usize,
     deletes: bool,
     at: Time,
@@ -104,9 +101,9 @@ struct Sent {
 struct Writer {
     number: u32,
     plan: WritePlan,
-    /// The beginning and the length of the phase with faults.
+    /// The beginning and the length of all rounds of faults.
     trouble: (Time, Time),
-    open: BTreeMap<WriteId, Sent>,
+    open: BTreeMap<Id, Sent>,
     acked: VecDeque<Sent>,
     next_at: Time,
     resend_at: Time,
@@ -120,13 +117,12 @@ impl Writer {
         let (now, dice) = (node.outside.now, &mut node.outside.dice);
         self.acked.retain(|it| now < it.at + GIVE_UP);
         if !self.acked.is_empty() && dice.chance(self.plan.repeats) {
-            return self.send(self.acked[dice.below(self.acked.len())], true, node);
+            return self.send(self.acked[dice.below(self.acked.len())], node);
         }
         let progress = (now - self.trouble.0).div_duration_f64(self.trouble.1);
         let first = (progress.min(1.0) * 0.8 * STATES as f64) as usize;
         let (topic, deletes) = (first + dice.below(STATES - first), dice.chance(0.25));
-        node.outside.watch.counts.writes += 1;
-        let id = node.outside.watch.writes.add(topic, deletes, now);
+        let id = (node.outside.watch).add_write(&topic_name(topic), true, deletes);
         let sent = Sent {
             id,
             topic,
@@ -137,7 +133,7 @@ impl Writer {
             self.resend_at = node.now + self.plan.timeout;
         }
         self.open.insert(id, sent);
-        self.send(sent, false, node);
+        self.send(sent, node);
     }
 
     fn resend(&mut self, node: &mut Node<'_, '_>) {
@@ -145,51 +141,27 @@ impl Writer {
         self.open.retain(|_, it| node.outside.now < it.at + GIVE_UP);
         for sent in self.open.values() {
             if node.core.may_read(node.client) {
-                self.send(*sent, true, node);
+                self.send(*sent, node);
             }
         }
     }
 
-    fn send(&self, sent: Sent, is_resent: bool, node: &mut Node<'_, '_>) {
-        let watch = &mut node.outside.watch;
-        watch.sends_write((node.process, node.client), sent.id);
-        let is_stranger = is_resent && watch.planted == Some(Planted::RevivedValue);
-        let identity = format!("writer {} {is_stranger}", self.number);
-        let is_lost = sent.deletes && watch.planted == Some(Planted::LostDeletion);
-        let topic = if is_lost {
-            "x".into()
-        } else {
-            topic_name(sent.topic)
-        };
+    fn send(&self, sent: Sent, node: &mut Node<'_, '_>) {
+        let (tag, topic) = (Tag::Write(sent.id), topic_name(sent.topic));
+        node.outside.watch.attempt(node.at(), tag);
         let id = sent.id.to_be_bytes();
-        let value = if sent.deletes { &[][..] } else { &id };
-        let frames = [&b"$zmesh.publish"[..], &id, topic.as_bytes(), value];
-        node.send_as(identity.as_bytes(), &frames);
+        let value = if sent.deletes { Vec::new() } else { tag.body() };
+        let frames = [&b"$zmesh.publish"[..], &id, topic.as_bytes(), &value];
+        node.send_as(format!("writer {}", self.number).as_bytes(), &frames);
     }
 
-    fn read(&mut self, node: &mut Node<'_, '_>) {
-        for parts in node.receive() {
-            let (id, is_ack) = match &parts[..] {
-                [verb, id, _] if verb == "$zmesh.published" => (write_id(id), true),
-                [verb, _, _, id] if verb == "$zmesh.error" => (write_id(id), false),
-                _ => (None, false),
-            };
-            let (watch, now) = (&mut *node.outside.watch, node.outside.now);
-            let Some(id) = id else {
-                watch.refused(node.process, &format!("{parts:?}"));
-                continue;
-            };
-            let client = (node.process, node.client);
-            watch.writes.answered(id, client, is_ack, now);
-            if is_ack {
-                self.acked.extend(self.open.remove(&id));
-            }
+    fn take(&mut self, message: &[Bytes], node: &mut Node<'_, '_>) -> Option<()> {
+        let (id, is_ack) = answer_of(message, "$zmesh.published")?;
+        if is_ack {
+            self.acked.extend(self.open.remove(&id));
         }
+        (node.outside.watch).answered(node.at(), Tag::Write(id), is_ack)
     }
-}
-
-fn write_id(bytes: &[u8]) -> Option<WriteId> {
-    bytes.try_into().ok().map(WriteId::from_be_bytes)
 }
 
 impl Program for Writer {
@@ -214,7 +186,7 @@ impl Program for Writer {
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
         if self.read_at.take().is_some() {
-            self.read(node);
+            node.take_all(|message, node| self.take(message, node));
         }
         if !self.open.is_empty() && self.resend_at <= node.now && !self.moves {
             // Each new connection may exceed the node's budget by its reserve.
@@ -238,6 +210,10 @@ impl Program for Writer {
 
     fn send_final_round(&mut self, _: &mut Node<'_, '_>) {}
 
+    fn needs_rules(&self) -> bool {
+        true
+    }
+
     fn switches_node(&self) -> bool {
         self.moves
     }
@@ -251,8 +227,7 @@ impl Program for Writer {
 #[derive(Default)]
 struct Getter {
     every: Time,
-    /// When the open get was sent, and its values so far.
-    open: Option<(Time, Snapshot)>,
+    open: Option<Get>,
     next_at: Option<Time>,
     read_at: Option<Time>,
     quiet: bool,
@@ -260,30 +235,28 @@ struct Getter {
 
 impl Getter {
     fn ask(&mut self, node: &mut Node<'_, '_>) {
-        (self.open, self.next_at) = (Some((node.outside.now, Snapshot::default())), None);
-        node.send(&[b"$zmesh.get", STATE.as_bytes()]);
+        self.open.insert(Get::default()).at = node.outside.now;
+        self.next_at = None;
+        node.send(&[b"$zmesh.get", KEPT.as_bytes()]);
     }
 
     fn take(&mut self, parts: &[Bytes], node: &mut Node<'_, '_>) -> Option<()> {
-        let (sent, values) = self.open.as_mut()?;
-        let reader = (node.process, node.client);
+        let (mut get, me, watch) = (self.open.take()?, node.at(), &mut node.outside.watch);
         match parts {
             [verb, message @ ..] if verb == "$zmesh.value" => {
-                let (topic, value) = node.state_message(message)?;
-                if value.is_none() {
-                    let text = format!("{reader:?} got a deletion of {}", topic_name(topic));
-                    node.outside.watch.report(Kind::ShownDeletion, text);
-                }
-                values[topic] = value;
+                let change = watch.change_of(message)?;
+                let values = &mut self.open.insert(get).values;
+                values.insert(change.topic, change.value?);
                 return Some(());
             }
             [verb, ..] if verb == "$zmesh.end" => {
-                node.outside.watch.got_values(reader, *sent, *values);
+                get.ended = node.outside.now;
+                watch.trace(|| format!("{me:?}: {get:?}"));
+                watch.history.gets.push(get);
             }
             [verb, ..] if verb == "$zmesh.error" => {}
             _ => return None,
         }
-        self.open = None;
         self.next_at = Some(node.now + node.outside.dice.wait(self.every));
         Some(())
     }
@@ -309,12 +282,7 @@ impl Program for Getter {
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
         self.read_at = None;
-        for parts in node.receive() {
-            if self.take(&parts, node).is_none() {
-                let text = format!("{parts:?}");
-                node.outside.watch.refused(node.process, &text);
-            }
-        }
+        node.take_all(|message, node| self.take(message, node));
         if self.deadline().is_some_and(|at| at <= node.now) {
             self.ask(node);
         }
@@ -327,19 +295,6 @@ impl Program for Getter {
     fn send_final_round(&mut self, _: &mut Node<'_, '_>) {}
 }
 
-impl Node<'_, '_> {
-    /// The topic and the value of a message that a publisher has written.
-    pub(super) fn state_message(&self, parts: &[Bytes]) -> Option<(usize, Option<WriteId>)> {
-        let [topic, value] = parts else { return None };
-        let topic = topic_index(topic)?;
-        if value.is_empty() {
-            return Some((topic, None));
-        }
-        let id = write_id(value).filter(|id| self.outside.watch.is_value_of(topic, *id))?;
-        Some((topic, Some(id)))
-    }
-}
-
 impl World {
     /// Creates the publishers of acked values, which then connect to a node.
     pub fn open_writers(&mut self) {
@@ -347,7 +302,7 @@ impl World {
             self.reconnecting.push(Box::new(Writer {
                 number,
                 plan: self.plan.writes.clone(),
-                trouble: (self.now, self.plan.trouble),
+                trouble: (self.now, (self.plan.trouble + REPAIR) * self.plan.rounds),
                 open: BTreeMap::new(),
                 acked: VecDeque::new(),
                 next_at: Time::ZERO,
@@ -389,24 +344,16 @@ impl World {
                 !it.awaits_lost_hosts() && router.is_none_or(|it| !it.awaits_values())
             })
         });
-        if let [last] = self.ready()[..]
-            && self.processes[&last].awaits_lost_hosts()
-        {
-            self.watch.note_offline();
-        }
         self.run(FINAL_READING);
     }
 
-    /// Lets new readers fetch the values, and compares all readers.
-    pub fn check_state(&mut self) {
-        if self.plan.writes.writers > 0 || self.watch.do_values_differ() {
-            self.await_losses();
-            self.watch.compare_values(true);
-        }
-        if self.plan.writes.writers == 0 {
+    /// Lets new readers fetch the values.
+    pub fn read_values(&mut self) {
+        if self.plan.writes.writers + self.plan.values.writers == 0 {
             return;
         }
-        let ready = self.ready();
+        self.await_losses();
+        let (ready, gets) = (self.ready(), self.watch.history.gets.len());
         for _ in 0..FINAL_READERS {
             if let Some(at) = self.dice.pick(&ready) {
                 self.open_reader(at);
@@ -414,6 +361,9 @@ impl World {
             }
         }
         self.run(FINAL_READING);
-        self.watch.check_state(FINAL_READERS);
+        if self.watch.history.gets.len() < gets + FINAL_READERS {
+            let text = "a get has failed in an idle mesh".into();
+            self.watch.report(Kind::Unanswered, text);
+        }
     }
 }

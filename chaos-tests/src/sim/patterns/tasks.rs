@@ -13,10 +13,14 @@ use super::{Node, Program, Socket, message};
 use crate::sim::Time;
 use crate::sim::clients::spans;
 use crate::sim::dice::Dice;
-use crate::sim::watch::Planted;
+use crate::sim::tags::Tag;
 
 /// The queues. They have different owners.
 pub const QUEUES: [&str; 3] = ["orders", "mails", "thumbs"];
+
+/// The time of a worker that is slow with a task that was finished before. Otherwise, its `done`
+/// would hide that the nodes have forgotten the first one.
+const SLOW_REPEAT: Time = Duration::from_secs(25);
 
 /// The parameters of the work queues in a run.
 #[derive(Clone, Debug)]
@@ -41,6 +45,8 @@ pub struct TaskPlan {
     pub is_small: bool,
     /// Whether there are acked and delayed pushes, long jobs and purges.
     pub has_jobs: bool,
+    /// Whether workers are slow with tasks that were finished before.
+    pub has_slow_repeats: bool,
     /// What else happens to jobs, if there are any.
     pub control: Option<Control>,
 }
@@ -59,6 +65,7 @@ impl TaskPlan {
             work: dice.time(ms(1), ms(200)),
             failures: dice.pick(&[0.0, 0.0, 0.1]).unwrap_or(0.0),
             is_small: dice.chance(0.2),
+            has_slow_repeats: dice.chance(0.5),
             has_jobs: false,
             control: None,
         }
@@ -76,6 +83,7 @@ impl TaskPlan {
             work: Duration::from_millis(5),
             failures: 0.0,
             is_small: false,
+            has_slow_repeats: false,
             has_jobs: false,
             control: None,
         }
@@ -107,11 +115,8 @@ impl TaskPlan {
     }
 
     /// The settings of each queue.
-    pub fn rules(&self, planted: Option<Planted>) -> Vec<WorkQueueRule> {
-        let mut jobs = self.job_rule();
-        if planted == Some(Planted::MissedOutage) {
-            jobs.outage = Some(Time::ZERO);
-        }
+    pub fn rules(&self) -> Vec<WorkQueueRule> {
+        let jobs = self.job_rule();
         let rule = |name| WorkQueueRule {
             time: self.time,
             attempts: self.attempts,
@@ -124,8 +129,6 @@ impl TaskPlan {
 
 /// A client that pushes tasks.
 pub struct Pusher {
-    /// Its number, unique in the run.
-    number: u32,
     next_at: Time,
     mean: Time,
     burst: usize,
@@ -135,10 +138,9 @@ pub struct Pusher {
 }
 
 impl Pusher {
-    /// A pusher with a unique number.
-    pub fn new(number: u32, plan: &TaskPlan) -> Self {
+    /// A pusher with these parameters.
+    pub fn new(plan: &TaskPlan) -> Self {
         Self {
-            number,
             next_at: Time::ZERO,
             mean: plan.push_every,
             burst: plan.burst,
@@ -155,10 +157,8 @@ impl Pusher {
         }
         let mut bytes = Vec::new();
         for &queue in queues {
-            let watch = &mut node.outside.watch;
-            let tag = watch.pushed(node.process, self.number, queue);
-            let mut body = tag.to_be_bytes().to_vec();
-            body.resize(4 + node.outside.dice.below(40), tag as u8);
+            let tag = (node.outside.watch).pushes(node.at(), QUEUES[queue], false, Time::ZERO);
+            let body = Tag::Task(tag).body();
             bytes.extend_from_slice(&message(&[QUEUES[queue].as_bytes(), &body]));
         }
         let chunk = Bytes::from(bytes);
@@ -225,6 +225,7 @@ pub(super) struct InFlight {
     got: u64,
     /// Whether it depends on a database that is sometimes away.
     has_outages: bool,
+    has_slow_repeats: bool,
 }
 
 impl InFlight {
@@ -237,6 +238,7 @@ impl InFlight {
             in_flight: BTreeMap::new(),
             got: 0,
             has_outages: false,
+            has_slow_repeats: false,
         }
     }
 
@@ -259,7 +261,10 @@ impl InFlight {
     /// Starts a task.
     pub(super) fn take(&mut self, id: Bytes, tag: u32, node: &mut Node<'_, '_>) {
         self.got += 1;
-        let through = node.now + node.outside.dice.wait(self.mean);
+        let through = match self.has_slow_repeats && node.outside.watch.is_finished(tag) {
+            true => node.now + SLOW_REPEAT,
+            false => node.now + node.outside.dice.wait(self.mean),
+        };
         self.in_flight.insert((through, self.got), (id, tag));
     }
 
@@ -272,22 +277,19 @@ impl InFlight {
             if self.has_outages && job_control::fail_in_outage(node, &id, tag) {
                 continue;
             }
-            let watch = &mut node.outside.watch;
             if node.outside.dice.chance(self.failures) {
-                watch.failed((node.process, node.client), tag);
                 node.send(&[b"$zmesh.failed", &id, b"no"]);
                 continue;
             }
-            watch.done((node.process, node.client), tag);
-            if let Some(id) = watch.id_to_ack(id) {
-                node.send(&[b"$zmesh.done", &id]);
-            }
+            node.outside.watch.finished(tag);
+            node.send(&[b"$zmesh.done", &id]);
         }
     }
 
     /// Completes all current and future tasks immediately.
     pub(super) fn wind_down(&mut self, now: Time) {
         (self.mean, self.failures, self.has_outages) = (Time::ZERO, 0.0, false);
+        self.has_slow_repeats = false;
         let in_flight = std::mem::take(&mut self.in_flight).into_iter();
         self.in_flight = in_flight
             .map(|((_, number), it)| ((now, number), it))
@@ -309,6 +311,7 @@ impl Worker {
             credits: BTreeMap::new(),
             tasks: InFlight {
                 has_outages: plan.has(Control::Outages),
+                has_slow_repeats: plan.has_slow_repeats,
                 ..InFlight::new(plan.work, plan.failures)
             },
         }
@@ -322,20 +325,11 @@ impl Worker {
         }
     }
 
-    fn read(&mut self, node: &mut Node<'_, '_>) {
-        for parts in node.receive() {
-            let worker = (node.process, node.client);
-            let tag = match &parts[..] {
-                [id, body] => node.outside.watch.given(worker, id, body),
-                _ => None,
-            };
-            let Some(tag) = tag else {
-                let text = format!("{parts:?}");
-                node.outside.watch.refused(node.process, &text);
-                continue;
-            };
-            self.tasks.take(parts[0].clone(), tag, node);
-        }
+    fn take(&mut self, message: &[Bytes], node: &mut Node<'_, '_>) -> Option<()> {
+        let [id, body] = message else { return None };
+        let tag = node.outside.watch.given(node.at(), Some(id), body)?;
+        self.tasks.take(id.clone(), tag, node);
+        Some(())
     }
 }
 
@@ -352,6 +346,7 @@ impl Program for Worker {
                 self.credits.insert(dice.below(QUEUES.len()), credit);
             }
         }
+        node.outside.watch.churn(node.at());
         for (queue, credit) in &self.credits {
             let (queue, credit) = (QUEUES[*queue].as_bytes(), credit.to_string());
             node.send(&[b"$zmesh.work", queue, credit.as_bytes()]);
@@ -368,7 +363,7 @@ impl Program for Worker {
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
         if self.tasks.reads() {
-            self.read(node);
+            node.take_all(|message, node| self.take(message, node));
         }
         self.tasks.end_due(node);
     }

@@ -5,6 +5,8 @@ use std::time::Duration;
 use super::{Node, Program, Socket};
 use crate::sim::Time;
 use crate::sim::dice::Dice;
+use crate::sim::process::ProcessId;
+use crate::sim::tags::Tag;
 use crate::sim::world::World;
 
 /// The prefix of topics with kept messages. No subscriber of other patterns matches it.
@@ -60,10 +62,8 @@ impl ValuePlan {
     }
 }
 
-/// A publisher that numbers its messages on each topic.
+/// A publisher without acks.
 pub struct Writer {
-    number: u32,
-    next: [u32; VALUES.len()],
     next_at: Time,
     mean: Time,
     paused: bool,
@@ -71,11 +71,9 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// A publisher with a unique number.
-    pub fn new(number: u32, plan: &ValuePlan) -> Self {
+    /// A publisher with these parameters.
+    pub fn new(plan: &ValuePlan) -> Self {
         Self {
-            number,
-            next: [1; VALUES.len()],
             next_at: Time::ZERO,
             mean: plan.every,
             paused: false,
@@ -88,15 +86,9 @@ impl Writer {
             self.paused = true;
             return;
         }
-        let value = [self.number, self.next[topic]];
-        self.next[topic] += 1;
-        node.outside.watch.value_written(node.process, topic, value);
-        let body = value.map(u32::to_be_bytes).concat();
-        let refused = node.core.refused_values();
-        node.send(&[VALUES[topic].as_bytes(), &body]);
-        if node.core.refused_values() == refused {
-            node.outside.watch.value_accepted(topic);
-        }
+        let tag = Tag::Write(node.outside.watch.add_write(VALUES[topic], false, false));
+        node.outside.watch.attempt(node.at(), tag);
+        node.send(&[VALUES[topic].as_bytes(), &tag.body()]);
     }
 }
 
@@ -138,6 +130,8 @@ impl Program for Writer {
 pub struct Reader {
     /// Time between two reads, or zero to read immediately.
     pace: Time,
+    /// Whether any node keeps more than one message of a topic.
+    has_history: bool,
     read_at: Option<Time>,
 }
 
@@ -147,8 +141,8 @@ impl Program for Reader {
     }
 
     fn begin(&mut self, node: &mut Node<'_, '_>) {
-        let client = (node.process, node.client);
-        node.outside.watch.reads_values(client);
+        let histories = Vec::from_iter(self.has_history.then(|| KEPT.into()));
+        node.outside.watch.watches(node.at(), histories);
         let subscribed = node.core.subscribe(node.client, KEPT.as_bytes(), node.now);
         if let Err(error) = subscribed {
             let text = error.to_string();
@@ -166,28 +160,7 @@ impl Program for Reader {
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
         self.read_at = None;
-        let client = (node.process, node.client);
-        for parts in node.receive() {
-            if let Some((topic, value)) = node.state_message(&parts) {
-                node.outside.watch.state_read(client, topic, value);
-                continue;
-            }
-            let topic = VALUES.iter().position(|it| it.as_bytes() == parts[0]);
-            if let Some(topic) = topic.filter(|_| parts[1..] == [""]) {
-                node.outside.watch.value_deleted(client, topic);
-                continue;
-            }
-            let body = parts
-                .get(1)
-                .and_then(|body| <[u8; 8]>::try_from(&body[..]).ok());
-            let (Some(topic), Some([a, b, c, d, e, f, g, h])) = (topic, body) else {
-                let text = format!("{parts:?}");
-                node.outside.watch.refused(node.process, &text);
-                continue;
-            };
-            let value = [[a, b, c, d], [e, f, g, h]].map(u32::from_be_bytes);
-            node.outside.watch.value_read(client, topic, value);
-        }
+        node.take_all(|message, node| node.outside.watch.changed(node.at(), message));
     }
 
     fn wind_down(&mut self, now: Time) {
@@ -199,14 +172,15 @@ impl Program for Reader {
 
 impl World {
     /// Connects publishers and subscribers of topics with kept messages to a node.
-    pub(super) fn open_values(&mut self, at: super::ProcessId) {
+    pub(super) fn open_values(&mut self, at: ProcessId) {
         let plan = self.plan.values.clone();
         if plan.writers == 0 {
             return;
         }
         for _ in 0..self.dice.between(0, plan.writers as u64) {
-            let number = self.fresh() as u32;
-            self.open_program(at, Box::new(Writer::new(number, &plan)));
+            if self.knows_rules(at) {
+                self.open_program(at, Box::new(Writer::new(&plan)));
+            }
         }
         for _ in 0..self.dice.between(0, plan.readers as u64) {
             self.open_reader(at);
@@ -214,10 +188,25 @@ impl World {
     }
 
     /// Connects a subscriber of all topics with kept messages.
-    pub(super) fn open_reader(&mut self, at: super::ProcessId) {
+    pub(super) fn open_reader(&mut self, at: ProcessId) {
         let is_slow = self.plan.writes.writers > 0 && self.dice.chance(self.plan.slow_subscribers);
         let pace = if is_slow { SLOW_PACE } else { Time::ZERO };
-        let read_at = None;
-        self.open_program(at, Box::new(Reader { pace, read_at }));
+        let has_history = self.plan.values.keep > 1 || !self.plan.site.rules.is_empty();
+        let reader = Reader {
+            pace,
+            has_history,
+            read_at: None,
+        };
+        self.open_program(at, Box::new(reader));
+    }
+
+    /// Whether a node is certain to know the rule of the values: from its settings, or its mesh.
+    pub(super) fn knows_rules(&self, id: ProcessId) -> bool {
+        let lacks_rules = self
+            .plan
+            .site
+            .rules
+            .contains(&(self.processes[&id].host, None));
+        !lacks_rules || self.round.established.contains(&id)
     }
 }

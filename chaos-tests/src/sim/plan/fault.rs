@@ -114,7 +114,7 @@ pub(super) fn draw_faults(dice: &mut Dice) -> Vec<(Fault, Time)> {
         }
     }
     if dice.chance(0.1) {
-        // Without crashes, the checks are stricter.
+        // Without failures, the manual allows few exceptions.
         faults.retain(|(fault, _)| fault.is_orderly());
     }
     faults

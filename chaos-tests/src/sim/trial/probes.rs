@@ -6,11 +6,12 @@ use bytes::Bytes;
 use zmesh_core::core::Input;
 use zmesh_partition::Partition;
 
+use crate::oracle::Kind;
 use crate::sim::Time;
 use crate::sim::network::HostId;
 use crate::sim::patterns::Socket;
 use crate::sim::process::ProcessId;
-use crate::sim::watch::{ClientAt, Kind};
+use crate::sim::watch::ClientAt;
 use crate::sim::world::World;
 
 /// The name of the group, and the prefix of its topics.

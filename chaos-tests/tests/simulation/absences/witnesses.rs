@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chaos_tests::oracle::Kind;
 use chaos_tests::sim::disk::DiskPlan;
 use chaos_tests::sim::network::{Firewall, HostId};
 use chaos_tests::sim::patterns::Socket;
@@ -216,7 +217,14 @@ fn nightly_frequent_gets_at_every_node_lack_no_value() {
             }
             false
         });
-        broken.extend(world.watch.violations.pop().map(|it| (seed, it)));
+        // The mesh is not idle, so the other verdicts do not count.
+        world.watch.judge();
+        let mut found = world.watch.verdict.violations.into_iter();
+        broken.extend(
+            found
+                .find(|it| it.0 == Kind::ValueLost)
+                .map(|it| (seed, it)),
+        );
         tables = world.tables;
     }
     assert_eq!(broken, []);

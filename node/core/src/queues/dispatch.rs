@@ -99,7 +99,7 @@ impl Queues {
         piece: Piece,
     ) {
         let (context, owner) = (&mut self.context, &mut self.owner);
-        owner.adopt_finished(context, &mut self.replicas, queue, &piece);
+        owner.adopt_finished(context, &self.replicas, queue, &piece);
         owner.handle_piece(context, from, queue, seq, last, piece);
     }
 

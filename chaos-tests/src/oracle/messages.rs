@@ -1,0 +1,136 @@
+//! Publish/subscribe: a ready subscription receives each matching message once, in each publisher's
+//! order. All subscribers receive a topic with one order alike.
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::Effect::{Clock, Crash, Drain, Join};
+use super::faults::APART;
+use super::{Client, History, Id, Kind, Sent, Subscriber, Subscription, Time, Verdict};
+
+/// Messages that keep their order: those of one connection, on one topic if that has an owner.
+type Stream<'a> = (Client, &'a str);
+
+/// The messages of each stream that a subscriber has received in order, with their times.
+type Streams<'a> = HashMap<Stream<'a>, Vec<(Id, Time)>>;
+
+pub(super) fn check(history: &History, verdict: &mut Verdict) {
+    for subscriber in &history.subscribers {
+        let mut has_arrived = vec![false; history.messages.len()];
+        let streams = check_order(history, subscriber, &mut has_arrived, verdict);
+        check_holes(history, subscriber, &has_arrived, &streams, verdict);
+    }
+    check_one_order(history, verdict);
+}
+
+fn stream(sent: &Sent) -> Stream<'_> {
+    (sent.client, if sent.is_ordered { &sent.name } else { "" })
+}
+
+fn check_order<'a>(
+    history: &'a History,
+    subscriber: &Subscriber,
+    has_arrived: &mut [bool],
+    verdict: &mut Verdict,
+) -> Streams<'a> {
+    let mut streams = Streams::new();
+    for &(id, at) in &subscriber.received {
+        let (sent, node) = (&history.messages[id as usize], subscriber.node);
+        let text = || format!("message {id} at node {node}, {at:?}: {sent:?}");
+        if std::mem::replace(&mut has_arrived[id as usize], true) {
+            // Nodes forget an id after some time.
+            let is_forgotten = sent.resent.is_some() && history.had(&[Clock], sent.at, at);
+            verdict.reject(Kind::Duplicated, is_forgotten, text);
+        } else if sent.keeps_order() {
+            let earlier = streams.entry(stream(sent)).or_default();
+            match earlier.last().is_some_and(|last| last.0 > id) {
+                true => verdict.report(Kind::Reordered, text),
+                false => earlier.push((id, at)),
+            }
+        }
+    }
+    streams
+}
+
+fn check_holes(
+    history: &History,
+    subscriber: &Subscriber,
+    has_arrived: &[bool],
+    streams: &Streams<'_>,
+    verdict: &mut Verdict,
+) {
+    let (node, mut reported) = (subscriber.node, subscriber.dropped);
+    let mut waiting = subscriber.subscriptions.iter();
+    if let Some(it) = waiting.find(|it| it.ready.or(it.until).is_none() && reported == 0) {
+        verdict.report(Kind::Overdue, || format!("not ready at {node}: {it:?}"));
+    }
+    for (id, sent) in (0..).zip(&history.messages) {
+        let mut promises = subscriber.subscriptions.iter().filter(|it| {
+            let is_ready = it.ready.is_some_and(|ready| ready <= sent.at);
+            is_ready && it.until.is_none_or(|it| sent.at < it) && sent.name.starts_with(&it.prefix)
+        });
+        if has_arrived[id as usize] || sent.has_failed() || promises.clone().next().is_none() {
+            continue;
+        }
+        let same = streams.get(&stream(sent)).filter(|_| sent.keeps_order());
+        let next = same.and_then(|it| it.get(it.partition_point(|it| it.0 < id)));
+        let overtaken = next.map(|it| it.1);
+        let broken = promises.find(|it| !may_miss(history, sent, (node, it), overtaken));
+        let is_reported = broken.is_some() && reported > 0;
+        reported -= u64::from(is_reported);
+        verdict.reject(Kind::Lost, broken.is_none() || is_reported, || {
+            format!("node {node} missed message {id}: {sent:?}, with {broken:?}")
+        });
+    }
+}
+
+/// Whether a subscription may miss a message. A later one of its stream may have `overtaken` it.
+fn may_miss(
+    history: &History,
+    sent: &Sent,
+    (node, subscription): (super::Node, &Subscription),
+    overtaken: Option<Time>,
+) -> bool {
+    let (from, to) = (sent.at, history.arrival(sent.last_attempt()));
+    let origin_had = |effects| history.has_hit(&sent.nodes, effects, from, to);
+    // Only the last messages of a connection can be in flight at its end.
+    let was_in_flight = (subscription.until).is_some_and(|it| overtaken.is_none_or(|at| at >= it));
+    let was_unsent = sent.acked.is_none() && overtaken.is_none() && origin_had(&[Crash]);
+    // Neither an ack nor a drain waits for a node that is reported dead. And a new owner may not
+    // know that node.
+    let has_changed =
+        origin_had(&[Crash, Drain]) || sent.is_ordered && history.had(&[Join], from, to);
+    was_in_flight
+        || was_unsent
+        || has_changed && history.had(APART, from, to)
+        || history.may_skip(sent, (node, subscription.ready.unwrap_or_default()))
+}
+
+/// Only the messages in flight when an owner fails can arrive in different orders.
+fn check_one_order(history: &History, verdict: &mut Verdict) {
+    let failures = [APART, &[Crash]].concat();
+    let mut orders: BTreeMap<&str, Vec<Vec<Id>>> = BTreeMap::new();
+    for subscriber in &history.subscribers {
+        let mut own: BTreeMap<&str, Vec<Id>> = BTreeMap::new();
+        for &(id, at) in &subscriber.received {
+            let sent = &history.messages[id as usize];
+            if sent.is_ordered && sent.keeps_order() && !history.had(&failures, sent.at, at) {
+                own.entry(&sent.name).or_default().push(id);
+            }
+        }
+        for (topic, ids) in own {
+            orders.entry(topic).or_default().push(ids);
+        }
+    }
+    for (topic, orders) in orders {
+        for (number, one) in orders.iter().enumerate() {
+            let places: HashMap<Id, usize> = one.iter().copied().zip(0..).collect();
+            for other in &orders[number + 1..] {
+                let common = Vec::from_iter(other.iter().filter(|it| places.contains_key(it)));
+                if let Some(two) = common.windows(2).find(|it| places[it[0]] > places[it[1]]) {
+                    let text = || format!("messages {two:?} on {topic:?} came in both orders");
+                    verdict.report(Kind::TopicOrder, text);
+                }
+            }
+        }
+    }
+}

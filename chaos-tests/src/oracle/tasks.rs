@@ -1,0 +1,105 @@
+//! Work queues and groups: each committed task is done or becomes a dead letter, and then stays
+//! finished. Redeliveries are marked, and other tasks keep their pusher's order.
+
+use std::collections::HashMap;
+
+use super::Effect::{Churn, Clock, Crash, Cut, Delay, Drain, Outage, Pause};
+use super::faults::APART;
+use super::{Delivery, History, Id, Kind, Task, Time, Verdict};
+
+pub(super) fn check(history: &History, verdict: &mut Verdict) {
+    for (id, task) in (0..).zip(&history.tasks) {
+        let text = || format!("task {id}: {task:?}");
+        if task.finished.is_none() && !task.is_dead && !task.sent.has_failed() {
+            verdict.reject(Kind::TaskLost, may_be_lost(history, id, task), text);
+        }
+        for (number, delivery) in task.deliveries.iter().enumerate() {
+            let earlier = &task.deliveries[..number];
+            for (kind, is_allowed) in flaws(history, task, earlier, delivery) {
+                verdict.reject(kind, is_allowed, || {
+                    format!("delivery {} of {}", number + 1, text())
+                });
+            }
+        }
+    }
+    check_order(history, verdict);
+}
+
+/// A task is lost only with its last copy. Within the promise, that must be an uncommitted task
+/// whose pusher's node has crashed. A group must also have been known, and have kept its backlog.
+fn may_be_lost(history: &History, id: Id, task: &Task) -> bool {
+    let sent = &task.sent;
+    let mut deaths = history.deaths.iter().filter(|it| it.tasks.contains(&id));
+    let has_no_copy = deaths.any(|it| {
+        let has_crashed = history.has_hit(&sent.nodes, &[Crash], sent.at, it.at);
+        history.breaks_promise(it) || sent.acked.is_none() && has_crashed
+    });
+    let may_be_unknown = |member| task.deliveries.is_empty() && history.may_skip(sent, member);
+    has_no_copy || task.may_expire || task.member.is_some_and(may_be_unknown)
+}
+
+/// What is wrong with a delivery, and whether the manual allows it.
+fn flaws(history: &History, task: &Task, earlier: &[Delivery], it: &Delivery) -> Vec<(Kind, bool)> {
+    let (sent, mut flaws) = (&task.sent, Vec::new());
+    let had = |effects: &[_], from| history.had(effects, from, it.at);
+    let has_lost_ids = || history.was_promise_broken(sent.at, it.at);
+    let is_second_task = || {
+        sent.resent.is_some()
+            && (had(&[Pause, Outage, Cut, Clock], sent.at)
+                || has_lost_ids()
+                || task.has_several_queues)
+    };
+    if it.is_marked == Some(false) && !earlier.is_empty() {
+        // The owner of the other side cannot know what a replica has delivered.
+        let is_first = earlier.iter().all(|it| it.is_marked != Some(false));
+        let is_allowed = is_first && had(APART, sent.at) || is_second_task();
+        flaws.push((Kind::Unmarked, is_allowed));
+    }
+    if let Some(finished) = task.finished.filter(|at| history.arrival(*at) < it.at) {
+        let is_done_lost = history.had(&[Crash], finished, history.arrival(finished));
+        let is_allowed = is_done_lost || had(APART, it.at) || has_lost_ids() || is_second_task();
+        flaws.push((Kind::TaskReturned, is_allowed));
+    }
+    if !earlier.is_empty() && history.is_quiet(sent.at) {
+        flaws.push((Kind::Redelivered, false));
+    }
+    let hindrances = [Delay, Pause, Outage, Cut, Clock];
+    if (task.held).is_some_and(|(from, until)| (from..until).contains(&it.at)) {
+        let is_allowed = had(&hindrances, sent.at) || has_lost_ids();
+        flaws.push((Kind::Redelivered, is_allowed));
+    }
+    // The clocks of the nodes drift.
+    if it.at < sent.at + task.delay.mul_f64(0.99) {
+        flaws.push((Kind::EarlyTask, had(&[Clock], sent.at)));
+    }
+    for pause in history.pauses.iter().filter(|it| it.name == sent.name) {
+        if pause.from < sent.at && it.at < pause.until.unwrap_or(Time::MAX) {
+            let is_lost = history.was_promise_broken(pause.from, it.at);
+            flaws.push((Kind::EarlyTask, is_lost || had(&hindrances, pause.from)));
+        }
+    }
+    flaws
+}
+
+/// Tasks change their order only when a node fails, or a worker goes.
+fn check_order(history: &History, verdict: &mut Verdict) {
+    let firsts = (0..).zip(&history.tasks).filter_map(|(id, task): (Id, _)| {
+        let first = task.deliveries.first()?;
+        let has_order = task.sent.keeps_order() && task.delay.is_zero();
+        (has_order && first.is_marked == Some(false)).then_some((id, task, first))
+    });
+    // Going backwards: the earliest delivery of any later task in each stream.
+    let mut earliest = HashMap::new();
+    for (id, task, first) in Vec::from_iter(firsts).into_iter().rev() {
+        let (sent, worker) = (&task.sent, (!task.is_sticky).then_some(first.worker));
+        let later = earliest.entry((sent.client, &sent.name, worker));
+        let later = later.or_insert(first.number);
+        if *later < first.number {
+            let faults = [Drain, Churn, Delay, Crash, Pause, Outage, Cut];
+            let is_allowed = history.had(&faults, sent.at, first.at);
+            let text = || format!("task {id} came after a later one: {task:?}");
+            verdict.reject(Kind::TaskOrder, is_allowed, text);
+        }
+        *later = first.number.min(*later);
+    }
+}

@@ -1,0 +1,172 @@
+//! Last values: a value that was acked before another was first sent does not replace it. A
+//! complete get has all that was acked before it, and each subscriber ends with the current values.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Effect::{Clock, Cut};
+use super::faults::APART;
+use super::{Change, Get, History, Id, Kind, Time, Verdict, Watcher, Write};
+
+/// Clocks that were compared differ by at most this much, because readings age on their way.
+const CLOCK_ERROR: Time = Time::from_millis(500);
+
+/// The writes of one topic.
+struct Topic<'a> {
+    history: &'a History,
+    name: &'a str,
+    writes: Vec<Id>,
+    /// Those that may be lost with all their copies, and since when.
+    lost: BTreeMap<Id, Time>,
+}
+
+pub(super) fn check(history: &History, verdict: &mut Verdict) {
+    let mut topics: BTreeMap<&str, Vec<Id>> = BTreeMap::new();
+    for (id, write) in (0..).zip(&history.writes) {
+        topics.entry(&write.sent.name).or_default().push(id);
+    }
+    for (name, writes) in topics {
+        let topic = Topic::new(history, name, writes);
+        for get in &history.gets {
+            topic.check_get(get, verdict);
+        }
+        for watcher in &history.watchers {
+            topic.check_changes(watcher, verdict);
+        }
+        topic.check_ends(verdict);
+    }
+}
+
+/// Whether a write is certain to be the earlier of two.
+fn precedes((id, one): (Id, &Write), (later, other): (Id, &Write)) -> bool {
+    match one.sent.wants_answer {
+        true => one.sent.acked.is_some_and(|at| at < other.sent.at),
+        false => one.sent.client == other.sent.client && id < later,
+    }
+}
+
+impl<'a> Topic<'a> {
+    fn new(history: &'a History, name: &'a str, writes: Vec<Id>) -> Self {
+        let mut lost = BTreeMap::new();
+        for death in &history.deaths {
+            let is_excessive = history.breaks_promise(death);
+            for id in writes.iter().filter(|it| death.writes.contains(it)) {
+                if is_excessive || history.writes[*id as usize].sent.acked.is_none() {
+                    lost.entry(*id).or_insert(death.at);
+                }
+            }
+        }
+        Self {
+            history,
+            name,
+            writes,
+            lost,
+        }
+    }
+
+    fn write(&self, id: Id) -> (Id, &'a Write) {
+        (id, &self.history.writes[id as usize])
+    }
+
+    fn deletions(&self, until: Time) -> impl Iterator<Item = Id> {
+        let all = self.writes.iter().map(|id| self.write(*id));
+        all.filter_map(move |(id, it)| (it.deletes && it.sent.at <= until).then_some(id))
+    }
+
+    /// Compares what a reader has `found` with a write that it must not go back from. Returns
+    /// `None` if it is not older, or else whether the manual allows that.
+    fn compare(&self, found: Option<Id>, known: Id, now: Time) -> Option<bool> {
+        let sources = match found {
+            Some(id) => vec![id],
+            None => self.deletions(now).collect(),
+        };
+        let is_older = |id: &Id| precedes(self.write(*id), self.write(known));
+        sources.iter().all(is_older).then(|| {
+            self.lost.get(&known).is_some_and(|at| *at <= now)
+                || sources.iter().any(|it| self.may_win(*it, known, now))
+        })
+    }
+
+    /// Whether an earlier write may replace a later one. Between nodes that are apart, only clocks
+    /// decide, and a resend counts as new until they meet.
+    fn may_win(&self, earlier: Id, later: Id, now: Time) -> bool {
+        let (history, [earlier, later]) = (self.history, [earlier, later].map(|it| self.write(it)));
+        let (earlier, later) = (&earlier.1.sent, &later.1.sent);
+        let end = history.arrival(earlier.last_attempt().max(later.last_attempt()));
+        let had = |effects| history.had(effects, earlier.at, end);
+        let is_close = earlier.acked.is_none_or(|at| later.at <= at + CLOCK_ERROR);
+        let is_unknown = had(APART) && now <= end || history.was_promise_broken(earlier.at, now);
+        had(APART) && (is_close || had(&[Clock]))
+            || earlier.resent.is_some() && (is_unknown || had(&[Clock]))
+    }
+
+    /// Only a network partition hides values from a complete get.
+    fn check_get(&self, get: &Get, verdict: &mut Verdict) {
+        let found = get.values.get(self.name).copied();
+        let writes = self.writes.iter().map(|id| self.write(*id));
+        let acked = writes.filter(|(_, it)| it.sent.acked.is_some_and(|at| at < get.at));
+        let missing = acked.filter_map(|it| Some((self.compare(found, it.0, get.ended)?, it.0)));
+        if let Some((is_allowed, id)) = missing.min() {
+            let is_allowed = is_allowed || self.history.had(&[Cut], get.at, get.ended);
+            verdict.reject(Kind::ValueLost, is_allowed, || {
+                let (found, missing) = (found.map(|it| self.write(it)), self.write(id));
+                format!("a get at {:?} has {found:?}, after {missing:?}", get.at)
+            });
+        }
+    }
+
+    /// A subscriber gets no value twice, goes back to no earlier one, and gets no old deletion.
+    fn check_changes(&self, watcher: &Watcher, verdict: &mut Verdict) {
+        let (history, mut seen, mut last) = (self.history, BTreeSet::new(), None);
+        let has_history = watcher.histories.iter().any(|it| self.name.starts_with(it));
+        for Change { at, value, .. } in watcher.changes.iter().filter(|it| it.topic == self.name) {
+            let is_apart = || history.had(APART, *at, *at);
+            let is_restored = || is_apart() || self.lost.values().any(|it| it <= at);
+            let is_new = |id: Id| {
+                let sent = &self.write(id).1.sent;
+                sent.acked.is_none_or(|at| at >= watcher.from) || sent.resent.is_some()
+            };
+            let back = last.and_then(|it| self.compare(*value, it, *at));
+            let flaw = match *value {
+                _ if back.is_some() => back.map(|it| it || has_history && is_apart()),
+                Some(id) if seen.contains(&id) => {
+                    let sent = &self.write(id).1.sent;
+                    Some(is_restored() || sent.resent.is_some() && self.may_win(id, id, *at))
+                }
+                None if seen.is_empty() && !self.deletions(*at).any(is_new) => Some(is_restored()),
+                _ => None,
+            };
+            if let Some(is_allowed) = flaw {
+                verdict.reject(Kind::OldValue, is_allowed, || {
+                    let [value, last] = [*value, last].map(|it| it.map(|id| self.write(id)));
+                    format!("a subscriber got {value:?} at {at:?}, after {last:?}")
+                });
+            }
+            seen.extend(*value);
+            last = value.or(last);
+        }
+    }
+
+    /// The gets after the last write, and the subscribers that still run, all have the same value.
+    /// A subscriber may keep a lost one, because its deletion can take ten minutes.
+    fn check_ends(&self, verdict: &mut Verdict) {
+        let history = self.history;
+        let attempts = self.writes.iter().map(|id| &self.write(*id).1.sent);
+        let end = attempts.map(|it| history.arrival(it.last_attempt())).max();
+        let gets = history.gets.iter().rev();
+        let mut gets = gets.take_while(|it| Some(it.at) >= end && history.is_quiet(it.at));
+        let Some(current) = gets.next().map(|it| it.values.get(self.name).copied()) else {
+            return;
+        };
+        let watchers = history.watchers.iter().filter(|it| it.until.is_none());
+        let lasts = watchers.map(|it| it.changes.iter().rfind(|it| it.topic == self.name));
+        let ends = lasts.map(|it| it.and_then(|it| it.value));
+        let ends = ends.chain(gets.map(|it| it.values.get(self.name).copied()));
+        for own in ends.filter(|it| *it != current) {
+            let is_lost = own.is_some_and(|it| self.lost.contains_key(&it));
+            verdict.reject(Kind::StaleValue, is_lost, || {
+                let [own, current] = [own, current].map(|it| it.map(|id| self.write(id)));
+                format!("a reader ends with {own:?} instead of {current:?}")
+            });
+        }
+    }
+}

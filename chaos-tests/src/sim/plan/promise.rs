@@ -1,0 +1,89 @@
+//! Runs that stay within the manual's promise, and the conditions that its exceptions name.
+
+use zmesh_core::settings::QueuePolicy;
+
+use super::{Fault, Plan, QUEUE_BUDGET};
+use crate::oracle::SHORT_CUT;
+use crate::sim::Time;
+use crate::sim::dice::Dice;
+use crate::sim::rounds::OWNERS;
+
+/// No load of a run fills a queue or a budget of this size.
+const AMPLE_BYTES: usize = 1 << 22;
+
+impl Plan {
+    /// Keeps a run within the promise, so that nothing acked may be lost. Its faults stay.
+    pub fn within_promise(mut self) -> Self {
+        (self.keeps_promise, self.groups.silent) = (true, 0.0);
+        self.require_replicas();
+        if self.may_block() {
+            // Otherwise, a backlog could outlast the time to repair.
+            self.slow_subscribers = 0.0;
+        }
+        if self.writes.writers > 0 {
+            // Between nodes that are apart, clocks decide which value is the later one.
+            self.site.skews.clear();
+            (self.faults).retain(|it| !matches!(it.0, Fault::WrongClock | Fault::ClockJump));
+        }
+        self
+    }
+
+    /// The same with several rounds, most of which destroy the data of a node.
+    pub(super) fn with_promise(mut self) -> Self {
+        let (dice, seconds) = (&mut Dice::new(self.seed ^ 0x9a0_315e), Time::from_secs);
+        (self.rounds, self.trouble) = match dice.chance(0.6) {
+            true => (3, dice.time(seconds(8), SHORT_CUT)),
+            false => (2, dice.time(seconds(20), seconds(40))),
+        };
+        if self.trouble <= SHORT_CUT && dice.chance(0.8) {
+            (self.connection_budget, self.node_budget) = (AMPLE_BYTES, 3 * AMPLE_BYTES);
+            (self.queue.bytes, self.queue_budget) = (4 * AMPLE_BYTES, QUEUE_BUDGET);
+            self.queue_rules.iter_mut().for_each(|it| it.bytes = None);
+        }
+        if !self.is_orderly() {
+            let death = [Fault::Kill, Fault::LoseHost][dice.below(2)];
+            self.faults.push((death, self.trouble / 2));
+            self.disks.damage *= 2.0;
+        }
+        self.within_promise()
+    }
+
+    /// Lets deaths overlap. Some of these runs have `min-copies = 2`, too.
+    pub(super) fn without_promise(mut self) -> Self {
+        if self.nodes >= OWNERS && Dice::new(self.seed ^ 0x9a0_315e).chance(0.25) {
+            self.require_replicas();
+        }
+        self
+    }
+
+    fn require_replicas(&mut self) {
+        self.min_copies = 2;
+        (self.site.weightless).retain(|it| usize::from(it.0) >= OWNERS);
+    }
+
+    /// Whether the policy `block` lets slow subscribers throttle publishers.
+    pub fn may_block(&self) -> bool {
+        let rules = self.queue_rules.iter().map(|rule| rule.policy);
+        let mut policies = rules.chain([self.queue.policy]);
+        policies.any(|policy| policy == QueuePolicy::Block)
+    }
+
+    /// Whether no subscriber's queue can overflow.
+    pub fn has_ample_queues(&self) -> bool {
+        let has_small_rule = self.queue_rules.iter().any(|it| it.bytes.is_some());
+        self.queue.bytes.min(self.queue_budget) >= AMPLE_BYTES
+            && !has_small_rule
+            && self.has_ample_budgets()
+    }
+
+    /// Whether a node can keep all messages for another one during a short cut.
+    pub fn has_ample_budgets(&self) -> bool {
+        self.connection_budget >= AMPLE_BYTES
+    }
+
+    /// Whether clients can hold up a drain, because they do not read, reply or make room.
+    pub fn may_hold_drains(&self) -> bool {
+        let is_small = self.tasks.is_small || self.budgets.task_bytes.is_some();
+        is_small || self.slow_subscribers > 0.0 || self.requests.late > 0.0
+    }
+}

@@ -1,0 +1,50 @@
+//! Records values and their readers.
+
+use bytes::Bytes;
+
+use super::{ClientAt, Watch, unsent};
+use crate::oracle::{Change, Id, Watcher, Write};
+use crate::sim::tags::Tag;
+
+impl Watch {
+    /// Adds a value or a deletion, before its first attempt.
+    pub fn add_write(&mut self, topic: &str, wants_ack: bool, deletes: bool) -> Id {
+        let (id, sent) = (self.history.writes.len() as Id, unsent(topic, wants_ack));
+        self.trace(|| format!("Write({id}) on {topic}, deletes: {deletes}"));
+        self.history.writes.push(Write { sent, deletes });
+        id
+    }
+
+    /// A value or a deletion that has arrived, or `None` if it was changed.
+    pub fn change_of(&self, message: &[Bytes]) -> Option<Change> {
+        let [topic, body] = message else { return None };
+        let topic = String::from_utf8(topic.to_vec()).ok()?;
+        let value = match Tag::of(body) {
+            Some(Tag::Write(id)) if self.history.writes.get(id as usize)?.sent.name == topic => {
+                Some(id)
+            }
+            _ if body.is_empty() => None,
+            _ => return None,
+        };
+        let at = self.now;
+        Some(Change { at, topic, value })
+    }
+
+    /// Records a subscriber of all values. Topics with these prefixes have a `keep` above 1.
+    pub fn watches(&mut self, client: ClientAt, histories: Vec<String>) {
+        self.connection(client).watcher = Some(self.history.watchers.len());
+        self.history.watchers.push(Watcher {
+            from: self.now,
+            histories,
+            ..Watcher::default()
+        });
+    }
+
+    /// Records what it has received. Returns `None` if that is invalid.
+    pub fn changed(&mut self, client: ClientAt, message: &[Bytes]) -> Option<()> {
+        let (change, index) = (self.change_of(message)?, self.connection(client).watcher?);
+        self.trace(|| format!("{client:?} gets {:?} on {}", change.value, change.topic));
+        self.history.watchers[index].changes.push(change);
+        Some(())
+    }
+}
