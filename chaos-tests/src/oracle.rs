@@ -9,6 +9,8 @@ mod history;
 mod messages;
 mod requests;
 mod tasks;
+#[cfg(test)]
+mod tests;
 mod values;
 
 use std::collections::BTreeMap;
