@@ -1,10 +1,9 @@
-//! Records of all sent and received messages, and their comparison.
+//! Records of all sent and received messages. The oracle judges them, and this module measures.
 
-pub mod holes;
-pub mod order;
-
+use crate::oracle::{
+    self, Effect, Fault, History, Id, Kind, Subscriber, Subscription, Time, judge,
+};
 use anyhow::{Context, Result, ensure};
-use holes::Span;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
@@ -13,6 +12,15 @@ use std::time::Duration;
 
 /// Size of a record in a file.
 pub const RECORD_BYTES: usize = 16;
+
+/// For this long after the beginning of a fault, the nodes must count the dropped messages: those
+/// in flight, and those that are sent until a silent node is reported dead. Without a link to that
+/// node, later messages are not counted, because nobody knows its subscriptions. In nanoseconds.
+const COUNTED: u64 = 3_500_000_000;
+
+/// Messages that were sent this long before a fault may still have been in flight, because the
+/// machine can be busy. In nanoseconds.
+const IN_FLIGHT: u64 = 3_000_000_000;
 
 /// A message that a client sent or received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,13 +35,24 @@ pub struct Record {
     pub at: u64,
 }
 
-/// A publisher and a topic. Messages of a stream must arrive in order.
-pub type Stream = (u16, u16);
+/// The period in which a fault separates a publisher from a subscriber, in nanoseconds.
+#[derive(Clone, Copy, Debug)]
+pub struct Span {
+    /// The beginning of the fault.
+    pub began: u64,
+    /// Its end. If it may lose messages, all subscriptions are ready again by then.
+    pub to: u64,
+    /// Whether messages may be lost, and not only delayed.
+    pub may_lose: bool,
+}
 
-/// All sent messages, with their times.
+/// All sent messages.
 #[derive(Debug, Default)]
 pub struct Sent {
-    streams: BTreeMap<Stream, Vec<u64>>,
+    /// The messages of each publisher, in order.
+    publishers: BTreeMap<u16, Vec<Record>>,
+    /// The topics with one order.
+    ordered: Vec<u16>,
 }
 
 /// The longest time between two successive messages of a stream.
@@ -48,7 +67,7 @@ pub struct Pause {
 }
 
 /// The results of one subscriber and one publisher, or a sum of such results.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Findings {
     /// Messages received.
     pub received: u64,
@@ -60,14 +79,22 @@ pub struct Findings {
     pub late: u64,
     /// Duplicates.
     pub doubled: u64,
-    /// Messages that arrived after a later one of their stream.
+    /// Messages that arrived after a later one of their publisher.
     pub out_of_order: u64,
     /// Messages that were never sent.
     pub unknown: u64,
     /// The longest pause of a stream.
     pub pause: Pause,
-    /// The first message that was lost without permission.
-    pub first_lost: Option<Record>,
+    /// The oracle's description of the first violation.
+    pub first: Option<String>,
+}
+
+/// Sent messages as the oracle reads them, and the id of each.
+#[derive(Default)]
+struct Messages {
+    history: History,
+    /// The ids of each publisher and topic, by number.
+    ids: HashMap<(u16, u16), Vec<Id>>,
 }
 
 /// Reads the records of a client that has ended.
@@ -102,161 +129,168 @@ impl Record {
             at: u64::from_le_bytes(at),
         }
     }
-
-    fn stream(&self) -> Stream {
-        (self.publisher, self.topic)
-    }
 }
 
 impl Sent {
-    /// Adds the messages of a publisher.
-    ///
-    /// # Panics
-    /// If their numbers have gaps, because of a bug in the client program.
-    pub fn add(&mut self, records: &[Record]) {
-        for record in records {
-            let times = self.streams.entry(record.stream()).or_default();
-            assert_eq!(times.len(), record.number as usize, "numbers without gaps");
-            times.push(record.at);
+    /// Begins a load in which these topics have one order.
+    pub fn with_ordered(ordered: Vec<u16>) -> Self {
+        Self {
+            ordered,
+            ..Self::default()
         }
     }
 
-    /// The time at which a message was sent, or `None` if it was not sent.
-    pub fn at(&self, record: &Record) -> Option<u64> {
-        let times = self.streams.get(&record.stream())?;
-        times.get(record.number as usize).copied()
+    /// Adds the messages of a publisher.
+    pub fn add(&mut self, records: &[Record]) {
+        for record in records {
+            let own = self.publishers.entry(record.publisher).or_default();
+            own.push(*record);
+        }
     }
 
     /// Number of messages on the topics that match.
     pub fn messages(&self, wanted: impl Fn(u16) -> bool) -> u64 {
-        let streams = self.streams.iter().filter(|((_, topic), _)| wanted(*topic));
-        streams.map(|(_, times)| times.len() as u64).sum()
+        let all = self.publishers.values().flatten();
+        all.filter(|it| wanted(it.topic)).count() as u64
     }
 
-    /// Compares the received messages of a subscriber with the sent ones, for each publisher.
-    /// `wanted` selects the subscribed topics. `faults` contains the periods in which a fault
-    /// separated the subscriber from a publisher. During these, messages may be lost and pauses do
-    /// not count.
+    /// Judges the received messages of a subscriber, for each publisher. `wanted` selects the
+    /// subscribed topics. `faults` returns the periods in which a publisher was separated from it.
+    /// Each pair has a history of its own, so that a fault excuses nothing between other clients.
     pub fn check(
         &self,
         received: &[Record],
         wanted: impl Fn(u16) -> bool,
         faults: impl Fn(u16) -> Vec<Span>,
     ) -> BTreeMap<u16, Findings> {
-        let publishers = self.streams.keys().map(|(publisher, _)| *publisher);
-        let faults: BTreeMap<u16, Vec<Span>> = publishers.map(|it| (it, faults(it))).collect();
-        let mut findings: BTreeMap<u16, Findings> = BTreeMap::new();
-        let mut progress: HashMap<Stream, Progress> = HashMap::new();
+        let publishers = self.publishers.keys().map(|it| (*it, Vec::new()));
+        let mut publishers: BTreeMap<u16, Vec<Record>> = publishers.collect();
         for record in received {
-            let found = findings.entry(record.publisher).or_default();
-            let times = self
-                .streams
-                .get(&record.stream())
-                .filter(|_| wanted(record.topic));
-            match times.filter(|times| (record.number as usize) < times.len()) {
-                Some(times) => {
-                    let seen = progress.entry(record.stream());
-                    let seen = seen.or_insert_with(|| Progress::new(times.len()));
-                    let pause = seen.take(record, found);
-                    let mut faults = faults[&record.publisher].iter();
-                    if pause > found.pause && !faults.any(|it| it.meets(pause.from, pause.to())) {
-                        found.pause = pause;
-                    }
-                }
-                None => found.unknown += 1,
-            }
+            let own = publishers.entry(record.publisher).or_default();
+            own.push(*record);
         }
-        for (stream, times) in &self.streams {
-            let (publisher, topic) = *stream;
-            if wanted(topic) {
-                let found = findings.entry(publisher).or_default();
-                find_missing(
-                    *stream,
-                    times,
-                    progress.get(stream),
-                    &faults[&publisher],
-                    found,
-                );
-            }
+        let check = |(publisher, received): (u16, Vec<Record>)| {
+            let sent = self.publishers.get(&publisher).into_iter().flatten();
+            let messages = self.translate(sent.filter(|it| wanted(it.topic)));
+            (publisher, messages.check(&received, &faults(publisher)))
+        };
+        publishers.into_iter().map(check).collect()
+    }
+
+    /// Describes the topics with one order that these subscribers received in different orders.
+    pub fn disagreements(&self, received: &[Vec<Record>], faults: &[Fault]) -> Vec<String> {
+        let all = self.publishers.values().flatten();
+        let mut messages = self.translate(all.filter(|it| self.ordered.contains(&it.topic)));
+        let subscribers = received.iter().map(|it| messages.subscriber(it));
+        messages.history.subscribers = subscribers.collect();
+        // With real nodes, the orders also differ when a join or a drain changes the owner. The
+        // oracle allows this only for a failure.
+        let as_failure = |it: &Fault| Fault {
+            effect: Effect::Crash,
+            ..it.clone()
+        };
+        messages.history.faults = faults.iter().map(as_failure).collect();
+        let violations = judge(&messages.history).violations.into_iter();
+        let violations = violations.filter(|(kind, _)| *kind == Kind::TopicOrder);
+        violations.map(|(_, text)| text).collect()
+    }
+
+    fn translate<'a>(&self, records: impl Iterator<Item = &'a Record>) -> Messages {
+        let mut messages = Messages::default();
+        for (id, record) in (0..).zip(records) {
+            let ids = messages.ids.entry((record.publisher, record.topic));
+            let ids = ids.or_default();
+            assert_eq!(ids.len(), record.number as usize, "numbers without gaps");
+            ids.push(id);
+            messages.history.messages.push(oracle::Sent {
+                name: record.topic.to_string(),
+                is_ordered: self.ordered.contains(&record.topic),
+                client: record.publisher.into(),
+                at: Time::from_nanos(record.at),
+                ..oracle::Sent::default()
+            });
         }
-        findings
+        messages
     }
 }
 
-/// Divides the lost messages of a stream into permitted and other losses.
-fn find_missing(
-    (publisher, topic): Stream,
-    times: &[u64],
-    progress: Option<&Progress>,
-    faults: &[Span],
-    found: &mut Findings,
-) {
-    let came = |number: usize| progress.and_then(|it| it.came[number]);
-    let lost = holes::lost(times, came, faults);
-    found.lost += lost.len() as u64;
-    for (number, at) in times.iter().enumerate() {
-        if came(number).is_none() && lost.binary_search(&number).is_err() {
-            found.excused += 1;
-            found.late += u64::from(faults.iter().any(|it| it.is_late(*at)));
-        }
-    }
-    let first = lost.first().map(|&number| Record {
-        publisher,
-        topic,
-        number: number as u32,
-        at: times[number],
-    });
-    found.first_lost = earliest(found.first_lost, first);
-}
-
-impl Pause {
-    /// The end of the pause.
-    pub fn to(&self) -> u64 {
-        self.from + self.length.as_nanos() as u64
-    }
-}
-
-fn earliest(one: Option<Record>, other: Option<Record>) -> Option<Record> {
-    one.into_iter().chain(other).min_by_key(|record| record.at)
-}
-
-/// The received messages of a stream.
-struct Progress {
-    /// The time at which each message first arrived.
-    came: Vec<Option<u64>>,
-    /// The highest received number, plus one.
-    next: u32,
-    last_at: Option<u64>,
-}
-
-impl Progress {
-    fn new(messages: usize) -> Self {
-        Self {
-            came: vec![None; messages],
-            next: 0,
-            last_at: None,
+impl Messages {
+    /// A subscriber that has received these records, without those that were never sent.
+    fn subscriber(&self, received: &[Record]) -> Subscriber {
+        let known = received.iter().filter_map(|it| {
+            let ids = self.ids.get(&(it.publisher, it.topic))?;
+            Some((*ids.get(it.number as usize)?, Time::from_nanos(it.at)))
+        });
+        Subscriber {
+            received: known.collect(),
+            ..Subscriber::default()
         }
     }
 
-    /// Adds a message. Returns the time since the previous one.
-    fn take(&mut self, record: &Record, found: &mut Findings) -> Pause {
-        found.received += 1;
-        let came = &mut self.came[record.number as usize];
-        if came.is_some() {
-            found.doubled += 1;
-        } else {
-            *came = Some(record.at);
-            if record.number < self.next {
-                found.out_of_order += 1;
-            }
+    fn check(mut self, received: &[Record], faults: &[Span]) -> Findings {
+        let mut subscriber = self.subscriber(received);
+        subscriber.subscriptions = subscriptions(faults);
+        let known = subscriber.received.len();
+        let mut missing = Vec::from_iter(self.history.messages.iter().map(|it| Some(it.at)));
+        for (id, _) in &subscriber.received {
+            missing[*id as usize] = None;
         }
-        self.next = self.next.max(record.number + 1);
-        let from = self.last_at.replace(record.at).unwrap_or(record.at);
-        Pause {
-            length: Duration::from_nanos(record.at.saturating_sub(from)),
+        let missing = missing.iter().flatten().map(|at| at.as_nanos() as u64);
+        let late = (missing.clone()).filter(|at| faults.iter().any(|it| it.is_late(*at)));
+        self.history.subscribers.push(subscriber);
+        let verdict = judge(&self.history);
+        let count = |kind| verdict.violated.get(&kind).copied().unwrap_or(0);
+        Findings {
+            received: known as u64,
+            lost: count(Kind::Lost),
+            excused: missing.count() as u64 - count(Kind::Lost),
+            late: late.count() as u64,
+            doubled: count(Kind::Duplicated),
+            out_of_order: count(Kind::Reordered),
+            unknown: (received.len() - known) as u64,
+            pause: longest_pause(received, faults),
+            first: (verdict.violations.first()).map(|(kind, text)| format!("{kind:?}: {text}")),
+        }
+    }
+}
+
+/// A fault that may lose messages interrupts the subscription, until that is ready again.
+fn subscriptions(faults: &[Span]) -> Vec<Subscription> {
+    let mut faults = Vec::from_iter(faults.iter().filter(|it| it.may_lose));
+    faults.sort_by_key(|it| it.began);
+    let period = |ready, until: Option<u64>| Subscription {
+        prefix: String::new(),
+        ready: Some(Time::from_nanos(ready)),
+        until: until.map(Time::from_nanos),
+    };
+    let (mut periods, mut ready) = (Vec::new(), 0);
+    for fault in faults {
+        periods.push(period(ready, Some(fault.began)));
+        ready = ready.max(fault.to);
+    }
+    periods.push(period(ready, None));
+    periods
+}
+
+/// The longest pause of any topic of one publisher, apart from those during faults.
+fn longest_pause(received: &[Record], faults: &[Span]) -> Pause {
+    let mut last = HashMap::new();
+    let pauses = received.iter().filter_map(|&Record { topic, at, .. }| {
+        let from = last.insert(topic, at)?;
+        let is_excused = |it: &Span| it.began <= at + IN_FLIGHT && from <= it.to;
+        (!faults.iter().any(is_excused)).then(|| Pause {
+            length: Duration::from_nanos(at.saturating_sub(from)),
             from,
-            topic: record.topic,
-        }
+            topic,
+        })
+    });
+    pauses.max().unwrap_or_default()
+}
+
+impl Span {
+    /// Whether the nodes do not have to count a dropped message that was sent at this time.
+    fn is_late(&self, sent: u64) -> bool {
+        self.may_lose && self.began + COUNTED < sent && sent <= self.to
     }
 }
 
@@ -271,7 +305,20 @@ impl Findings {
         self.out_of_order += other.out_of_order;
         self.unknown += other.unknown;
         self.pause = self.pause.max(other.pause);
-        self.first_lost = earliest(self.first_lost, other.first_lost);
+        self.first = self.first.take().or_else(|| other.first.clone());
+    }
+
+    /// Describes the violations.
+    pub fn describe(&self) -> String {
+        let first = self.first.as_ref().map(|it| format!(". {it}"));
+        format!(
+            "lost {}, doubled {}, out of order {}, unknown {}{}",
+            self.lost,
+            self.doubled,
+            self.out_of_order,
+            self.unknown,
+            first.unwrap_or_default()
+        )
     }
 
     /// Whether the results violate a guarantee.
@@ -284,110 +331,61 @@ impl Findings {
 mod tests {
     use super::*;
 
-    const MS: u64 = 1_000_000;
+    const SECOND: u64 = 1_000_000_000;
 
-    fn record(publisher: u16, topic: u16, number: u32) -> Record {
-        let at = u64::from(number) * MS;
+    fn record(publisher: u16, number: u32) -> Record {
         Record {
             publisher,
-            topic,
+            topic: 0,
             number,
-            at,
+            at: u64::from(number) * SECOND,
         }
     }
 
-    /// Publisher 1 sends ten messages on topic 0, and a subscriber receives these.
-    fn findings(received: &[u32], faults: &[Span]) -> Findings {
+    /// A publisher sends the messages 0 to 7, one a second. A fault lasts from 2.5 to 6.5 s.
+    fn findings(received: &[u32], may_lose: bool) -> Findings {
         let mut sent = Sent::default();
-        sent.add(
-            &(0..10)
-                .map(|number| record(1, 0, number))
-                .collect::<Vec<_>>(),
-        );
-        let received: Vec<_> = received
-            .iter()
-            .map(|number| record(1, 0, *number))
-            .collect();
-        sent.check(&received, |_| true, |_| faults.to_vec())[&1]
-    }
-
-    fn all_but(missing: &[u32]) -> Vec<u32> {
-        (0..10).filter(|number| !missing.contains(number)).collect()
-    }
-
-    #[test]
-    fn messages_in_the_sent_order_are_correct() {
-        let found = findings(&all_but(&[]), &[]);
-        assert!(!found.is_bad(), "{found:?}");
-        assert_eq!(
-            (found.received, found.pause.length),
-            (10, Duration::from_millis(1))
-        );
-    }
-
-    #[test]
-    fn missing_messages_are_lost_unless_a_fault_permits_it() {
+        sent.add(&Vec::from_iter((0..8).map(|it| record(1, it))));
+        let received = Vec::from_iter(received.iter().map(|it| record(1, *it)));
         let fault = Span {
-            from: 4 * MS,
-            began: 4 * MS,
-            to: 4 * MS,
-            may_lose: true,
+            began: 5 * SECOND / 2,
+            to: 13 * SECOND / 2,
+            may_lose,
         };
-        let found = findings(&all_but(&[3, 4, 9]), &[fault]);
-        assert_eq!((found.lost, found.excused, found.is_bad()), (2, 1, true));
-        assert_eq!(found.first_lost, Some(record(1, 0, 3)));
-        assert_eq!(
-            found.pause.length,
-            Duration::from_millis(1),
-            "the other is excused"
-        );
-        let found = findings(&all_but(&[3, 4, 9]), &[]);
-        assert_eq!(found.pause.length, Duration::from_millis(3));
-        assert_eq!(findings(&[], &[]).lost, 10);
+        sent.check(&received, |_| true, |_| vec![fault])[&1].clone()
     }
 
     #[test]
-    fn a_gap_before_a_later_message_is_lost_despite_a_fault() {
-        let fault = Span {
-            from: 2 * MS,
-            began: 2 * MS,
-            to: 8 * MS,
-            may_lose: true,
-        };
-        let found = findings(&all_but(&[3, 5, 6]), &[fault]);
-        assert_eq!((found.lost, found.excused), (1, 2));
-        assert_eq!(found.first_lost, Some(record(1, 0, 3)));
+    fn records_get_the_verdict_of_the_oracle() {
+        let cases: [(&[u32], bool, [u64; 5]); 7] = [
+            (&[0, 1, 2, 3, 4, 5, 6, 7], false, [0, 0, 0, 0, 0]),
+            (&[0, 1, 2, 7], false, [4, 0, 0, 0, 0]),
+            (&[0, 1, 7], true, [0, 5, 0, 0, 0]),
+            (&[0, 2, 3], true, [2, 3, 0, 0, 0]),
+            (&[0, 1, 2, 1, 7], true, [0, 4, 1, 0, 0]),
+            (&[0, 2, 1, 7], true, [0, 4, 0, 1, 0]),
+            (&[0, 1, 2, 7, 8], true, [0, 4, 0, 0, 1]),
+        ];
+        for (received, may_lose, expected) in cases {
+            let it = findings(received, may_lose);
+            let found = [it.lost, it.excused, it.doubled, it.out_of_order, it.unknown];
+            assert_eq!(found, expected, "{received:?}");
+        }
     }
 
     #[test]
-    fn a_repeated_message_is_a_duplicate_and_not_out_of_order() {
-        let found = findings(&[0, 1, 2, 1, 3, 4, 5, 6, 7, 8, 9], &[]);
-        assert_eq!((found.doubled, found.out_of_order, found.lost), (1, 0, 0));
-        assert!(found.is_bad());
+    fn only_pauses_outside_of_faults_are_measured() {
+        assert_eq!(findings(&[0, 7], true).pause.length, Duration::ZERO);
+        let pause = longest_pause(&[0, 1, 4, 5].map(|it| record(1, it)), &[]);
+        assert_eq!((pause.from, pause.length.as_secs()), (SECOND, 3));
     }
 
     #[test]
-    fn a_late_message_is_out_of_order_and_not_lost() {
-        let found = findings(&[0, 1, 3, 2, 4, 5, 6, 7, 8, 9], &[]);
-        assert_eq!((found.doubled, found.out_of_order, found.lost), (0, 1, 0));
-        assert!(found.is_bad());
-    }
-
-    #[test]
-    fn messages_that_were_not_sent_or_not_subscribed_are_unknown() {
-        assert_eq!(findings(&[0, 10], &[]).unknown, 1);
-        let mut sent = Sent::default();
-        sent.add(&[record(1, 0, 0), record(1, 1, 0)]);
-        let found = sent.check(
-            &[record(1, 0, 0), record(1, 1, 0)],
-            |topic| topic == 0,
-            |_| Vec::new(),
-        );
-        assert_eq!(
-            (found[&1].unknown, found[&1].received, found[&1].lost),
-            (1, 1, 0)
-        );
-        assert_eq!(sent.messages(|topic| topic == 0), 1);
+    fn subscribers_must_agree_on_a_topic_with_one_order() {
+        let (mut sent, one, other) = (Sent::with_ordered(vec![0]), record(1, 0), record(2, 0));
+        sent.add(&[one, other]);
+        let count = |second| sent.disagreements(&[vec![one, other], second], &[]).len();
+        assert_eq!([count(vec![one, other]), count(vec![other, one])], [0, 1]);
     }
 
     #[test]

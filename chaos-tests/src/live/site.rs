@@ -8,7 +8,7 @@ pub mod accounts;
 mod calms;
 pub mod outcome;
 
-use super::history::holes::Span;
+use super::history::Span;
 use super::load::{CLIENT_PORT, Loader, Publish, Subscribe};
 use super::mesh::{self, new_cluster};
 use super::namespace::monotonic;
@@ -16,6 +16,7 @@ use super::network::Network;
 use super::options::Options;
 use super::process::Node;
 use super::wait;
+use crate::oracle::Effect;
 use accounts::Accounts;
 use calms::Calms;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,10 +27,6 @@ use std::time::{Duration, Instant};
 
 /// Ports of each node for clients, gossip and links.
 const PORTS: [u16; 3] = [CLIENT_PORT, CLIENT_PORT + 1, CLIENT_PORT + 2];
-
-/// Messages that were sent this long before a fault may still have been in flight, because the
-/// machine can be busy. In nanoseconds.
-const IN_FLIGHT_NS: u64 = 3_000_000_000;
 
 /// The name of the measurement of [`Site::settle_since`].
 pub const ONE_VIEW: &str = "one view again";
@@ -157,6 +154,9 @@ impl Site {
             .for_each(|it| it.wait_lines("asked", 1));
         self.accounts = self.take_accounts();
         self.began = monotonic();
+        // The oracle's descriptions have the times of this clock.
+        let began = Duration::from_nanos(self.began);
+        self.log_event(format!("the load begins at {began:?}"));
         self.publishers.iter_mut().for_each(Loader::go);
     }
 
@@ -256,7 +256,7 @@ impl Site {
     /// Notes that a fault separates an owner from other nodes while it has unacked messages for
     /// them.
     pub fn note_owner_separated(&mut self) {
-        self.end_calm();
+        self.note_fault(Effect::Cut);
         self.accounts.may_count_twice();
     }
 
@@ -268,7 +268,7 @@ impl Site {
     /// `kill -9`.
     pub fn kill(&mut self, host: usize) {
         self.log_event(format!("kill -9 n{}", host + 1));
-        self.end_calm();
+        self.note_fault(Effect::Crash);
         self.nodes[host].kill();
         self.down.insert(host);
     }
@@ -282,7 +282,7 @@ impl Site {
 
     /// Starts a node without waiting.
     pub fn spawn_again(&mut self, host: usize) {
-        self.end_calm();
+        self.note_fault(Effect::Join);
         self.nodes[host].spawn_again();
         self.down.remove(&host);
         self.accounts.forget(host);
@@ -290,7 +290,7 @@ impl Site {
 
     /// Adds a host with a node, and waits until it is ready. Returns the number of the host.
     pub fn join(&mut self) -> usize {
-        self.end_calm();
+        self.note_fault(Effect::Join);
         let host = self.network.add_host();
         let options = self.options(host);
         self.log_event(format!("n{} joins", host + 1));
@@ -311,7 +311,7 @@ impl Site {
     /// Drains a node without waiting.
     pub fn begin_leaving(&mut self, host: usize) {
         self.log_event(format!("SIGTERM to n{}", host + 1));
-        self.end_calm();
+        self.note_fault(Effect::Drain);
         self.nodes[host].signal("TERM");
     }
 
@@ -427,10 +427,8 @@ impl Excuse {
         }
     }
 
-    /// The period in which lost messages may have been sent.
     fn span(&self) -> Span {
         Span {
-            from: self.began.saturating_sub(IN_FLIGHT_NS),
             began: self.began,
             to: self.to.unwrap_or(u64::MAX),
             may_lose: self.may_lose,

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::plan::{ALL, Kind, LIVING, NAMES, SOME};
-use crate::live::history::holes::Span;
-use crate::live::history::{Findings, Record, Sent};
+use crate::live::history::{Findings, Record, Sent, Span};
 
 /// The record of one client. Times are on the monotonic clock.
 #[derive(Debug)]

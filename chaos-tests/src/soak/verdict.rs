@@ -5,15 +5,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::account::{self, Account, Failure};
-use super::plan::{ALL, Kind, NAMES, SHARED};
+use super::plan::{ALL, Kind, SHARED};
 use super::{NODES, Pause, Timeline};
-use crate::live::history::holes::Span;
-use crate::live::history::{Findings, Sent};
+use crate::live::history::{Findings, Sent, Span};
 use crate::live::process::Node;
-
-/// Messages that were sent this long before a pause may still have been in flight, because the
-/// machine can be busy. In nanoseconds.
-const IN_FLIGHT_NS: u64 = 3_000_000_000;
 
 /// Reasons of drops between nodes.
 const BETWEEN_NODES: [&str; 3] = ["unreachable", "passed_over", "interest_unknown"];
@@ -111,7 +106,7 @@ impl<'a> Outcome<'a> {
             // Messages that were published again may arrive after newer ones.
             found.out_of_order = found.out_of_order.saturating_sub(republished);
             if found.is_bad() {
-                problems.push(format!("{client}: {}", self.timeline.describe(&found)));
+                problems.push(format!("{client}: {}", found.describe()));
             }
             if client.dropped > 0 {
                 problems.push(format!("the queue of {client} dropped {}", client.dropped));
@@ -178,7 +173,7 @@ impl<'a> Outcome<'a> {
             lost += found.lost;
             let is_unmarked = kind != Kind::Pull && found.doubled > redelivered;
             if lost > self.dead_letters || found.unknown > 0 || is_unmarked {
-                let summary = self.timeline.describe(&found);
+                let summary = found.describe();
                 problems.push(format!("{kind:?}: {summary}, {redelivered} marked"));
             }
             figures.push(format!(
@@ -263,26 +258,11 @@ impl Timeline {
     fn spans(&self, node: usize) -> Vec<Span> {
         let pauses = self.pauses.iter().filter(|it| it.node == node);
         let span = |it: &Pause| Span {
-            from: it.from.saturating_sub(IN_FLIGHT_NS),
             began: it.from,
             to: it.in_force,
             may_lose: true,
         };
         pauses.map(span).collect()
-    }
-
-    fn describe(&self, found: &Findings) -> String {
-        let first = found.first_lost.map_or(String::new(), |it| {
-            let (name, at) = (NAMES[usize::from(it.topic)], self.seconds(it.at));
-            format!(
-                " (the first on {name} of client {} at {at:.1} s)",
-                it.publisher
-            )
-        });
-        format!(
-            "lost {}{first}, doubled {}, out of order {}, unknown {}",
-            found.lost, found.doubled, found.out_of_order, found.unknown
-        )
     }
 }
 
@@ -311,7 +291,7 @@ impl fmt::Display for Check {
 mod tests {
     use super::*;
     use crate::live::history::Record;
-    use crate::soak::plan::{LIVING, QUEUES, TOPICS};
+    use crate::soak::plan::{LIVING, NAMES, QUEUES, TOPICS};
 
     const SECOND: u64 = 1_000_000_000;
 

@@ -1,43 +1,53 @@
-//! Calm periods, in which no topic changes its owner.
+//! The faults of a run, and the calm periods between them, in which no view may change.
 
 use super::Site;
-use crate::live::history::order::Calm;
 use crate::live::namespace::monotonic;
+use crate::oracle::{Effect, Fault, Time};
 use std::collections::BTreeMap;
 
-/// All calm periods of a run.
+/// The faults so far, and the current calm period.
 #[derive(Debug, Default)]
 pub(super) struct Calms {
-    over: Vec<Calm>,
-    /// The current calm period: its beginning, and how often each node had changed its view by
-    /// then.
-    now: Option<(u64, BTreeMap<usize, u64>)>,
-}
-
-impl Calms {
-    /// All completed calm periods.
-    pub(super) fn over(&self) -> &[Calm] {
-        &self.over
-    }
+    faults: Vec<Fault>,
+    /// How often each node had changed its view when the calm period began.
+    now: Option<BTreeMap<usize, u64>>,
 }
 
 impl Site {
+    /// All faults so far. Each lasts until the nodes have the same view again.
+    pub fn faults(&self) -> &[Fault] {
+        &self.calms.faults
+    }
+
+    /// Notes a fault that is about to begin.
+    pub fn note_fault(&mut self, effect: Effect) {
+        self.calms.faults.push(Fault {
+            effect,
+            nodes: Vec::new(),
+            from: Time::from_nanos(monotonic()),
+            until: Time::MAX,
+            is_long: false,
+        });
+        self.end_calm();
+    }
+
     /// Begins a calm period. All nodes have the same view, so its owners order all messages from
     /// now on.
     pub(super) fn begin_calm(&mut self) {
         if self.calms.now.is_none() {
-            let changes = self.view_changes();
-            self.calms.now = Some((monotonic(), changes));
+            self.calms.now = Some(self.view_changes());
+            let now = Time::from_nanos(monotonic());
+            for fault in &mut self.calms.faults {
+                fault.until = fault.until.min(now);
+            }
         }
     }
 
-    /// Ends the calm period before an event. Reports a violation if a view has already changed.
+    /// Ends the calm period. Reports a violation if a view has already changed.
     pub(super) fn end_calm(&mut self) {
-        let Some((from, before)) = self.calms.now.take() else {
+        let Some(before) = self.calms.now.take() else {
             return;
         };
-        let to = monotonic();
-        self.calms.over.push(Calm { from, to });
         let after = self.view_changes();
         if after != before {
             self.complain(changed(&before, &after));

@@ -1,7 +1,6 @@
 //! The end of a load: waits for all deliveries, and compares the records.
 
 use super::{Excuse, Site};
-use crate::live::history::order::{disagreements, overtaken};
 use crate::live::history::{Findings, Record, Sent};
 use crate::live::load::{Loader, ORDERED, topic};
 use crate::live::wait;
@@ -15,9 +14,6 @@ pub struct Outcome {
     pub sent: u64,
     /// The results of all subscribers, without the pauses that a fault permits.
     pub total: Findings,
-    /// Successive messages on a topic with one order that two subscribers received in different
-    /// orders, although the owner did not change.
-    pub disagreements: u64,
     /// Dropped messages, by reason.
     pub dropped: BTreeMap<String, u64>,
     /// Measured times in milliseconds, by name.
@@ -44,7 +40,9 @@ impl Site {
         if !complaints.is_empty() {
             self.save_pages();
         }
-        let mut sent = Sent::default();
+        let topics = self.plan.publishers.iter().map(|it| it.topics).max();
+        let ordered = (0..topics.unwrap_or(0)).filter(|it| topic(*it).starts_with(ORDERED));
+        let mut sent = Sent::with_ordered(ordered.collect());
         for publisher in &mut self.publishers {
             sent.add(&publisher.history());
         }
@@ -63,27 +61,10 @@ impl Site {
         if let Some(counted) = counted {
             complaints.extend(self.compare(counted, messages, wanted, total.late));
         }
-        let part = |is_ordered: bool| -> Vec<Vec<Record>> {
-            let wanted = |it: &Record| topic(it.topic).starts_with(ORDERED) == is_ordered;
-            let records = received.iter().map(|all| all.iter().copied());
-            records.map(|all| all.filter(wanted).collect()).collect()
-        };
-        let disagreements = disagreements(&part(true), &sent, self.calms.over());
-        if disagreements > 0 {
-            complaints.push(format!(
-                "topics with one order arrived in different orders: {disagreements} times"
-            ));
-        }
-        let overtaken: u64 = part(false).iter().map(|it| overtaken(it, &sent)).sum();
-        if overtaken > 0 {
-            complaints.push(format!(
-                "messages arrived after later ones of the same publisher: {overtaken} times"
-            ));
-        }
+        complaints.extend(sent.disagreements(&received, self.faults()));
         Outcome {
             sent: messages,
             total,
-            disagreements,
             dropped: self.drops(),
             measured: std::mem::take(&mut self.measured),
             complaints,
@@ -165,32 +146,11 @@ impl Site {
                 let what = self.subscribers[number].what();
                 complaints.push(format!(
                     "{what} of publisher {publisher}: {}",
-                    self.describe(&found)
+                    found.describe()
                 ));
             }
             total.add(&found);
         }
         total
-    }
-
-    fn describe(&self, found: &Findings) -> String {
-        let Findings {
-            lost,
-            doubled,
-            out_of_order,
-            unknown,
-            ..
-        } = found;
-        let first = found.first_lost.map_or(String::new(), |it| {
-            let seconds = (it.at as f64 - self.began as f64) / 1e9;
-            format!(
-                ", the first number {} on {} at {seconds:.3}",
-                it.number,
-                topic(it.topic)
-            )
-        });
-        format!(
-            "lost {lost}, doubled {doubled}, out of order {out_of_order}, unknown {unknown}{first}"
-        )
     }
 }
