@@ -20,6 +20,7 @@ use crate::live::network::Network;
 use crate::live::options::{Options, program, zmesh};
 use crate::live::state::State;
 use crate::live::{Node, http, wait};
+use crate::oracle::Effect;
 
 /// Nodes of the mesh. Each has a publisher, and a subscriber that is also connected to the next.
 const NODES: usize = 3;
@@ -272,6 +273,10 @@ impl<'a> Site<'a> {
             // So the clients use an older node at first, and an upgraded one in the end.
             state.move_to(&self.nodes[(number + 1) % NODES]);
             state.flow();
+            state.note_fault(match stop {
+                Stop::Drain => Effect::Drain,
+                Stop::Kill => Effect::Crash,
+            });
             let start = Instant::now();
             self.upgrade(number, stop);
             let seconds = start.elapsed().as_secs_f32();
@@ -290,6 +295,7 @@ impl<'a> Site<'a> {
         let mut state = State::start(&self.network, &self.nodes[0]);
         state.flow();
         state.check("before the upgrade", &self.all());
+        state.note_fault(Effect::Outage);
         self.nodes.iter_mut().for_each(Node::kill);
         for node in &mut self.nodes {
             node.options.program = Some(self.plan.to.path.clone());

@@ -1,20 +1,21 @@
 //! A light load of tasks, groups and last values, and checks that a mesh keeps them.
 //!
 //! The clients are libzmq sockets on the observer's host, so no network fault separates them from
-//! their node. That node must stay alive: then every task that they push has to arrive.
+//! their node. That node must stay alive: then every task that they push has to arrive. The
+//! oracle is told of no death, so it lets nothing be lost.
 
 mod clients;
 mod publisher;
 mod tasks;
 mod values;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use clients::Clients;
 use serde::{Deserialize, Serialize};
-use tasks::{FAILING, Phase, Role, Tasks};
+use tasks::{FAILING, Role, Tasks};
 use zmesh_node::report;
 
 use super::network::Network;
@@ -22,6 +23,7 @@ use super::options::zmesh;
 use super::process::Node;
 use super::wait;
 use super::wait::TIMEOUT;
+use crate::oracle::{Effect, Time, Verdict};
 
 /// How often the clients read their sockets.
 const TURN: Duration = Duration::from_millis(10);
@@ -125,10 +127,15 @@ impl State {
         wait::until_true("the load to run", || self.clients().steps >= target);
     }
 
+    /// Notes a fault since the last check. It counts as repaired when the next check passes.
+    pub fn note_fault(&self, effect: Effect) {
+        self.clients().tasks.note_fault(effect);
+    }
+
     /// Lets the workers ack nothing until the load continues, so that only a merge can remove
     /// finished tasks from a returning node. Call this after [`State::check`].
     pub fn hold_acks(&self) {
-        self.clients().tasks.phase = Phase::Holding;
+        self.clients().tasks.hold_acks();
     }
 
     /// Stops the load, and waits until these nodes have exactly the unfinished tasks and the acked
@@ -148,7 +155,7 @@ impl State {
                     return last;
                 }
             } else if right_since.get_or_insert_with(Instant::now).elapsed() >= STABLE {
-                self.clients().tasks.confirm_finished();
+                self.clients().tasks.confirm_repair();
                 return last;
             }
             thread::sleep(RETRY);
@@ -176,9 +183,9 @@ impl State {
 
     fn timeout_for(&self, found: &[String]) -> Duration {
         let is_known = |new: &String| {
-            self.complaints
-                .iter()
-                .any(|it| it.ends_with(&format!(": {new}")))
+            // The example has the time of its check.
+            let summary = format!(": {}", new.split(", such as").next().unwrap_or(new));
+            self.complaints.iter().any(|it| it.contains(&summary))
         };
         match found.iter().all(is_known) {
             true => SHORT_TIMEOUT,
@@ -190,19 +197,21 @@ impl State {
         let queues = nodes[0].ask::<report::Queues>("/api/v1/queues");
         let get = |node: &&Node| clients::get(&self.context, &node.endpoint());
         let gets: Vec<_> = nodes.iter().map(get).collect();
-        let clients = self.clients();
+        let mut clients = self.clients();
         let mut found = Vec::from_iter(clients.publisher.unacked());
         match queues {
             Some(queues) => found.extend(clients.tasks.differences(&queues)),
             None => found.push("the node does not list its queues".into()),
         }
         for (node, get) in nodes.iter().zip(gets) {
-            let wrong = get.map_or_else(Some, |it| clients.values.difference_of_get(&it));
+            let wrong = get.map_or_else(|error| vec![error], |it| clients.values.differences(&it));
             let name = &node.options.name;
-            found.extend(wrong.map(|it| format!("`$zmesh.get` at {name}: {it}")));
+            found.extend(
+                wrong
+                    .iter()
+                    .map(|it| format!("`$zmesh.get` at {name}: {it}")),
+            );
         }
-        let wrong = clients.values.difference_of_subscriber();
-        found.extend(wrong.map(|it| format!("the subscriber: {it}")));
         found
     }
 
@@ -215,6 +224,24 @@ impl State {
     fn clients(&self) -> MutexGuard<'_, Clients> {
         lock(&self.clients)
     }
+}
+
+/// The Unix time, as in the logs of the nodes. It never jumps.
+fn now() -> Time {
+    static START: LazyLock<(Time, Instant)> = LazyLock::new(|| {
+        let time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        (time, Instant::now())
+    });
+    START.0 + START.1.elapsed()
+}
+
+/// One line for each kind of violation.
+fn complaints(verdict: &Verdict) -> Vec<String> {
+    let lines = verdict.violated.iter().filter_map(|(kind, count)| {
+        let (_, first) = verdict.violations.iter().find(|it| it.0 == *kind)?;
+        Some(format!("{count} times {kind:?}, such as {first}"))
+    });
+    lines.collect()
 }
 
 fn lock(clients: &Mutex<Clients>) -> MutexGuard<'_, Clients> {

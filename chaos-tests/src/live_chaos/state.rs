@@ -7,6 +7,7 @@ use super::plans::idle;
 use crate::live::site::{Plan, Site};
 use crate::live::state::{Outcome, State};
 use crate::live::{Node, wait};
+use crate::oracle::Effect;
 use std::path::Path;
 use std::time::Duration;
 
@@ -83,6 +84,8 @@ pub(super) const CASES: [Case; 7] = [
 struct Run {
     state: State,
     site: Site,
+    /// Number of the site's faults that the load knows.
+    noted: usize,
 }
 
 impl Case {
@@ -104,7 +107,11 @@ impl Case {
             zone => options.flags(&["--zone", zone]),
         });
         let state = State::start(&site.network, &site.nodes[CLIENTS]);
-        let mut run = Run { state, site };
+        let mut run = Run {
+            state,
+            site,
+            noted: 0,
+        };
         run.check("before the fault");
         run.state.flow();
         (self.fault)(&mut run);
@@ -122,6 +129,10 @@ impl Run {
 
     fn check_among(&mut self, when: &str, hosts: &[usize]) {
         self.site.log_event(format!("the check {when} begins"));
+        for fault in &self.site.faults()[self.noted..] {
+            self.state.note_fault(fault.effect);
+        }
+        self.noted = self.site.faults().len();
         let last = self.state.check(when, &nodes(&self.site, hosts));
         self.site
             .log_event(format!("the check ends; it waited for: {last}"));
@@ -130,6 +141,7 @@ impl Run {
     /// Separates these hosts from the others for a time. The caller ends the network partition.
     fn isolate(&mut self, side: &[usize], time: Duration) {
         self.site.log_event("the network partition begins");
+        self.site.note_fault(Effect::Cut);
         self.site.network.isolate(side);
         self.site.hold(time);
     }

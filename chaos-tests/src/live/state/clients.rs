@@ -1,10 +1,10 @@
 //! The sockets of the load: a pusher, a publisher, a worker, a member of all groups and a
 //! subscriber.
 
-use super::Outcome;
 use super::publisher::{Publisher, Purpose};
 use super::tasks::{BACKLOG, Phase, Queue, Reply, Role, Tasks};
-use super::values::{self, Values};
+use super::values::{self, Answer, Values};
+use super::{Outcome, now};
 use crate::live::socket::{self, send, text, unread};
 use std::time::{Duration, Instant};
 
@@ -99,10 +99,10 @@ impl Clients {
         }
     }
 
-    pub(super) fn outcome(&self) -> Outcome {
+    pub(super) fn outcome(&mut self) -> Outcome {
         let mut outcome = self.tasks.outcome();
         outcome.writes = self.values.writes();
-        outcome.complaints.extend(self.values.went_back());
+        outcome.complaints.extend(self.values.old_values());
         outcome
     }
 
@@ -123,8 +123,11 @@ impl Clients {
                 self.write(topic);
             }
         }
-        for (topic, attempt) in self.publisher.take_attempts() {
-            self.values.note_attempt(topic, &attempt);
+        for purpose in self.publisher.take_resent() {
+            match purpose {
+                Purpose::Group(task) => self.tasks.note_resend(task),
+                Purpose::Value(topic) => self.values.note_resend(topic),
+            }
         }
         for message in unread(&self.sockets.subscriber) {
             self.values.handle_message(&message[0], &message[1]);
@@ -152,10 +155,12 @@ impl Clients {
     }
 
     fn send_task(&mut self, queue: usize) {
-        let body = format!("{:<TASK_SIZE$}", self.tasks.add(queue));
+        let number = self.tasks.add(queue);
+        let body = format!("{number:<TASK_SIZE$}");
         let Queue { name, is_group, .. } = &self.tasks.queues()[queue];
         if *is_group {
-            self.publisher.publish(Purpose::Group, name.clone(), body);
+            self.publisher
+                .publish(Purpose::Group(number), name.clone(), body);
         } else {
             send(&self.sockets.pusher, &[name, &body]);
         }
@@ -199,9 +204,10 @@ impl Sockets {
     }
 }
 
-/// The topics and values that `$zmesh.get` returns at a node, or its error.
-pub(super) fn get(context: &zmq::Context, endpoint: &str) -> Result<Vec<[String; 2]>, String> {
+/// What `$zmesh.get` returns at a node, or its error.
+pub(super) fn get(context: &zmq::Context, endpoint: &str) -> Result<Answer, String> {
     let socket = socket::connect(context, zmq::DEALER, &[endpoint.into()]);
+    let at = now();
     send(&socket, &["$zmesh.get", values::PREFIX]);
     let mut values = Vec::new();
     loop {
@@ -210,7 +216,7 @@ pub(super) fn get(context: &zmq::Context, endpoint: &str) -> Result<Vec<[String;
             [kind, topic, value] if kind == "$zmesh.value" => {
                 values.push([topic.clone(), value.clone()]);
             }
-            [kind, ..] if kind == "$zmesh.end" => return Ok(values),
+            [kind, ..] if kind == "$zmesh.end" => return Ok(Answer { at, values }),
             other => return Err(other.join(" ")),
         }
     }

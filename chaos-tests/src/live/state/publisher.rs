@@ -11,8 +11,8 @@ const RESEND_AFTER: Duration = Duration::from_millis(500);
 /// What a message is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// A group must receive it.
-    Group,
+    /// A group must receive it, as the task with this number.
+    Group(usize),
     /// It changes or deletes the value of the topic with this number.
     Value(usize),
 }
@@ -32,15 +32,13 @@ pub(super) struct Publisher {
     sockets: Vec<zmq::Socket>,
     unacked: BTreeMap<usize, Unacked>,
     next_id: usize,
-    endpoints: Vec<String>,
-    attempts: Vec<(usize, String)>,
+    resent: Vec<Purpose>,
 }
 
 impl Publisher {
     /// Replaces its connections. Answers are lost with the old ones, so it resends.
     pub(super) fn connect(&mut self, context: &zmq::Context, endpoints: &[String]) {
         self.sockets.clear();
-        self.endpoints = endpoints.to_vec();
         for message in self.unacked.values_mut() {
             message.due = Some(Instant::now());
         }
@@ -84,9 +82,8 @@ impl Publisher {
                 if socket.send_multipart(frames, zmq::DONTWAIT).is_err() {
                     continue;
                 }
-                if let Purpose::Value(topic) = message.purpose {
-                    let text = format!("{body:?} to {}", self.endpoints[node]);
-                    self.attempts.push((topic, text));
+                if message.attempts > 1 {
+                    self.resent.push(message.purpose);
                 }
                 // A single node is alive, so it answers in the end.
                 message.due = (self.sockets.len() > 1).then_some(now + RESEND_AFTER);
@@ -95,9 +92,9 @@ impl Publisher {
         acked
     }
 
-    /// The topic and a description of each attempt for a value, since the last call.
-    pub(super) fn take_attempts(&mut self) -> Vec<(usize, String)> {
-        std::mem::take(&mut self.attempts)
+    /// The messages that were resent since the last call.
+    pub(super) fn take_resent(&mut self) -> Vec<Purpose> {
+        std::mem::take(&mut self.resent)
     }
 
     /// A violation if messages still wait for their ack.
@@ -116,7 +113,8 @@ impl Publisher {
         let id = id.parse().expect("an answer has the id of its message");
         let message = self.unacked.get_mut(&id)?;
         // A node that was declared dead may not know the group yet, and then reports no receiver.
-        if receivers.is_some_and(|it| it != "0" || message.purpose != Purpose::Group) {
+        let is_for_group = matches!(message.purpose, Purpose::Group(_));
+        if receivers.is_some_and(|it| it != "0" || !is_for_group) {
             return self.unacked.remove(&id).map(|it| it.purpose);
         }
         message.due = Some(now + RESEND_AFTER);
@@ -142,7 +140,7 @@ mod tests {
     #[test]
     fn a_message_for_a_group_is_unacked_until_the_group_has_it() {
         let mut publisher = Publisher::default();
-        publisher.publish(Purpose::Group, "orders".into(), "0".into());
+        publisher.publish(Purpose::Group(0), "orders".into(), "0".into());
         let mut answer = |frames: &[&str]| {
             let frames: Vec<String> = frames.iter().map(|it| it.to_string()).collect();
             publisher.handle_answer(&frames, Instant::now());

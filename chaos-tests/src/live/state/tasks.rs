@@ -2,7 +2,8 @@
 
 use zmesh_node::report;
 
-use super::Outcome;
+use super::{Outcome, STABLE, complaints, now};
+use crate::oracle::{Delivery, Effect, Fault, History, Kind, Sent, Task, Time, judge};
 
 /// The queue whose tasks become dead letters.
 pub(super) const FAILING: &str = "failing";
@@ -53,32 +54,18 @@ pub(super) struct Reply {
     pub(super) done: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    Sent,
-    Delivered,
-    /// A worker has sent its ack. A fault can still lose the ack, and cause a redelivery.
-    Finished,
-    /// A check has seen that the mesh no longer has it.
-    Gone,
-}
-
-struct Task {
-    queue: usize,
-    stage: Stage,
-}
-
 /// All tasks, by the number in their body.
 pub(super) struct Tasks {
     pub(super) phase: Phase,
     queues: Vec<Queue>,
-    tasks: Vec<Task>,
+    history: History,
+    /// The queue of each task.
+    queue_of: Vec<usize>,
     /// The number and id of each delivery without a reply.
     in_flight: Vec<(usize, String)>,
-    redelivered: usize,
-    /// Deliveries that are violations, each as its queue and id.
-    unmarked: Vec<String>,
-    returned: Vec<String>,
+    deliveries: u64,
+    /// When a check has last passed.
+    checked: Time,
 }
 
 impl Tasks {
@@ -98,11 +85,14 @@ impl Tasks {
         Self {
             phase: Phase::Resting,
             queues,
-            tasks: Vec::new(),
+            history: History {
+                transit: STABLE,
+                ..History::default()
+            },
+            queue_of: Vec::new(),
             in_flight: Vec::new(),
-            redelivered: 0,
-            unmarked: Vec::new(),
-            returned: Vec::new(),
+            deliveries: 0,
+            checked: now(),
         }
     }
 
@@ -112,15 +102,28 @@ impl Tasks {
 
     /// The queue for the next task of the load.
     pub(super) fn next_queue(&self) -> usize {
-        self.tasks.len() % self.queues.len()
+        self.queue_of.len() % self.queues.len()
     }
 
     /// Notes a new task, and returns its number.
     pub(super) fn add(&mut self, queue: usize) -> usize {
         self.queues[queue].unfinished += 1;
-        let stage = Stage::Sent;
-        self.tasks.push(Task { queue, stage });
-        self.tasks.len() - 1
+        self.queue_of.push(queue);
+        // Every task must arrive, so its ack is not recorded. The publisher resends until then.
+        let sent = Sent {
+            name: self.queues[queue].name.clone(),
+            at: now(),
+            ..Sent::default()
+        };
+        self.history.tasks.push(Task {
+            sent,
+            ..Task::default()
+        });
+        self.queue_of.len() - 1
+    }
+
+    pub(super) fn note_resend(&mut self, number: usize) {
+        self.history.tasks[number].sent.resent = Some(now());
     }
 
     pub(super) fn stop_loading(&mut self) {
@@ -132,39 +135,53 @@ impl Tasks {
     /// Notes that the workers have disconnected without replying to their tasks.
     pub(super) fn replace_workers(&mut self) {
         self.in_flight.clear();
+        self.note_fault(Effect::Churn);
+    }
+
+    /// A fault can hit all that was sent since the last check.
+    pub(super) fn note_fault(&mut self, effect: Effect) {
+        self.history.faults.push(Fault {
+            effect,
+            nodes: Vec::new(),
+            from: self.checked,
+            until: Time::MAX,
+            is_long: true,
+        });
+    }
+
+    /// The last check has left out the node that returns, so its fault is not yet repaired.
+    pub(super) fn hold_acks(&mut self) {
+        self.phase = Phase::Holding;
+        if let Some(fault) = self.history.faults.last_mut() {
+            fault.until = Time::MAX;
+        }
     }
 
     /// Notes that the mesh has none of the finished tasks. From now on, none may return.
-    pub(super) fn confirm_finished(&mut self) {
-        let tasks = self.tasks.iter_mut();
-        for task in tasks.filter(|it| it.stage == Stage::Finished) {
-            task.stage = Stage::Gone;
+    pub(super) fn confirm_repair(&mut self) {
+        self.checked = now();
+        for fault in &mut self.history.faults {
+            fault.until = fault.until.min(self.checked);
         }
     }
 
     pub(super) fn handle_delivery(&mut self, id: &str, body: &str) {
         let number: usize = body.trim_end().parse().expect("a body is a number");
-        let task = &mut self.tasks[number];
         self.in_flight.push((number, id.into()));
-        if task.stage == Stage::Sent {
-            task.stage = Stage::Delivered;
-            return;
-        }
-        self.redelivered += 1;
-        let delivery = format!("{id} of {}", self.queues[task.queue].name);
-        if !id.contains('.') {
-            self.unmarked.push(delivery.clone());
-        }
-        if task.stage == Stage::Gone && self.phase != Phase::Holding {
-            self.returned.push(delivery);
-        }
+        self.deliveries += 1;
+        self.history.tasks[number].deliveries.push(Delivery {
+            at: now(),
+            number: self.deliveries,
+            worker: 0,
+            is_marked: Some(id.contains('.')),
+        });
     }
 
     /// The replies that the workers send now.
     pub(super) fn replies(&mut self) -> Vec<Reply> {
         let mut replies = Vec::new();
         for (number, id) in std::mem::take(&mut self.in_flight) {
-            let is_group = self.queues[self.tasks[number].queue].is_group;
+            let is_group = self.queues[self.queue_of[number]].is_group;
             match self.work_on(number) {
                 Some(done) => replies.push(Reply { id, is_group, done }),
                 None => self.in_flight.push((number, id)),
@@ -175,69 +192,51 @@ impl Tasks {
 
     /// Whether a task is done or has failed, or `None` if the worker keeps it.
     fn work_on(&mut self, number: usize) -> Option<bool> {
-        let task = &mut self.tasks[number];
-        let queue = &mut self.queues[task.queue];
+        let task = &mut self.history.tasks[number];
+        let queue = &mut self.queues[self.queue_of[number]];
         match (self.phase, queue.role) {
             (Phase::Holding, _) => return None,
-            _ if task.stage != Stage::Delivered => return Some(true),
+            _ if task.finished.is_some() => return Some(true),
             (Phase::Ending, _) | (Phase::Resting, Role::Busy) => {}
             (Phase::Loading, Role::Busy) if queue.unfinished > BACKLOG => {}
             (_, Role::Failing) => return Some(false),
             _ => return None,
         }
-        task.stage = Stage::Finished;
+        task.finished = Some(now());
         queue.unfinished -= 1;
         Some(true)
     }
 
-    /// How the queues of a mesh without load differ from this record.
+    /// Why the mesh is not yet idle and repaired.
     pub(super) fn differences(&self, report: &report::Queues) -> Vec<String> {
-        let (mut lost, mut stuck, mut extra) = (Tally::new(), Tally::new(), Tally::new());
-        for queue in &self.queues {
-            let listed = queue.listed_name();
-            let parts = report.queues.iter().filter(|it| it.name == listed);
-            let live: u64 = parts
-                .clone()
-                .map(|it| it.ready + it.given + it.untaken)
-                .sum();
-            let dead: u64 = parts.map(|it| it.dead).sum();
-            let misplaced = match (self.phase, queue.role) {
-                (Phase::Ending, _) | (_, Role::Busy) => live + dead,
-                (_, Role::Waiting) => dead,
-                (_, Role::Failing) => live,
-            };
-            lost.push((queue.unfinished.saturating_sub(live + dead), queue));
-            extra.push(((live + dead).saturating_sub(queue.unfinished), queue));
-            stuck.push((misplaced.min(queue.unfinished), queue));
-        }
+        let mut wrong = self
+            .queues
+            .iter()
+            .filter_map(|it| it.difference(self.phase, report));
+        let first = wrong.next();
         let uncopied = report.queues.iter().find(|it| !it.copied);
         let found = [
-            summary(&lost, "tasks are lost"),
-            summary(&extra, "finished or duplicate tasks stay"),
-            summary(&stuck, "tasks do not reach their worker"),
+            first.map(|it| format!("{} queues are wrong, such as {it}", 1 + wrong.count())),
             uncopied.map(|it| format!("{} has no complete replica", it.name)),
             (report.silent.first()).map(|it| format!("{it} does not list its queues")),
         ];
         found.into_iter().flatten().collect()
     }
 
-    /// The totals, and the violations in deliveries.
+    /// The totals, and the oracle's verdict. Only the order of tasks may need an exception.
     pub(super) fn outcome(&self) -> Outcome {
-        let tasks = self.tasks.iter();
-        let group_messages = tasks.filter(|it| self.queues[it.queue].is_group).count();
-        let complaints = [
-            (&self.unmarked, "repeated deliveries have no mark"),
-            (&self.returned, "finished tasks have returned"),
-        ];
-        let complaints = complaints.into_iter().filter_map(|(all, what)| {
-            Some(format!("{} {what}, such as {}", all.len(), all.first()?))
-        });
+        let verdict = judge(&self.history);
+        let allowed = verdict.allowed.iter().filter(|it| *it.0 != Kind::TaskOrder);
+        let allowed = allowed.map(|(kind, count)| format!("{count} times {kind:?} during faults"));
+        let queues = self.queue_of.iter();
+        let group_messages = queues.filter(|it| self.queues[**it].is_group).count();
+        let tasks = self.history.tasks.iter();
         Outcome {
-            tasks: self.tasks.len() - group_messages,
+            tasks: self.queue_of.len() - group_messages,
             group_messages,
-            redelivered: self.redelivered,
+            redelivered: tasks.map(|it| it.deliveries.len().saturating_sub(1)).sum(),
             writes: 0,
-            complaints: complaints.collect(),
+            complaints: complaints(&verdict).into_iter().chain(allowed).collect(),
         }
     }
 }
@@ -252,6 +251,22 @@ impl Queue {
         }
     }
 
+    /// An idle queue lists exactly the tasks that its workers leave.
+    fn difference(&self, phase: Phase, report: &report::Queues) -> Option<String> {
+        let (name, unfinished) = (self.listed_name(), self.unfinished);
+        let parts = report.queues.iter().filter(|it| it.name == name);
+        let live: u64 = (parts.clone().map(|it| it.ready + it.given + it.untaken)).sum();
+        let dead: u64 = parts.map(|it| it.dead).sum();
+        let is_right = match (phase, self.role) {
+            (Phase::Ending, _) | (_, Role::Busy) => live + dead + unfinished == 0,
+            (_, Role::Waiting) => (live, dead) == (unfinished, 0),
+            (_, Role::Failing) => (live, dead) == (0, unfinished),
+        };
+        let text =
+            || format!("{name} with {live} tasks and {dead} dead, of {unfinished} unfinished");
+        (!is_right).then(text)
+    }
+
     /// Its name in the HTTP API.
     fn listed_name(&self) -> String {
         if self.is_group {
@@ -260,15 +275,6 @@ impl Queue {
             self.name.clone()
         }
     }
-}
-
-/// A number of tasks for each queue.
-type Tally<'a> = Vec<(u64, &'a Queue)>;
-
-fn summary(tally: &Tally, what: &str) -> Option<String> {
-    let (count, queue) = tally.iter().find(|(count, _)| *count > 0)?;
-    let total: u64 = tally.iter().map(|(count, _)| count).sum();
-    Some(format!("{total} {what}, {count} of them in {}", queue.name))
 }
 
 #[cfg(test)]
@@ -305,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_task_group_message_or_dead_letter_is_found() {
+    fn a_queue_must_list_exactly_the_tasks_that_its_workers_leave() {
         for (is_group, role, name, dead) in [
             (false, Role::Waiting, "a", 0),
             (true, Role::Waiting, "$group.a a", 0),
@@ -314,37 +320,11 @@ mod tests {
             let tasks = two_tasks(is_group, role);
             let found =
                 |count: u64| tasks.differences(&listed(name, count * (1 - dead), count * dead));
-            assert_eq!(found(2), [""; 0]);
-            assert_eq!(found(1), ["1 tasks are lost, 1 of them in a"]);
+            assert_eq!([1, 2, 3].map(|it| found(it).len()), [1, 0, 1]);
         }
-    }
-
-    #[test]
-    fn a_task_that_was_replaced_by_a_duplicate_is_found_in_the_end() {
-        let mut tasks = two_tasks(false, Role::Waiting);
-        tasks.phase = Phase::Ending;
-        tasks.handle_delivery("x", "0");
-        tasks.handle_delivery("x.1", "0");
-        assert_eq!(tasks.replies().len(), 2);
-        let found = tasks.differences(&listed("a", 0, 0));
-        assert_eq!(found, ["1 tasks are lost, 1 of them in a"]);
-    }
-
-    #[test]
-    fn a_task_that_is_not_delivered_is_found() {
-        let found = two_tasks(false, Role::Busy).differences(&listed("a", 2, 0));
-        assert_eq!(found, ["2 tasks do not reach their worker, 2 of them in a"]);
-    }
-
-    #[test]
-    fn a_finished_task_that_stays_is_found() {
-        let tasks = two_finished_tasks();
-        assert_eq!(tasks.differences(&listed("a", 0, 0)), [""; 0]);
-        let found = tasks.differences(&listed("a", 1, 0));
-        assert_eq!(
-            found,
-            ["1 finished or duplicate tasks stay, 1 of them in a"]
-        );
+        let report = listed("a", 2, 0);
+        assert_eq!(two_tasks(false, Role::Busy).differences(&report).len(), 1);
+        assert_eq!(two_finished_tasks().differences(&report).len(), 1);
     }
 
     #[test]
@@ -358,25 +338,39 @@ mod tests {
         );
     }
 
+    #[track_caller]
+    fn assert_finds(tasks: &Tasks, beginning: &str) {
+        let found = tasks.outcome().complaints;
+        assert!(
+            matches!(&found[..], [it] if it.starts_with(beginning)),
+            "{found:?}"
+        );
+    }
+
     #[test]
-    fn a_repeated_delivery_without_a_mark_is_found() {
-        let mut tasks = two_finished_tasks();
+    fn a_fault_excuses_no_loss_and_no_missing_mark() {
+        let mut tasks = two_tasks(false, Role::Busy);
+        tasks.note_fault(Effect::Cut);
         tasks.handle_delivery("x.1", "0");
+        tasks.replies();
+        assert_finds(&tasks, "1 times TaskLost");
+        tasks.handle_delivery("y.1", "1");
         tasks.handle_delivery("y", "1");
-        let expected = ["1 repeated deliveries have no mark, such as y of a"];
-        assert_eq!(tasks.outcome().complaints, expected);
+        tasks.replies();
+        assert_finds(&tasks, "1 times Unmarked");
     }
 
     #[test]
     fn a_finished_task_that_returns_after_the_merge_is_found() {
         let mut tasks = two_finished_tasks();
-        tasks.confirm_finished();
-        tasks.phase = Phase::Holding;
+        tasks.history.transit = Time::ZERO;
+        tasks.note_fault(Effect::Cut);
+        tasks.confirm_repair();
+        tasks.hold_acks();
         tasks.handle_delivery("x.1", "0");
         assert!(tasks.replies().is_empty(), "an ack would hide the task");
-        tasks.phase = Phase::Loading;
+        tasks.confirm_repair();
         tasks.handle_delivery("y.1", "1");
-        let expected = ["1 finished tasks have returned, such as y.1 of a"];
-        assert_eq!(tasks.outcome().complaints, expected);
+        assert_finds(&tasks, "1 times TaskReturned");
     }
 }

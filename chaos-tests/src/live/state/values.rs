@@ -1,9 +1,12 @@
 //! The record of all last values: what to write next, and what the mesh must have.
 //!
-//! A topic has at most one unacked write, so the order of its writes is known.
+//! A topic has at most one unacked write, so the order of its writes is known. No fault may change
+//! this order, so the oracle is told of none. A value is the id of its write.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::SystemTime;
+use std::collections::{BTreeMap, VecDeque};
+
+use super::{complaints, now};
+use crate::oracle::{self, Change, Get, History, Id, Sent, Time, Watcher, judge};
 
 /// The prefix of all topics.
 pub(super) const PREFIX: &str = "state.";
@@ -33,29 +36,30 @@ enum Write {
 struct Topic {
     name: String,
     keep: usize,
-    /// The messages that the mesh must have, oldest first.
-    acked: Vec<String>,
-    /// The rest of the current visit. The first one is in flight. A deletion is empty.
-    unacked: VecDeque<String>,
-    /// The round and step of each deletion.
-    deletions: Vec<Vec<usize>>,
-    /// The attempts of the last visit, to explain a violation.
-    attempts: Vec<String>,
+    /// The values that the mesh must have, oldest first.
+    acked: Vec<Id>,
+    /// The rest of the current visit.
+    planned: VecDeque<Write>,
+    in_flight: Option<Id>,
+}
+
+/// A complete answer to `$zmesh.get`.
+pub(super) struct Answer {
+    /// When the get was sent.
+    pub(super) at: Time,
+    /// The topic and the body of each message.
+    pub(super) values: Vec<[String; 2]>,
 }
 
 /// All topics, by their number.
 pub(super) struct Values {
     topics: Vec<Topic>,
     visits: usize,
-    writes: u64,
-    /// The last message that the running subscriber has received on each topic with a value.
-    received: BTreeMap<String, String>,
-    /// The round and step of the newest value that it has received on each topic.
-    newest: BTreeMap<String, Vec<usize>>,
-    /// The topics on which a deletion has followed that value.
-    deleted: BTreeSet<String>,
-    /// Each older value that it has received after that.
-    went_back: Vec<String>,
+    history: History,
+    /// The subscribers so far. The last one runs.
+    watchers: Vec<Watcher>,
+    /// The last message that it has received on each topic.
+    received: BTreeMap<String, Option<Id>>,
 }
 
 impl Values {
@@ -66,25 +70,23 @@ impl Values {
                 name: format!("{prefix}{number}"),
                 keep,
                 acked: Vec::new(),
-                unacked: VecDeque::new(),
-                deletions: Vec::new(),
-                attempts: Vec::new(),
+                planned: VecDeque::new(),
+                in_flight: None,
             }
         });
         Self {
             topics: topics.collect(),
             visits: 0,
-            writes: 0,
+            history: History::default(),
+            watchers: vec![Watcher::default()],
             received: BTreeMap::new(),
-            newest: BTreeMap::new(),
-            deleted: BTreeSet::new(),
-            went_back: Vec::new(),
         }
     }
 
     /// Number of acked writes.
     pub(super) fn writes(&self) -> u64 {
-        self.writes
+        let writes = self.history.writes.iter();
+        writes.filter(|it| it.sent.acked.is_some()).count() as u64
     }
 
     /// Plans the writes of the next topic and returns it, unless it still waits for an ack.
@@ -92,133 +94,120 @@ impl Values {
         let (round, number) = (self.visits / TOPICS, self.visits % TOPICS);
         self.visits += 1;
         let topic = &mut self.topics[number];
-        if !topic.unacked.is_empty() {
+        if topic.in_flight.is_some() {
             return None;
         }
-        topic.attempts.clear();
-        let writes = VISITS[(number / RULES.len() + round) % VISITS.len()];
-        let values = writes.iter().enumerate().map(|(step, write)| match write {
-            Write::Change => format!("{round}.{step}"),
-            Write::Delete => {
-                topic.deletions.push(vec![round, step]);
-                String::new()
-            }
-        });
-        topic.unacked.extend(values);
+        topic
+            .planned
+            .extend(VISITS[(number / RULES.len() + round) % VISITS.len()]);
         Some(number)
     }
 
-    /// The name of a topic and the value to publish on it, if its visit has not ended.
-    pub(super) fn next_write(&self, topic: usize) -> Option<(String, String)> {
-        let topic = &self.topics[topic];
-        Some((topic.name.clone(), topic.unacked.front()?.clone()))
+    /// Begins the next write of a visit, and returns its topic and body.
+    pub(super) fn next_write(&mut self, topic: usize) -> Option<(String, String)> {
+        let (topic, id) = (&mut self.topics[topic], self.history.writes.len() as Id);
+        let deletes = matches!(topic.planned.pop_front()?, Write::Delete);
+        topic.in_flight = Some(id);
+        let sent = Sent {
+            name: topic.name.clone(),
+            at: now(),
+            wants_answer: true,
+            ..Sent::default()
+        };
+        self.history.writes.push(oracle::Write { sent, deletes });
+        let body = (!deletes).then(|| id.to_string());
+        Some((topic.name.clone(), body.unwrap_or_default()))
     }
 
-    pub(super) fn note_attempt(&mut self, topic: usize, text: &str) {
-        let attempt = format!("{text} at {}", unix_time());
-        self.topics[topic].attempts.push(attempt);
+    pub(super) fn note_resend(&mut self, topic: usize) {
+        let id = self.topics[topic].in_flight.expect("a write is in flight");
+        self.history.writes[id as usize].sent.resent = Some(now());
     }
 
     pub(super) fn handle_ack(&mut self, topic: usize) {
-        self.writes += 1;
         let topic = &mut self.topics[topic];
-        let value = topic.unacked.pop_front().expect("a write was in flight");
-        if value.is_empty() {
+        let id = topic.in_flight.take().expect("a write was in flight");
+        let write = &mut self.history.writes[id as usize];
+        write.sent.acked = Some(now());
+        write.sent.answered = write.sent.acked;
+        if write.deletes {
             return topic.acked.clear();
         }
-        topic.acked.push(value);
+        topic.acked.push(id);
         if topic.acked.len() > topic.keep {
             topic.acked.remove(0);
         }
     }
 
     /// Notes a message that the running subscriber has received.
-    pub(super) fn handle_message(&mut self, topic: &str, value: &str) {
-        if value.is_empty() {
-            self.received.remove(topic);
-            self.deleted.insert(topic.into());
-        } else {
-            self.received.insert(topic.into(), value.into());
-            // With a higher `keep`, a merge can repeat a topic's history.
-            if topic.starts_with(RULES[0].0) {
-                self.check_order(topic, value);
-            }
+    pub(super) fn handle_message(&mut self, topic: &str, body: &str) {
+        let value = (!body.is_empty()).then(|| id_of(body));
+        let is_new = self.received.insert(topic.into(), value) != Some(value);
+        // A merge can repeat the current value, and with a higher `keep` its history.
+        if is_new && topic.starts_with(RULES[0].0) {
+            let watcher = self.watchers.last_mut().expect("a subscriber runs");
+            watcher.changes.push(change(topic, value));
         }
-    }
-
-    fn check_order(&mut self, topic: &str, value: &str) {
-        let numbers = value.split('.').map(str::parse::<usize>);
-        let rank = Vec::from_iter(numbers.map(|it| it.expect("a value has two numbers")));
-        let newest = self.newest.entry(topic.into()).or_default();
-        let known = self.topics.iter().filter(|it| it.name == topic);
-        let attempts = String::from_iter(known.clone().map(|it| it.attempts.join(", ")));
-        let when = format!("at {}, after the attempts {attempts}", unix_time());
-        // Deletions look alike. One that was sent between the two values explains any number.
-        let mut sent = known.flat_map(|it| &it.deletions);
-        if self.deleted.remove(topic) && !sent.any(|it| *newest < *it && *it < rank) {
-            self.went_back.push(format!(
-                "{topic} with a deletion between {newest:?} and {rank:?}, {when}"
-            ));
-        }
-        if rank < *newest {
-            self.went_back
-                .push(format!("{topic} from {newest:?} to {rank:?}, {when}"));
-        } else {
-            *newest = rank;
-        }
-    }
-
-    /// A violation if a value has gone back at the subscriber, even if it was repaired later.
-    pub(super) fn went_back(&self) -> Option<String> {
-        let (count, first) = (self.went_back.len(), self.went_back.first()?);
-        Some(format!(
-            "{count} values went back at the subscriber, such as {first}"
-        ))
     }
 
     /// Notes that a new subscriber has taken the place of the running one.
     pub(super) fn replace_subscriber(&mut self) {
         self.received.clear();
+        self.watchers.push(Watcher::default());
     }
 
-    /// How the topics and values of a get differ from the acked ones.
-    pub(super) fn difference_of_get(&self, messages: &[[String; 2]]) -> Option<String> {
-        let mut found: BTreeMap<&str, Vec<&String>> = BTreeMap::new();
-        for [topic, value] in messages {
-            found.entry(topic).or_default().push(value);
+    /// The violations among all that the subscribers have received, even if it was repaired later.
+    pub(super) fn old_values(&mut self) -> Vec<String> {
+        self.history.gets.clear();
+        self.history.watchers = std::mem::take(&mut self.watchers);
+        self.replace_subscriber();
+        complaints(&judge(&self.history))
+    }
+
+    /// The violations if the run ended with this get, and with what the subscriber has now.
+    pub(super) fn differences(&mut self, answer: &Answer) -> Vec<String> {
+        let values = answer.values.iter();
+        let values = values.map(|[topic, body]| (topic.clone(), id_of(body)));
+        let changes = self.received.iter().map(|(topic, it)| change(topic, *it));
+        self.history.quiet_from = Some(answer.at);
+        self.history.gets = vec![Get {
+            at: answer.at,
+            ended: now(),
+            values: values.collect(),
+        }];
+        self.history.watchers = vec![Watcher {
+            changes: changes.collect(),
+            ..Watcher::default()
+        }];
+        let mut found = complaints(&judge(&self.history));
+        found.extend(self.wrong_history(answer));
+        found
+    }
+
+    /// The oracle knows only the last value of a topic, and not those before it.
+    fn wrong_history(&self, answer: &Answer) -> Option<String> {
+        let mut found: BTreeMap<&str, Vec<Id>> = BTreeMap::new();
+        for [topic, body] in &answer.values {
+            found.entry(topic).or_default().push(id_of(body));
         }
-        self.difference(|topic| {
-            let found = found.get(topic.name.as_str()).cloned().unwrap_or_default();
-            [found, topic.acked.iter().collect()]
+        self.topics.iter().find_map(|Topic { name, acked, .. }| {
+            let found = found.remove(name.as_str()).unwrap_or_default();
+            let is_wrong = found.iter().rev().skip(1).ne(acked.iter().rev().skip(1));
+            is_wrong.then(|| format!("the history of {name} is {found:?} instead of {acked:?}"))
         })
-    }
-
-    /// How the last messages of the running subscriber differ from the acked ones.
-    pub(super) fn difference_of_subscriber(&self) -> Option<String> {
-        self.difference(|topic| {
-            [self.received.get(&topic.name), topic.acked.last()].map(Vec::from_iter)
-        })
-    }
-
-    /// Compares the found and the expected values of each topic.
-    fn difference<'a>(
-        &'a self,
-        pair: impl Fn(&'a Topic) -> [Vec<&'a String>; 2],
-    ) -> Option<String> {
-        let pairs = self.topics.iter().map(|topic| (&topic.name, pair(topic)));
-        let mut wrong = pairs.filter(|(_, [found, expected])| found != expected);
-        let (name, [found, expected]) = wrong.next()?;
-        let count = 1 + wrong.count();
-        Some(format!(
-            "{count} topics are wrong, such as {name} with {found:?} instead of {expected:?}"
-        ))
     }
 }
 
-/// The logs of the nodes have the same clock.
-fn unix_time() -> String {
-    let time = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    format!("{:.3}", time.as_secs_f64())
+fn id_of(body: &str) -> Id {
+    body.parse().expect("a value is a number")
+}
+
+fn change(topic: &str, value: Option<Id>) -> Change {
+    Change {
+        at: now(),
+        topic: topic.into(),
+        value,
+    }
 }
 
 #[cfg(test)]
@@ -227,16 +216,16 @@ mod tests {
 
     /// What the mesh has after the first six visits. The topics 2 and 3 are deleted.
     const RIGHT: [[&str; 2]; 6] = [
-        ["state.one.0", "0.0"],
-        ["state.three.1", "0.0"],
-        ["state.one.4", "0.3"],
-        ["state.three.5", "0.1"],
-        ["state.three.5", "0.2"],
-        ["state.three.5", "0.3"],
+        ["state.one.0", "0"],
+        ["state.three.1", "1"],
+        ["state.one.4", "9"],
+        ["state.three.5", "11"],
+        ["state.three.5", "12"],
+        ["state.three.5", "13"],
     ];
 
-    /// A record after six visits, whose subscriber has received all messages.
-    fn written() -> Values {
+    /// A record after six visits, whose subscriber has received all messages and then these.
+    fn written(messages: &[[&str; 2]]) -> Values {
         let mut values = Values::new();
         for _ in 0..6 {
             let topic = values.visit_next().unwrap();
@@ -245,63 +234,38 @@ mod tests {
                 values.handle_message(&name, &value);
             }
         }
+        for [topic, body] in messages {
+            values.handle_message(topic, body);
+        }
         values
     }
 
-    fn get(plant: impl FnOnce(&mut Vec<[&str; 2]>)) -> String {
+    fn get(mut values: Values, plant: impl FnOnce(&mut Vec<[&str; 2]>)) -> String {
         let mut messages = RIGHT.to_vec();
         plant(&mut messages);
-        let messages: Vec<_> = messages.iter().map(|it| it.map(String::from)).collect();
-        written().difference_of_get(&messages).unwrap_or_default()
+        let answer = Answer {
+            at: now(),
+            values: messages.iter().map(|it| it.map(String::from)).collect(),
+        };
+        values.differences(&answer).concat()
     }
 
     #[test]
-    fn a_get_with_a_lost_old_or_deleted_value_is_found() {
-        assert_eq!(get(|_| {}), "");
-        let lost = get(|all| all.retain(|it| it[0] != "state.one.0"));
-        assert!(lost.ends_with(r#"state.one.0 with [] instead of ["0.0"]"#));
-        let old = get(|all| all[2][1] = "0.2");
-        assert!(old.ends_with(r#"state.one.4 with ["0.2"] instead of ["0.3"]"#));
-        let back = get(|all| all.push(["state.one.2", "0.0"]));
-        assert!(back.ends_with(r#"state.one.2 with ["0.0"] instead of []"#));
+    fn a_wrong_get_or_subscriber_is_found() {
+        let right = || written(&[]);
+        assert_eq!(get(right(), |_| {}), "");
+        assert!(get(right(), |all| all[2][1] = "8").contains("ValueLost"));
+        assert!(get(right(), |all| all.push(["state.one.2", "2"])).contains("ValueLost"));
+        assert!(get(right(), |all| all.swap(3, 4)).contains("history of state.three.5"));
+        assert!(get(written(&[["state.three.5", "12"]]), |_| {}).contains("StaleValue"));
     }
 
     #[test]
-    fn a_get_with_an_incomplete_or_reordered_history_is_found() {
-        assert!(get(|all| all.retain(|it| it[1] != "0.1")).contains("state.three.5"));
-        assert!(get(|all| all.swap(3, 4)).contains("state.three.5"));
-    }
-
-    #[test]
-    fn a_value_that_goes_back_is_found_after_its_repair() {
-        let mut values = written();
-        values.handle_message("state.one.4", "0.3");
-        assert_eq!(values.went_back(), None);
-        values.handle_message("state.one.4", "0.2");
-        values.handle_message("state.one.4", "0.3");
-        assert!(values.went_back().unwrap().contains("state.one.4"));
-    }
-
-    #[test]
-    fn a_late_deletion_and_a_value_after_its_deletion_are_found() {
-        let [mut deleted, mut revived] = [written(), written()];
-        deleted.handle_message("state.one.4", "");
-        deleted.handle_message("state.one.4", "0.3");
-        revived.handle_message("state.one.2", "0.0");
-        assert!(deleted.went_back().is_some() && revived.went_back().is_some());
-    }
-
-    #[test]
-    fn a_subscriber_with_a_lost_old_or_deleted_value_is_found() {
-        assert_eq!(written().difference_of_subscriber(), None);
-        for [topic, value] in [
-            ["state.one.0", ""],
-            ["state.three.5", "0.2"],
-            ["state.one.2", "0.0"],
-        ] {
-            let mut values = written();
-            values.handle_message(topic, value);
-            assert!(values.difference_of_subscriber().unwrap().contains(topic));
-        }
+    fn an_old_value_or_deletion_is_found_after_its_repair() {
+        let is_found = |messages| !written(messages).old_values().is_empty();
+        assert!(!is_found(&[["state.one.4", "9"]]));
+        assert!(is_found(&[["state.one.4", "8"], ["state.one.4", "9"]]));
+        assert!(is_found(&[["state.one.4", ""], ["state.one.4", "9"]]));
+        assert!(is_found(&[["state.one.2", "2"], ["state.one.2", ""]]));
     }
 }

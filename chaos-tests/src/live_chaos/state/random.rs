@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::{Run, nodes};
+use crate::oracle::Effect;
 use crate::seed::seed;
 use crate::sim::dice::Dice;
 
@@ -55,6 +56,7 @@ fn inject(run: &mut Run, dice: &mut Dice, draining: &mut BTreeSet<usize>) {
         4 => {
             run.site
                 .log_event(format!("n{} and n{} are cut", host + 1, other + 1));
+            run.site.note_fault(Effect::Cut);
             run.site.network.cut(host, other);
         }
         _ => run.heal(),
