@@ -1,12 +1,15 @@
 //! The program `chaos-tests`: simulation, tests with real processes, measurements, and generated
 //! documentation.
 
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::{Context, ensure};
 use chaos_tests::boards::{metrics_page, read_all};
 use chaos_tests::console::Console;
 use chaos_tests::live_chaos::{self, LiveArgs};
+use chaos_tests::oracle;
 use chaos_tests::overload::{self, OverloadArgs};
 use chaos_tests::performance::{self, PerformanceArgs};
 use chaos_tests::power::{self, PowerArgs};
@@ -40,6 +43,11 @@ enum Verb {
     Power(PowerArgs),
     /// Upgrade a mesh node by node under load, from an older program to this one
     Upgrade(UpgradeArgs),
+    /// Print the violations in a history of clients. The exit code is 1 if there are any
+    Judge {
+        /// The history as JSON [default: standard input]
+        file: Option<PathBuf>,
+    },
     /// Measure failure detection in virtual time, for docs/results-detection.md
     Detect(chaos_tests::sim::detect::Detect),
     /// Take a screenshot of the console, with a mesh under load
@@ -96,6 +104,7 @@ fn main() -> ExitCode {
         Verb::Overload(args) => ended(overload::run(&args)),
         Verb::Power(args) => ended(power::run(&args)),
         Verb::Upgrade(args) => ended(upgrade::run(&args)),
+        Verb::Judge { file } => ended(judge(file.as_deref())),
         Verb::Detect(detect) => detect.run(),
         Verb::Console(console) => {
             console.run();
@@ -116,6 +125,23 @@ fn ended(done: anyhow::Result<()>) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn judge(file: Option<&Path>) -> anyhow::Result<()> {
+    let json = match file {
+        Some(file) => std::fs::read_to_string(file).with_context(|| file.display().to_string())?,
+        None => std::io::read_to_string(std::io::stdin())?,
+    };
+    let verdict = oracle::judge(&serde_json::from_str(&json).context("invalid history")?);
+    for (kind, text) in &verdict.violations {
+        println!("{kind:?}: {text}");
+    }
+    ensure!(
+        verdict.violated.is_empty(),
+        "violations: {:?}",
+        verdict.violated
+    );
+    Ok(())
 }
 
 impl Sim {

@@ -4,13 +4,12 @@ import argparse
 import sys
 import time
 import traceback
-from collections import Counter
 from datetime import datetime, timezone
 
 import lab
 
-from .history import History, during, program_of
-from .judge import PROMISES, Finding, judge, seconds
+from .history import History, Operation, during, program_of
+from .judge import PROMISES, Verdict, is_complete, judge, seconds
 from .programs import SHOPS, Load
 from .prometheus import Alert, Prometheus
 from .site import Site
@@ -37,31 +36,28 @@ def operate(site: Site, options: argparse.Namespace) -> None:
         site.close()
 
 
-def print_totals(history: History, faults: list[Finding], allowed: list[Finding]) -> None:
-    verdicts = ["failed", "lost", "slow", "repeated"]
-    counts = Counter((it.operation.kind, it.verdict) for it in faults)
-    counts.update((it.operation.kind, "allowed") for it in allowed)
-    columns = [*verdicts, "allowed"]
-    print(f"\n{'operation':<14}{'sent':>9}", *(f"{it:>9}" for it in columns), "  slowest")
+def print_totals(history: History, verdict: Verdict) -> None:
+    print(f"\n{'operation':<14}", *(f"{it:>9}" for it in ("sent", "slow", "allowed")), "  slowest")
     for kind in PROMISES:
-        times = [seconds(it) for it in history.since() if it.kind == kind]
-        numbers = (f"{counts[kind, it]:>9}" for it in columns)
-        print(f"{kind:<14}{len(times):>9}", *numbers, f"{max(times, default=0):7.2f} s")
+        lists = history.since(), verdict.slow, verdict.allowed
+        numbers = (f"{sum(it.kind == kind for it in operations):>9}" for operations in lists)
+        slowest = max((seconds(it) for it in history.since() if it.kind == kind), default=0)
+        print(f"{kind:<14}", *numbers, f"{slowest:7.2f} s")
 
 
-def print_findings(title: str, history: History, findings: list[Finding]) -> None:
-    groups: dict[str, list[Finding]] = {}
-    for it in findings:
-        operation = it.operation
-        step, sender = history.step_at(operation.sent), program_of(operation.sender)
-        groups.setdefault(f"{step}: {operation.kind} of {sender} {it.verdict}", []).append(it)
+def print_operations(title: str, history: History, operations: list[Operation]) -> None:
+    groups: dict[str, list[Operation]] = {}
+    for it in operations:
+        step, sender = history.step_at(it.sent), program_of(it.sender)
+        groups.setdefault(f"{step}: {it.kind} of {sender}", []).append(it)
     if groups:
         print(f"\n{title}")
     for name, group in groups.items():
         print(f"  {name}: {len(group)}")
         for it in group[:EXAMPLES]:
-            moment = datetime.fromtimestamp(it.operation.sent, timezone.utc)
-            print(f"      {moment:%T.%f} {it.operation.id}: {it.text}")
+            moment = datetime.fromtimestamp(it.sent, timezone.utc)
+            outcome = f"{seconds(it):.1f} s" if is_complete(it) else it.error or "lost"
+            print(f"      {moment:%T.%f} {it.id}: {outcome}")
 
 
 def print_alerts(history: History, alerts: list[Alert]) -> None:
@@ -83,23 +79,28 @@ def main() -> int:
     options = parser.parse_args()
     lab.isolate()
     place = lab.Lab(options)
+    oracle = place.rust.parent / "chaos-tests"
+    assert oracle.exists(), f"no {oracle}: run `cargo build -p chaos-tests`"
     prometheus = None if options.short else Prometheus(place)
     site = Site(place, SHORT if options.short else FULL, prometheus)
-    is_complete, alerts = False, []
+    has_ended, alerts = False, []
     try:
         operate(site, options)
         alerts = prometheus.alerts() if prometheus else []
-        is_complete = True
+        has_ended = True
     except (AssertionError, OSError):
         print(f"Stopped in {site.history.step_at(time.time())}:\n{traceback.format_exc(-3)}")
         print("What was under way then counts as lost.")
-    faults, allowed = judge(site.history, is_timed=not options.short)
-    print_totals(site.history, faults, allowed)
-    print_findings("Losses that the manual allows:", site.history, allowed)
-    print_findings("Faults:", site.history, faults)
-    if prometheus and is_complete:
+    verdict = judge(site.history, not options.short, oracle)
+    print_totals(site.history, verdict)
+    print_operations("Losses that the manual allows:", site.history, verdict.allowed)
+    print_operations("Slow operations:", site.history, verdict.slow)
+    if verdict.violations:
+        print("\nViolations:", *verdict.violations, sep="\n  ")
+    if prometheus and has_ended:
         print_alerts(site.history, alerts)
-    has_passed = is_complete and not faults and not any(it.pages() for it in alerts)
+    has_failed = verdict.violations or verdict.slow or any(it.pages() for it in alerts)
+    has_passed = has_ended and not has_failed
     site.lab.close(keeps_logs=not has_passed)
     print("passed" if has_passed else "FAILED")
     return int(not has_passed)

@@ -35,8 +35,10 @@ class Site:
         self.edge = Edge(lab)
         self.instances: dict[Program, Instance] = {}
         self.key = self.password = ""
-        lab.run("init", "example.org")
-        rule = (lab.folder / "mesh/example.org.toml").read_text().split("[[work-queue]]\n")[1]
+        lab.run("init", "a.example.org", "b.example.org", "c.example.org")
+        written = (lab.folder / "mesh/a.example.org.toml").read_text()
+        settings, rule = written.split("[[work-queue]]\n")
+        self._min_copies = int(settings.split("min-copies = ")[1].split()[0])
         keys = (line.split(" = ") for line in rule.splitlines())
         retries = {key: json.loads(value) for key, value in keys}
         self.queue_rules = [retries, {"prefix": "report.", "tasks": QUEUE_ROOM}]
@@ -47,6 +49,7 @@ class Site:
         self.use_key(self.new_key())
         settings = {
             "key": [f"{self.key}.key_secret"],
+            "min-copies": self._min_copies,
             "topic": [{"prefix": "stock.", "keep": 1}],
             "work-queue": self.queue_rules,
         }

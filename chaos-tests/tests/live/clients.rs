@@ -50,5 +50,7 @@ fn alone_each_finding_appears_with_its_cause_and_ends_with_it() {
 
 #[test]
 fn the_judge_of_operations_finds_planted_faults() {
-    passes(module("pytest").args(["-p", "no:cacheprovider", "operations/test_judge.py"]));
+    let mut pytest = module("pytest");
+    pytest.env("CHAOS_TESTS", env!("CARGO_BIN_EXE_chaos-tests"));
+    passes(pytest.args(["-p", "no:cacheprovider", "operations/test_judge.py"]));
 }
