@@ -106,7 +106,7 @@ lint-boards: setup ## Check the Grafana boards: their types, and the table of fi
 	node --test chaos-tests/tests/board_*.mjs
 
 lint-shell: setup ## Check shell scripts with shellcheck
-	grep -rlIE '^#(!.*sh$$| shellcheck shell=)' .ci packaging cli/src chaos-tests/fuzz/run | xargs shellcheck -x
+	grep -rlIE '^#(!.*sh$$| shellcheck shell=)' .ci packaging cli/src chaos-tests/fuzz/run chaos-tests/planted/run | xargs shellcheck -x
 
 lint-windows: ## Check the code for Windows with clippy (installs cross-compilers from Debian)
 	packaging/windows/lint
@@ -134,11 +134,14 @@ test: ## Run the linters and tests, with fixed seeds: TEST_SEED=0
 
 # A seed that nobody has run, unless one is given.
 NEW_SEED := $(if $(filter file,$(origin TEST_SEED)),$(shell date +%s)000,$(TEST_SEED))
-test-long: ## Run all tests with a new seed, the package check, the search for seeds and the soak
-	$(MAKE) --keep-going TEST_SEED=$(NEW_SEED) TEST_SEEDS=500 test test-nightly sim soak
+test-long: ## Run all tests with a new seed, the package check, the planted bugs, the search for seeds and the soak
+	$(MAKE) --keep-going TEST_SEED=$(NEW_SEED) TEST_SEEDS=500 test test-nightly test-planted sim soak
 
-test-nightly: ## Run the tests that `make test` skips: the package check, and old seeds
+test-nightly: ## Run the tests that `make test` skips: the package check, and frequent gets
 	$(TESTS) --tests nightly_
+
+test-planted: ## Check that the simulation finds each bug in chaos-tests/planted
+	chaos-tests/planted/run
 
 live: setup ## Run only the tests with real processes and real ZeroMQ clients
 	$(TESTS) --test program --test chaos --test client --test live --examples

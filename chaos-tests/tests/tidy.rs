@@ -403,6 +403,23 @@ fn the_programs_of_the_page_on_rust_are_examples_that_cargo_compiles() {
 }
 
 #[test]
+fn every_planted_bug_applies() {
+    let patches = files("chaos-tests/planted", ".patch");
+    assert!(patches.len() >= 10, "the patches were not found");
+    let mut git = std::process::Command::new("git");
+    git.current_dir(root()).args(["apply", "--check"]);
+    let output = git
+        .args(patches.iter().map(|it| &it.path))
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+}
+
+#[test]
 fn every_link_works() {
     let mut complaints = Vec::new();
     for Source { path, text } in files("", ".md") {

@@ -160,7 +160,7 @@ pub struct Task {
     pub member: Option<(Node, Time)>,
     /// Whether the order holds across workers, as with `sticky`.
     pub is_sticky: bool,
-    /// Whether its group may drop it: it can lose all members, and not all of them have a credit.
+    /// Whether its group may drop it: it has no member, or not all of them have a credit.
     pub may_expire: bool,
     /// Whether it matches several prefixes of its group, each with ids of its own.
     pub has_several_queues: bool,

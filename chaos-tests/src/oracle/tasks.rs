@@ -10,7 +10,8 @@ use super::{Delivery, History, Id, Kind, Task, Time, Verdict};
 pub(super) fn check(history: &History, verdict: &mut Verdict) {
     for (id, task) in (0..).zip(&history.tasks) {
         let text = || format!("task {id}: {task:?}");
-        if task.finished.is_none() && !task.is_dead && !task.sent.has_failed() {
+        let is_promised = !task.sent.has_failed() && !task.may_expire;
+        if is_promised && task.finished.is_none() && !task.is_dead {
             verdict.reject(Kind::TaskLost, may_be_lost(history, id, task), text);
         }
         for (number, delivery) in task.deliveries.iter().enumerate() {
@@ -26,7 +27,7 @@ pub(super) fn check(history: &History, verdict: &mut Verdict) {
 }
 
 /// A task is lost only with its last copy. Within the promise, that must be an uncommitted task
-/// whose pusher's node has crashed. A group must also have been known, and have kept its backlog.
+/// whose pusher's node has crashed. A group must also have been known.
 fn may_be_lost(history: &History, id: Id, task: &Task) -> bool {
     let sent = &task.sent;
     let mut deaths = history.deaths.iter().filter(|it| it.tasks.contains(&id));
@@ -35,7 +36,7 @@ fn may_be_lost(history: &History, id: Id, task: &Task) -> bool {
         history.breaks_promise(it) || sent.acked.is_none() && has_crashed
     });
     let may_be_unknown = |member| task.deliveries.is_empty() && history.may_skip(sent, member);
-    has_no_copy || task.may_expire || task.member.is_some_and(may_be_unknown)
+    has_no_copy || task.member.is_some_and(may_be_unknown)
 }
 
 /// What is wrong with a delivery, and whether the manual allows it.

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Effect::{Clock, Cut};
+use super::Effect::{Clock, Crash, Cut, Drain};
 use super::faults::APART;
 use super::{Change, Get, History, Id, Kind, Time, Verdict, Watcher, Write};
 
@@ -87,14 +87,17 @@ impl<'a> Topic<'a> {
     }
 
     /// Whether an earlier write may replace a later one. Between nodes that are apart, only clocks
-    /// decide, and a resend counts as new until they meet.
+    /// decide, and a resend counts as new until they meet. What it has replaced is then only in memory.
     fn may_win(&self, earlier: Id, later: Id, now: Time) -> bool {
         let (history, [earlier, later]) = (self.history, [earlier, later].map(|it| self.write(it)));
         let (earlier, later) = (&earlier.1.sent, &later.1.sent);
         let end = history.arrival(earlier.last_attempt().max(later.last_attempt()));
         let had = |effects| history.had(effects, earlier.at, end);
         let is_close = earlier.acked.is_none_or(|at| later.at <= at + CLOCK_ERROR);
-        let is_unknown = had(APART) && now <= end || history.was_promise_broken(earlier.at, now);
+        let has_ended =
+            history.has_hit(&earlier.nodes, &[Crash, Drain], earlier.last_attempt(), end);
+        let is_unknown =
+            had(APART) && (now <= end || has_ended) || history.was_promise_broken(earlier.at, now);
         had(APART) && (is_close || had(&[Clock]))
             || earlier.resent.is_some() && (is_unknown || had(&[Clock]))
     }

@@ -16,6 +16,7 @@ impl World {
         match fault {
             Fault::DrainDuringJoin => self.drain_during_join(),
             Fault::PauseThenKill => self.pause_then_kill(),
+            Fault::CutThenLose => self.cut_then_lose(),
             _ => self.lose_zone(),
         }
     }
@@ -61,7 +62,24 @@ impl World {
             self.plan.acked.patience.min(seconds(5)) + self.dice.time(seconds(0), seconds(3));
         self.stall(id, pause)?;
         let time = pause + self.dice.time(Time::ZERO, seconds(10));
-        self.schedule(time, Undo::Kill(id));
+        self.schedule(time, Undo::Kill(id, Fault::Kill));
+        Some(())
+    }
+
+    /// Whatever the node acks meanwhile can have no other copy.
+    fn cut_then_lose(&mut self) -> Option<()> {
+        let id = self
+            .some_owner()
+            .filter(|it| self.may_crash(*it) && self.ready().contains(it))?;
+        // It must die before the round ends.
+        let rest = self
+            .round
+            .end
+            .checked_sub(self.now + Duration::from_secs(1))?;
+        let time = self.dice.time(rest / 2, rest);
+        self.open_last_words(id, time);
+        self.schedule(time, Undo::Kill(id, Fault::LoseHost));
+        self.cut_for(self.paths_of(self.processes[&id].host), time);
         Some(())
     }
 

@@ -230,8 +230,12 @@ impl World {
             let time = self.dice.time(Time::ZERO, longest);
             return self.stall_disk(some, time);
         }
+        let mut ids = self.ids();
+        if fault == Fault::PowerFailure && self.dice.chance(0.5) {
+            ids.retain(|it| *it != some);
+        }
+        self.may_lose(&ids, 0).then_some(())?;
         // Nodes without a disk come first, so that a damaged disk does not add to their loss.
-        let mut ids = Some(self.ids()).filter(|it| self.may_lose(it, 0))?;
         ids.sort_by_key(|it| self.plan.disks.hosts.contains(&self.processes[it].host));
         for id in ids {
             let host = self.processes[&id].host;

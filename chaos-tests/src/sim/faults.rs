@@ -28,8 +28,8 @@ pub enum Undo {
     RestoreSpeed(ProcessId),
     /// The node begins to drain.
     Drain(ProcessId),
-    /// The process is killed.
-    Kill(ProcessId),
+    /// The process is killed, or its host is lost.
+    Kill(ProcessId, Fault),
     /// The link port of this host is open again.
     OpenPort(HostId),
     /// The node of this host is away again, this many times.
@@ -90,7 +90,7 @@ impl World {
             let comes_back = self.dice.chance(0.5);
             match undo {
                 Undo::Restart(..) if !comes_back => {}
-                Undo::Drain(_) | Undo::Kill(_) | Undo::Flap(..) => {}
+                Undo::Drain(_) | Undo::Kill(..) | Undo::Flap(..) => {}
                 undo => self.undo(undo),
             }
         }
@@ -146,7 +146,7 @@ impl World {
                     self.leave(id);
                 }
             }
-            Undo::Kill(id) => drop(self.crash(id, Fault::Kill)),
+            Undo::Kill(id, how) => drop(self.crash(id, how)),
             Undo::FreeDisk(host) => self.limit_disk(host, None),
             Undo::CorrectClock(host) => self.set_clock(host, CORRECT),
             Undo::OpenPort(host) => self.net.open_port(host),
@@ -226,9 +226,10 @@ impl World {
                 let id = self.some_process()?;
                 self.crash(id, fault)
             }
-            Fault::DrainDuringJoin | Fault::PauseThenKill | Fault::LoseZone => {
-                self.inject_combined(fault)
-            }
+            Fault::DrainDuringJoin
+            | Fault::PauseThenKill
+            | Fault::CutThenLose
+            | Fault::LoseZone => self.inject_combined(fault),
             Fault::Stall | Fault::Slow | Fault::ClockJump => self.inject_process_fault(fault),
             Fault::PowerFailure | Fault::StopAll | Fault::StallDisk => {
                 self.inject_disk_fault(fault)

@@ -4,6 +4,7 @@ pub mod acked;
 pub mod groups;
 pub mod job_control;
 pub mod jobs;
+mod last_words;
 pub mod others;
 pub mod requests;
 pub mod state;

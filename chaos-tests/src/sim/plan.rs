@@ -59,6 +59,8 @@ pub struct Plan {
     pub trouble: Time,
     /// Kinds of faults, with the mean time between two faults of each kind.
     pub faults: Vec<(Fault, Time)>,
+    /// The only kind of fault in the last round. Beside others, it would allow more exceptions.
+    pub last_fault: Option<Fault>,
     /// Maximum duration of a fault.
     pub longest_fault: Time,
     /// Number of seeds that each node gets.
@@ -138,7 +140,10 @@ impl Plan {
         let is_even = seed.is_multiple_of(2) && nodes.is_none_or(|it| it >= OWNERS);
         let drawn = Self::in_memory(seed, nodes).nodes;
         let nodes = drawn.max(if is_even { OWNERS } else { 0 });
-        let plan = Self::in_memory(seed, Some(nodes));
+        let mut plan = Self::in_memory(seed, Some(nodes));
+        if is_even && nodes <= 20 {
+            plan.add_acked_data();
+        }
         let plan = plan.with_disks().with_bad_nodes().with_shortages();
         match is_even {
             true => plan.with_promise(),
@@ -170,6 +175,7 @@ impl Plan {
             rounds: 1,
             trouble: dice.time(seconds(15), seconds(if large { 40 } else { 90 })),
             faults,
+            last_fault: None,
             longest_fault: seconds(dice.pick(&[2, 8, 30]).unwrap_or(8)),
             seeds: dice.between(1, 3) as usize,
             named_seeds: dice.chance(0.3),

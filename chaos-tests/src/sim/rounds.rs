@@ -22,7 +22,7 @@ pub(super) const OWNERS: usize = 3;
 #[derive(Debug, Default)]
 pub struct Round {
     /// When its faults end.
-    end: Time,
+    pub(super) end: Time,
     /// The members at its beginning.
     pub(super) established: BTreeSet<ProcessId>,
     /// How often a node's data has been destroyed in it.
@@ -35,8 +35,13 @@ pub struct Round {
 
 impl World {
     /// Runs a round. Returns the time until the mesh was whole again, if that was in time.
-    pub fn run_round(&mut self) -> Option<Time> {
+    pub fn run_round(&mut self, is_last: bool) -> Option<Time> {
         self.round.end = self.now + self.plan.trouble;
+        if let Some(fault) = self.plan.last_fault.filter(|_| is_last) {
+            self.plan.faults = vec![(fault, self.plan.trouble)];
+            self.plan.longest_fault = self.plan.trouble;
+            self.inject(fault);
+        }
         self.begin_trouble();
         self.run(self.plan.trouble);
         self.end_trouble();

@@ -105,8 +105,12 @@ impl World {
     fn execute(&mut self) -> Option<Time> {
         self.begin().then_some(())?;
         let mut slowest = Time::ZERO;
-        for _ in 0..self.plan.rounds {
-            slowest = slowest.max(self.run_round()?);
+        for round in 1..=self.plan.rounds {
+            slowest = slowest.max(self.run_round(round == self.plan.rounds)?);
+        }
+        if self.plan.tasks.has_slow_repeats {
+            // A finished task that has returned is delivered again meanwhile.
+            self.run(self.plan.tasks.time);
         }
         self.wind_down_programs();
         self.await_idle("after the faults")?;

@@ -70,6 +70,8 @@ impl AckedPusher {
         if node.outside.dice.chance(0.2) {
             self.send(tag, pushed, true, node);
         }
+        // Then it resends through another node, although nothing has failed.
+        self.moves |= !self.quiet && node.outside.dice.chance(0.1);
     }
 
     fn resend(&mut self, node: &mut Node<'_, '_>) {
@@ -131,7 +133,7 @@ impl Program for AckedPusher {
     }
 
     fn run(&mut self, node: &mut Node<'_, '_>) {
-        if self.read_at.take().is_some() {
+        if self.read_at.take().is_some() && !self.moves {
             node.take_all(|message, node| self.take(message, node));
         }
         if !self.unacked.is_empty() && self.resend_at <= node.now && !self.moves {

@@ -28,7 +28,7 @@ const GIVE_UP: Time = Duration::from_secs(30);
 const MOST_OPEN: usize = 10;
 
 /// Mean time between two gets of a reader.
-const GET_EVERY: Time = Duration::from_secs(5);
+const GET_EVERY: Time = Duration::from_secs(2);
 
 /// The number of nodes at which new readers check the values in the end.
 const FINAL_READERS: usize = 3;
@@ -322,7 +322,7 @@ impl World {
         if self.dice.chance(0.7) {
             self.open_reader(at);
         }
-        if self.dice.chance(0.3) {
+        if self.dice.chance(0.5) {
             self.open_getter(at, GET_EVERY);
         }
     }

@@ -65,7 +65,7 @@ impl TaskPlan {
             work: dice.time(ms(1), ms(200)),
             failures: dice.pick(&[0.0, 0.0, 0.1]).unwrap_or(0.0),
             is_small: dice.chance(0.2),
-            has_slow_repeats: dice.chance(0.5),
+            has_slow_repeats: dice.chance(0.7),
             has_jobs: false,
             control: None,
         }

@@ -47,9 +47,11 @@ pub enum Fault {
     DrainDuringJoin,
     /// The owner of a queue is paused until publishers resend, and killed later.
     PauseThenKill,
+    /// The owner of a queue is cut off from all others, but not from its clients, and then lost.
+    CutThenLose,
     /// All nodes of a zone die at once.
     LoseZone,
-    /// All nodes die at once.
+    /// All nodes die at once, or all but one.
     PowerFailure,
     /// All nodes drain at once.
     StopAll,

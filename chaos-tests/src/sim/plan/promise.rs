@@ -6,6 +6,8 @@ use super::{Fault, Plan, QUEUE_BUDGET};
 use crate::oracle::SHORT_CUT;
 use crate::sim::Time;
 use crate::sim::dice::Dice;
+use crate::sim::patterns::state::WritePlan;
+use crate::sim::patterns::tasks::TaskPlan;
 use crate::sim::rounds::OWNERS;
 
 /// No load of a run fills a queue or a budget of this size.
@@ -41,11 +43,38 @@ impl Plan {
             self.queue_rules.iter_mut().for_each(|it| it.bytes = None);
         }
         if !self.is_orderly() {
-            let death = [Fault::Kill, Fault::LoseHost][dice.below(2)];
-            self.faults.push((death, self.trouble / 2));
+            let death = [Fault::Kill, Fault::LoseHost, Fault::CutThenLose][dice.below(3)];
+            self.faults.push((death, self.trouble / 3));
             self.disks.damage *= 2.0;
+            let last = match self.disks.hosts.len() == self.hosts {
+                true => [
+                    Fault::PowerFailure,
+                    Fault::PowerFailure,
+                    Fault::Isolate,
+                    Fault::CutThenLose,
+                ],
+                false => [
+                    Fault::Isolate,
+                    Fault::Isolate,
+                    Fault::CutThenLose,
+                    Fault::CutThenLose,
+                ],
+            };
+            self.last_fault = dice.pick(&last).filter(|_| dice.chance(0.7));
         }
         self.within_promise()
+    }
+
+    /// Gives most runs acked tasks and acked values, which the promise is about.
+    pub(super) fn add_acked_data(&mut self) {
+        let dice = &mut Dice::new(self.seed ^ 0xac_da7a);
+        if self.writes.writers == 0 && dice.chance(0.6) {
+            self.writes = WritePlan::draw(dice);
+        }
+        if self.tasks.pushers == 0 && dice.chance(0.6) {
+            self.tasks = TaskPlan::draw(dice);
+            (self.tasks.is_small, self.tasks.has_jobs) = (false, true);
+        }
     }
 
     /// Lets deaths overlap. Some of these runs have `min-copies = 2`, too.
