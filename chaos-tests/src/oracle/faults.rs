@@ -122,8 +122,8 @@ impl History {
     }
 
     /// Whether the origin of a message may not have known a subscription at another node, or may
-    /// have given that node up.
-    pub(super) fn may_skip(&self, sent: &Sent, (node, ready): (Node, Time)) -> bool {
+    /// have given that node up in a long fault that has begun by `early`.
+    pub(super) fn may_skip(&self, sent: &Sent, (node, ready): (Node, Time), early: Time) -> bool {
         let (from, to) = (sent.at, self.arrival(sent.last_attempt()));
         let is_new = from <= self.repaired(ready);
         let has_joined = self.has_hit(&sent.nodes, &[Effect::Join], from, to)
@@ -133,7 +133,8 @@ impl History {
             // A topic with one order passes its owner, which can be any node.
             let mut origins = sent.nodes.iter();
             let is_between = sent.is_ordered || origins.any(|origin| it.separates(*origin, node));
-            is_between && (it.is_long || has_joined || is_new && it.effect != Effect::Pause)
+            let is_given_up = it.is_long && it.from <= early;
+            is_between && (is_given_up || has_joined || is_new && it.effect != Effect::Pause)
         })
     }
 }

@@ -43,6 +43,8 @@ pub struct History {
     pub min_copies: u8,
     /// How long a message can be on its way without a fault.
     pub transit: Time,
+    /// By how much clocks can differ that were compared, because readings age on their way.
+    pub clock_error: Time,
     /// From then on, there are no faults, and all workers run and succeed.
     pub quiet_from: Option<Time>,
 }

@@ -102,7 +102,7 @@ fn may_miss(
     was_in_flight
         || was_unsent
         || has_changed && history.had(APART, from, to)
-        || history.may_skip(sent, (node, subscription.ready.unwrap_or_default()))
+        || history.may_skip(sent, (node, subscription.ready.unwrap_or_default()), to)
 }
 
 /// Only the messages in flight when an owner fails can arrive in different orders.

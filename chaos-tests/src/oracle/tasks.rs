@@ -7,6 +7,9 @@ use super::Effect::{Churn, Clock, Crash, Cut, Delay, Drain, Outage, Pause};
 use super::faults::APART;
 use super::{Delivery, History, Id, Kind, Task, Time, Verdict};
 
+/// A node collects messages for a group for this long after its last member has gone.
+const ABSENCE: Time = Time::from_secs(30);
+
 pub(super) fn check(history: &History, verdict: &mut Verdict) {
     for (id, task) in (0..).zip(&history.tasks) {
         let text = || format!("task {id}: {task:?}");
@@ -35,7 +38,11 @@ fn may_be_lost(history: &History, id: Id, task: &Task) -> bool {
         let has_crashed = history.has_hit(&sent.nodes, &[Crash], sent.at, it.at);
         history.breaks_promise(it) || sent.acked.is_none() && has_crashed
     });
-    let may_be_unknown = |member| task.deliveries.is_empty() && history.may_skip(sent, member);
+    let early = sent
+        .acked
+        .map_or(Time::MAX, |at| at.saturating_sub(ABSENCE));
+    let may_be_unknown =
+        |member| task.deliveries.is_empty() && history.may_skip(sent, member, early);
     has_no_copy || task.member.is_some_and(may_be_unknown)
 }
 

@@ -7,9 +7,6 @@ use super::Effect::{Clock, Crash, Cut, Drain};
 use super::faults::APART;
 use super::{Change, Get, History, Id, Kind, Time, Verdict, Watcher, Write};
 
-/// Clocks that were compared differ by at most this much, because readings age on their way.
-const CLOCK_ERROR: Time = Time::from_millis(500);
-
 /// The writes of one topic.
 struct Topic<'a> {
     history: &'a History,
@@ -93,7 +90,9 @@ impl<'a> Topic<'a> {
         let (earlier, later) = (&earlier.1.sent, &later.1.sent);
         let end = history.arrival(earlier.last_attempt().max(later.last_attempt()));
         let had = |effects| history.had(effects, earlier.at, end);
-        let is_close = earlier.acked.is_none_or(|at| later.at <= at + CLOCK_ERROR);
+        let is_close = earlier
+            .acked
+            .is_none_or(|at| later.at <= at + history.clock_error);
         let has_ended =
             history.has_hit(&earlier.nodes, &[Crash, Drain], earlier.last_attempt(), end);
         let is_unknown =

@@ -45,6 +45,7 @@ impl World {
         self.begin_trouble();
         self.run(self.plan.trouble);
         self.end_trouble();
+        self.watch.is_repairing = true;
         let stopped = self.now;
         if !self.run_until(CONVERGENCE, |it| it.mend().is_none()) {
             let why = self.mend().unwrap_or_default();
@@ -55,6 +56,9 @@ impl World {
         self.run(REPAIR);
         self.accept_losses();
         self.end_round();
+        self.run(Time::from_millis(1));
+        self.get_values();
+        self.watch.is_repairing = false;
         Some(recovery)
     }
 
@@ -105,7 +109,9 @@ impl World {
     fn accept_losses(&mut self) {
         for id in self.ids() {
             if self.processes[&id].awaits_lost_hosts() {
-                self.watch.trace(|| format!("{id:?} accepts the loss"));
+                let is_allowed = self.has_had(APART) || self.round.losses > 1;
+                let text = || format!("{id:?} waits for data, although a copy has always run");
+                self.watch.reject(Kind::NotConverged, is_allowed, text);
                 self.with_data(id, |data, now, _| data.core.accept_loss(now));
             }
         }

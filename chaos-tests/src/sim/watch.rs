@@ -35,6 +35,8 @@ pub struct Watch {
     pub verdict: Verdict,
     /// Statistics of the run.
     pub counts: Counts,
+    /// Whether the mesh repairs itself after the faults of a round.
+    pub is_repairing: bool,
     /// The planted bug.
     pub planted: Option<Planted>,
     /// Whether the faults, and what becomes of tasks and values, are printed.

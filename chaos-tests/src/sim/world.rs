@@ -81,6 +81,7 @@ impl World {
         (watch.planted, watch.is_traced) = (plan.planted, plan.is_traced);
         watch.traces_links = plan.traces_links;
         (watch.history.min_copies, watch.history.transit) = (plan.min_copies, TRANSIT);
+        watch.history.clock_error = plan.clock_error();
         watch.expect_groups(&plan.groups);
         let net = Network::new(plan.hosts, &plan.path(), plan.window);
         Self {

@@ -120,6 +120,12 @@ impl Writer {
             return self.send(self.acked[dice.below(self.acked.len())], node);
         }
         let progress = (now - self.trouble.0).div_duration_f64(self.trouble.1);
+        // Most topics keep their value until a get has read it without a fault.
+        let progress = if node.outside.watch.is_repairing {
+            1.0
+        } else {
+            progress
+        };
         let first = (progress.min(1.0) * 0.8 * STATES as f64) as usize;
         let (topic, deletes) = (first + dice.below(STATES - first), dice.chance(0.25));
         let id = (node.outside.watch).add_write(&topic_name(topic), true, deletes);
@@ -334,6 +340,24 @@ impl World {
             ..Getter::default()
         };
         self.open_program(at, Box::new(getter));
+    }
+
+    /// Lets a client get the values once, before the next round allows it to miss some.
+    pub(in crate::sim) fn get_values(&mut self) {
+        let (ready, gets) = (self.ready(), self.watch.history.gets.len());
+        if let Some(at) = self
+            .dice
+            .pick(&ready)
+            .filter(|_| self.plan.writes.writers > 0)
+        {
+            let now = self.now;
+            self.open_getter(at, LOST_FOR_GOOD);
+            self.run_until(FINAL_READING, |world| {
+                world.watch.history.gets[gets..]
+                    .iter()
+                    .any(|it| it.at >= now)
+            });
+        }
     }
 
     /// Gets fail and subscribers wait until the values of lost hosts count as lost.

@@ -110,6 +110,15 @@ impl Plan {
         self.connection_budget >= AMPLE_BYTES
     }
 
+    /// How old the reading of another node's clock can be.
+    pub fn clock_error(&self) -> Time {
+        let delays = |it: &(Fault, _)| matches!(it.0, Fault::FarAway | Fault::Lossy | Fault::Slow);
+        match self.faults.iter().any(delays) {
+            true => Time::from_millis(500),
+            false => 2 * self.longest_trip(),
+        }
+    }
+
     /// Whether clients can hold up a drain, because they do not read, reply or make room.
     pub fn may_hold_drains(&self) -> bool {
         let is_small = self.tasks.is_small || self.budgets.task_bytes.is_some();
