@@ -24,7 +24,7 @@ pub use self::history::{
 };
 
 /// A run reports this many violations of each kind.
-const MAX_REPORTS: u64 = 20;
+const MAX_REPORTS: u64 = 100;
 
 /// The broken guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -49,10 +49,11 @@ fn first_seed() -> u64 {
 /// It stays within the promise, so nothing acked may be lost.
 #[track_caller]
 fn holds(plan: Plan, tables: &mut Tables) {
-    let (seed, faults) = (plan.seed, plan.faults.clone());
+    let seed = plan.seed;
+    let faults = Vec::from_iter(plan.faults.iter().map(|it| it.0).chain(plan.last_fault));
     let outcome = run(plan.within_promise(), tables);
     assert_eq!(outcome.violations, [], "seed {seed}");
-    for (fault, _) in faults {
+    for fault in faults {
         assert!(
             outcome.counts.faults.contains_key(&fault),
             "seed {seed} has no {fault:?}"
@@ -155,12 +156,10 @@ fn a_fault_that_is_not_detected_or_harms_other_nodes_is_found() {
 
 #[test]
 fn a_stuck_drain_is_found() {
-    let mut plan = Plan::calm(0, 5);
-    little_traffic(&mut plan);
-    (plan.seeds, plan.planted) = (5, Some(Planted::StuckDrain));
-    plan.faults = vec![(Fault::Leave, plan.trouble / 2)];
-    let violations = run(plan, &mut Tables::default()).violations;
-    assert!(violations.iter().any(|it| it.0 == Kind::Undrained));
+    let mut mesh = scripts::Mesh::start_with(3, |plan| plan.planted = Some(Planted::StuckDrain));
+    mesh.0.leave(scripts::FIRST);
+    mesh.run(31.0);
+    assert_eq!(mesh.0.watch.verdict.violated[&Kind::Undrained], 1);
 }
 
 #[test]

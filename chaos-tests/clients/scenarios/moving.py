@@ -63,7 +63,7 @@ def workers_move_while_a_long_job_holds_their_node(stage: Stage) -> None:
     for body in ["short", "hold-new", "last"]:
         peer.push(name, body)
     assert worker.expect("begin", 3) == ["hold-old", "short", "hold-new"]
-    assert stage.queue(name)["ready"] == 1, "both jobs run, so the last task must wait"
+    until("the last task waits behind both jobs", lambda: stage.queue(name)["ready"] == 1)
     assert first.process.runs(), "the node has not waited for its job"
     stage.together(lambda: None)
     stage.open_gate()

@@ -84,7 +84,8 @@ impl<'a> Topic<'a> {
     }
 
     /// Whether an earlier write may replace a later one. Between nodes that are apart, only clocks
-    /// decide, and a resend counts as new until they meet. What it has replaced is then only in memory.
+    /// decide, and a resend counts as new until they meet. Meanwhile, what it has replaced is only
+    /// in memory.
     fn may_win(&self, earlier: Id, later: Id, now: Time) -> bool {
         let (history, [earlier, later]) = (self.history, [earlier, later].map(|it| self.write(it)));
         let (earlier, later) = (&earlier.1.sent, &later.1.sent);

@@ -62,10 +62,12 @@ fn values_survive_the_return_of_an_isolated_node() {
 #[test]
 fn tasks_survive_a_drain_during_a_join() {
     survives(
-        &[0, 1],
-        &[&waiting_tasks, &with(Fault::DrainDuringJoin), &|plan| {
+        &[0, 1, 2, 3, 4, 5],
+        &[&waiting_tasks, &|plan| {
             plan.latency = (Duration::ZERO, Duration::from_millis(1));
-            plan.faults[0].1 = Duration::from_secs(3)
+            (plan.nodes, plan.seeds) = (4, 4);
+            plan.last_fault = Some(Fault::DrainDuringJoin);
+            plan.trouble = Duration::from_secs(4);
         }],
     );
 }
