@@ -94,10 +94,8 @@ fn a_calm_mesh_needs_no_exception() {
     (plan.tasks.has_jobs, plan.groups.silent) = (true, 0.0);
     let mut outcome = run(plan, &mut Tables::default());
     assert_eq!(outcome.violations, []);
-    // Clients begin before their workers are known.
-    outcome
-        .allowed
-        .retain(|it, _| !matches!(it, Kind::Unanswered | Kind::TaskLost));
+    // Requesters begin before their workers are known.
+    outcome.allowed.retain(|it, _| *it != Kind::Unanswered);
     assert_eq!(Vec::from_iter(outcome.allowed), []);
 }
 
