@@ -121,7 +121,7 @@ pub struct Watcher {
     pub until: Option<Time>,
     /// The prefixes of the topics whose `keep` is above 1.
     pub histories: Vec<String>,
-    /// What it has received, in order.
+    /// The received values and deletions, in order.
     pub changes: Vec<Change>,
 }
 

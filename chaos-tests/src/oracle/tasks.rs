@@ -58,7 +58,7 @@ fn flaws(history: &History, task: &Task, earlier: &[Delivery], it: &Delivery) ->
                 || task.has_several_queues)
     };
     if it.is_marked == Some(false) && !earlier.is_empty() {
-        // The owner of the other side cannot know what a replica has delivered.
+        // An owner that is cut off does not know of its replica's deliveries.
         let is_first = earlier.iter().all(|it| it.is_marked != Some(false));
         let is_allowed = is_first && had(APART, sent.at) || is_second_task();
         flaws.push((Kind::Unmarked, is_allowed));

@@ -69,8 +69,8 @@ impl<'a> Topic<'a> {
         all.filter_map(move |(id, it)| (it.deletes && it.sent.at <= until).then_some(id))
     }
 
-    /// Compares what a reader has `found` with a write that it must not go back from. Returns
-    /// `None` if it is not older, or else whether the manual allows that.
+    /// Returns `None` unless the `found` value is older than the `known` write. Otherwise, returns
+    /// whether the manual allows that.
     fn compare(&self, found: Option<Id>, known: Id, now: Time) -> Option<bool> {
         let sources = match found {
             Some(id) => vec![id],
@@ -83,9 +83,8 @@ impl<'a> Topic<'a> {
         })
     }
 
-    /// Whether an earlier write may replace a later one. Between nodes that are apart, only clocks
-    /// decide, and a resend counts as new until they meet. Meanwhile, what it has replaced is only
-    /// in memory.
+    /// Whether an earlier write may replace a later one. While nodes are apart, only clocks decide,
+    /// and a resend counts as new. The overwritten value is then only in memory.
     fn may_win(&self, earlier: Id, later: Id, now: Time) -> bool {
         let (history, [earlier, later]) = (self.history, [earlier, later].map(|it| self.write(it)));
         let (earlier, later) = (&earlier.1.sent, &later.1.sent);

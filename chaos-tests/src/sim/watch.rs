@@ -205,7 +205,7 @@ impl Watch {
         }
     }
 
-    /// Records the end of a process. Returns what it has got from its clients, and not acked.
+    /// Records the end of a process. Returns the unacked messages of its clients.
     pub fn ended(&mut self, process: ProcessId) -> Vec<Tag> {
         let clients = self.connections.keys().filter(|it| it.0 == process);
         for client in Vec::from_iter(clients.copied()) {

@@ -40,7 +40,7 @@ impl Watch {
         });
     }
 
-    /// Records what it has received. Returns `None` if that is invalid.
+    /// Records a received value or deletion. Returns `None` if that is invalid.
     pub fn changed(&mut self, client: ClientAt, message: &[Bytes]) -> Option<()> {
         let (change, index) = (self.change_of(message)?, self.connection(client).watcher?);
         self.trace(|| format!("{client:?} gets {:?} on {}", change.value, change.topic));

@@ -9,7 +9,7 @@ impl Mesh {
         self.needs_replica = needs_replica;
     }
 
-    /// Whether this node acks only what a replica has, even if no other node stays.
+    /// Whether each ack needs a replica, even if this node is alone.
     pub fn needs_replica(&self) -> bool {
         self.needs_replica
     }
