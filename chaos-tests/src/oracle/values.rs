@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Effect::{Clock, Crash, Cut, Drain};
+use super::Effect::{Clock, Cut};
 use super::faults::APART;
 use super::{Change, Get, History, Id, Kind, Time, Verdict, Watcher, Write};
 
@@ -84,7 +84,7 @@ impl<'a> Topic<'a> {
     }
 
     /// Whether an earlier write may replace a later one. While nodes are apart, only clocks decide,
-    /// and a resend counts as new. The overwritten value is then only in memory.
+    /// and a resend counts as new until they meet.
     fn may_win(&self, earlier: Id, later: Id, now: Time) -> bool {
         let (history, [earlier, later]) = (self.history, [earlier, later].map(|it| self.write(it)));
         let (earlier, later) = (&earlier.1.sent, &later.1.sent);
@@ -93,10 +93,7 @@ impl<'a> Topic<'a> {
         let is_close = earlier
             .acked
             .is_none_or(|at| later.at <= at + history.clock_error);
-        let has_ended =
-            history.has_hit(&earlier.nodes, &[Crash, Drain], earlier.last_attempt(), end);
-        let is_unknown =
-            had(APART) && (now <= end || has_ended) || history.was_promise_broken(earlier.at, now);
+        let is_unknown = had(APART) && now <= end || history.was_promise_broken(earlier.at, now);
         had(APART) && (is_close || had(&[Clock]))
             || earlier.resent.is_some() && (is_unknown || had(&[Clock]))
     }

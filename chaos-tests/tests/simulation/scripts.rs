@@ -164,10 +164,20 @@ fn a_parked_value_stays_if_its_successor_is_lost() {
     mesh.send_to_all("$zmesh.publish", "old");
     mesh.grow();
     mesh.send_to_all("$zmesh.publish", "new");
-    // A node asks once a minute which of its parked values are finished.
-    mesh.run(70.0);
     mesh.kill_all_but_first();
     assert_eq!(mesh.node(FIRST).core.kept().stats().topics, NAMES);
+}
+
+#[test]
+fn a_parked_value_ends_with_its_deletion() {
+    let mut mesh = Mesh::start_with(2, |plan| plan.disks = DiskPlan::everywhere(1));
+    mesh.send_to_all("$zmesh.publish", "old");
+    mesh.grow();
+    mesh.send_to_all("$zmesh.publish", "");
+    assert!(mesh.node(FIRST).core.kept().stats().topics > 0);
+    // A node asks every ten minutes which of its parked topics have ended.
+    mesh.run(610.0);
+    assert_eq!(mesh.node(FIRST).core.kept().stats().topics, 0);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chaos_tests::sim::disk::DiskPlan;
 use chaos_tests::sim::faults::Absence;
 use chaos_tests::sim::network::HostId;
 
@@ -39,6 +40,34 @@ fn fast_clocks_undo_no_value_of_an_isolated_node() {
 #[test]
 fn a_value_returns_that_a_resend_has_overwritten_at_an_isolated_node() {
     check([0; 4], &["old"], &["new", "old"]);
+}
+
+/// Its disk must have the overwritten values, and keep their keys for longer than usual.
+#[test]
+fn such_a_value_also_returns_after_a_restart_of_that_node() {
+    for wait in [1, 150] {
+        let mut mesh = Mesh::start_with(3, |plan| {
+            (plan.disks, plan.values.keep) = (DiskPlan::everywhere(3), 1);
+        });
+        mesh.send_to_all(PUBLISH, "old");
+        (mesh.0).take_away(HostId(0), Absence::Cut, Duration::from_secs(60 + wait));
+        mesh.0.enter_script();
+        mesh.run(35.0);
+        mesh.send_to_all(PUBLISH, "new");
+        mesh.send_to_all(PUBLISH, "old");
+        mesh.run(wait as f64);
+        // Each write of the disk erases old keys.
+        mesh.command(
+            FIRST,
+            &["$zmesh.push", "id", "q.other", "x"].map(str::as_bytes),
+        );
+        mesh.0.kill(FIRST);
+        let node = mesh.0.start(HostId(0), false);
+        mesh.run(50.0);
+        let client = mesh.command(node, &[b"$zmesh.get", b"v."]);
+        let values = mesh.0.receive(client);
+        assert_eq!(values.iter().filter(|it| it[2] == "new").count(), NAMES);
+    }
 }
 
 #[test]

@@ -158,7 +158,7 @@ pub(crate) struct PartitionRows {
     pub(crate) new_topics: BTreeSet<Bytes>,
 }
 
-/// The ids of a partition's entries and the finished ones, and its stamps.
+/// The highest number of each origin in a partition, and its stamps.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SeenRow {
     pub(crate) ids: Vec<FinishedRow>,
@@ -185,6 +185,9 @@ pub(crate) struct EntryRow {
     /// When the topic was last touched, in running and in elapsed time.
     pub(crate) touched_at: (u64, u64),
     pub(crate) message: Option<Bytes>,
+    /// How many rows the topic shows, if it hides those before them. It follows the other fields.
+    #[serde(skip)]
+    pub(crate) shown: Option<usize>,
 }
 
 /// The ids for deduplication that have arrived since the last write. Times are elapsed times.

@@ -7,14 +7,10 @@ use smallvec::SmallVec;
 use super::ranges::Ranges;
 use crate::mesh::{Instance, Time};
 
-/// Estimated memory of an origin and of a range.
-const ORIGIN_BYTES: usize = 96;
-const RANGE_BYTES: usize = 16;
-
 /// The origin of a task or message, and its sequence number there.
 pub(crate) type Id = (Instance, u64);
 
-/// The origin in the ids that nodes make up, for messages whose own id is unknown or finished.
+/// The origin in the ids that nodes make up, for messages that must not rank by their own.
 /// These ids form no ranges, so no set contains them.
 pub(crate) const STAND_IN: Instance = Instance(0);
 
@@ -61,34 +57,9 @@ impl Ids {
         is_new
     }
 
-    /// Removes an id.
-    pub(crate) fn remove(&mut self, (origin, number): Id) {
-        let Ok(index) = self.find(origin) else { return };
-        let ranges = &mut self.origins[index].ranges;
-        self.ranges -= ranges.len();
-        ranges.remove(number);
-        self.ranges += ranges.len();
-        if ranges.len() == 0 {
-            self.origins.remove(index);
-        }
-    }
-
     pub(crate) fn contains(&self, (origin, number): Id) -> bool {
-        self.contains_any(origin, number..=number)
-    }
-
-    pub(crate) fn contains_any(&self, origin: Instance, numbers: RangeInclusive<u64>) -> bool {
-        self.find(origin).is_ok_and(|index| {
-            let ranges = &self.origins[index].ranges;
-            ranges.overlap(*numbers.start(), *numbers.end()).is_some()
-        })
-    }
-
-    /// Whether an earlier number of the same origin is missing.
-    pub(crate) fn has_gap_before(&self, (origin, number): Id) -> bool {
         let ranges = self.find(origin).map(|it| &self.origins[it].ranges);
-        let from_start = ranges.ok().and_then(|it| it.overlap(1, 1));
-        from_start.map_or(0, |it| it.1) < number.saturating_sub(1)
+        ranges.is_ok_and(|it| it.overlap(number, number).is_some())
     }
 
     /// All ranges in order, each with its origin and the time of its last use.
@@ -105,17 +76,12 @@ impl Ids {
         origins.filter_map(|it| Some((it.origin, it.ranges.iter().next_back()?.1)))
     }
 
-    /// When the origin that has been unused longest was last used.
-    pub(crate) fn oldest(&self) -> Option<Time> {
-        self.origins.iter().map(|it| it.used_at).min()
-    }
-
     /// Forgets the origins that were last used at this time or earlier.
-    pub(crate) fn forget_until(&mut self, until: Time) {
-        self.forget_until_except(until, |_| false);
-    }
-
-    pub(crate) fn forget_until_except(&mut self, until: Time, stays: impl Fn(Instance) -> bool) {
+    pub(crate) fn forget_until_except(
+        &mut self,
+        until: Time,
+        mut stays: impl FnMut(Instance) -> bool,
+    ) {
         self.origins
             .retain(|it| it.used_at > until || stays(it.origin));
         self.ranges = self.origins.iter().map(|it| it.ranges.len()).sum();
@@ -146,11 +112,6 @@ impl Ids {
         self.ranges
     }
 
-    /// Memory that it takes.
-    pub(crate) fn cost(&self) -> usize {
-        self.origins.len() * ORIGIN_BYTES + self.ranges * RANGE_BYTES
-    }
-
     fn find(&self, origin: Instance) -> Result<usize, usize> {
         self.origins.binary_search_by_key(&origin, |it| it.origin)
     }
@@ -168,23 +129,17 @@ mod tests {
         let origin = Instance(1);
         for seed in 0..50 {
             let (mut ids, mut model) = (Ids::default(), BTreeSet::new());
-            for step in 0..60 {
+            for step in 0..30 {
                 let random = mix(seed * 1000 + step);
                 // The highest numbers must not overflow.
                 let first = (seed % 2 * (u64::MAX - 42)) + random % 40;
-                if (random >> 8).is_multiple_of(3) {
-                    ids.remove((origin, first));
-                    model.remove(&first);
-                } else {
-                    let new = first..=first + (random >> 16) % 4;
-                    let count = model.len();
-                    model.extend(new.clone());
-                    assert_eq!(ids.insert(origin, new, Time::ZERO), model.len() > count);
-                }
+                let (new, count) = (first..=first + (random >> 16) % 4, model.len());
+                assert_eq!(ids.contains((origin, first)), model.contains(&first));
+                model.extend(new.clone());
+                assert_eq!(ids.insert(origin, new, Time::ZERO), model.len() > count);
                 assert!(ids.iter().flat_map(|it| it.1).eq(model.iter().copied()));
                 let is_first = |it: &&u64| **it == 0 || !model.contains(&(**it - 1));
                 assert_eq!(ids.ranges, model.iter().filter(is_first).count());
-                assert_eq!(ids.contains((origin, first)), model.contains(&first));
             }
         }
     }

@@ -49,19 +49,6 @@ impl Ranges {
         true
     }
 
-    pub(super) fn remove(&mut self, number: u64) {
-        let Some((first, last)) = self.overlap(number, number) else {
-            return;
-        };
-        self.take(first);
-        if first < number {
-            self.put(first, number - 1);
-        }
-        if number < last {
-            self.put(number + 1, last);
-        }
-    }
-
     pub(super) fn pop_lowest(&mut self) -> Option<(u64, u64)> {
         self.lower.pop_first().or_else(|| self.highest.take())
     }

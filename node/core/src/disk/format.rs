@@ -5,7 +5,7 @@ use bytes::{Buf, Bytes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{BACKUP_FORMAT, FORMAT, PartitionRows, QueueRows, Rank, Rows, Scope};
+use super::{BACKUP_FORMAT, EntryRow, FORMAT, PartitionRows, QueueRows, Rank, Rows, Scope};
 
 /// The first byte of a key. The driver has the row of kind 0.
 const HEADER: u8 = 1;
@@ -47,6 +47,11 @@ impl From<bytes::TryGetError> for FormatError {
 
 fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, FormatError> {
     postcard::from_bytes(value).map_err(|_| FormatError::Malformed)
+}
+
+/// Decodes a value, and returns the bytes after it.
+fn decode_start<T: DeserializeOwned>(value: &[u8]) -> Result<(T, &[u8]), FormatError> {
+    postcard::take_from_bytes(value).map_err(|_| FormatError::Malformed)
 }
 
 /// Decodes a value of which so many last `fields` may be absent if they are 0, `None` or empty.
@@ -118,8 +123,11 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
             let end = topic.stay_from.map_or(vec![u64::MAX; 4], numbers);
             self.key(ENTRY, Some(name), &[]).erase_below(&end)?;
             for (rank, entry) in &topic.entries {
-                self.key(ENTRY, Some(name), &numbers(*rank))
-                    .set(Some(entry))?;
+                self.key(ENTRY, Some(name), &numbers(*rank));
+                match entry.shown {
+                    Some(shown) => self.set(Some(&(entry, shown)))?,
+                    None => self.set(Some(entry))?,
+                }
             }
         }
         Ok(())
@@ -170,8 +178,7 @@ impl Rows {
     pub fn read(&mut self, mut key: &[u8], value: &[u8]) -> Result<(), FormatError> {
         match key.try_get_u8()? {
             HEADER => {
-                let header = postcard::take_from_bytes(value);
-                let (header, rest) = header.map_err(|_| FormatError::Malformed)?;
+                let (header, rest) = decode_start(value)?;
                 self.header = header;
                 self.header.extension = (!rest.is_empty())
                     .then(|| decode_padded(rest, 4))
@@ -202,7 +209,9 @@ impl Rows {
                 let partition = zmesh_partition::Partition::of_topic(name).get();
                 let topics = &mut self.partitions.entry(partition).or_default().topics;
                 let topic = topics.entry(Bytes::copy_from_slice(name)).or_default();
-                topic.entries.push((rank, decode(value)?));
+                let (row, rest) = decode_start(value)?;
+                let shown = (!rest.is_empty()).then(|| decode(rest)).transpose()?;
+                topic.entries.push((rank, EntryRow { shown, ..row }));
             }
             RECENT => drop(self.recent.insert(key.try_get_u64()?, decode(value)?)),
             _ => return Err(FormatError::Malformed),
@@ -252,7 +261,9 @@ mod tests {
             let mut rows = Rows::default();
             let key = [&[kind, 0, 0, 0, 1][..], &key].concat();
             if rows.read(&key, &value).is_ok() {
-                // Backups have neither.
+                // Backups have none of these.
+                let topics = rows.partitions.values_mut().flat_map(|it| it.topics.values_mut());
+                topics.for_each(super::super::TopicRows::remove_hidden);
                 (rows.header.extension, rows.horizons) = Default::default();
                 prop_assert_eq!(Rows::from_bytes(&rows.to_bytes()), Ok(rows));
             }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{Header, QueueRows, Rows, TaskRow};
+use super::{Header, QueueRows, Rows, TaskRow, TopicRows};
 use crate::mesh::Time;
 
 /// A part has about this many bytes, or one larger task or topic.
@@ -25,6 +25,20 @@ impl QueueRows {
         turns.sort_unstable();
         let turns = turns.into_iter();
         turns.filter_map(move |(_, origin)| origins.get_mut(&origin)?.pop_front())
+    }
+}
+
+impl TopicRows {
+    /// How many of the first rows are hidden.
+    pub(crate) fn hidden(&self) -> usize {
+        let shown = self.entries.last().and_then(|it| it.1.shown);
+        shown.map_or(0, |it| self.entries.len().saturating_sub(it.max(1)))
+    }
+
+    /// A backup cannot mark rows as hidden.
+    pub(crate) fn remove_hidden(&mut self) {
+        self.entries.drain(..self.hidden());
+        self.entries.iter_mut().for_each(|it| it.1.shown = None);
     }
 }
 
@@ -56,7 +70,8 @@ impl Rows {
             }
         }
         for (partition, rows) in self.partitions {
-            for (name, topic) in rows.topics {
+            for (name, mut topic) in rows.topics {
+                topic.remove_hidden();
                 let messages = topic.entries.iter().filter_map(|it| it.1.message.as_ref());
                 let bytes = messages.map(|it| it.len() + ROW_BYTES).sum::<usize>();
                 let part = parts.with_room(name.len() + bytes);

@@ -315,10 +315,6 @@ impl Copies {
             stored: log.stored,
             last_records: log.last_records(),
         };
-        let overwritten = self.values.overwritten_in(partition);
-        if !overwritten.is_empty() {
-            context.send(to, Message::Overwritten(partition, overwritten));
-        }
         let contents = self.values.export(partition, context.now);
         let records = log.unfinished.iter().map(|entry| entry.stamped());
         let mut pieces = Splitter::new(partition, offer);
@@ -409,6 +405,8 @@ impl Copies {
         let searched = partitions.filter(|partition| partition % SLICES == self.slice);
         for partition in searched.collect::<Vec<u16>>() {
             self.values.expire(partition, now);
+            self.values
+                .forget_origins(partition, |it| context.has_gone(it), now);
             if let Some(log) = self.logs.get_mut(&partition) {
                 log.forget_origins(|origin| context.has_gone(origin));
             }

@@ -2,7 +2,7 @@
 
 use super::offers::GRACE;
 use super::{Kept, claims, parked};
-use crate::mesh::{Coverage, Instance, Time};
+use crate::mesh::{Instance, Time};
 use crate::output::Inner;
 use crate::wire::PartitionSet;
 use crate::wire::values::{KEPT, Message, Part};
@@ -55,14 +55,14 @@ impl Kept {
                 let syncs = owner.syncs_mut();
                 syncs.handle_replica_synced(context, copies, from, request);
             }
-            Message::AskFinished(partitions) => self.handle_ask_finished(from, &partitions),
-            Message::FinishedIds(partition, ids) => {
-                let parked = offers.parked();
-                parked.handle_finished(copies.values_mut(), partition, ids, now);
-            }
+            Message::AskFinished(asked) => parked::tell_ended(context, copies, from, &asked),
+            Message::FinishedIds(..) => {}
             Message::Clock(stamp) => copies.values_mut().clock_mut().handle_reading(stamp, now),
             Message::Overwritten(partition, topics) => {
-                copies.values_mut().merge_overwritten(partition, &topics);
+                let is_new = copies.values_mut().merge_known(partition, topics, now);
+                if is_new && !offers.parked().contains(partition) {
+                    self.spread(partition);
+                }
             }
             Message::AskOffered(number, asked) => self.handle_ask_offered(from, number, &asked),
             Message::Offered(number) => self.handle_offered(from, number),
@@ -87,15 +87,6 @@ impl Kept {
     fn handle_offered(&mut self, from: Instance, number: u64) {
         self.roll_call.handle_answer(from, number);
         self.claims.handle_offered(from, number);
-    }
-
-    fn handle_ask_finished(&mut self, from: Instance, partitions: &PartitionSet) {
-        let (context, copies) = (&mut self.context, &mut self.copies);
-        // A parked copy may be all that is left of a topic.
-        if context.mesh.coverage() != Coverage::Partial {
-            let readable = partitions.and(&copies.ownership().readable(context));
-            parked::tell_finished(context, copies.values(), from, &readable);
-        }
     }
 
     /// A message to or from a coordinator, which can be this node.

@@ -1,9 +1,8 @@
 //! The log of a partition. It puts the records of all origins in one order.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
-use foldhash::fast::FixedState;
 use smallvec::SmallVec;
 
 use super::replication::Replica;
@@ -267,19 +266,6 @@ impl Log {
     /// The last record of each origin.
     pub(super) fn last_records(&self) -> Vec<LastRecord> {
         self.last_records.to_vec()
-    }
-
-    /// The last published record of each origin.
-    pub(super) fn published_of(&self) -> impl Iterator<Item = (Instance, u64)> {
-        let mut first: HashMap<Instance, u64, FixedState> = HashMap::default();
-        for record in self.unpublished() {
-            first.entry(record.origin).or_insert(record.header.first);
-        }
-        self.last_records.iter().map(move |latest| {
-            let unpublished = first.get(&latest.origin);
-            let last = unpublished.map_or(latest.number, |first| first - 1);
-            (latest.origin, last)
-        })
     }
 
     /// Forgets the numbers of origins that have gone.

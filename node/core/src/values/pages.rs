@@ -10,7 +10,6 @@ use zmesh_zmtp::intake::freeze_tight;
 use super::Kept;
 use super::context::Context;
 use super::copies::Copies;
-use super::log::Log;
 use super::syncs::Syncs;
 use crate::mesh::{Coverage, Instance, Time};
 use crate::names::stem;
@@ -297,16 +296,7 @@ fn read_partition(
 /// The last number of each origin that the values of a partition include. The next owner must not
 /// name a lower one, or readers wait for it.
 fn heard_in(context: &mut Context, copies: &Copies, partition: u16) -> BTreeMap<Instance, u64> {
-    let values = copies.values();
-    let mut heard: BTreeMap<Instance, u64> = values.last_seen(partition).collect();
-    let log = copies.log(partition).into_iter();
-    for (origin, published) in log.flat_map(Log::published_of) {
-        let last = heard.entry(origin).or_default();
-        // A log also counts failed records, and these end with it.
-        if published > *last && values.has_lost_ids(partition) {
-            *last = published;
-        }
-    }
+    let mut heard = BTreeMap::from_iter(copies.values().last_seen(partition));
     for (_, last) in heard.iter_mut().filter(|it| context.has_gone(*it.0)) {
         *last = RETIRED;
     }

@@ -1,24 +1,22 @@
 //! Copies that this node has handed off, but must keep on its disk: see `Mesh::parks`.
 //!
-//! Their owners tell which entries are finished. Like any copy, they are offered again when the
-//! members change.
+//! Like any copy, they are offered again when the members change. By then, the mesh may have
+//! forgotten a deletion, so their owners tell them which topics have ended.
 
 use std::collections::BTreeMap;
 
 use super::context::Context;
-use super::store::Values;
+use super::copies::Copies;
 use crate::copies::Parking;
 use crate::mesh::{Instance, Time};
 use crate::wire::PartitionSet;
-use crate::wire::values::{Contents, FinishedIds, Message};
+use crate::wire::values::Message;
 
-/// How often owners are asked for their finished ids. It must be much less than the week for which
-/// they remember these.
-const ASK_EVERY: Time = Time::from_secs(60);
+/// How often owners are asked. It must be much less than the week for which they remember deletions.
+const ASK_EVERY: Time = Time::from_secs(600);
 
-/// Owners report only ids that have not changed for this long. The answer lacks the values that
-/// have replaced them, so a topic would be empty if such a value were then lost.
-const SETTLED: Time = Time::from_secs(600);
+/// One message names at most this many topics.
+const MOST_TOPICS: usize = 1000;
 
 /// The partitions whose copies are parked.
 #[derive(Debug, Default)]
@@ -58,7 +56,7 @@ impl Parked {
         }
     }
 
-    /// Asks the owners what is finished, if that is due.
+    /// Asks the owners which topics have ended, if that is due.
     pub(super) fn ask_owners(&mut self, context: &mut Context) {
         if self.partitions.is_empty() || !self.parking.take_ask_due(ASK_EVERY, context.now) {
             return;
@@ -73,37 +71,19 @@ impl Parked {
             context.send(owner, Message::AskFinished(partitions));
         }
     }
-
-    /// An owner has answered.
-    pub(super) fn handle_finished(
-        &self,
-        values: &mut Values,
-        partition: u16,
-        finished: Vec<FinishedIds>,
-        now: Time,
-    ) {
-        if self.contains(partition) {
-            let contents = Contents {
-                finished,
-                ..Contents::default()
-            };
-            values.merge(partition, contents, now);
-        }
-    }
 }
 
-/// Tells a node with parked copies what is finished in these partitions.
-pub(super) fn tell_finished(
+/// Tells a node with parked copies which topics have ended in these partitions.
+pub(super) fn tell_ended(
     context: &mut Context,
-    values: &Values,
+    copies: &Copies,
     to: Instance,
-    partitions: &PartitionSet,
+    asked: &PartitionSet,
 ) {
-    for partition in partitions.iter() {
-        let mut ids = values.finished_of(partition, context.now);
-        ids.retain(|it| Time::from_millis(it.age_ms) >= SETTLED);
-        if !ids.is_empty() {
-            context.send(to, Message::FinishedIds(partition, ids));
+    for partition in asked.iter() {
+        let ended = copies.values().ended_in(partition, context.now);
+        for topics in ended.chunks(MOST_TOPICS) {
+            context.send(to, Message::Overwritten(partition, topics.to_vec()));
         }
     }
 }

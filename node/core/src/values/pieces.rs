@@ -94,7 +94,7 @@ impl Splitter {
 }
 
 /// Copies whose last piece has not arrived. Each piece could be merged alone, but readers would
-/// then see a topic without a value between its finished ids and its new entries.
+/// then see a resend as the current value, until its key arrives.
 ///
 /// Invariant: each has all pieces from the first one on, without a gap.
 #[derive(Debug, Default)]

@@ -1,17 +1,14 @@
 //! The kept messages of all partitions that this node stores.
 //!
-//! A copy of a partition has the last entries of each topic, and the ids of all messages that it
-//! has seen. Those without an entry are finished. `merging` joins two copies, and `forgetting`
-//! keeps them within their limits.
+//! A copy of a partition has the last entries of each topic. `merging` joins two copies by their
+//! stamps, and `forgetting` keeps them within their limits.
 
 mod backup;
 mod expiry;
 mod forgetting;
-mod gaps;
 mod index;
 mod keys;
 mod merging;
-mod overwritten;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -30,11 +27,11 @@ pub(super) use self::rows::topic_entries;
 use self::topics::Topics;
 use super::clock::{StampClock, nanos};
 use super::stamping::{age_of_write, is_of_edge};
-use super::topic::{Entry, Topic};
+use super::topic::{Entry, Length, Topic, stand_in};
 use super::{Stats, topic};
 use crate::copies::{Id, Ids};
 use crate::memory::PartitionMap;
-use crate::mesh::{Instance, Time};
+use crate::mesh::{Instance, Time, mix};
 use crate::names;
 use crate::pubsub::{Mark, Orders, for_each_message, marked, plain};
 use crate::settings::{MAX_KEEP, TopicRule};
@@ -63,13 +60,11 @@ pub(super) struct Values {
     copies: PartitionMap<PartitionCopy>,
     index: Index,
     keys: Keys,
-    /// The memory of the ids in all copies.
-    id_bytes: usize,
     /// Memory for neighbouring messages of one topic, empty between calls.
     run: Vec<Span>,
     /// Topics that lost their messages to stay within the limit.
     evicted: u64,
-    /// When the newest deletion that was forgotten lately had arrived, by partition.
+    /// When the newest entry that was forgotten without a trace had arrived, by partition.
     forgotten_at: BTreeMap<u16, Time>,
     /// When the messages beyond a lowered `keep` are forgotten.
     trim_at: Option<Time>,
@@ -81,18 +76,14 @@ pub(super) struct Values {
 #[derive(Debug, Default)]
 struct PartitionCopy {
     topics: Topics,
-    /// The ids of the entries, and the finished ones.
-    seen: Ids,
-    /// What `seen` adds to [`Values::id_bytes`].
-    id_bytes: usize,
+    /// The numbers of each origin, up to the highest one that was stored. They decide no merge.
+    numbers: Ids,
     /// The highest stamp that was seen or given out.
     latest: u64,
     /// See the same field of [`Contents`](crate::wire::values::Contents).
     forgotten: u64,
     /// When another copy was last merged into it.
     merged_at: Time,
-    /// When its ids were last checked for their age.
-    renewed_at: Time,
     /// No topic with `notify-expiry` expires before this time of [`clock`].
     expires_at: Option<Time>,
 }
@@ -105,8 +96,10 @@ struct Run<'a> {
     origin: Instance,
     number: u64,
     stamp: u64,
-    /// Whether a merge may have brought them already.
+    /// Whether a merge may have brought them already, or later ones of their origin.
     may_be_seen: bool,
+    /// See [`Length`].
+    hidden: usize,
     clock: Time,
     /// For how long it has waited at an edge.
     age: Time,
@@ -134,6 +127,15 @@ pub(super) fn key_of(record: &Record) -> Option<(u128, &[u8])> {
         (Mark::Acked(key), name) if span.frames == 1 => Some((key, names::stem(name))),
         (Mark::Acked(key), name) => Some((key, name)),
         _ => None,
+    }
+}
+
+/// The id of the entry for an acked message. An edge's write can be older than the earlier messages
+/// of its origin, so only its stamp may count against those.
+fn id_of(record: &Record) -> Id {
+    match is_of_edge(record) {
+        true => stand_in(record.origin.0 ^ mix(record.header.first)),
+        false => (record.origin, record.header.first),
     }
 }
 
@@ -198,17 +200,16 @@ impl Values {
     /// Stores the last messages of each topic in a record. Returns `false` if later ones are
     /// already here, so that subscribers who get this record do not have the last values.
     pub(super) fn store(&mut self, record: &Record, stamp: u64, now: Time) -> bool {
-        // Its id is not finished, because another owner may have stored the message.
         if record.is_empty() {
             return true;
         }
         self.stamps.observe(stamp, now);
         let (partition, header, body) = (record.partition(), record.header, &record.body);
-        let numbers = header.first..=header.last();
         let age = is_of_edge(record).then(|| age_of_write(stamp, self.stamps.read(now)));
         let copy = self.copies.get_or_default(partition);
         let mut spans = std::mem::take(&mut self.run);
-        let may_be_seen = copy.seen.contains_any(record.origin, numbers.clone());
+        let may_be_seen = copy.numbers.contains((record.origin, header.first));
+        let may_sink = self.keys.may_sink(partition);
         let (mut index, mut is_last) = (0, true);
         let mut store_run = |spans: &[Span]| {
             let run = Run {
@@ -218,6 +219,7 @@ impl Values {
                 number: header.first + index,
                 stamp: stamp.saturating_add(index),
                 may_be_seen,
+                hidden: self.index.room_to_hide(may_sink),
                 clock: clock(now),
                 age: age.unwrap_or_default(),
             };
@@ -237,11 +239,9 @@ impl Values {
         spans.clear();
         self.run = spans;
         copy.latest = copy.latest.max(stamp.saturating_add(index));
-        copy.seen.insert(record.origin, numbers, clock(now));
-        self.index.note_ids(partition);
-        if copy.seen.cost() != copy.id_bytes {
-            self.count_ids(partition, now);
-        }
+        copy.numbers
+            .insert(record.origin, 1..=header.last(), clock(now));
+        self.index.note_numbers(partition);
         self.trim(now);
         self.evict_oversized(record, now);
         self.enforce_limits(now);
@@ -252,7 +252,7 @@ impl Values {
     pub(super) fn first_attempt(&self, record: &Record) -> Option<FirstAttempt> {
         let (key, name) = key_of(record)?;
         let first = self.keys.get(record.partition(), key).map(|it| it.id);
-        let first = first.filter(|it| *it != (record.origin, record.header.first))?;
+        let first = first.filter(|it| *it != id_of(record))?;
         let last = self.topic(name).and_then(|it| it.entries().back());
         let current = last.filter(|it| it.id() == first);
         Some(current.map_or(FirstAttempt::Outdated, |it| FirstAttempt::Current(it.stamp)))
@@ -261,13 +261,12 @@ impl Values {
     /// Whether a record has an acked message of which no attempt is known.
     pub(super) fn lacks_acked(&self, record: &Record) -> bool {
         key_of(record).is_some_and(|(key, _)| self.keys.get(record.partition(), key).is_none())
-            && !self.has_seen(record)
     }
 
-    /// Whether a record is stored or finished.
+    /// Whether a record was stored, or a later one of its origin.
     pub(super) fn has_seen(&self, record: &Record) -> bool {
         let copy = self.copies.get(&record.partition());
-        copy.is_some_and(|it| it.seen.contains((record.origin, record.header.last())))
+        copy.is_some_and(|it| it.numbers.contains((record.origin, record.header.last())))
     }
 
     fn topic(&self, name: &[u8]) -> Option<&Topic> {
@@ -328,17 +327,10 @@ impl Values {
         copy.is_some_and(|it| it.forgotten > 0)
     }
 
-    /// Whether a partition may lack the ids of messages that it has stored.
-    pub(super) fn has_lost_ids(&self, partition: u16) -> bool {
-        let copy = self.copies.get(&partition).into_iter();
-        let mut topics = copy.flat_map(|it| it.topics.values());
-        self.has_lost_names(partition) || topics.any(|it| it.forgotten > 0)
-    }
-
     /// The highest number of each origin that was stored in a partition.
     pub(super) fn last_seen(&self, partition: u16) -> impl Iterator<Item = Id> {
         let copy = self.copies.get(&partition).into_iter();
-        copy.flat_map(|it| it.seen.highest())
+        copy.flat_map(|it| it.numbers.highest())
     }
 
     /// Number of a partition's topics, including deleted ones.
@@ -387,31 +379,28 @@ impl PartitionCopy {
         let Ok(Item::Message(span)) = item_at(&message, 0, WIDEST) else {
             return true;
         };
-        let topic = self.topics.get(names::name_of(&span, &message));
-        // A record can be stored twice, and must not follow itself then.
-        let before = topic.and_then(|it| it.entries().iter().rfind(|it| it.stamp < run.stamp));
+        let (name, hidden) = (
+            names::name_of(&span, &message),
+            index.room_to_hide(keys.are_held()),
+        );
+        let topic = self.topics.get(name).filter(|_| hidden == 0);
+        let (is_deletion, keep) = (names::deletes(&span, &message), keep_of(rules, name));
         let attempt = Attempt {
             stamp: run.stamp,
-            id: (record.origin, run.number),
-            follows: before.map_or(0, |it| it.stamp),
+            id: id_of(record),
+            displaced: topic.map_or(0, |it| it.displaced(is_deletion, keep)),
             at: run.clock,
         };
-        if !keys.admit(record.partition(), key, attempt) {
-            return true;
-        }
-        if let Some(topic) = topic {
-            keys.overwritten
-                .note_before(record.partition(), topic, run.stamp);
-        }
-        let (spans, id) = (&[span], attempt.id);
-        let mut run = Run { spans, ..*run };
-        // A merge keeps the order of an origin's numbers. But an edge's write can be older than
-        // the earlier messages of its origin, so only its stamp may count against those.
-        if is_of_edge(record) && self.seen.has_gap_before(id) && !self.seen.contains(id) {
-            let seed = (key >> 64) as u64 ^ key as u64;
-            (run.origin, run.number) = Entry::stand_in(seed, Bytes::new(), false).id();
-        }
-        self.store_plain(&run, &message, rules, index)
+        let Attempt { stamp, id, .. } = keys.admit(record.partition(), key, attempt);
+        let run = Run {
+            spans: &[span],
+            origin: id.0,
+            number: id.1,
+            stamp,
+            hidden,
+            ..*run
+        };
+        id != attempt.id || self.store_plain(&run, &message, rules, index)
     }
 
     /// Stores a run of messages without marks, which are in `body`.
@@ -432,8 +421,17 @@ impl PartitionCopy {
             self.search_at(written + time);
         }
         let deletion = run.spans.iter().rposition(|it| names::deletes(it, body));
-        let first = run.spans.len().saturating_sub(keep);
-        let (origin, seen) = (run.origin, &self.seen);
+        let first = deletion
+            .unwrap_or(0)
+            .max(run.spans.len().saturating_sub(keep));
+        let entries = (first..run.spans.len()).map(|at| Entry {
+            origin: run.origin,
+            number: run.number + at as u64,
+            stamp: run.stamp.saturating_add(at as u64),
+            message: Bytes::copy_from_slice(&body[run.spans[at].range()]),
+        });
+        let (hidden, last) = (run.hidden, run.number + (run.spans.len() as u64 - 1));
+        let is_last = |it: &Topic| it.entries().back().map(Entry::id) == Some((run.origin, last));
         index.change(&mut self.topics, name, |topic| {
             // Another node has chosen the partition, so it can be wrong.
             if topic.is_void() && Partition::of_topic(name).get() != run.record.partition() {
@@ -442,30 +440,24 @@ impl PartitionCopy {
             // Expired messages wait for the next search. A new one must not bring them back.
             let silence = run.clock.saturating_sub(topic.touched);
             if keep_for.is_some_and(|most| silence >= most) && run.stamp > topic.stamp() {
-                topic.forgotten = topic.stamp();
-                topic.trim(0);
+                topic.forget();
             }
-            for (at, span) in run.spans.iter().enumerate().skip(first) {
-                let number = run.number + at as u64;
-                if Some(at) < deletion || run.may_be_seen && seen.contains((origin, number)) {
-                    continue;
+            let (length, was_last) = (Length { keep, hidden }, is_last(topic));
+            if run.may_be_seen || run.stamp <= topic.stamp() {
+                topic.insert(entries, length);
+            } else {
+                for (at, entry) in (first..).zip(entries) {
+                    topic.push(entry, Some(at) == deletion, length);
                 }
-                let entry = Entry {
-                    origin,
-                    number,
-                    stamp: run.stamp.saturating_add(at as u64),
-                    message: Bytes::copy_from_slice(&body[span.range()]),
+            }
+            if is_last(topic) && !was_last {
+                topic.touched = match topic.messages() {
+                    0 => run.clock,
+                    1 => written,
+                    _ => written.max(topic.touched),
                 };
-                if topic.add(entry, Some(at) == deletion, keep) {
-                    topic.touched = match topic.messages() {
-                        0 => run.clock,
-                        1 => written,
-                        _ => written.max(topic.touched),
-                    };
-                }
             }
-            let last = (origin, run.number + run.spans.len() as u64 - 1);
-            topic.entries().back().is_some_and(|it| it.id() == last)
+            is_last(topic)
         })
     }
 }

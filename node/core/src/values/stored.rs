@@ -72,7 +72,7 @@ impl Kept {
     }
 
     /// Something was merged into a copy that the partition's owner and its replica may lack.
-    fn spread(&mut self, partition: u16) {
+    pub(super) fn spread(&mut self, partition: u16) {
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         copies.note_merged(partition, true);
         if copies.owns(partition) {
@@ -93,6 +93,11 @@ impl Kept {
     pub(crate) fn take_changes(&mut self, batch: &mut Rows, recent: &mut RecentIds, now: Time) {
         let values = self.copies.values_mut();
         (batch.partitions, recent.values) = values.take_rows(batch.header.clocks, now);
+    }
+
+    /// Whether the disk must keep old keys, because the memory does.
+    pub(crate) fn holds_keys(&self) -> bool {
+        self.copies.values().holds_keys()
     }
 
     /// The disk takes a batch with all changes so far. It must have synced the one before.

@@ -1,11 +1,11 @@
 //! The kept messages of one topic.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use zmesh_zmtp::frames::{Item, WIDEST, item_at};
+use zmesh_zmtp::frames::{self, Item, WIDEST, item_at};
 
-use crate::copies::{Id, Ids, STAND_IN};
+use crate::copies::{Id, STAND_IN};
 use crate::mesh::{Instance, Time, mix};
 use crate::names::{deletes, name_of};
 use crate::wire::values::StoredEntry;
@@ -13,6 +13,9 @@ use crate::wire::values::StoredEntry;
 /// Estimated memory of a kept message and of a topic, without their bytes.
 pub(super) const MESSAGE_BYTES: usize = 64;
 pub(super) const TOPIC_BYTES: usize = 256;
+
+/// This many successive resends on a topic can be undone.
+pub(super) const MOST_HIDDEN: usize = 16;
 
 /// A message of a topic, or its deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,18 +29,13 @@ pub(crate) struct Entry {
     pub(crate) message: Bytes,
 }
 
-impl Entry {
-    /// An entry whose id all nodes derive from its stamp. An odd number marks one that ends all
-    /// older messages.
-    pub(super) fn stand_in(stamp: u64, message: Bytes, ends_older: bool) -> Self {
-        Self {
-            origin: STAND_IN,
-            number: mix(stamp) >> 2 << 1 | u64::from(ends_older),
-            stamp,
-            message,
-        }
-    }
+/// An id for a message that must not rank by the numbers of its origin. Version 0.2.0 gives odd
+/// ones another meaning.
+pub(super) fn stand_in(seed: u64) -> Id {
+    (STAND_IN, mix(seed) & !1)
+}
 
+impl Entry {
     pub(super) fn id(&self) -> Id {
         (self.origin, self.number)
     }
@@ -50,10 +48,6 @@ impl Entry {
     /// Whether it deletes the value.
     pub(crate) fn is_deletion(&self) -> bool {
         is_deletion(&self.message)
-    }
-
-    fn ends_older(&self) -> bool {
-        self.is_deletion() || self.origin == STAND_IN && self.number % 2 == 1
     }
 
     fn cost(&self) -> usize {
@@ -77,7 +71,9 @@ pub(super) struct Topic {
     /// Sorted by rank. Only the first one can be a deletion.
     entries: VecDeque<Entry>,
     has_deletion: bool,
-    /// The memory of the entries.
+    /// The entries before them. They show again if a merge finds that later ones are resends.
+    hidden: Vec<Entry>,
+    /// The memory of the entries, without the hidden ones.
     bytes: usize,
     /// The stamp of the last entry that was forgotten, or 0. No earlier one can be the last again.
     pub(super) forgotten: u64,
@@ -87,6 +83,13 @@ pub(super) struct Topic {
     pub(super) listed: Time,
     /// Counts the changes of the entries, except additions at the end and removals at the start.
     edits: u32,
+}
+
+/// How many entries a topic shows, and how many it hides before them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Length {
+    pub(super) keep: usize,
+    pub(super) hidden: usize,
 }
 
 /// Enough of a topic to see whether it has changed, and how.
@@ -107,6 +110,7 @@ impl Topic {
             // Most topics never have more.
             entries: VecDeque::with_capacity(1),
             has_deletion: false,
+            hidden: Vec::new(),
             bytes: 0,
             forgotten: 0,
             touched: Time::ZERO,
@@ -117,7 +121,7 @@ impl Topic {
 
     pub(super) fn outline(&self) -> Outline {
         Outline {
-            entries: self.entries.len(),
+            entries: self.hidden.len() + self.entries.len(),
             last: self.entries.back().map(|it| it.stamp),
             forgotten: self.forgotten,
             edits: self.edits,
@@ -127,6 +131,11 @@ impl Topic {
     /// Its entries, oldest first.
     pub(super) fn entries(&self) -> &VecDeque<Entry> {
         &self.entries
+    }
+
+    /// The same, after the hidden ones.
+    pub(super) fn all(&self) -> impl DoubleEndedIterator<Item = &Entry> {
+        self.hidden.iter().chain(&self.entries)
     }
 
     /// The number of its messages.
@@ -150,37 +159,62 @@ impl Topic {
         self.bytes + TOPIC_BYTES + self.name.len()
     }
 
-    /// Adds an entry, and keeps at most `keep`. Returns whether it is the last one.
-    pub(super) fn add(&mut self, entry: Entry, is_deletion: bool, keep: usize) -> bool {
-        if entry.stamp <= self.stamp() {
-            let id = entry.id();
-            if entry.stamp >= self.forgotten || !self.entries.is_empty() {
-                let entries = self.entries.iter().cloned().chain([entry]);
-                self.set(entries.collect(), keep);
-            }
-            return self.entries.back().is_some_and(|it| it.id() == id);
-        }
-        self.trim(if is_deletion { 0 } else { keep - 1 });
+    /// The number of its hidden entries.
+    pub(super) fn hidden(&self) -> usize {
+        self.hidden.len()
+    }
+
+    /// Their memory.
+    pub(super) fn hidden_cost(&self) -> usize {
+        self.hidden.iter().map(Entry::cost).sum()
+    }
+
+    /// The stamp of the latest entry that a new one displaces, or 0.
+    pub(super) fn displaced(&self, is_deletion: bool, keep: usize) -> u64 {
+        let staying = if is_deletion { 0 } else { keep - 1 };
+        self.entries
+            .iter()
+            .nth_back(staying)
+            .map_or(0, |it| it.stamp)
+    }
+
+    /// Adds a new entry with the highest stamp.
+    pub(super) fn push(&mut self, entry: Entry, is_deletion: bool, length: Length) {
+        let staying = if is_deletion { 0 } else { length.keep - 1 };
+        self.cut(staying, length.hidden);
         self.has_deletion |= is_deletion;
         self.bytes += entry.cost();
         self.entries.push_back(entry);
-        true
     }
 
-    /// Replaces the entries with the last `keep` of these. Of two with one id, the earlier counts.
-    pub(super) fn set(&mut self, mut entries: Vec<Entry>, keep: usize) {
-        entries.sort_by_key(|it| (it.id(), it.stamp));
-        entries.dedup_by_key(|it| it.id());
-        entries.sort_by_key(Entry::rank);
-        let first = entries.iter().rposition(Entry::ends_older).unwrap_or(0);
-        entries.drain(..first.max(entries.len().saturating_sub(keep)));
+    /// Adds entries at any place. Those that it has keep their stamps.
+    pub(super) fn insert(&mut self, entries: impl Iterator<Item = Entry>, mut length: Length) {
+        let known = BTreeSet::from_iter(self.all().map(Entry::id));
+        let new = entries.filter(|it| !known.contains(&it.id()));
+        length.hidden = length.hidden.max(self.hidden());
+        self.set(self.all().cloned().chain(new).collect(), length);
+    }
+
+    /// Replaces the entries with the last of these, back to a deletion.
+    pub(super) fn set(&mut self, mut entries: Vec<Entry>, mut length: Length) {
+        // The replica may have the higher stamp, so it must get that entry, too.
+        if rank(&mut entries) {
+            length.hidden = MOST_HIDDEN;
+        }
+        if entries.last().is_some_and(|it| it.stamp < self.forgotten) {
+            entries.clear();
+        }
+        let first = entries.iter().rposition(Entry::is_deletion).unwrap_or(0);
+        let first = first.max(entries.len().saturating_sub(length.keep));
+        let hidden = first.min(length.hidden);
+        entries.drain(..first - hidden);
+        let ranks = entries.iter().map(Entry::rank);
+        let is_same = hidden == self.hidden.len() && ranks.eq(self.all().map(Entry::rank));
+        self.edits = self.edits.wrapping_add(u32::from(!is_same));
+        self.hidden = entries.drain(..hidden).collect();
         self.has_deletion = entries.first().is_some_and(Entry::is_deletion);
         self.bytes = entries.iter().map(Entry::cost).sum();
-        let is_same = entries
-            .iter()
-            .map(Entry::rank)
-            .eq(self.entries.iter().map(Entry::rank));
-        self.edits = self.edits.wrapping_add(u32::from(!is_same));
+        entries.shrink_to_fit();
         self.entries = entries.into();
     }
 
@@ -189,27 +223,64 @@ impl Topic {
         (self.touched, self.edits) = (touched, self.edits.wrapping_add(1));
     }
 
-    /// Removes all but the last `keep` entries.
-    pub(super) fn trim(&mut self, keep: usize) {
+    /// Removes all but the last `keep` entries, and so many hidden ones before them.
+    pub(super) fn cut(&mut self, keep: usize, hidden: usize) {
         while self.entries.len() > keep
             && let Some(oldest) = self.entries.pop_front()
         {
             self.bytes -= oldest.cost();
             self.has_deletion = false;
+            if hidden > 0 {
+                self.hidden.push(oldest);
+            }
+        }
+        if self.hidden.len() > hidden {
+            self.hidden = self.hidden.split_off(self.hidden.len() - hidden);
         }
     }
 
-    /// Removes all entries without finishing them, so that another copy can bring them back.
-    pub(super) fn forget(&mut self, seen: &mut Ids) {
+    /// Removes all entries. Another copy can bring them back, but no earlier value.
+    pub(super) fn forget(&mut self) {
         self.forgotten = self.stamp();
-        self.entries.iter().for_each(|it| seen.remove(it.id()));
-        self.set(Vec::new(), 0);
+        self.cut(0, 0);
+        self.entries.shrink_to_fit();
     }
 }
 
-/// The same for a message on its own.
+/// Sorts entries by rank. Of two with one id, the lower stamp counts. An entry also sinks below the
+/// later ones of its origin, which may have gone to an owner that raised their stamps less.
+/// Returns whether any has sunk.
+fn rank(entries: &mut Vec<Entry>) -> bool {
+    entries.sort_by(|a, b| (b.id(), a.stamp, &a.message).cmp(&(a.id(), b.stamp, &b.message)));
+    let mut pairs = entries.windows(2);
+    let mut has_sunk = pairs.any(|it| it[0].id() == it[1].id() && it[0].stamp < it[1].stamp);
+    entries.dedup_by_key(|it| it.id());
+    let mut later = (STAND_IN, 0_u64);
+    for entry in entries.iter_mut().filter(|it| it.origin != STAND_IN) {
+        if entry.origin == later.0 && entry.stamp >= later.1 {
+            (entry.stamp, has_sunk) = (later.1.saturating_sub(1), true);
+        }
+        later = (entry.origin, entry.stamp);
+    }
+    entries.sort_by_key(Entry::rank);
+    // Version 0.2.0 can have given a message another id.
+    entries.dedup_by(|one, other| one.stamp == other.stamp && one.message == other.message);
+    has_sunk
+}
+
+/// Whether a message deletes the value of its topic.
 pub(super) fn is_deletion(message: &[u8]) -> bool {
     matches!(item_at(message, 0, WIDEST), Ok(Item::Message(span)) if deletes(&span, message))
+}
+
+/// A deletion of a message's topic, with one frame if the message has one.
+pub(super) fn deletion_of(message: &[u8]) -> Bytes {
+    let name = name_in(message).unwrap_or_default();
+    match item_at(message, 0, WIDEST) {
+        Ok(Item::Message(span)) if span.frames == 1 => frames::message(&[[name, b" "].concat()]),
+        _ => frames::message(&[name, b""]),
+    }
+    .into()
 }
 
 /// The name of a topic, if these bytes are exactly one message of it.

@@ -89,7 +89,7 @@ pub struct Part {
     /// The number that the owner repeats in its receipt. Without one, the sender is the owner, and
     /// the receiver is to store the replica.
     pub offer: Option<u64>,
-    /// Entries and finished ids.
+    /// Entries and keys.
     pub contents: Contents,
     /// Records that some subscribers may not have yet, in the order of the log.
     pub unfinished: Vec<Stamped>,
@@ -166,9 +166,9 @@ pub enum Message {
     Sync(u64),
     /// The answer, with the same number.
     Synced(u64),
-    /// Node with parked copies → owner: asks for [`Message::FinishedIds`] of these partitions.
+    /// Node with parked copies → owner: asks for the topics that have ended in these partitions.
     AskFinished(PartitionSet),
-    /// The finished ids of a partition.
+    /// Ignored. It is the answer of version 0.2.0.
     FinishedIds(u16, Vec<FinishedIds>),
     /// Owner → draining node with a disk: there is no replica, so it must park what it releases.
     Park,
@@ -206,7 +206,8 @@ pub enum Message {
     },
     /// To all nodes: the present stamp of the sender.
     Clock(u64),
-    /// Precedes the copy of a partition: values that a resend may have overwritten.
+    /// Entries for topics that the receiver has in a partition. Answers [`Message::AskFinished`].
+    /// Version 0.2.0 sends its hidden entries in it, before a copy.
     Overwritten(u16, Vec<TopicEntries>),
     /// Owner → all nodes: asks whether they have offered their copies of these partitions.
     AskOffered(u64, PartitionSet),

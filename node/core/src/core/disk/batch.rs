@@ -69,7 +69,7 @@ impl Batch {
             }
         }
         self.rows.queues.retain(|_, it| !it.tasks.is_empty());
-        // A partition stays whole, because an id without its entry counts as finished.
+        // A partition stays whole, so that its numbers name no entry that the disk lacks.
         for (partition, rows) in std::mem::take(&mut self.rows.partitions) {
             match needs_room(&rows) {
                 true => self.rows.partitions.insert(partition, rows),

@@ -24,12 +24,12 @@ impl Recent {
         Self { rows, ids }
     }
 
-    /// Adds the row of new ids to a batch, and erases the rows of old ones.
-    pub(super) fn add(&mut self, batch: &mut Rows, mut ids: RecentIds) {
+    /// Adds the row of new ids to a batch, and erases the rows of old ones, unless they `are_held`.
+    pub(super) fn add(&mut self, batch: &mut Rows, mut ids: RecentIds, are_held: bool) {
         ids.written_at = batch.header.clocks.elapsed;
         let is_old = |at: u64| at.saturating_add(millis(REMEMBERED)) < ids.written_at;
         while let Some((number, at, count)) = self.rows.front().copied()
-            && (is_old(at) || self.ids > MAX_RECENT_IDS)
+            && (is_old(at) && !are_held || self.ids > MAX_RECENT_IDS)
         {
             self.rows.pop_front();
             (self.ids, batch.recent_from) = (self.ids - count, Some(number + 1));

@@ -235,7 +235,8 @@ impl Storage {
         rows.horizons = horizon.take_rows();
         patterns.queues.take_changes(&mut rows, &mut recent, now);
         patterns.kept.take_changes(&mut rows, &mut recent, now);
-        self.recent.add(&mut rows, recent);
+        self.recent
+            .add(&mut rows, recent, patterns.kept.holds_keys());
         rows.groups = self.groups.take_changed();
         self.sequence = rows.header.sequence;
         let stale = self.stale.take();

@@ -7,7 +7,7 @@ use super::{Values, has_expired};
 use crate::disk::Outcomes;
 use crate::mesh::Time;
 use crate::values::clock::nanos;
-use crate::values::topic::{self, Entry};
+use crate::values::topic::{self, Entry, stand_in};
 use crate::wire::values::{Contents, TopicEntries};
 
 /// Stamps and ages come from different clocks, which may differ by this much.
@@ -53,9 +53,13 @@ impl Values {
         };
         let mut is_changed = self.merge(partition, of(theirs.clone()), now);
         if again && current(self).is_none() {
+            // Otherwise, a history would repeat the messages that were evicted or have expired.
+            let mut deletion = last.clone();
+            deletion.message = topic::deletion_of(&last.message);
+            theirs.entries.insert(0, deletion.into());
             let first = self.next_stamp(partition, now);
             for (stamp, entry) in (first..u64::MAX).zip(&mut theirs.entries) {
-                *entry = Entry::stand_in(stamp, entry.message.0.clone(), stamp == first).into();
+                ((entry.origin, entry.number), entry.stamp) = (stand_in(stamp), stamp);
             }
             theirs.silent_ms = 0;
             is_changed |= self.merge(partition, of(theirs), now);

@@ -1,7 +1,7 @@
 //! Keeps the copies within their limits of memory and time.
 //!
-//! What a node forgets is not finished: another copy can bring it back. But the topic remembers the
-//! stamp, so that no older message takes its place.
+//! Another copy can bring back what a node forgets. But the topic remembers the stamp, so that no
+//! older message takes its place.
 //!
 //! Only new messages evict. Merges and a lower limit erase nothing, because their values are acked.
 
@@ -9,24 +9,26 @@ use bytes::Bytes;
 use zmesh_partition::Partition;
 use zmesh_zmtp::frames::WIDEST;
 
-use super::{Values, clock, has_expired, keep_of, unmarked_body};
-use crate::mesh::Time;
+use super::{PAST, Values, clock, has_expired, keep_of, unmarked_body};
+use crate::copies::REMEMBERED;
+use crate::mesh::{Instance, Time};
 use crate::names::name_of;
 use crate::pubsub::{Orders, for_each_message};
 use crate::settings::{Shares, TopicRule};
 use crate::values::topic::Topic;
 use crate::wire::values::Record;
 
-/// How long finished ids and deletions are remembered, in running time.
+/// How long deletions are remembered, in running time.
 const HISTORY: Time = Time::from_secs(7 * 24 * 3600);
 
 /// They take at most this fraction of `kept-size` in addition, but may always have [`LEAST_BYTES`].
-/// Ids get at most half of it.
 const HISTORY_SHARE: usize = 4;
 const LEAST_BYTES: usize = 1 << 20;
 
-/// The ids of an origin stay in use while one of its entries is here. This is checked so often.
-const RENEW_EVERY: Time = Time::from_secs(3600);
+/// Pages name an origin that has gone for this long after its last message, because the nodes of
+/// subscribers may still compare its numbers. A partition names at most so many.
+const NAMED_FOR: Time = Time::from_secs(3600);
+const MOST_ORIGINS: usize = 1024;
 
 /// Messages that arrive without a rule stay for as long as the rules of an absent member count. If
 /// they are from a disk, the member with the rule may be absent.
@@ -77,9 +79,8 @@ impl Values {
             let copy = copy.expect("each topic is in its partition");
             self.index.change(&mut copy.topics, &name, |topic| {
                 let older = topic.entries().iter().rev().skip(keep);
-                let older = older.inspect(|it| copy.seen.remove(it.id()));
                 topic.forgotten = older.fold(topic.forgotten, |most, it| most.max(it.stamp));
-                topic.trim(keep);
+                topic.cut(keep, 0);
             });
         }
     }
@@ -107,11 +108,6 @@ impl Values {
         copy.flat_map(|it| it.topics.values())
             .map(Topic::cost)
             .sum()
-    }
-
-    fn history_limit(&self) -> usize {
-        let limit = self.limit.unwrap_or(usize::MAX);
-        (limit / HISTORY_SHARE).max(LEAST_BYTES)
     }
 
     /// Everything that is here may stay, also beyond the limit.
@@ -154,28 +150,19 @@ impl Values {
         self.limit_history();
     }
 
+    fn history_limit(&self) -> usize {
+        (self.limit.unwrap_or(usize::MAX) / HISTORY_SHARE).max(LEAST_BYTES)
+    }
+
+    /// Deletions may also use the room that values leave. So deleting many at once forgets none.
     fn limit_history(&mut self) {
-        while self.index.ended.bytes + self.id_bytes > self.history_limit()
+        let budget = self.limit.unwrap_or(0).max(self.taken_over);
+        let room = budget.saturating_sub(self.index.bytes());
+        while self.index.ended.bytes.saturating_sub(room) > self.history_limit()
             && let Some((_, name)) = self.index.ended.oldest()
         {
             self.remove_ended(&name);
         }
-    }
-
-    /// Counts the ids of a partition after a change. If there are too many, it forgets its oldest.
-    pub(super) fn count_ids(&mut self, partition: u16, now: Time) {
-        let (limit, present) = (self.history_limit() / 2, self.stamps.read(now));
-        let Some(copy) = self.copies.get_mut(&partition) else {
-            return;
-        };
-        let others = self.id_bytes - copy.id_bytes;
-        while others + copy.seen.cost() > limit
-            && let Some(oldest) = copy.seen.oldest()
-        {
-            copy.forget_ids(oldest, present, now);
-        }
-        copy.id_bytes = copy.seen.cost();
-        self.id_bytes = others + copy.id_bytes;
     }
 
     fn forget_topic(&mut self, name: &[u8], now: Time) {
@@ -183,27 +170,36 @@ impl Values {
         let copy = self.copies.get_mut(&partition);
         let copy = copy.expect("each topic is in its partition");
         self.index.change(&mut copy.topics, name, |topic| {
-            topic.forget(&mut copy.seen);
+            topic.forget();
             topic.touched = clock(now);
         });
         if self.rules.notifies_after(name).is_some() {
             self.unannounced.insert(partition);
         }
-        self.count_ids(partition, now);
     }
 
     /// Removes the last trace of a topic without messages.
     fn remove_ended(&mut self, name: &[u8]) {
-        let copy = self.copies.get_mut(&Partition::of_topic(name).get());
+        let partition = Partition::of_topic(name).get();
+        let copy = self.copies.get_mut(&partition);
         let copy = copy.expect("each topic is in its partition");
-        // A topic without entries was only evicted, so a disk that still has it does no harm.
-        let deleted = copy.topics.get(name).filter(|it| !it.entries().is_empty());
-        if let Some(topic) = deleted {
-            let at = self
-                .forgotten_at
-                .entry(Partition::of_topic(name).get())
-                .or_default();
-            *at = topic.touched.max(*at);
+        let topic = copy.topics.get(name).expect("it is listed");
+        // A disk from before its last write may have an older value, unless that has expired, too.
+        let written = match topic.entries().is_empty() {
+            false => Some(topic.touched),
+            true if self
+                .rules
+                .rule_of(name)
+                .is_some_and(|it| it.keep_for.is_some()) =>
+            {
+                None
+            }
+            true => (PAST + Time::from_nanos(topic.forgotten))
+                .checked_sub(Time::from_nanos(self.stamps.start())),
+        };
+        if let Some(written) = written {
+            let at = self.forgotten_at.entry(partition).or_default();
+            *at = written.max(*at);
         }
         let stamp = self.index.remove(&mut copy.topics, name);
         copy.forgotten = copy.forgotten.max(stamp);
@@ -211,22 +207,49 @@ impl Values {
 
     /// Other owners may know keys that this node lacks.
     pub(crate) fn note_split(&mut self, now: Time) {
-        self.keys.note_split(clock(now));
+        self.keys.hold(clock(now));
     }
 
-    /// Forgets old deletions. Also forgets old keys, unless copies may arrive that have them, too.
+    /// Whether old keys stay for that reason.
+    pub(crate) fn holds_keys(&self) -> bool {
+        self.keys.are_held()
+    }
+
+    /// Forgets old deletions. Also forgets old keys and hidden entries, unless the keys are held.
     pub(crate) fn expire_history(&mut self, now: Time) {
-        while let Some((since, name)) = self.index.ended.oldest()
-            && since + HISTORY <= clock(now)
-        {
+        while let Some((since, name)) = self.index.ended.oldest() {
+            // Deletions beyond their share wait for a node that is cut off, or restarts.
+            let is_excess = self.index.ended.bytes > self.history_limit() && !self.holds_keys();
+            if clock(now) < since + if is_excess { REMEMBERED } else { HISTORY } {
+                break;
+            }
             self.remove_ended(&name);
         }
         self.keys.expire(clock(now));
+        while !self.keys.are_held()
+            && let Some(name) = self.index.hiding.first().cloned()
+        {
+            let copy = self.copies.get_mut(&Partition::of_topic(&name).get());
+            let topics = &mut copy.expect("each topic is in its partition").topics;
+            self.index.change(topics, &name, |it| it.cut(usize::MAX, 0));
+        }
     }
 
-    /// Forgets the topics of a partition that have been silent for too long, and its old ids.
+    /// Forgets the numbers of a partition that no reader compares any more.
+    pub(crate) fn forget_origins(
+        &mut self,
+        partition: u16,
+        mut has_gone: impl FnMut(Instance) -> bool,
+        now: Time,
+    ) {
+        if let Some(numbers) = self.copies.get_mut(&partition).map(|it| &mut it.numbers) {
+            numbers.forget_until_except(clock(now) - NAMED_FOR, |it| !has_gone(it));
+            numbers.forget_oldest(numbers.len().saturating_sub(MOST_ORIGINS));
+        }
+    }
+
+    /// Forgets the topics of a partition that have been silent for too long.
     pub(crate) fn expire(&mut self, partition: u16, now: Time) {
-        let present = self.stamps.read(now);
         let Some(copy) = self.copies.get_mut(&partition) else {
             return;
         };
@@ -236,16 +259,6 @@ impl Values {
         };
         let over = copy.topics.values().filter(is_over);
         let over: Vec<Bytes> = over.map(|topic| topic.name.clone()).collect();
-        if copy.renewed_at + RENEW_EVERY <= now {
-            copy.renewed_at = now;
-            for entry in copy.topics.values().flat_map(Topic::entries) {
-                let number = entry.number..=entry.number;
-                copy.seen.insert(entry.origin, number, clock(now));
-            }
-            copy.forget_ids(clock(now) - HISTORY - RENEW_EVERY, present, now);
-            self.index.note_ids(partition);
-            self.count_ids(partition, now);
-        }
         over.iter().for_each(|name| self.forget_topic(name, now));
         let copy = self.copies.get_mut(&partition);
         if let Some(copy) = copy.filter(|it| it.expires_at.is_some()) {
@@ -262,19 +275,7 @@ impl Values {
             self.index.remove(&mut copy.topics, &name);
         }
         self.taken_over = self.taken_over.min(self.index.bytes());
-        self.id_bytes -= copy.id_bytes;
-        self.index.note_ids(partition);
+        self.index.note_numbers(partition);
         self.keys.forget(partition);
-    }
-}
-
-impl super::PartitionCopy {
-    /// Forgets the ids that were last in use at this time or earlier, and records how far.
-    fn forget_ids(&mut self, until: Time, present: u64, now: Time) {
-        if self.seen.oldest().is_some_and(|oldest| oldest <= until) {
-            self.seen.forget_until(until);
-            let age = clock(now).saturating_sub(until).as_nanos() as u64;
-            self.forgotten = self.forgotten.max(present.saturating_sub(age));
-        }
     }
 }

@@ -8,11 +8,14 @@ use super::rows::Changed;
 use super::topics::Topics;
 use crate::mesh::Time;
 use crate::settings::Shares;
-use crate::values::topic::Topic;
+use crate::values::topic::{MOST_HIDDEN, Topic};
 
 /// The order of topics by their silence is only renewed after this time, so that busy topics cost
 /// less.
 const PRECISION: Time = Time::from_secs(1);
+
+/// Once hidden entries take this much memory, topics hide no more.
+const HIDDEN_BYTES: usize = 4 << 20;
 
 /// All topics. Each change of a topic goes through [`Index::change`].
 #[derive(Debug, Default)]
@@ -24,6 +27,9 @@ pub(super) struct Index {
     prefixes: Vec<Vec<u8>>,
     /// Topics whose messages are deleted or forgotten.
     pub(super) ended: List,
+    /// Topics with hidden entries, and the memory of those.
+    pub(super) hiding: BTreeSet<Bytes>,
+    pub(super) hidden_bytes: usize,
     pub(super) messages: usize,
     /// The topics with messages that each restricted client may publish on.
     shares: Shares,
@@ -53,10 +59,12 @@ impl Index {
         };
         let (was_void, messages, cost) = (topic.is_void(), topic.messages(), topic.cost());
         let before = self.changed.is_some().then(|| topic.outline());
+        let hidden = topic.hidden_cost();
         let result = change(topic);
         if let Some((changed, before)) = self.changed.as_mut().zip(before) {
             changed.note(topic, before, was_void);
         }
+        self.note_hidden(topic, hidden);
         self.messages = self.messages + topic.messages() - messages;
         let (was_live, is_live) = (messages > 0, topic.messages() > 0);
         let is_moved = was_void
@@ -99,8 +107,23 @@ impl Index {
         result
     }
 
-    /// The ids of a partition have changed.
-    pub(super) fn note_ids(&mut self, partition: u16) {
+    /// The hidden entries of a topic had this cost before a change.
+    fn note_hidden(&mut self, topic: &Topic, cost: usize) {
+        self.hidden_bytes = self.hidden_bytes + topic.hidden_cost() - cost;
+        match (cost > 0, topic.hidden() > 0) {
+            (false, true) => _ = self.hiding.insert(topic.name.clone()),
+            (true, false) => _ = self.hiding.remove(&topic.name),
+            _ => {}
+        }
+    }
+
+    /// How many entries a topic may hide, if there is a need.
+    pub(super) fn room_to_hide(&self, is_needed: bool) -> usize {
+        usize::from(is_needed && self.hidden_bytes < HIDDEN_BYTES) * MOST_HIDDEN
+    }
+
+    /// The numbers of a partition have changed.
+    pub(super) fn note_numbers(&mut self, partition: u16) {
         if let Some(changed) = &mut self.changed {
             changed.partitions.insert(partition);
         }
@@ -160,7 +183,7 @@ impl Index {
     pub(super) fn remove(&mut self, topics: &mut Topics, name: &[u8]) -> u64 {
         self.change(topics, name, |topic| {
             let stamp = topic.stamp();
-            topic.trim(0);
+            topic.cut(0, 0);
             topic.forgotten = 0;
             stamp
         })

@@ -1,10 +1,9 @@
 //! The idempotency keys of acked messages, so that a resent one changes no value.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 
 use foldhash::fast::FixedState;
 
-use super::overwritten::Overwritten;
 use crate::copies::{Id, KeyOrder, MOST_KEYS, REMEMBERED};
 use crate::memory::Shrink;
 use crate::mesh::Time;
@@ -14,8 +13,8 @@ use crate::mesh::Time;
 pub(super) struct Attempt {
     pub(super) stamp: u64,
     pub(super) id: Id,
-    /// The stamp of the topic's last message before it in any merged copy, or 0.
-    pub(super) follows: u64,
+    /// The stamp of the entry that it has displaced without hiding it, or 0.
+    pub(super) displaced: u64,
     /// When it was stored.
     pub(super) at: Time,
 }
@@ -25,9 +24,8 @@ pub(super) struct Attempt {
 pub(super) struct Keys {
     attempts: HashMap<u16, HashMap<u128, Attempt, FixedState>, FixedState>,
     order: KeyOrder<(u16, u128)>,
-    /// When the network was last found to be split.
-    split_at: Time,
-    pub(super) overwritten: Overwritten,
+    /// Until when none is forgotten, because a copy with other attempts may arrive.
+    held_until: Option<Time>,
     /// The keys that the disk lacks, if this node has one.
     pub(super) new: Option<BTreeSet<(u16, u128)>>,
 }
@@ -38,118 +36,46 @@ pub(super) struct Noted {
     /// Whether the key has changed.
     pub(super) is_new: bool,
     /// The later one of two attempts for one message.
-    pub(super) duplicate: Option<Attempt>,
-}
-
-/// This stamp, or the last one before it that is not that of a resend. `resends` has the stamp that
-/// each of them follows.
-pub(super) fn skip_resends(mut stamp: u64, resends: &BTreeMap<u64, u64>) -> u64 {
-    while let Some(before) = resends.get(&stamp).filter(|it| **it < stamp) {
-        stamp = *before;
-    }
-    stamp
+    pub(super) resend: Option<Attempt>,
 }
 
 impl Keys {
-    /// Notes an attempt that is about to be stored. Returns `false` if another one was before it.
-    pub(super) fn admit(&mut self, partition: u16, key: u128, attempt: Attempt) -> bool {
-        // Whatever the stamps are, the attempt that is here may already have been published.
-        let is_other = |it: &Attempt| it.id != attempt.id && attempt.at < it.at + REMEMBERED;
-        let is_first = !self.get(partition, key).is_some_and(is_other);
-        if is_first {
+    /// Notes an attempt that is about to be stored, unless its key is known. Returns the one that
+    /// counts: whatever the stamps are, a known one may already have been published.
+    pub(super) fn admit(&mut self, partition: u16, key: u128, attempt: Attempt) -> Attempt {
+        let known = self.get(partition, key).copied();
+        let known = known.filter(|it| attempt.at < it.at + REMEMBERED);
+        if known.is_none() {
             self.note(partition, key, attempt);
         }
-        is_first
+        known.unwrap_or(attempt)
     }
 
     /// Notes an attempt from any copy. Of two attempts, the one with the earlier stamp counts.
     pub(super) fn note(&mut self, partition: u16, key: u128, attempt: Attempt) -> Noted {
         let attempts = self.attempts.entry(partition).or_default();
         let rank = |it: &Attempt| (it.stamp, it.id);
-        let (is_new, duplicate) = match attempts.get(&key) {
+        let (is_new, resend) = match attempts.get(&key) {
             None => (true, None),
             // After this time, a publisher may use its id for another message.
             Some(known) if known.at.abs_diff(attempt.at) >= REMEMBERED => {
                 (attempt.at > known.at, None)
             }
-            Some(known) if rank(known) == rank(&attempt) => {
-                let is_new = self.raise_follows(partition, key, attempt.follows);
-                return Noted {
-                    is_new,
-                    duplicate: None,
-                };
-            }
-            Some(known) => {
-                let is_first = rank(&attempt) < rank(known);
-                let later = if is_first { *known } else { attempt };
-                (is_first, (known.id != attempt.id).then_some(later))
-            }
+            Some(known) if rank(known) == rank(&attempt) => (false, None),
+            Some(known) if rank(known) < rank(&attempt) => (false, Some(attempt)),
+            Some(known) => (true, Some(*known)),
         };
         if is_new {
             attempts.insert(key, attempt);
-            self.note_for_disk(partition, key);
+            if let Some(new) = self.new.as_mut().filter(|it| it.len() < MOST_KEYS) {
+                new.insert((partition, key));
+            }
             self.order.push(attempt.at, (partition, key));
             if self.order.len() > MOST_KEYS {
                 self.forget_oldest(Time::MAX);
             }
         }
-        Noted { is_new, duplicate }
-    }
-
-    /// Notes that a merge has put two messages of a topic into one order, for each pair of their
-    /// stamps. The messages before them then have one order, too.
-    pub(super) fn interleave(&mut self, partition: u16, pairs: &[(u64, u64)]) {
-        if pairs.is_empty() {
-            return;
-        }
-        let by_stamp = self.of(partition).map(|(key, it)| (it.stamp, key));
-        let by_stamp: HashMap<u64, u128, FixedState> = by_stamp.collect();
-        for &(mut later, mut earlier) in pairs {
-            while later > earlier
-                && let Some(&key) = by_stamp.get(&later)
-                && let Some(before) = self.get(partition, key).map(|it| it.follows)
-                && before < later
-            {
-                self.raise_follows(partition, key, earlier);
-                (later, earlier) = (before.max(earlier), before.min(earlier));
-            }
-        }
-    }
-
-    /// Lets no attempt follow these resends, because a later merge would restore them.
-    pub(super) fn unlink(&mut self, partition: u16, resends: &BTreeMap<u64, u64>) {
-        let attempts = self
-            .attempts
-            .get_mut(&partition)
-            .filter(|_| !resends.is_empty());
-        let mut changed = Vec::new();
-        for (key, it) in attempts.into_iter().flatten() {
-            if resends.contains_key(&it.follows) {
-                it.follows = skip_resends(it.follows, resends);
-                changed.push(*key);
-            }
-        }
-        for key in changed {
-            self.note_for_disk(partition, key);
-        }
-    }
-
-    /// Returns whether the attempt followed an earlier message than this one.
-    fn raise_follows(&mut self, partition: u16, key: u128, stamp: u64) -> bool {
-        let attempts = self.attempts.get_mut(&partition);
-        let attempt = attempts.and_then(|it| it.get_mut(&key));
-        let Some(attempt) = attempt.filter(|it| it.follows < stamp) else {
-            return false;
-        };
-        attempt.follows = stamp;
-        self.note_for_disk(partition, key);
-        true
-    }
-
-    fn note_for_disk(&mut self, partition: u16, key: u128) {
-        if let Some(new) = self.new.as_mut().filter(|it| it.len() < MOST_KEYS) {
-            new.insert((partition, key));
-        }
+        Noted { is_new, resend }
     }
 
     /// The first attempt of a message.
@@ -169,17 +95,23 @@ impl Keys {
     }
 
     /// Two attempts on two sides of a split meet only after it, so keys wait.
-    pub(super) fn note_split(&mut self, clock: Time) {
-        self.split_at = clock;
-        self.overwritten.set_recording(true);
+    pub(super) fn hold(&mut self, clock: Time) {
+        self.held_until = Some(clock + REMEMBERED);
+    }
+
+    pub(super) fn are_held(&self) -> bool {
+        self.held_until.is_some()
+    }
+
+    /// Whether a later merge may find resends among the entries of a partition.
+    pub(super) fn may_sink(&self, partition: u16) -> bool {
+        self.are_held() && self.attempts.contains_key(&partition)
     }
 
     /// Forgets old keys.
     pub(super) fn expire(&mut self, clock: Time) {
-        if self.split_at + REMEMBERED <= clock {
-            self.overwritten.set_recording(false);
-            while self.forget_oldest(clock - REMEMBERED) {}
-        }
+        self.held_until.take_if(|at| *at <= clock);
+        while !self.are_held() && self.forget_oldest(clock - REMEMBERED) {}
     }
 
     /// Returns `false` if no key was stored by this time.

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use zmesh_partition::Partition;
 
+use super::merging::parts;
 use super::{PartitionCopy, Values, clock};
-use crate::copies::Ids;
 use crate::disk::{
     Clocks, EntryRow, FinishedRow, KeyRow, PartitionRows, SeenRow, TopicRows, millis,
 };
@@ -76,8 +76,7 @@ impl Values {
             .collect()
     }
 
-    /// The rows that have changed. A partition's ids and entries must be written together, because
-    /// an id without its entry counts as finished.
+    /// The rows that have changed.
     pub(in crate::values) fn take_rows(
         &mut self,
         clocks: Clocks,
@@ -109,7 +108,7 @@ impl Values {
                 key,
                 rank: (it.stamp, it.id.0.0, it.id.1),
                 at: before(clocks.elapsed, it.at, now),
-                follows: it.follows,
+                follows: it.displaced,
             })
         });
         (all, keys.collect())
@@ -135,6 +134,10 @@ impl Values {
             age_ms: clocks.elapsed.saturating_sub(it.at),
             follows: it.follows,
         };
+        // The nodes that have other attempts may not have been met since.
+        if !keys.is_empty() {
+            self.note_split(now);
+        }
         let keys = keys.into_iter().map(key).collect();
         self.merge_copy(
             partition,
@@ -147,7 +150,7 @@ impl Values {
         self.index.changed = changed.or(self.index.changed.take());
         self.keys.new = new_keys;
         if !is_first {
-            self.index.note_ids(partition);
+            self.index.note_numbers(partition);
         }
         self.accept_size();
     }
@@ -160,7 +163,9 @@ impl Values {
         now: Time,
     ) -> Option<TopicRows> {
         let topic = self.topic(name).filter(|it| it.messages() > 0)?;
-        Some(topic_rows(topic, None, clocks, now))
+        let mut rows = topic_rows(topic, None, clocks, now);
+        rows.remove_hidden();
+        Some(rows)
     }
 }
 
@@ -171,19 +176,13 @@ fn before(stored: u64, at: Time, now: Time) -> u64 {
 
 impl PartitionCopy {
     fn row(&self, clocks: Clocks, now: Time) -> SeenRow {
-        let mut ids: Vec<FinishedRow> = Vec::new();
-        for (origin, numbers, at) in self.seen.iter() {
-            match ids.last_mut().filter(|it| it.origin == origin.0) {
-                Some(row) => row.ranges.push(numbers.into_inner()),
-                None => ids.push(FinishedRow {
-                    origin: origin.0,
-                    used_at: before(clocks.running, at, now),
-                    ranges: vec![numbers.into_inner()],
-                }),
-            }
-        }
+        let ids = self.highest(now).into_iter().map(|it| FinishedRow {
+            origin: it.origin.0,
+            used_at: clocks.running.saturating_sub(it.age_ms),
+            ranges: vec![(it.first, it.last)],
+        });
         SeenRow {
-            ids,
+            ids: ids.collect(),
             forgotten: self.forgotten,
             converted: 0,
         }
@@ -199,20 +198,18 @@ fn topic_rows(topic: &Topic, written: Option<u64>, clocks: Clocks, now: Time) ->
             before(clocks.elapsed, topic.touched, now),
         ),
         message,
+        shown: (topic.hidden() > 0).then(|| topic.entries().len()),
     };
     let rank = |it: &topic::Entry| (it.stamp, it.origin.0, it.number);
-    let Some(first) = topic.entries().front() else {
+    let Some(first) = topic.all().next() else {
         let (stay_from, entries) = (None, vec![((0, 0, 0), row(None))]);
         return TopicRows { stay_from, entries };
     };
-    let known = topic
-        .entries()
-        .partition_point(|it| Some(it.stamp) <= written);
-    let new = topic.entries().range(known..);
-    TopicRows {
-        stay_from: written.map(|_| rank(first)),
-        entries: Vec::from_iter(new.map(|it| (rank(it), row(Some(it.message.clone()))))),
-    }
+    let new = topic.all().rev().take_while(|it| Some(it.stamp) > written);
+    let mut entries = Vec::from_iter(new.map(|it| (rank(it), row(Some(it.message.clone())))));
+    entries.reverse();
+    let stay_from = written.map(|_| rank(first));
+    TopicRows { stay_from, entries }
 }
 
 /// A stored topic, as part of a copy.
@@ -250,29 +247,22 @@ pub(in crate::values) fn topic_entries(
 }
 
 fn contents(rows: PartitionRows, clocks: Clocks) -> Contents {
-    let topics = rows.topics.into_iter();
-    let topics = Vec::from_iter(topics.map(|(name, rows)| topic_entries(&name, rows, clocks)));
+    let topics = rows.topics.into_iter().flat_map(|(name, rows)| {
+        let hidden = rows.hidden();
+        parts(topic_entries(&name, rows, clocks), hidden)
+    });
     let seen = rows.seen.unwrap_or_default();
-    let mut finished = Ids::default();
-    for row in &seen.ids {
-        let (origin, at) = (Instance(row.origin), Time::from_millis(row.used_at));
-        for (first, last) in &row.ranges {
-            finished.insert(origin, *first..=*last, at);
-        }
-    }
-    let entries = topics.iter().flat_map(|it| &it.entries);
-    let mut live = Vec::from_iter(entries.map(|it| (it.origin, it.number)));
-    live.sort_unstable();
-    live.into_iter().for_each(|id| finished.remove(id));
-    let finished = finished.iter().map(|(origin, numbers, at)| FinishedIds {
-        origin,
-        first: *numbers.start(),
-        last: *numbers.end(),
-        age_ms: clocks.running.saturating_sub(millis(at)),
+    let highest = seen.ids.iter().filter_map(|it| {
+        let age_ms = clocks.running.saturating_sub(it.used_at);
+        Some(FinishedIds::highest(
+            Instance(it.origin),
+            it.ranges.last()?.1,
+            age_ms,
+        ))
     });
     Contents {
-        topics,
-        finished: finished.collect(),
+        topics: topics.collect(),
+        finished: highest.collect(),
         keys: Vec::new(),
         forgotten: seen.forgotten,
         converted: seen.converted,

@@ -8,7 +8,7 @@ use super::*;
 use crate::mesh::Instance;
 use crate::settings::TopicRule;
 use crate::wire::Header;
-use crate::wire::values::{Contents, Key};
+use crate::wire::values::Contents;
 
 const NOW: Time = Time::from_secs(100);
 const DAY: Time = Time::from_secs(24 * 3600);
@@ -111,9 +111,10 @@ fn a_message_wins_over_those_that_its_owner_has_seen_whatever_the_clocks_say() {
     write(&mut fast, (1, 1), TOPICS[0], "old", 900);
     let mut slow = merged(1, [export(&fast)]);
     write(&mut slow, (2, 1), TOPICS[0], "new", 10);
-    let mut entries_only = export(&slow);
-    entries_only.finished.clear();
-    assert_eq!(read(&mut merged(1, [export(&fast), entries_only])), ["new"]);
+    assert_eq!(
+        read(&mut merged(1, [export(&fast), export(&slow)])),
+        ["new"]
+    );
 }
 
 #[test]
@@ -127,44 +128,17 @@ fn a_deletion_ends_all_older_messages() {
 }
 
 #[test]
-fn a_finished_message_does_not_return_with_a_later_stamp() {
+fn an_acked_message_does_not_return_with_the_stamp_of_a_second_owner() {
     let (mut owner, mut paused) = (keeping(1), keeping(1));
-    write(&mut owner, (1, 1), TOPICS[0], "old", 1);
+    let old = record((1, 1), Some(1), TOPICS[0], "old");
+    owner.store(&old, 1, NOW);
     write(&mut owner, (2, 1), TOPICS[0], "new", 2);
-    write(&mut paused, (1, 1), TOPICS[0], "old", 3);
+    paused.store(&old, nanos(DAY), NOW);
     for copies in [[&owner, &paused], [&paused, &owner]] {
         assert_eq!(read(&mut merged(1, copies.map(export))), ["new"]);
     }
-}
-
-#[test]
-fn two_owners_that_order_the_same_messages_differently_keep_one() {
-    let (mut one, mut other) = (keeping(1), keeping(1));
-    write(&mut one, (1, 1), TOPICS[0], "x", 1);
-    write(&mut one, (2, 1), TOPICS[0], "y", 2);
-    write(&mut other, (2, 1), TOPICS[0], "y", 3);
-    write(&mut other, (1, 1), TOPICS[0], "x", 4);
-    for copies in [[&one, &other, &one, &other], [&other, &one, &other, &one]] {
-        assert_eq!(read(&mut merged(1, copies.map(export))), ["y"]);
-    }
-    let mut later = merged(1, [export(&one)]);
-    write(&mut later, (1, 2), TOPICS[0], "z", 3);
-    for copies in [[&one, &other, &later], [&later, &other, &one]] {
-        assert_eq!(read(&mut merged(1, copies.map(export))), ["z"]);
-    }
-}
-
-#[test]
-fn a_late_resend_does_not_revive_a_message_that_its_publisher_has_replaced() {
-    let (mut paused, mut owner) = (keeping(1), keeping(1));
-    write(&mut paused, (1, 1), TOPICS[0], "resent", 1);
-    write(&mut paused, (2, 1), TOPICS[0], "replaced", 2);
-    write(&mut owner, (2, 1), TOPICS[0], "replaced", 3);
-    write(&mut owner, (2, 2), TOPICS[0], "next", 4);
-    write(&mut owner, (1, 1), TOPICS[0], "resent", 5);
-    for copies in [[&paused, &owner], [&owner, &paused]] {
-        assert_eq!(read(&mut merged(1, copies.map(export))), ["resent"]);
-    }
+    owner.store(&old, nanos(DAY), NOW);
+    assert_eq!(read(&mut owner), ["new"]);
 }
 
 #[test]
@@ -178,52 +152,87 @@ fn of_two_messages_of_one_origin_in_different_orders_the_second_stays() {
     assert_eq!(read(&mut merged(1, copies)), ["second"]);
 }
 
-#[test]
-fn a_message_that_a_second_owner_stamps_again_does_not_replace_a_later_one() {
-    let (mut first, mut second) = (keeping(2), keeping(2));
-    write(&mut first, (1, 1), TOPICS[0], "resent", 1);
-    for (number, value) in [(1, "a"), (2, "b")] {
-        write(&mut first, (2, number), TOPICS[0], value, 1 + number);
-    }
-    for (number, value) in [(1, "a"), (2, "b"), (3, "c")] {
-        write(&mut second, (2, number), TOPICS[0], value, 1 + number);
-    }
-    write(&mut second, (1, 1), TOPICS[0], "resent", 9);
-    for copies in [[&first, &second], [&second, &first]] {
-        assert_eq!(read(&mut merged(2, copies.map(export))), ["c"]);
-    }
-}
-
-/// A copy with one acked message. Its key is its value.
-fn acked(origin: u64, value: &str, second: u64) -> Contents {
-    let mut values = keeping(1);
-    write(&mut values, (origin, 1), TOPICS[0], value, second);
-    let mut copy = export(&values);
-    copy.keys.push(Key {
-        key: value.as_bytes()[0].into(),
-        origin: Instance(origin),
-        number: 1,
-        stamp: copy.topics[0].entries[0].stamp,
-        age_ms: 0,
-        follows: 0,
-    });
-    copy
+/// A node that knows that it is apart from others.
+fn apart(keep: u32) -> Values {
+    let mut values = keeping(keep);
+    values.note_split(NOW);
+    values
 }
 
 #[test]
-fn a_topic_does_not_go_back_when_the_winner_of_a_merge_turns_out_to_be_a_resend() {
-    let first = export(&merged(1, [acked(1, "resent", 1), acked(2, "old", 2)]));
-    let (new, resent) = (acked(3, "new", 3), acked(4, "resent", 4));
-    let replica = [
-        resent.clone(),
-        export(&merged(1, [resent.clone(), new.clone()])),
-    ];
-    for split in [[new.clone(), resent.clone()], [resent, new], replica] {
-        let split = export(&merged(1, split));
-        for copies in [[&first, &split], [&split, &first]] {
-            assert_eq!(read(&mut merged(1, copies.map(Clone::clone))), ["resent"]);
+fn hidden_entries_stay_within_their_limits_and_end_with_the_keys() {
+    let (mut values, value) = (apart(1), "x".repeat(10_000));
+    for number in 1..2000 {
+        let topic = format!("t {}", number / 20);
+        values.store(
+            &record((1, number), Some(number), &topic, &value),
+            number,
+            NOW,
+        );
+        assert!(values.index.hidden_bytes <= (4 << 20) + 11_000);
+    }
+    assert_eq!(values.topic(b"t 1").map(Topic::hidden), Some(16));
+    assert_eq!((values.stats().messages, values.stats().evicted), (100, 0));
+    values.expire_history(NOW + DAY);
+    assert_eq!(values.index.hidden_bytes, 0);
+    assert_eq!(export(&values).topics.len(), 100);
+}
+
+#[test]
+fn a_resend_takes_the_place_of_a_later_value_that_was_not_hidden() {
+    for (mut other, expected) in [(apart(1), "newer"), (keeping(1), "resent")] {
+        let mut one = keeping(1);
+        one.store(&record((1, 1), Some(1), TOPICS[0], "resent"), 10, NOW);
+        one.store(&record((1, 2), Some(2), TOPICS[0], "older"), 20, NOW);
+        other.store(&record((2, 1), Some(3), TOPICS[0], "newer"), 30, NOW);
+        other.store(&record((2, 2), Some(1), TOPICS[0], "resent"), 40, NOW);
+        for copies in [[&one, &other], [&other, &one]] {
+            assert_eq!(read(&mut merged(1, copies.map(export))), [expected]);
         }
     }
+}
+
+#[test]
+fn version_0_2_0_gets_no_finished_ids_and_its_own_drop_nothing() {
+    let mut values = keeping(1);
+    write(&mut values, (1, 7), TOPICS[0], "x", 1);
+    let mut older = export(&values);
+    assert_eq!((older.finished[0].first, older.finished[0].last), (8, 7));
+    (older.finished[0].first, older.finished[0].last) = (1, 9);
+    older.topics.clear();
+    values.merge(partition(), older, NOW);
+    assert_eq!(read(&mut values), ["x"]);
+    assert!(values.last_seen(partition()).eq([(Instance(1), 9)]));
+}
+
+#[test]
+fn a_parked_copy_learns_which_of_its_topics_have_ended() {
+    let mut owner = keeping(1);
+    for (number, topic) in (1..).zip(&TOPICS[..2]) {
+        write(&mut owner, (1, number), topic, "old", 1);
+    }
+    let mut parked = merged(1, [export(&owner)]);
+    for (number, (topic, value)) in (3..).zip(TOPICS.into_iter().zip(["", "new", ""])) {
+        write(&mut owner, (1, number), topic, value, 2);
+    }
+    assert!(parked.merge_known(partition(), owner.ended_in(partition(), NOW), NOW));
+    assert_eq!(
+        TOPICS.map(|it| read_at(&mut parked, it, NOW).concat()),
+        ["", "old", ""]
+    );
+    assert_eq!(parked.topics_in(partition()), 2);
+}
+
+#[test]
+fn the_numbers_of_an_origin_end_an_hour_after_its_last_message_if_it_has_gone() {
+    let mut values = keeping(1);
+    (1..=2).for_each(|origin| write(&mut values, (origin, 1), TOPICS[0], "x", 1));
+    let mut after = |seconds| {
+        let now = NOW + Time::from_secs(seconds);
+        values.forget_origins(partition(), |it| it == Instance(1), now);
+        Vec::from_iter(values.last_seen(partition()).map(|it| it.0.0))
+    };
+    assert_eq!((after(3599), after(3600)), (vec![1, 2], vec![2]));
 }
 
 #[test]
@@ -242,7 +251,7 @@ fn an_evicted_value_can_return_but_an_older_one_cannot() {
 }
 
 #[test]
-fn a_changed_rule_finishes_nothing() {
+fn another_copy_brings_back_what_a_changed_rule_has_erased() {
     for rules in [&[rule(1)][..], &[]] {
         let mut values = keeping(2);
         write(&mut values, (1, 1), TOPICS[0], "1", 1);
@@ -286,7 +295,7 @@ fn a_value_does_not_stay_longer_because_it_moves_to_a_new_node() {
 }
 
 #[test]
-fn deletions_and_finished_ids_stay_for_a_week() {
+fn deletions_stay_for_a_week() {
     let mut values = keeping(1);
     write(&mut values, (1, 1), TOPICS[0], "x", 1);
     write(&mut values, (2, 1), TOPICS[0], "", 2);
@@ -295,43 +304,77 @@ fn deletions_and_finished_ids_stay_for_a_week() {
         values.expire_history(now);
         values.expire(partition(), now);
         let copy = values.export(partition(), now);
-        let has_first = copy.finished.iter().any(|it| it.origin == Instance(1));
-        (
-            copy.topics.len(),
-            has_first,
-            copy.forgotten >= 2_000_000_000,
-        )
+        (copy.topics.len(), copy.forgotten >= 2_000_000_000)
     };
-    assert_eq!(after(6), (1, true, false));
-    assert_eq!(after(8), (0, false, true));
+    assert_eq!([after(6), after(8)], [(1, false), (0, true)]);
 }
 
 #[test]
-fn deletions_and_finished_ids_stay_within_their_memory() {
+fn deletions_stay_within_their_memory() {
     let mut values = keeping(1);
     write(&mut values, (1, 1), TOPICS[0], "x", 1);
-    let stale = export(&values);
     write(&mut values, (1, 2), TOPICS[0], "", 2);
     for number in 1..10_000 {
         write(&mut values, (2, number), &format!("u{number}"), "", 3);
-        assert!(values.index.ended.bytes + values.id_bytes <= 1 << 20);
+        assert!(values.index.ended.bytes <= 2 << 20);
     }
+    values.expire_history(NOW + DAY);
+    assert!(values.index.ended.bytes <= 1 << 20);
     let copy = export(&values);
     assert!(copy.topics.is_empty() && copy.forgotten >= 2_000_000_000);
-    // The ids take less memory than the deletion, and still keep the value from returning.
-    values.merge(partition(), stale, NOW);
-    assert_eq!(read(&mut values), [""; 0]);
 }
 
 #[test]
-fn evicted_topics_neither_make_disks_stale_nor_pile_up_for_a_stuck_one() {
+fn no_value_returns_after_all_were_deleted_at_once() {
+    let (mut values, mut away) = (apart(1), None);
+    values.set_rules(&[rule(1)], 4 << 20, NOW);
+    for (origin, value) in [(1, "x"), (2, "")] {
+        for number in 1..10_000 {
+            write(
+                &mut values,
+                (origin, number),
+                &format!("t {number}"),
+                value,
+                origin,
+            );
+        }
+        away.get_or_insert_with(|| export(&values));
+    }
+    values.note_split(NOW + DAY);
+    values.expire_history(NOW + DAY);
+    values.merge(partition(), away.unwrap(), NOW + DAY);
+    assert_eq!(values.stats().topics, 0);
+}
+
+#[test]
+fn a_restore_does_not_repeat_an_expired_history() {
+    let (mut backup, mut values) = (keeping(5), Values::default());
+    (1..=2).for_each(|it| write(&mut backup, (1, it), TOPICS[0], &it.to_string(), it));
+    let keep_for = Some(Time::from_secs(60));
+    values.set_rules(
+        &[TopicRule {
+            keep_for,
+            ..rule(5)
+        }],
+        1 << 20,
+        NOW,
+    );
+    values.set_wall(2 * DAY, NOW);
+    let topic = backup.export(partition(), NOW + DAY).topics.remove(0);
+    values.add_topic(topic, true, &mut Default::default(), NOW);
+    assert_eq!(read(&mut values), ["1", "2"]);
+}
+
+#[test]
+fn evicted_topics_make_only_older_disks_stale_and_do_not_pile_up_for_a_stuck_one() {
     let mut values = keeping(1);
     values.note_changes();
     for number in 1..50_000 {
         write(&mut values, (1, number), &format!("t {number}"), "x", 1);
         values.enforce_limits(NOW);
     }
-    assert!(values.take_forgotten(NOW).is_empty());
+    // It is the time since their writes, not since their eviction.
+    assert_eq!(values.take_forgotten(NOW)[&partition()].as_secs(), 98);
     let changed = values.index.changed.as_ref().unwrap().topics.len();
     assert_eq!(changed, values.topics_in(partition()));
     assert!(changed < 25_000, "{changed}");

@@ -9,13 +9,13 @@ use crate::wire::{Body, Frame};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Contents {
-    /// The topics.
+    /// The topics. One with hidden entries is listed twice, first with those.
     pub topics: Vec<TopicEntries>,
-    /// The ids of messages that were overwritten or deleted.
+    /// The [highest](FinishedIds::highest) number of each origin.
     pub finished: Vec<FinishedIds>,
     /// The acked messages that may be sent again.
     pub keys: Vec<Key>,
-    /// Finished ids and deletions up to this stamp may be forgotten.
+    /// Deletions up to this stamp may be forgotten.
     pub forgotten: u64,
     /// Counts as `forgotten`. This release sends 0.
     pub converted: u64,
@@ -75,8 +75,21 @@ pub struct Key {
     pub stamp: u64,
     /// How long ago it was stored.
     pub age_ms: u64,
-    /// The stamp of the topic's last message before it in any merged copy, or 0.
+    /// The stamp of the entry that it has displaced without hiding it, or 0.
     pub follows: u64,
+}
+
+impl FinishedIds {
+    /// Names the highest number of an origin. The range is empty, because version 0.2.0 would drop
+    /// the entries in it.
+    pub(crate) fn highest(origin: Instance, last: u64, age_ms: u64) -> Self {
+        Self {
+            origin,
+            first: last.saturating_add(1),
+            last,
+            age_ms,
+        }
+    }
 }
 
 impl Contents {

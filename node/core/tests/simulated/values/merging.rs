@@ -307,12 +307,18 @@ fn a_message_that_waited_at_a_paused_owner_does_not_return() {
     let mut mesh = Owners::new(3);
     let [owner, next] = owners(&ALL);
     pause(&mut mesh, owner);
-    mesh.publish(next, ORIGIN, 1, "old");
+    let stamp = mesh.nodes[&next].clock_start() + mesh.now.as_nanos() as u64;
+    let send = |mesh: &mut Owners, node| {
+        let record = record(ORIGIN, b"a", 1, support::message(&[b"a", b"old"]));
+        mesh.at(node, |it, now| it.handle_record(record, Some(stamp), now));
+        mesh.carry_all();
+    };
+    send(&mut mesh, next);
     mesh.publish(next, OTHER, 1, "");
     // It finds itself alone, and publishes what was in its sockets.
     mesh.view(owner, &[owner]);
     mesh.pass(SECOND);
-    mesh.publish(owner, ORIGIN, 1, "old");
+    send(&mut mesh, owner);
     resume(&mut mesh, owner);
     assert_eq!(mesh.value(owner), None);
 }
@@ -425,8 +431,5 @@ fn a_page_does_not_count_a_failed_record() {
         partitions: [partition].into_iter().collect(),
     };
     mesh.at(owner, |it, _| it.handle_fetch(ORIGIN, &fetch));
-    assert_eq!(
-        mesh.pages()[0].heard,
-        [(partition, ORIGIN, 1), (partition, OTHER, 0)]
-    );
+    assert_eq!(mesh.pages()[0].heard, [(partition, ORIGIN, 1)]);
 }
