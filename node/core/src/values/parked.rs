@@ -12,7 +12,7 @@ use crate::mesh::{Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
 
-/// How often owners are asked. It must be much less than the week for which they remember deletions.
+/// How often owners are asked. It must be far below the week for which they remember deletions.
 const ASK_EVERY: Time = Time::from_secs(600);
 
 /// One message names at most this many topics.
