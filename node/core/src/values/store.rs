@@ -209,7 +209,7 @@ impl Values {
         let copy = self.copies.get_or_default(partition);
         let mut spans = std::mem::take(&mut self.run);
         let may_be_seen = copy.numbers.contains((record.origin, header.first));
-        let may_sink = self.keys.may_sink(partition);
+        let may_have_resends = self.keys.may_have_resends(partition);
         let (mut index, mut is_last) = (0, true);
         let mut store_run = |spans: &[Span]| {
             let run = Run {
@@ -219,7 +219,7 @@ impl Values {
                 number: header.first + index,
                 stamp: stamp.saturating_add(index),
                 may_be_seen,
-                hidden: self.index.room_to_hide(may_sink),
+                hidden: self.index.room_to_hide(may_have_resends),
                 clock: clock(now),
                 age: age.unwrap_or_default(),
             };

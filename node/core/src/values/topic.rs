@@ -247,25 +247,25 @@ impl Topic {
     }
 }
 
-/// Sorts entries by rank. Of two with one id, the lower stamp counts. An entry also sinks below the
+/// Sorts entries by rank. Of two with one id, the lower stamp counts. An entry also moves below the
 /// later ones of its origin, which may have gone to an owner that raised their stamps less.
-/// Returns whether any has sunk.
+/// Returns whether it has lowered a stamp.
 fn rank(entries: &mut Vec<Entry>) -> bool {
     entries.sort_by(|a, b| (b.id(), a.stamp, &a.message).cmp(&(a.id(), b.stamp, &b.message)));
     let mut pairs = entries.windows(2);
-    let mut has_sunk = pairs.any(|it| it[0].id() == it[1].id() && it[0].stamp < it[1].stamp);
+    let mut is_lowered = pairs.any(|it| it[0].id() == it[1].id() && it[0].stamp < it[1].stamp);
     entries.dedup_by_key(|it| it.id());
     let mut later = (STAND_IN, 0_u64);
     for entry in entries.iter_mut().filter(|it| it.origin != STAND_IN) {
         if entry.origin == later.0 && entry.stamp >= later.1 {
-            (entry.stamp, has_sunk) = (later.1.saturating_sub(1), true);
+            (entry.stamp, is_lowered) = (later.1.saturating_sub(1), true);
         }
         later = (entry.origin, entry.stamp);
     }
     entries.sort_by_key(Entry::rank);
     // Version 0.2.0 can have given a message another id.
     entries.dedup_by(|one, other| one.stamp == other.stamp && one.message == other.message);
-    has_sunk
+    is_lowered
 }
 
 /// Whether a message deletes the value of its topic.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use zmesh_partition::Partition;
 use zmesh_zmtp::frames::WIDEST;
 
-use super::{PAST, Values, clock, has_expired, keep_of, unmarked_body};
+use super::{Values, clock, has_expired, keep_of, unmarked_body};
 use crate::copies::REMEMBERED;
 use crate::mesh::{Instance, Time};
 use crate::names::name_of;
@@ -185,17 +185,12 @@ impl Values {
         let copy = copy.expect("each topic is in its partition");
         let topic = copy.topics.get(name).expect("it is listed");
         // A disk from before its last write may have an older value, unless that has expired, too.
+        let keep_for = self.rules.rule_of(name).and_then(|it| it.keep_for);
+        let start = Time::from_nanos(self.stamps.start());
         let written = match topic.entries().is_empty() {
             false => Some(topic.touched),
-            true if self
-                .rules
-                .rule_of(name)
-                .is_some_and(|it| it.keep_for.is_some()) =>
-            {
-                None
-            }
-            true => (PAST + Time::from_nanos(topic.forgotten))
-                .checked_sub(Time::from_nanos(self.stamps.start())),
+            true if keep_for.is_some() => None,
+            true => clock(Time::from_nanos(topic.forgotten)).checked_sub(start),
         };
         if let Some(written) = written {
             let at = self.forgotten_at.entry(partition).or_default();

@@ -104,7 +104,7 @@ impl Keys {
     }
 
     /// Whether a later merge may find resends among the entries of a partition.
-    pub(super) fn may_sink(&self, partition: u16) -> bool {
+    pub(super) fn may_have_resends(&self, partition: u16) -> bool {
         self.are_held() && self.attempts.contains_key(&partition)
     }
 

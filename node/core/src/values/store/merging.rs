@@ -1,7 +1,7 @@
 //! Merges two copies of a partition. Only stamps decide, and a merge only lowers them.
 //!
-//! The attempts of an acked message become one entry, with the id and the stamp of the first. So a
-//! resend sinks, and what it has overwritten shows again. [`Topic::set`] does the rest.
+//! The attempts of an acked message become one entry, with the id and the stamp of the first. This
+//! restores the value that a resend has overwritten. [`Topic::set`] sorts and cuts the entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -205,7 +205,7 @@ fn merge_topic(
     let before = Vec::from_iter(topic.entries().iter().map(Entry::rank));
     let theirs = parts.iter().flat_map(|it| &it.entries).map(Entry::from);
     let mut united = Vec::from_iter(topic.all().cloned().chain(theirs));
-    sink(&mut united, resends);
+    lower_resends(&mut united, resends);
     let is_later = other.forgotten > topic.forgotten;
     topic.forgotten = topic.forgotten.max(other.forgotten);
     // Another member's rule may keep more, and not have arrived yet.
@@ -235,8 +235,8 @@ fn merge_topic(
 }
 
 /// Gives resends the id and the stamp of their first attempt. If one has displaced a later entry
-/// that is gone, it only sinks to that place: the topic must not go back to an even older value.
-fn sink(entries: &mut [Entry], resends: &Resends) {
+/// that is gone, it takes that place instead: the topic must not go back to an even older value.
+fn lower_resends(entries: &mut [Entry], resends: &Resends) {
     let is_resend = |it: &Entry| resends.contains_key(&it.id());
     if !entries.iter().any(is_resend) {
         return;
