@@ -164,6 +164,8 @@ fn a_parked_value_stays_if_its_successor_is_lost() {
     mesh.send_to_all("$zmesh.publish", "old");
     mesh.grow();
     mesh.send_to_all("$zmesh.publish", "new");
+    // A node asks every ten minutes which of its parked topics have ended.
+    mesh.run(610.0);
     mesh.kill_all_but_first();
     assert_eq!(mesh.node(FIRST).core.kept().stats().topics, NAMES);
 }

@@ -193,6 +193,29 @@ fn a_resend_takes_the_place_of_a_later_value_that_was_not_hidden() {
 }
 
 #[test]
+fn a_backup_has_no_hidden_entries() {
+    let (mut values, clocks) = (apart(5), crate::disk::Clocks::new(DAY));
+    values.note_changes();
+    for (number, value) in (1..).zip(["deleted", "", "new"]) {
+        values.store(
+            &record((1, number), Some(number), TOPICS[0], value),
+            number,
+            NOW,
+        );
+    }
+    let (name, partitions) = (TOPICS[0].as_bytes(), values.take_rows(clocks, NOW).0);
+    assert_eq!(partitions[&partition()].topics[name].entries.len(), 3);
+    // A stale file has the rows of a disk.
+    let stale = crate::disk::Rows {
+        partitions,
+        ..Default::default()
+    };
+    let restored = &stale.into_parts()[0].partitions[&partition()].topics[name];
+    let backup = values.backup_rows(name, clocks, NOW).unwrap();
+    assert_eq!([restored.entries.len(), backup.entries.len()], [2, 2]);
+}
+
+#[test]
 fn version_0_2_0_gets_no_finished_ids_and_its_own_drop_nothing() {
     let mut values = keeping(1);
     write(&mut values, (1, 7), TOPICS[0], "x", 1);
