@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zmesh_partition::Partition;
 
 use super::keys::Attempt;
-use super::{PartitionCopy, Values, clock, keep_of};
+use super::{PartitionCopy, Values, clock, has_expired, keep_in};
 use crate::copies::Id;
 use crate::mesh::Time;
 use crate::values::clock::nanos;
@@ -109,12 +109,14 @@ impl Values {
                 let age = nanos(Time::from_millis(theirs.silent_ms));
                 self.stamps.estimate(last.stamp.saturating_add(age), now);
             }
+            let rule = self.rules.rule_of(&theirs.name);
+            let keep_for = rule.and_then(|it| it.keep_for);
             let length = Length {
-                keep: keep_of(&mut self.rules, &theirs.name),
+                keep: keep_in(rule),
                 hidden: self.index.room_to_hide(self.keys.are_held()),
             };
             is_new |= self.index.change(&mut copy.topics, &theirs.name, |topic| {
-                merge_topic(topic, parts, &resends, length, now)
+                merge_topic(topic, parts, &resends, length, keep_for, now)
             });
             copy.latest = copy.latest.max(theirs.forgotten);
             for entry in &theirs.entries {
@@ -199,6 +201,7 @@ fn merge_topic(
     parts: &[TopicEntries],
     resends: &Resends,
     mut length: Length,
+    keep_for: Option<Time>,
     now: Time,
 ) -> bool {
     let other = &parts[parts.len() - 1];
@@ -208,6 +211,12 @@ fn merge_topic(
     lower_resends(&mut united, resends);
     let is_later = other.forgotten > topic.forgotten;
     topic.forgotten = topic.forgotten.max(other.forgotten);
+    // A later message must not bring back a history that has expired, or was deleted before that.
+    let is_expired = has_expired(topic, keep_for, now)
+        || keep_for.is_some_and(|most| Time::from_millis(other.silent_ms) >= most);
+    if is_expired && united.iter().any(|it| it.stamp > topic.forgotten) {
+        united.retain(|it| it.stamp > topic.forgotten);
+    }
     // Another member's rule may keep more, and not have arrived yet.
     length.keep = length.keep.max(before.len()).max(other.entries.len());
     let hidden = parts.iter().rev().nth(1).map_or(0, |it| it.entries.len());

@@ -370,6 +370,29 @@ fn no_value_returns_after_all_were_deleted_at_once() {
 }
 
 #[test]
+fn a_returning_disk_brings_back_no_history_that_has_expired() {
+    let rule = TopicRule {
+        keep_for: Some(Time::from_secs(20)),
+        ..rule(5)
+    };
+    let later = NOW + Time::from_secs(25);
+    for last in ["", "expired"] {
+        let [mut owner, mut away] = [(); 2].map(|()| Values::default());
+        for values in [&mut owner, &mut away] {
+            values.set_rules(std::slice::from_ref(&rule), 1 << 20, NOW);
+            write(values, (1, 1), TOPICS[0], "old", 1);
+        }
+        write(&mut owner, (1, 2), TOPICS[0], last, 2);
+        owner.store(&record((1, 3), None, TOPICS[0], "new"), nanos(later), later);
+        let copies = [&away, &owner].map(|it| it.export(partition(), later));
+        for (mut values, copy) in [owner, away].into_iter().zip(copies) {
+            values.merge(partition(), copy, later);
+            assert_eq!(read_at(&mut values, TOPICS[0], later), ["new"]);
+        }
+    }
+}
+
+#[test]
 fn a_restore_does_not_repeat_an_expired_history() {
     let (mut backup, mut values) = (keeping(5), Values::default());
     (1..=2).for_each(|it| write(&mut backup, (1, it), TOPICS[0], &it.to_string(), it));
