@@ -13,6 +13,7 @@
 mod absences;
 mod answers;
 mod backup;
+mod barriers;
 mod cancelling;
 mod clients;
 mod context;
@@ -37,6 +38,7 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 
 pub use self::backup::{Added, BackupPage};
+use self::barriers::Barriers;
 use self::clients::Clients;
 pub use self::clients::{ClientKind, Segment};
 use self::context::Context;
@@ -89,6 +91,7 @@ pub struct Core {
     tunnels: tunnels::State,
     edges: Option<Box<Edges>>,
     disk: Disk,
+    barriers: Barriers,
     absences: Absences,
     /// The peers that have yet to learn who is awaited.
     uninformed: BTreeSet<Instance>,
@@ -113,6 +116,7 @@ impl Core {
             tunnels: tunnels::State::default(),
             edges: None,
             disk: Disk::default(),
+            barriers: Barriers::default(),
             absences: Absences::default(),
             uninformed: BTreeSet::new(),
         }
@@ -487,6 +491,7 @@ impl Core {
         }
         self.patterns.handle_timeout(now);
         self.check_overdue();
+        self.review_barriers();
         self.disk
             .handle_timeout(&mut self.context, &mut self.patterns, &mut self.absences);
     }

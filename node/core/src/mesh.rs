@@ -5,12 +5,14 @@
 //! answer changes, it passes the mesh to each of its parts, which keep a clone.
 
 mod absences;
+mod barrier;
 mod contact;
 mod disks;
 mod ids;
 mod min_copies;
 mod mix;
 mod placement;
+mod recovery;
 mod state;
 mod topology;
 
@@ -23,11 +25,13 @@ use zmesh_partition::{Partition, Table};
 
 pub(crate) use self::absences::Holdings;
 pub use self::absences::{Absences, Copies, Coverage, Doubts, Exposure, History, Stored};
-use self::contact::{Contact, SILENT_AFTER};
+use self::contact::Contact;
 pub(crate) use self::ids::WorkerId;
 pub use self::ids::{ClientId, Instance, Time};
 pub(crate) use self::mix::mix;
 use self::placement::Sites;
+pub(crate) use self::recovery::AGREEMENT_TIMEOUT;
+use self::recovery::Recovery;
 pub(crate) use self::state::{PeerState, Standing};
 pub use self::topology::{Peer, Ring, Topology};
 
@@ -35,8 +39,8 @@ pub use self::topology::{Peer, Ring, Topology};
 /// dead only after a longer time.
 pub(crate) const PAUSE: Time = Time::from_secs(1);
 
-/// After a pause or a cut, messages from before it arrive within this time, and the node learns
-/// what the others have done meanwhile.
+/// The first link version with barriers and partners.
+pub(crate) const BARRIER_PROTOCOL: u16 = 14;
 const DOUBT: Time = Time::from_secs(2);
 
 /// Something that happens on the links between this node and a peer.
@@ -78,6 +82,9 @@ pub struct Mesh {
     standings: Arc<BTreeMap<Instance, Standing>>,
     /// Live nodes, nodes that are reported dead, and nodes with a link.
     contacts: BTreeMap<Instance, Contact>,
+    /// The number of the last barrier.
+    barriers: u64,
+    recovery: Recovery,
     pause: Option<Pause>,
     /// The sum of the pauses between inputs.
     paused: Time,
@@ -107,6 +114,8 @@ impl Mesh {
             sites: Arc::default(),
             standings: Arc::default(),
             contacts: BTreeMap::new(),
+            barriers: 0,
+            recovery: Recovery::at_start(),
             pause: None,
             paused: Time::ZERO,
             record: None,
@@ -133,14 +142,15 @@ impl Mesh {
             (self.sites, self.is_changed) = (Arc::new(sites), true);
         }
         for peer in &topology.peers {
-            self.contacts
-                .entry(peer.instance)
-                .or_insert(Contact::new(now));
+            let has_barriers = self.supports(peer.instance, BARRIER_PROTOCOL);
+            let contact = self.contacts.entry(peer.instance);
+            contact.or_insert(Contact::new(now)).has_barriers = has_barriers;
         }
         self.set_members(topology, now);
         for (peer, contact) in &mut self.contacts {
             contact.site = self.sites.of_peer(*peer).or(contact.site.take());
         }
+        self.review(now);
     }
 
     /// A node raises its incarnation when it changes its record, and when it refutes a suspicion.
@@ -155,7 +165,8 @@ impl Mesh {
         if let Some((old, new)) = self.record.as_ref().zip(record.as_ref())
             && new.incarnation > old.incarnation + changes(old, new)
         {
-            (self.suspected_at, self.is_changed) = (Some(now), true);
+            self.suspected_at = Some(now);
+            self.note_away(false, now);
         }
         let before = self.own_standby();
         self.record = record;
@@ -167,7 +178,10 @@ impl Mesh {
         let standing = |peer: &Instance| standings.get(peer).copied().unwrap_or_default();
         let live = standings.iter().filter(|it| *it.1 == Standing::Alive);
         let live: HashSet<Instance> = live.map(|it| *it.0).collect();
-        self.is_changed |= live != self.live || !Arc::ptr_eq(ring, &self.ring);
+        self.is_changed |= live != self.live;
+        if !Arc::ptr_eq(ring, &self.ring) {
+            self.note_ring(ring, now);
+        }
         for (peer, contact) in &mut self.contacts {
             self.is_changed |= contact.set_standing(standing(peer), now);
         }
@@ -193,31 +207,31 @@ impl Mesh {
             contact
         });
         let before = contact.state();
-        self.is_changed |= contact.handle(event, now);
+        let is_news = contact.handle(event, now);
         let is_changed = contact.state() != before;
         // The refusal of an unknown process ends its session, so it stays until the next view.
         if !contact.is_needed() && event != LinkEvent::Refused {
             self.contacts.remove(&peer);
         }
+        if is_news {
+            self.is_changed = true;
+            self.review(now);
+        }
         is_changed
     }
 
-    /// Notices a pause. `deadline` is when this node wanted to run. Call it before each input.
+    /// Notices a pause. This node has had no input since it wanted to run at the `deadline`.
     pub fn handle_deadline(&mut self, deadline: Time, now: Time) {
         let resumed_at = self.pause.map_or(Time::ZERO, |it| it.resumed_at);
         let length = now.saturating_sub(deadline.max(resumed_at));
         if length >= PAUSE {
             let resumed_at = now;
-            (self.pause, self.is_changed) = (Some(Pause { resumed_at, length }), true);
+            self.pause = Some(Pause { resumed_at, length });
             let contacts = self.contacts.values_mut();
             contacts.for_each(|it| it.excuse(length, now));
-        }
-    }
-
-    /// This node has had no input since then. Call it after [`Mesh::handle_deadline`].
-    pub(crate) fn note_gap(&mut self, since: Time, now: Time) {
-        if let Some(pause) = self.pause.filter(|it| it.resumed_at == now) {
-            self.paused += pause.length.min(now - since);
+            self.paused += length;
+            self.note_away(true, now);
+            self.review(now);
         }
     }
 
@@ -232,6 +246,7 @@ impl Mesh {
         for contact in self.contacts.values_mut() {
             self.is_changed |= contact.check(now);
         }
+        self.review(now);
     }
 
     /// Whether an answer has changed since the last call.
@@ -344,12 +359,6 @@ impl Mesh {
         self.contacts.values().any(|it| it.state().is_cut_off())
     }
 
-    /// Whether a member is dead that this node has never met. It cannot tell that from a cut.
-    pub(crate) fn has_unmet_dead(&self) -> bool {
-        let mut dead = self.standings.iter().filter(|it| *it.1 == Standing::Dead);
-        dead.any(|it| !self.contacts.contains_key(it.0))
-    }
-
     /// Whether this node has withdrawn because nobody can link to it, so that it counts as dead.
     pub(crate) fn is_unreachable(&self) -> bool {
         self.own_standby() == Some(Standby::Unreachable)
@@ -359,44 +368,6 @@ impl Mesh {
     pub(crate) fn may_hide_clients(&self) -> bool {
         let mut states = self.contacts.values().map(Contact::state);
         states.any(|it| it.is_cut_off() && it.standing() != Standing::Unreachable)
-    }
-
-    /// Whether this node was paused so recently that others may have taken over from it.
-    pub fn was_paused(&self, now: Time) -> bool {
-        !self.doubt_after_pause(now).is_zero()
-    }
-
-    /// For how much longer [`Mesh::was_paused`] holds.
-    pub(crate) fn doubt_after_pause(&self, now: Time) -> Time {
-        let end = self.pause.map(|it| it.resumed_at + DOUBT);
-        end.unwrap_or_default().saturating_sub(now)
-    }
-
-    /// Whether a message from a node may be outdated, because it has waited during a pause or a
-    /// cut. Other nodes may have acted in place of its sender or its receiver.
-    pub fn is_in_doubt(&self, node: Instance, now: Time) -> bool {
-        let contact = self.contacts.get(&node);
-        self.was_paused(now) || contact.is_some_and(|it| it.was_cut_off(now))
-    }
-
-    /// Whether the link from a node has just continued after a stall, so that its messages are old.
-    pub fn is_delayed(&self, node: Instance, now: Time) -> bool {
-        self.stall_of(node, now) >= Some(SILENT_AFTER)
-    }
-
-    /// For how long the link from a node has stalled, if it has just continued.
-    pub fn stall_of(&self, node: Instance, now: Time) -> Option<Time> {
-        self.contacts.get(&node)?.stall(now)
-    }
-
-    /// For how long a message that arrives from a node now may have waited in a stall.
-    pub(crate) fn backlog_age(&self, node: Instance, now: Time) -> Option<Time> {
-        self.contacts.get(&node)?.backlog_age(now)
-    }
-
-    /// When the link from a node has continued after a stall, if that was just now.
-    pub(crate) fn end_of_stall(&self, node: Instance, now: Time) -> Option<Time> {
-        self.contacts.get(&node)?.end_of_stall(now)
     }
 
     /// Whether the live nodes have all data, as [`Absences`] has last judged it.
@@ -415,21 +386,7 @@ impl Mesh {
     }
 
     /// Whether newer copies may be on their way to this node, so that readers must wait.
-    pub(crate) fn expects_copies(&self, now: Time) -> bool {
-        self.coverage == Coverage::Merging || self.was_isolated(now)
-    }
-
-    /// Whether this node was paused, or cut off from all others, so recently that its copies may be
-    /// outdated.
-    pub fn was_isolated(&self, now: Time) -> bool {
-        let mut peers = self.live.iter();
-        let is_isolated = !self.live.is_empty() && peers.all(|it| self.is_in_doubt(*it, now));
-        is_isolated || self.was_paused(now)
-    }
-
-    /// Whether others may have declared this node dead a moment ago. If only its own packets are
-    /// lost, a suspicion is the one sign of this.
-    pub fn may_be_replaced(&self, now: Time) -> bool {
-        self.was_isolated(now) || self.suspected_at.is_some_and(|at| now < at + DOUBT)
+    pub(crate) fn expects_copies(&self) -> bool {
+        self.coverage == Coverage::Merging || self.was_away()
     }
 }

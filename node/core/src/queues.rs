@@ -169,22 +169,18 @@ impl Queues {
                 self.workers.note_lost(context, *node, &message);
             }
         }
-        let has_ring_changed = context.set_mesh(mesh);
+        let former_ring = context.set_mesh(mesh);
         if let Some(pause) = pause {
-            context.handle_pause(pause);
             self.owner.handle_pause(context, pause);
-            self.workers.check_pause(context);
         }
-        self.owner.mark_cut_off(context, pause.is_some());
+        self.workers.check_pause(context);
+        self.owner.mark_cut_off(context);
         self.workers.mark_cut_off(context);
         if !gone.is_empty() && mesh.live().is_empty() && mesh.knows_disks() {
             // The others have left their tasks on their disks. They can start again beyond a
             // network partition and deliver them, and this node would not notice.
             self.owner.mark_all();
             self.workers.mark_all();
-        }
-        if has_ring_changed {
-            self.owner.handle_ring(context);
         }
         self.workers.handle_nodes(context);
         if !gone.is_empty() {
@@ -196,8 +192,8 @@ impl Queues {
             self.owner.merge_stored(context, &queue, copy.pieces(now));
         }
         self.pushes.handle_topology(context);
-        if has_ring_changed {
-            self.workers.handle_ring(context);
+        if let Some(former) = former_ring {
+            self.workers.handle_ring(context, &former);
         }
         self.owner.rebalance(context);
         self.dispatch_local();
@@ -235,6 +231,16 @@ impl Queues {
     pub fn take_message(&mut self, peer: Instance) -> Option<Message> {
         let message = self.context.outbox.take_message(peer);
         message.or_else(|| self.workers.take_message(&mut self.context, peer))
+    }
+
+    /// Notes which messages wait for the link to a node now, with all acks and reports.
+    pub(crate) fn begin_flush(&mut self, peer: Instance) {
+        let messages = Vec::from_iter(std::iter::from_fn(|| self.take_message(peer)));
+        self.context.outbox.begin_flush(peer, messages);
+    }
+
+    pub(crate) fn is_flushed(&self, peer: Instance) -> bool {
+        self.context.outbox.is_flushed(peer)
     }
 
     /// Whether a time limit waits for the ack of a message: tasks in transit do not time out, and

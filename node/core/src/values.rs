@@ -132,7 +132,7 @@ impl Kept {
 
     /// Replaces the topic rules, and the memory that kept messages may take.
     pub fn handle_rules(&mut self, rules: &[TopicRule], bytes: usize, now: Time) {
-        self.enter(now);
+        self.context.now = now;
         self.copies.values_mut().set_rules(rules, bytes, now);
         if rules.iter().any(|rule| rule.keep > 0) {
             self.activate();
@@ -163,16 +163,6 @@ impl Kept {
         self.room.skipped_bytes()
     }
 
-    /// Sets the time of an input.
-    fn enter(&mut self, now: Time) {
-        // The core sees a pause only in a gap between two inputs. An overloaded node can also miss
-        // its tick while inputs arrive.
-        if let Some(deadline) = self.next_tick.filter(|at| *at < now) {
-            self.context.mesh.handle_deadline(deadline, now);
-        }
-        self.context.now = now;
-    }
-
     /// The next output, oldest first. The driver must drain all outputs after each input.
     pub fn poll_output(&mut self) -> Option<Output> {
         while let Some(message) = self.context.take_posted() {
@@ -199,6 +189,25 @@ impl Kept {
             self.owner.note_taken(peer, self.context.now);
             Some(message)
         })
+    }
+
+    /// Whether a node has this one's copies of its partitions, or gets them with the messages
+    /// that wait now.
+    pub(crate) fn has_handed_off(&mut self, to: Instance) -> bool {
+        let is_theirs = |it: &u16| self.context.owner_of(*it) == Some(to);
+        let mut others = self.owned().clone();
+        others.subtract(&self.context.mine);
+        let held = self.copies.partitions().filter(is_theirs).collect();
+        !others.iter().any(|it| is_theirs(&it))
+            && self.offers.are_sent(&self.context, &self.copies, to, &held)
+    }
+
+    pub(crate) fn begin_flush(&mut self, to: Instance) {
+        self.context.begin_flush(to);
+    }
+
+    pub(crate) fn is_flushed(&self, to: Instance) -> bool {
+        self.context.is_flushed(to)
     }
 
     /// A reading of the clock for the link to a node, if one is due.
@@ -230,7 +239,7 @@ impl Kept {
 
     /// The node has joined the mesh.
     pub fn handle_joined(&mut self, now: Time) {
-        self.enter(now);
+        self.context.now = now;
         self.has_joined = true;
         self.review();
     }
@@ -288,7 +297,7 @@ impl Kept {
 
     /// A session to a node begins. Earlier messages may be lost.
     pub fn handle_session(&mut self, peer: Instance, now: Time) {
-        self.enter(now);
+        self.context.now = now;
         self.context.forget_messages(peer);
         self.offers.handle_session(peer);
         self.copies.handle_session(peer);
@@ -310,12 +319,12 @@ impl Kept {
     /// An origin has sent messages to this node, as the owner of their partition. Without a
     /// stamp, they count as new.
     pub fn handle_record(&mut self, record: Record, stamp: Option<u64>, now: Time) {
-        self.enter(now);
+        self.context.now = now;
         self.activate();
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         let arrival = Arrival::new(record, stamp);
-        if self.owner.refuse_if_delayed(context, &arrival.record) {
-            return;
+        if context.mesh.is_old(arrival.record.origin) {
+            return self.owner.refuse(context, &arrival.record);
         }
         self.owner.route(context, copies, replicas, arrival);
         // While a claim is open, there is nothing to decide before its answers.
@@ -342,7 +351,7 @@ impl Kept {
 
     /// Asks a node, which can be this one, for kept messages.
     pub fn fetch(&mut self, node: Instance, fetch: Fetch, now: Time) {
-        self.enter(now);
+        self.context.now = now;
         if node == self.context.me {
             self.handle_fetch(node, &fetch);
         } else {
@@ -388,7 +397,7 @@ impl Kept {
 
     /// The deadline has passed.
     pub fn handle_timeout(&mut self, now: Time) {
-        self.enter(now);
+        self.context.now = now;
         self.polls.advance(&mut self.context);
         if self.claims.take_retry(now) {
             self.review();

@@ -29,8 +29,8 @@ impl Core {
         if let Some(reading) = self.patterns.kept.take_reading(peer, self.context.now) {
             return self.patterns.router.number(peer, Carried::Kept(reading));
         }
-        if let Some(notice) = self.next_notice(peer) {
-            return self.patterns.router.number(peer, notice);
+        if let Some(next) = self.next_notice(peer).or_else(|| self.next_barrier(peer)) {
+            return self.patterns.router.number(peer, next);
         }
         let is_first = *turn
             .has_tunnels_first
@@ -81,10 +81,24 @@ impl Core {
                         && context.mesh.state_of(peer).is_up();
                     self.absences.note_piece(is_awaited, now);
                 }
-                patterns.kept.handle_message(peer, message, now)
+                let yields = matches!(
+                    message,
+                    values::Message::Claim { .. } | values::Message::Superseded(_)
+                );
+                patterns.kept.handle_message(peer, message, now);
+                if yields {
+                    self.review_barriers();
+                }
             }
             Some(Carried::Edge(notice)) => self.take_notice(peer, &notice),
             Some(Carried::Tunnel(message)) => self.tunnels(now).handle_message(peer, message),
+            Some(Carried::Core(Message::CatchUp { number, ring })) => {
+                self.take_barrier(peer, number, ring);
+            }
+            Some(Carried::Core(Message::CaughtUp { number, agrees })) => {
+                context.mesh.handle_answer(peer, number, agrees, now);
+                patterns.share_mesh(context);
+            }
             Some(Carried::Core(Message::Absent(doubts))) => self.take_absent(peer, doubts),
             Some(Carried::Core(Message::Rules(members, notes))) => {
                 self.take_member_rules(peer, members, notes)
@@ -130,5 +144,6 @@ impl Core {
         if self.context.mesh.live().contains(&peer) {
             self.patterns.handle_session(peer, self.context.now);
         }
+        self.repeat_barriers(peer);
     }
 }

@@ -13,8 +13,8 @@ impl Core {
         let before = std::mem::replace(&mut self.context.now, now);
         if now.saturating_sub(before) >= PAUSE {
             self.disk.note_pause(now - before);
-            self.context.mesh.handle_deadline(self.next_deadline(), now);
-            self.context.mesh.note_gap(before, now);
+            let deadline = self.next_deadline().max(before);
+            self.context.mesh.handle_deadline(deadline, now);
             self.patterns.share_mesh(&mut self.context);
         }
     }
@@ -68,6 +68,7 @@ impl Core {
         returned.into_iter().for_each(|it| self.begin_session(it));
         self.check_exposure(!before.is_subset(self.mesh().live()));
         self.announce_changes();
+        self.review_barriers();
         for (rules, positions) in gossiped {
             let mut notes = RuleNotes::default();
             notes.positions.push(positions);

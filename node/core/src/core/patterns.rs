@@ -52,6 +52,9 @@ impl Patterns {
             return;
         }
         let (mesh, now) = (&context.mesh, context.now);
+        context
+            .outputs
+            .extend(mesh.due_barriers().map(Output::Link));
         self.services.handle_mesh(mesh, now);
         self.router.handle_mesh(mesh);
         self.queues.handle_mesh(mesh, now);
@@ -141,6 +144,18 @@ impl Patterns {
             return Some(published);
         }
         router.number(peer, task().or_else(request).or_else(kept)?)
+    }
+
+    /// Notes which messages wait for the link to a peer now.
+    pub(super) fn begin_flush(&mut self, peer: Instance) {
+        self.router.begin_flush(peer);
+        self.queues.begin_flush(peer);
+        self.kept.begin_flush(peer);
+    }
+
+    /// Whether the link has taken them.
+    pub(super) fn is_flushed(&self, peer: Instance) -> bool {
+        self.router.is_flushed(peer) && self.queues.is_flushed(peer) && self.kept.is_flushed(peer)
     }
 
     /// Whether there are changes for the disk, and if so, whether someone waits for them.

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use super::barrier::{Barrier, Gap};
 use super::ids::Time;
 use super::placement::Site;
 use super::state::{Health, Hearing, PeerState, Standing};
-use super::{DOUBT, LinkEvent};
+use super::{AGREEMENT_TIMEOUT, LinkEvent};
 
 /// A node is unreachable when one of its links has been down for this long, or both silent.
 const UNREACHABLE_AFTER: Time = Time::from_secs(5);
@@ -20,14 +21,14 @@ pub(super) const SILENT_AFTER: Time = Time::from_secs(2);
 /// A link that carries nothing for this long has stalled: a ping is well overdue.
 const STALLED_AFTER: Time = Time::from_millis(1400);
 
-/// On a lossy link, the backlog of a stall can take as long as the stall did, up to this time.
-const MAX_CATCH_UP: Time = Time::from_secs(15);
-
 #[derive(Clone, Debug)]
 pub(super) struct Contact {
     /// Where it runs, if it has said so.
     pub(super) site: Option<Arc<Site>>,
     pub(super) has_disk: bool,
+    /// Whether gossip has said that it knows barriers. For others, a timer stands for the answer.
+    pub(super) has_barriers: bool,
+    pub(super) barrier: Barrier,
     state: PeerState,
     /// Since when one of the two links is down.
     down_since: Option<Time>,
@@ -35,14 +36,8 @@ pub(super) struct Contact {
     dialing_since: Option<Time>,
     /// When its last bytes arrived.
     heard_at: Option<Time>,
-    /// When the last cut ended.
-    returned_at: Option<Time>,
-    /// When the last bytes arrived on the link that it dials, and the end and the length of
-    /// that link's last stall. A link that comes up late has stalled, too.
+    /// The same for the link that it dials. A link that comes up late has stalled, too.
     received_at: Time,
-    stall: Option<(Time, Time)>,
-    /// Until when the backlog of a stall may still arrive, and the length of that stall.
-    backlog: Option<(Time, Time)>,
 }
 
 impl Contact {
@@ -50,14 +45,13 @@ impl Contact {
         Self {
             site: None,
             has_disk: false,
+            has_barriers: false,
+            barrier: Barrier::default(),
             state: PeerState::default(),
             down_since: Some(now),
             dialing_since: Some(now),
             heard_at: None,
-            returned_at: None,
             received_at: now,
-            stall: None,
-            backlog: None,
         }
     }
 
@@ -69,28 +63,12 @@ impl Contact {
         self.state
     }
 
-    /// Whether it does not answer, or has only just returned.
-    pub(super) fn was_cut_off(&self, now: Time) -> bool {
-        self.state.is_lost() || self.returned_at.is_some_and(|at| now < at + DOUBT)
+    pub(super) fn is_apart(&self) -> bool {
+        self.state.is_lost() || self.barrier.gap().is_some()
     }
 
-    /// The length of a stall that has just ended.
-    pub(super) fn stall(&self, now: Time) -> Option<Time> {
-        let stall = self.stall.filter(|(end, _)| now < *end + DOUBT);
-        stall.map(|(_, length)| length)
-    }
-
-    /// For how long a message that arrives now may have waited in a stall.
-    pub(super) fn backlog_age(&self, now: Time) -> Option<Time> {
-        let backlog = self.backlog.filter(|(until, _)| now < *until);
-        backlog.map(|(_, length)| length)
-    }
-
-    /// When a stall has ended, if that was just now.
-    pub(super) fn end_of_stall(&self, now: Time) -> Option<Time> {
-        self.stall
-            .map(|(end, _)| end)
-            .filter(|end| now < *end + DOUBT)
+    pub(super) fn is_barrier_due(&self) -> bool {
+        self.has_barriers && self.barrier.due_since().is_some()
     }
 
     pub(super) fn heard_at(&self) -> Option<Time> {
@@ -108,13 +86,8 @@ impl Contact {
             LinkEvent::Heard => it.heard_at = Some(now),
             LinkEvent::Received => {
                 it.heard_at = Some(now);
-                let length = now.saturating_sub(std::mem::replace(&mut it.received_at, now));
-                if length >= STALLED_AFTER {
-                    it.stall = Some((now, length.max(it.stall(now).unwrap_or_default())));
-                    let until = now + length.clamp(DOUBT, MAX_CATCH_UP);
-                    let earlier = it.backlog.filter(|(until, _)| now < *until);
-                    let (before, age) = earlier.unwrap_or_default();
-                    it.backlog = Some((until.max(before), length.max(age)));
+                if now >= std::mem::replace(&mut it.received_at, now) + STALLED_AFTER {
+                    it.barrier.raise(Some(Gap::Stall), now);
                 }
             }
             other => it.state.handle(other),
@@ -122,7 +95,12 @@ impl Contact {
     }
 
     pub(super) fn check(&mut self, now: Time) -> bool {
-        self.change(now, |_| {})
+        self.change(now, |it| {
+            let is_over = |since: Time| now >= since + AGREEMENT_TIMEOUT;
+            if !it.has_barriers && it.barrier.due_since().is_some_and(is_over) {
+                it.barrier = Barrier::default();
+            }
+        })
     }
 
     /// This node did not run for this long, which is not the peer's fault.
@@ -141,7 +119,7 @@ impl Contact {
     }
 
     fn change(&mut self, now: Time, change: impl FnOnce(&mut Self)) -> bool {
-        let (before, stall) = (self.state, self.stall);
+        let (before, barrier) = (self.state, self.barrier);
         change(self);
         let is_down = !self.state.is_up() || !self.state.is_accepted();
         self.down_since = is_down.then(|| self.down_since.unwrap_or(now));
@@ -160,8 +138,10 @@ impl Contact {
                 .any(|it| has_lasted(*it, UNREACHABLE_AFTER)),
         });
         if before.is_lost() && !self.state.is_lost() {
-            self.returned_at = Some(now);
+            self.barrier.raise(Some(Gap::Cut), now);
+        } else if self.state.standing() == Standing::Alive && before.standing() != Standing::Alive {
+            self.barrier.raise(None, now);
         }
-        self.stall != stall || self.state != before && self.state.answers() != before.answers()
+        self.barrier != barrier || self.state != before && self.state.answers() != before.answers()
     }
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use zmesh_partition::{Partition, Table};
 
 use super::ids::Instance;
+use super::mix::mix;
 
 /// Another node that is considered alive.
 #[derive(Clone, Debug)]
@@ -43,6 +44,12 @@ impl Ring {
     /// All members.
     pub(crate) fn members(&self) -> impl Iterator<Item = Instance> {
         self.instances.iter().copied().flatten()
+    }
+
+    /// Equal for rings with the same members.
+    pub(crate) fn digest(&self) -> u64 {
+        self.members()
+            .fold(0, |sum, it| sum.wrapping_add(mix(it.0)))
     }
 
     /// The owner of a partition.

@@ -3,7 +3,6 @@
 mod abandoned;
 mod drops;
 mod outbox;
-mod rings;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -15,17 +14,15 @@ use self::abandoned::AbandonedJobs;
 use self::drops::Drops;
 pub(super) use self::outbox::Acks;
 use self::outbox::Outbox;
-use self::rings::FormerRings;
-pub(super) use self::rings::{HANDOFF_TIMEOUT, REGISTRATION_TIMEOUT};
 use super::copy::{Deduplication, QueueCopy, Store};
 use super::disk::{Journal, Parked};
 use super::{DropReason, Limits};
-use crate::mesh::{ClientId, Instance, Mesh, Pause, Time};
+use crate::mesh::{AGREEMENT_TIMEOUT, ClientId, Instance, Mesh, Ring, Time};
 use crate::names::Prefixes;
 use crate::output::Output;
 use crate::settings::{RuleSet, Shares, WorkQueueRule};
-use crate::wire::Trailing;
 use crate::wire::queues::{Change, Message, TaskId};
+use crate::wire::{PartitionSet, Trailing};
 
 /// How often the queues are checked.
 const TICK: Time = Time::from_millis(100);
@@ -43,11 +40,10 @@ pub(super) struct Context {
     pub(super) mesh: Mesh,
     rules: RuleSet<WorkQueueRule>,
     pub(super) shares: Shares,
-    pub(super) former_rings: FormerRings,
-    /// No queue delivers a task before this time.
-    held_until: Time,
-    /// The pause that has caused this was so long that other nodes have taken over.
-    was_pause_long: bool,
+    /// The partitions that have come to this node since the members last agreed, and until which
+    /// awake time it waits for that.
+    arriving: PartitionSet,
+    arriving_until: Time,
     /// The last queue that was looked up, and its owner.
     last_owner: Option<(Bytes, Instance)>,
     pub(super) outbox: Outbox,
@@ -78,9 +74,8 @@ impl Context {
             mesh: Mesh::new(me),
             rules: RuleSet::new([], WorkQueueRule::named("")),
             shares: Shares::default(),
-            former_rings: FormerRings::default(),
-            held_until: Time::ZERO,
-            was_pause_long: false,
+            arriving: PartitionSet::default(),
+            arriving_until: Time::ZERO,
             last_owner: None,
             outbox: Outbox::default(),
             outputs: VecDeque::new(),
@@ -110,57 +105,51 @@ impl Context {
         self.rules.get(queue)
     }
 
-    /// Replaces the mesh, and drops the messages for nodes that have gone. Returns whether the ring
-    /// has changed.
-    pub(super) fn set_mesh(&mut self, mesh: &Mesh) -> bool {
+    /// Replaces the mesh, and drops the messages for nodes that have gone. Returns the former ring,
+    /// if that has changed.
+    pub(super) fn set_mesh(&mut self, mesh: &Mesh) -> Option<Arc<Ring>> {
         self.outbox.keep_nodes(mesh);
         if let Some(journal) = &mut self.journal {
             journal.keep_nodes(mesh);
         }
-        let (former, now) = (Arc::clone(self.mesh.ring()), self.now);
+        if !self.is_rebalancing() {
+            self.arriving = PartitionSet::default();
+        }
+        let (former, ring) = (Arc::clone(self.mesh.ring()), mesh.ring());
         self.mesh = mesh.clone();
-        if Arc::ptr_eq(&former, mesh.ring()) {
-            return false;
+        if Arc::ptr_eq(&former, ring) {
+            return None;
         }
-        self.last_owner = None;
-        self.former_rings.push(former, now);
-        true
+        let is_mine = |ring: &Ring, it| ring.owner(it) == Some(self.me);
+        let new = Partition::all().filter(|it| is_mine(ring, *it) && !is_mine(&former, *it));
+        self.arriving.extend(new.map(Partition::get));
+        (self.last_owner, self.arriving_until) = (None, self.awake_time() + AGREEMENT_TIMEOUT);
+        Some(former)
     }
 
-    /// Other owners may have finished tasks or taken ids during a pause, so deliveries wait for
-    /// their copies. A series of short pauses, which nobody notices, must not stop them for ever.
-    pub(super) fn handle_pause(&mut self, pause: Pause) {
-        let is_first = self.held_until + pause.length <= pause.resumed_at;
-        let is_long = pause.length >= HANDOFF_TIMEOUT;
-        if (is_first || is_long) && self.mesh.current().next().is_some() {
-            self.held_until = self.now + self.mesh.doubt_after_pause(self.now);
-            self.was_pause_long = is_long;
-        } else if self.was_pause_long && !is_first {
-            // No copy arrives while this node does not run.
-            self.held_until += pause.length;
-        }
+    pub(super) fn awake_time(&self) -> Time {
+        self.mesh.awake_time(self.now)
     }
 
-    pub(super) fn is_held(&self) -> bool {
-        self.now < self.held_until
+    /// Whether the ring has changed, and this node waits for the members to agree.
+    fn is_rebalancing(&self) -> bool {
+        !self.mesh.is_agreed() && self.awake_time() < self.arriving_until
     }
 
-    pub(super) fn is_held_after_long_pause(&self) -> bool {
-        self.was_pause_long && self.is_held()
-    }
-
-    /// Whether tasks from a node may have gone to others, too, while they waited during a pause or
-    /// a cut.
-    pub(super) fn is_in_doubt(&self, from: Instance) -> bool {
-        let (mesh, now) = (&self.mesh, self.now);
-        from != self.me && (mesh.is_in_doubt(from, now) || mesh.is_delayed(from, now))
+    /// Whether other nodes may still send earlier tasks of a queue, its finished ids or its
+    /// workers. Deliveries wait for that.
+    pub(super) fn is_arriving(&self, queue: &[u8]) -> bool {
+        let is_new = || self.arriving.contains(Partition::of_topic(queue).get());
+        // Without a ring, a node takes itself for the owner of all that it has restored.
+        let is_starting = self.journal.is_some() && self.mesh.ring().members().next().is_none();
+        is_starting || self.mesh.is_catching_up() || self.is_rebalancing() && is_new()
     }
 
     /// Whether the next owner of a queue may have delivered the tasks that arrive from this one. It
-    /// gets the uncommitted ones from their pushers' nodes, too.
+    /// waits for a live one, up to a limit.
     pub(super) fn is_succeeded(&mut self, owner: Instance, queue: &Bytes) -> bool {
         self.cached_owner_of(queue) != owner
-            && !self.former_rings.has_just_owned(owner, queue, self.now)
+            && (self.awake_time() >= self.arriving_until || !self.mesh.is_live(owner))
     }
 
     pub(super) fn owner_of(&self, queue: &[u8]) -> Instance {

@@ -142,22 +142,14 @@ impl QueueOwner {
     }
 
     /// Marks the tasks that a replica or a pusher's node may have passed on without this node.
-    pub(super) fn mark_cut_off(&mut self, context: &Context, was_paused: bool) {
-        let was_away = was_paused || context.mesh.may_be_replaced(context.now);
+    pub(super) fn mark_cut_off(&mut self, context: &Context) {
         for (_, owned) in self.queues.iter_mut() {
-            owned.mark_cut_off(context, was_away);
+            owned.mark_cut_off(context);
         }
     }
 
     pub(super) fn mark_all(&mut self) {
         self.queues.iter_mut().for_each(|(_, it)| it.mark_all());
-    }
-
-    /// The ring has changed.
-    pub(super) fn handle_ring(&mut self, context: &Context) {
-        for (_, owned) in self.queues.iter_mut() {
-            owned.handle_ring(context);
-        }
     }
 
     /// Moves replicas and queues to the nodes where they belong after the mesh has changed, and
@@ -181,7 +173,7 @@ impl QueueOwner {
         self.admission
             .count_usage(context, &self.queues, replica_bytes);
         let victim = self.groups.victim(context, &self.queues, &self.admission);
-        for queue in self.queues.due(context) {
+        for queue in self.queues.due() {
             if let Some(owned) = self.queues.get_mut(&queue) {
                 owned.check(context);
             }

@@ -41,7 +41,7 @@ pub(super) struct Workers {
     isolating: BTreeSet<ClientId>,
     /// The node is about to stop, so its workers get no more tasks.
     is_leaving: bool,
-    /// The node has continued after a long pause, so its workers get no tasks for a moment.
+    /// The node has not caught up after a pause, so its workers get no tasks.
     is_held: bool,
 }
 
@@ -108,7 +108,6 @@ impl Workers {
 
     /// Does everything whose time has come.
     pub(super) fn check(&mut self, context: &mut Context) {
-        self.check_pause(context);
         self.check_held(context);
         self.progressed.retain(|client| {
             let worker = self.clients.get_mut(client);
@@ -148,7 +147,7 @@ impl Workers {
     /// Whether something waits for [`Workers::check`].
     pub(super) fn needs_checks(&self) -> bool {
         let has_reports = !self.progressed.is_empty() || !self.unmatched.is_empty();
-        has_reports || !self.isolating.is_empty() || self.is_held
+        has_reports || !self.isolating.is_empty()
     }
 
     /// A message may not have reached a node that has gone.
@@ -196,7 +195,6 @@ impl Workers {
         seq: u64,
         tasks: Vec<Carried>,
     ) {
-        let time = context.rule(&queue).time;
         let worker = self.clients.get_mut(&client);
         let worker = worker.and_then(|it| it.admit(context, from, &queue, seq).then_some(it));
         let Some(worker) = worker.filter(|_| !self.is_held && !self.is_leaving) else {
@@ -210,10 +208,7 @@ impl Workers {
             return;
         };
         let mut wakes = false;
-        // If a stall has outlasted the time of a task, the owner has given it to another worker.
-        let is_late = context.mesh.backlog_age(from, context.now) >= Some(time);
-        let is_in_doubt =
-            is_late || context.is_in_doubt(from) || context.is_succeeded(from, &queue);
+        let is_in_doubt = context.mesh.is_apart_from(from) || context.is_succeeded(from, &queue);
         for mut task in tasks {
             if is_in_doubt {
                 task.mark();
@@ -232,7 +227,7 @@ impl Workers {
     /// Marks the unwritten tasks that others may have delivered, because this node was paused or
     /// has lost contact to their owner.
     pub(super) fn mark_cut_off(&mut self, context: &Context) {
-        let was_away = context.mesh.may_be_replaced(context.now);
+        let was_away = context.mesh.was_away();
         for worker in self.clients.values_mut() {
             worker.mark_waiting(|owner| was_away || context.mesh.is_cut_off_from(owner));
         }

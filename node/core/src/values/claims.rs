@@ -38,8 +38,6 @@ pub(super) struct Claims {
     term: u64,
     /// The term of the current claim.
     current: u64,
-    /// The end of the last pause that a claim has followed, and the term of the first such claim.
-    resumed: (Time, u64),
     /// The partitions that are claimed now.
     partitions: PartitionSet,
     /// Nodes that have not answered.
@@ -83,12 +81,6 @@ impl Claims {
         self.term = self.term.max(term);
     }
 
-    /// When this node's last pause ended, unless its claim with this term began after that.
-    pub(super) fn pause_since(&self, context: &Context, term: u64) -> Option<Time> {
-        let (at, (known, first)) = (context.mesh.pause()?.resumed_at, self.resumed);
-        (at > known || term < first).then_some(at)
-    }
-
     /// Gives up the open claim, so that the next one asks all nodes again.
     pub(super) fn cancel(&mut self) {
         self.partitions = PartitionSet::default();
@@ -106,9 +98,6 @@ impl Claims {
     fn begin(&mut self, context: &mut Context, partitions: PartitionSet) {
         self.term = self.term.saturating_add(1);
         self.current = self.term;
-        if let Some(at) = self.pause_since(context, self.term) {
-            self.resumed = (at, self.term);
-        }
         for earlier in self.unanswered.values_mut() {
             earlier.subtract(&partitions);
         }

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
-use zmesh_gossip::Standby;
 use zmesh_partition::Partition;
 
-use crate::mesh::{Instance, Mesh, Standing, Time};
+use crate::mesh::{Instance, Mesh, Time};
 use crate::output::{Inner, Output};
 use crate::wire::PartitionSet;
 use crate::wire::values::{KEPT, LastRecord, Message, Stamped};
@@ -18,12 +17,6 @@ const MOST_BYTES: usize = 256 << 10;
 /// How long a node is remembered after it has gone. It may only have been cut off.
 const MEMORY: Time = Time::from_secs(600);
 
-/// Nodes that meet have merged their copies within this time.
-const MERGING: Time = Time::from_secs(5);
-
-/// After a cut, records go to their new owners within this time.
-const HEALING: Time = Time::from_secs(2);
-
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) me: Instance,
@@ -32,10 +25,6 @@ pub(super) struct Context {
     pub(super) mesh: Mesh,
     /// Nodes that were alive, and may still be running without contact to this one.
     lost: BTreeSet<Instance>,
-    /// When this node last met another one, or stopped missing one.
-    met_at: Option<Time>,
-    /// The same, but a node that joins does not count.
-    healed_at: Option<Time>,
     /// Since when other nodes have not been alive.
     gone: HashMap<Instance, Time>,
     /// The partitions that the ring assigns to this node.
@@ -43,6 +32,8 @@ pub(super) struct Context {
     /// The partitions whose owner has gone. The next ring will have new owners for them.
     orphaned: PartitionSet,
     messages: BTreeMap<Instance, VecDeque<Message>>,
+    /// How many of them go before the answer to a barrier.
+    ahead: BTreeMap<Instance, usize>,
     /// Short messages, which overtake the others.
     urgent: BTreeMap<Instance, VecDeque<Message>>,
     /// Bytes of the records in the last message for each node.
@@ -59,12 +50,11 @@ impl Context {
             now: Time::ZERO,
             mesh: Mesh::new(me),
             lost: BTreeSet::new(),
-            met_at: None,
-            healed_at: None,
             gone: HashMap::new(),
             mine: PartitionSet::default(),
             orphaned: PartitionSet::default(),
             messages: BTreeMap::new(),
+            ahead: BTreeMap::new(),
             urgent: BTreeMap::new(),
             open: BTreeMap::new(),
             inbox: VecDeque::new(),
@@ -80,13 +70,6 @@ impl Context {
     /// Replaces the mesh. Returns whether the live nodes or the ring have changed.
     pub(super) fn set_mesh(&mut self, mesh: &Mesh) -> bool {
         let live = mesh.live();
-        if self.may_be_split() || !live.is_subset(self.mesh.live()) {
-            self.met_at = Some(self.now);
-        }
-        let was_dead = |it: &Instance| self.mesh.state_of(*it).standing() == Standing::Dead;
-        if self.may_be_split() || live.iter().any(was_dead) {
-            self.healed_at = Some(self.now);
-        }
         self.lost.extend(self.mesh.live());
         self.lost.retain(|node| mesh.is_cut_off_from(*node));
         let is_same = self.mesh.live() == live && Arc::ptr_eq(self.mesh.ring(), mesh.ring());
@@ -116,24 +99,12 @@ impl Context {
 
     /// Whether this node has withdrawn because nobody can link to it. It gets no answers then.
     pub(super) fn is_unreachable(&self) -> bool {
-        self.mesh.own_standby() == Some(Standby::Unreachable)
+        self.mesh.is_unreachable()
     }
 
     /// Whether the network may be split, so that other nodes own the same partitions.
     pub(super) fn may_be_split(&self) -> bool {
         !self.lost.is_empty()
-    }
-
-    /// Whether it may have been split since this time, or has not merged yet.
-    pub(super) fn was_split_since(&self, since: Time) -> bool {
-        let is_healing = self.healed_at.is_some_and(|at| since < at + HEALING);
-        self.may_be_split() || is_healing || self.mesh.has_unmet_dead()
-    }
-
-    /// Whether another owner may have acked messages since this time, unknown to this node.
-    pub(super) fn was_apart_since(&self, since: Time) -> bool {
-        let met_at = self.met_at.max(self.mesh.pause().map(|it| it.resumed_at));
-        self.may_be_split() || met_at.is_some_and(|at| since < at + MERGING)
     }
 
     /// Whether some of these partitions, which this node does not own, may soon be its own.
@@ -261,7 +232,21 @@ impl Context {
 
     /// The next other message for a node.
     pub(super) fn take_message(&mut self, to: Instance) -> Option<Message> {
+        self.ahead
+            .entry(to)
+            .and_modify(|it| *it = it.saturating_sub(1));
         self.messages.get_mut(&to)?.pop_front()
+    }
+
+    pub(super) fn begin_flush(&mut self, to: Instance) {
+        self.ahead
+            .retain(|node, _| self.messages.contains_key(node));
+        (self.ahead).insert(to, self.messages.get(&to).map_or(0, VecDeque::len));
+    }
+
+    pub(super) fn is_flushed(&self, to: Instance) -> bool {
+        let has_urgent = self.urgent.get(&to).is_some_and(|it| !it.is_empty());
+        !has_urgent && (self.ahead.get(&to) <= Some(&0) || !self.is_sending(to))
     }
 
     /// Whether messages other than urgent ones wait for a node.

@@ -10,7 +10,7 @@ use crate::wire::values::{KEPT, Message, Part};
 impl Kept {
     /// A message has arrived over the link from a node.
     pub fn handle_message(&mut self, from: Instance, message: Message, now: Time) {
-        self.enter(now);
+        self.context.now = now;
         self.activate();
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         let (owner, offers, claims) = (&mut self.owner, &mut self.offers, &mut self.claims);
@@ -151,11 +151,7 @@ impl Kept {
     fn handle_ack(&mut self, from: Instance, stream: u64, count: u64) {
         let (context, copies) = (&mut self.context, &mut self.copies);
         let are_waiting = !self.fetches.is_empty() && !copies.ownership().withheld().is_empty();
-        let (owner, claims) = (&mut self.owner, &self.claims);
-        let doubted = owner.handle_ack(context, copies, claims, from, stream, count);
-        if !doubted.is_empty() {
-            self.handle_superseded(from, Vec::from_iter(doubted));
-        }
+        self.owner.handle_ack(context, copies, from, stream, count);
         if are_waiting {
             self.check_claims();
         }

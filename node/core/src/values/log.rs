@@ -236,12 +236,6 @@ impl Log {
         waiting.map(|entry| &entry.logged.record)
     }
 
-    /// Whether one of them has a stamp below this one.
-    pub(super) fn has_unpublished_before(&self, stamp: u64) -> bool {
-        let mut waiting = self.unfinished.iter().skip(self.published);
-        waiting.any(|entry| entry.stamp < stamp)
-    }
-
     fn note_last(&mut self, record: LastRecord) {
         match self.find_origin(record.origin) {
             Ok(at) => self.last_records[at] = record,

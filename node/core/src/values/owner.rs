@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::claims::Claims;
 use super::context::Context;
 use super::copies::Copies;
 use super::log::{Added, Log, Mark};
@@ -57,13 +56,9 @@ impl Owner {
         self.held.is_empty() && self.replication.is_complete() && self.syncs.is_idle()
     }
 
-    /// Refuses a record that may have waited in a stalled link. Returns whether it has done so.
-    pub(super) fn refuse_if_delayed(&mut self, context: &mut Context, record: &Record) -> bool {
-        let is_delayed = self.refusals.is_delayed(record, &context.mesh, context.now);
-        if is_delayed {
-            self.refusals.refuse(context, record);
-        }
-        is_delayed
+    /// Refuses a record, so that its origin sends it again unless it is done.
+    pub(super) fn refuse(&mut self, context: &mut Context, record: &Record) {
+        self.refusals.refuse(context, record);
     }
 
     /// Adds a record to its log, or keeps it until this node is the owner. If another node is the
@@ -140,36 +135,28 @@ impl Owner {
         }
     }
 
-    /// A replica has stored a number of changes. Returns the partitions that this node must give
-    /// up instead of publishing them, with their terms.
+    /// A replica has stored a number of changes.
     pub(super) fn handle_ack(
         &mut self,
         context: &mut Context,
         copies: &mut Copies,
-        claims: &Claims,
         from: Instance,
         stream: u64,
         count: u64,
-    ) -> BTreeMap<u16, u64> {
-        let (now, mut doubted) = (context.now, BTreeMap::new());
-        for change in self.replication.handle_ack(from, stream, count, now) {
+    ) {
+        for change in self
+            .replication
+            .handle_ack(from, stream, count, context.now)
+        {
             let Some(completes) = copies.note_acked(change) else {
                 continue;
             };
-            if completes && let Some(term) = doubted_term(context, copies, claims, change.partition)
-            {
-                doubted.insert(change.partition, term);
-            }
-            if doubted.contains_key(&change.partition) {
-                continue;
-            }
             if completes {
                 self.syncs.check_acks_of(context, copies, change.partition);
                 self.confirm_offers(context, copies, change.partition);
             }
             self.publish(context, copies, change.partition, change.last);
         }
-        doubted
     }
 
     fn publish(&mut self, context: &mut Context, copies: &mut Copies, partition: u16, number: u64) {
@@ -382,20 +369,6 @@ impl Owner {
         let is_here = |node: &Instance| *node == context.me || context.mesh.live().contains(node);
         self.refusals.retain(is_here);
     }
-}
-
-/// The term of a partition, if it and an unpublished record are older than this node's last pause.
-/// Another owner may have published later values meanwhile, and a new replica need not know this.
-fn doubted_term(
-    context: &Context,
-    copies: &Copies,
-    claims: &Claims,
-    partition: u16,
-) -> Option<u64> {
-    let (term, log) = (copies.term(partition)?, copies.log(partition)?);
-    let resumed_at = claims.pause_since(context, term)?;
-    let stamp = copies.values().clock().read(resumed_at);
-    log.has_unpublished_before(stamp).then_some(term)
 }
 
 /// Selects owned partitions with a copy, by their number and the node of their replica.

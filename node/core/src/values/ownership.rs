@@ -46,8 +46,7 @@ impl Ownership {
     /// The partitions whose current values this node has. After a pause or a cut, other nodes may
     /// have newer ones, or the only ones.
     pub(super) fn readable(&self, context: &Context) -> PartitionSet {
-        let (mesh, now) = (&context.mesh, context.now);
-        if mesh.expects_copies(now) {
+        if context.mesh.expects_copies() {
             return PartitionSet::default();
         }
         let mut readable = self.owned.clone();

@@ -94,8 +94,8 @@ impl Fetches {
         let may_get_others = context.may_get(&others);
         let is_get = fetch.id >= FIRST_GET;
         let is_unsure = match is_get {
-            true => context.mesh.expects_copies(context.now),
-            false => context.mesh.was_isolated(context.now),
+            true => context.mesh.expects_copies(),
+            false => context.mesh.was_away(),
         };
         // An empty page would make the reader ask again and again.
         let waits = wanted.is_empty() && may_get_others || is_unsure;
@@ -110,10 +110,11 @@ impl Fetches {
         if is_unsure {
             wanted = PartitionSet::default();
         }
+        let is_calm = context.mesh.whole_since().is_some() && context.mesh.is_agreed();
         let builder = Builder {
             most_stamps: if is_get { 0 } else { MOST_STAMPS },
             // No new subscriber gets them, but its node must skip what they have superseded.
-            has_deletions: is_refresh(fetch.id) || !is_get && context.was_apart_since(context.now),
+            has_deletions: is_refresh(fetch.id) || !is_get && !is_calm,
             ..Builder::default()
         };
         let (read, builder) = read_page(context, copies, builder, fetch, &wanted);

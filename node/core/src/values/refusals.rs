@@ -1,19 +1,15 @@
 //! Which records an owner refuses, so that their origin sends them again.
 //!
 //! After a refusal, the origin sends all records again that are not done, in order. The owner uses
-//! this to keep their order, and to tell a current record from one that has waited in a stalled
-//! link. Another owner may have stored and acked that one long ago, so it must not overwrite a
-//! value that was acked since.
+//! this to keep their order, and to get a current record instead of an old one. Another owner may
+//! have stored and acked that one long ago, so it must not overwrite a value that was acked since.
 
 use std::collections::BTreeMap;
 
 use super::context::Context;
 use super::log::Log;
-use crate::mesh::{Instance, Mesh, Time};
+use crate::mesh::Instance;
 use crate::wire::values::Record;
-
-/// A stalled link can hold resends, too. They arrive within this time after the stall.
-const BURST: Time = Time::from_millis(100);
 
 /// Invariant: the origin is notified of each refusal that is noted here.
 #[derive(Debug, Default)]
@@ -21,15 +17,6 @@ pub(super) struct Refusals {
     /// The number of the last refused record of each origin in a partition. If the origin sends
     /// more before it knows this, they are refused, too.
     last: BTreeMap<(Instance, u16), u64>,
-    /// The last stall of each origin's link that has delayed records.
-    stalls: BTreeMap<Instance, Stall>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Stall {
-    ended_at: Time,
-    /// The origin has answered a refusal since, so no older record can follow.
-    is_flushed: bool,
 }
 
 impl Refusals {
@@ -41,26 +28,6 @@ impl Refusals {
 
     pub(super) fn accept(&mut self, record: &Record) {
         self.last.remove(&(record.origin, record.partition()));
-    }
-
-    /// Whether a record that has just arrived may have waited in a stalled link.
-    pub(super) fn is_delayed(&mut self, record: &Record, mesh: &Mesh, now: Time) -> bool {
-        if let Some(ended_at) = mesh.end_of_stall(record.origin, now) {
-            let is_flushed = false;
-            let new = Stall {
-                ended_at,
-                is_flushed,
-            };
-            let stall = self.stalls.entry(record.origin).or_insert(new);
-            if stall.ended_at != ended_at {
-                *stall = new;
-            }
-        }
-        let begins_again = self.begins_again(record);
-        self.stalls.get_mut(&record.origin).is_some_and(|stall| {
-            stall.is_flushed |= begins_again && now >= stall.ended_at + BURST;
-            !stall.is_flushed
-        })
     }
 
     /// Whether earlier records of the origin can be missing, because this node has refused them.
@@ -81,6 +48,5 @@ impl Refusals {
     /// Forgets the origins that have gone.
     pub(super) fn retain(&mut self, is_here: impl Fn(&Instance) -> bool) {
         self.last.retain(|(origin, _), _| is_here(origin));
-        self.stalls.retain(|origin, _| is_here(origin));
     }
 }

@@ -72,12 +72,10 @@ impl Arrival {
         }
         let age = Time::from_nanos(present.saturating_sub(entered));
         let latest = values.latest_stamp(record.partition());
-        let since = now.saturating_sub(age);
-        // Each join lets records wait briefly, and concurrent writers must not fail for that.
-        let has_waited_apart = self.has_waited && context.was_split_since(since)
-            || age >= TRANSIT && context.was_apart_since(since);
+        let was_whole = context.mesh.whole_since().is_some_and(|it| it + age <= now);
         let is_late = entered <= latest
-            && has_waited_apart
+            && (self.has_waited || age >= TRANSIT)
+            && !was_whole
             && log.next_of(record.origin) <= Some(record.header.first);
         let Some((_, name)) = is_late.then(|| key_of(&record)).flatten() else {
             // A merge has given this record its place already. Its subscribers must not take it

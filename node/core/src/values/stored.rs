@@ -61,7 +61,7 @@ impl Kept {
         clocks: Clocks,
         now: Time,
     ) {
-        self.enter(now);
+        self.context.now = now;
         self.activate();
         if Partition::new(partition).is_some() {
             self.copies
@@ -107,7 +107,7 @@ impl Kept {
     }
 
     pub(crate) fn handle_synced(&mut self, now: Time) {
-        self.enter(now);
+        self.context.now = now;
         self.replicas.handle_synced(&mut self.context);
         let syncs = self.owner.syncs_mut();
         syncs.handle_own_synced(&mut self.context, &self.copies);
@@ -160,7 +160,7 @@ impl Kept {
         outcomes: &mut Outcomes,
         now: Time,
     ) -> PartitionSet {
-        self.enter(now);
+        self.context.now = now;
         self.activate();
         let (readable, values) = (self.readable(), self.copies.values_mut());
         let added = backup::add(values, &readable, partitions, clocks, again, outcomes, now);

@@ -137,6 +137,21 @@ pub enum Message {
         /// The part of the running time in which no member is known to have run.
         paused_ms: u64,
     },
+    /// A barrier for all patterns, which asks for [`Message::CaughtUp`]. Since version 14.
+    CatchUp {
+        /// Rises with each barrier of the sender.
+        number: u64,
+        /// The digest of its ring.
+        ring: u64,
+    },
+    /// Follows all messages that the sender had queued.
+    CaughtUp {
+        /// That of the barrier.
+        number: u64,
+        /// The sender has the same ring, and has sent its copies and registrations for the
+        /// receiver. Otherwise, it answers again when it has.
+        agrees: bool,
+    },
 }
 
 /// What a node tells about disks before its [`DiskStatus`].

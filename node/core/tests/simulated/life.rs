@@ -196,13 +196,13 @@ fn a_node_gossips_its_rules_until_the_link_is_up() {
 
 #[test]
 fn a_new_role_together_with_new_rules_is_no_refuted_suspicion() {
-    let mut node = Node::new(1).join();
+    let mut node = Node::new(2).join();
     node.members[0].set_role(Role::new(true, None, 1));
     node.members[0].set_rules(b"rules");
     for (more, is_suspected) in [(2, false), (1, true)] {
         node.members[0].incarnation += more;
         node.publish();
-        assert_eq!(node.core.mesh().may_be_replaced(node.now), is_suspected);
+        assert_eq!(node.core.mesh().was_away(), is_suspected);
     }
 }
 

@@ -205,12 +205,22 @@ impl<M: Machine> Mesh<M> {
                 self.hand_over(from, to, message);
             } else if let Some(ack) = self.take_ack(from, to) {
                 self.at(to, |it, now| it.handle_ack(Instance(from), ack, now));
-            } else {
+            } else if !self.answer_barrier(from, to) {
                 break;
             }
             count += 1;
         }
         count
+    }
+
+    fn answer_barrier(&mut self, from: u64, to: u64) -> bool {
+        let [own, other] = [from, to].map(|it| self.nodes.get(&it).and_then(M::view));
+        let Some((own, other)) = own.zip(other) else {
+            return false;
+        };
+        let agrees = own.is_live(other.me())
+            && own.ring().table().members() == other.ring().table().members();
+        self.at(to, |it, now| it.handle_flushed(Instance(from), agrees, now))
     }
 
     fn take_ack(&mut self, from: u64, to: u64) -> Option<M::Message> {

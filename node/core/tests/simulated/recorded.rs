@@ -29,6 +29,7 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-14-ages.txt"),
     include_str!("recorded/links-14-shortcuts.txt"),
     include_str!("recorded/links-14-copies.txt"),
+    include_str!("recorded/links-14-barriers.txt"),
 ];
 
 /// The kinds and variants that no supported version sends.

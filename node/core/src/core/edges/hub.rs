@@ -258,8 +258,7 @@ impl Hub {
             owner.session,
         );
         // The members resend what this node has missed, and the edge may have got that elsewhere.
-        let mesh = context.core.mesh();
-        let is_behind = mesh.was_paused(context.now) && mesh.current().next().is_some();
+        let is_behind = context.core.mesh().was_paused();
         let epoch = match kind {
             Kind::Topics(_) if is_behind || context.now < connection.next_topics => {
                 return Err(Broken);

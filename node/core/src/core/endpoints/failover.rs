@@ -145,7 +145,7 @@ impl Candidacy {
         replaced.retain(|it| holders.contains(it));
         self.set_replaced(router, address, replaced);
         self.set_holds(router, address, holds);
-        if !mesh.was_paused(now) || mesh.current().next().is_none() {
+        if !mesh.was_paused() {
             self.settled_pause = mesh.pause();
         }
         holds
@@ -182,7 +182,7 @@ impl Candidacy {
             (true, Some(it)) => other.is_none() && (it.length < LONG_PAUSE || rival().is_none()),
             (true, None) => Some(own) > other,
             // A node that was away does not know yet who has taken over.
-            (false, _) if other.is_some() || !is_settled || mesh.was_paused(now) => false,
+            (false, _) if other.is_some() || !is_settled || mesh.was_paused() => false,
             (false, _) => Some((Reverse(self.place), own)) > rival(),
         }
     }

@@ -37,6 +37,8 @@ pub(crate) struct Outgoing {
     window: Window,
     is_backlogs_turn: bool,
     recent: usize,
+    /// The last batch in `main` that goes before the answer to a barrier.
+    flushed: u64,
 }
 
 /// The numbers of the last batches in both queues.
@@ -188,6 +190,15 @@ impl Outgoing {
     /// The tallies of batches for the peer's clients.
     pub(crate) fn tallies_mut(&mut self) -> impl Iterator<Item = &mut Tally> {
         self.main.tallies_mut().chain(self.backlog.tallies_mut())
+    }
+
+    /// The backlog does not count: it has no values, and can take very long.
+    pub(crate) fn begin_flush(&mut self) {
+        self.flushed = self.main.last();
+    }
+
+    pub(crate) fn is_flushed(&self) -> bool {
+        self.has_sent(Tail(self.flushed, u64::MIN))
     }
 
     pub(super) fn tail(&self) -> Tail {

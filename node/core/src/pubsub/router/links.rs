@@ -140,6 +140,21 @@ impl Router {
         state.number(Carried::Core(message), on_ack, is_awaited, now)
     }
 
+    /// Notes which messages wait for the link to a peer now.
+    pub(crate) fn begin_flush(&mut self, peer: Instance) {
+        if let Some(peer) = self.context.peers.by_instance_mut(peer) {
+            peer.traffic.outgoing.begin_flush();
+        }
+    }
+
+    /// Whether the link has taken them.
+    pub(crate) fn is_flushed(&self, peer: Instance) -> bool {
+        let peer = self.context.peers.by_instance(peer);
+        peer.is_none_or(|it| {
+            it.traffic.outgoing.is_flushed() && !it.traffic.due.has_subscriptions()
+        })
+    }
+
     /// How soon to call [`Router::take_reply`]. [`Output::Accepted`] follows when this rises.
     pub fn reply_urgency(&self, peer: Instance) -> Urgency {
         let peer = self.context.peers.by_instance(peer);
@@ -237,6 +252,8 @@ impl Router {
                 it @ Carried::Core(
                     Message::Rules(..)
                     | Message::Absent(_)
+                    | Message::CatchUp { .. }
+                    | Message::CaughtUp { .. }
                     | Message::Disk(_)
                     | Message::DiskWithPauses { .. }
                     | Message::DiskNews(_),

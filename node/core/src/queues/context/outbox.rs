@@ -22,6 +22,8 @@ pub(in crate::queues) type Acks = BTreeMap<(Instance, Bytes), u64>;
 pub(in crate::queues) struct Outbox {
     /// Messages for each node, including those of this node to itself.
     messages: BTreeMap<Instance, VecDeque<Message>>,
+    /// How many of them go before the answer to a barrier.
+    ahead: BTreeMap<Instance, usize>,
     /// Acks for owners: changes that this node has replicated.
     replicated: Acks,
     /// Acks for pushers' nodes: tasks that this node has committed.
@@ -54,6 +56,7 @@ impl Outbox {
     pub(super) fn keep_nodes(&mut self, mesh: &Mesh) {
         let live = mesh.live();
         self.messages.retain(|node, _| mesh.is_live(*node));
+        self.ahead.retain(|node, _| mesh.is_live(*node));
         self.far_back.retain(|_, node| mesh.is_live(*node));
         self.replicated.retain(|(node, _), _| live.contains(node));
         self.committed.retain(|(node, _), _| mesh.is_live(*node));
@@ -62,6 +65,9 @@ impl Outbox {
     /// The next message for a node. Acks come last, because one can replace many.
     pub(in crate::queues) fn take_message(&mut self, to: Instance) -> Option<Message> {
         if let Some(message) = self.messages.get_mut(&to).and_then(VecDeque::pop_front) {
+            self.ahead
+                .entry(to)
+                .and_modify(|it| *it = it.saturating_sub(1));
             if !self.far_back.is_empty() {
                 given(&message).for_each(|id| _ = self.far_back.remove(&id));
             }
@@ -77,6 +83,16 @@ impl Outbox {
             number,
             full,
         })
+    }
+
+    /// Takes back all messages for a node. They go before the answer to its barrier.
+    pub(in crate::queues) fn begin_flush(&mut self, to: Instance, messages: Vec<Message>) {
+        self.ahead.insert(to, messages.len());
+        messages.into_iter().for_each(|it| self.push(to, it));
+    }
+
+    pub(in crate::queues) fn is_flushed(&self, to: Instance) -> bool {
+        self.ahead.get(&to) <= Some(&0) || !self.is_sending(to)
     }
 
     /// Removes and returns all waiting messages for a node.

@@ -5,7 +5,6 @@ use std::ops::Bound::{Included, Unbounded};
 use bytes::Bytes;
 
 use super::QueueOwner;
-use super::queue::is_arriving;
 use crate::disk::{Clocks, QueueRows, Restored, Rows};
 use crate::mesh::{Time, mix};
 use crate::names::groups::GROUP;
@@ -67,8 +66,7 @@ impl QueueOwner {
         restored: &mut Restored,
     ) -> Option<u64> {
         let owned = self.queues.get(queue);
-        let is_moving = owned.map_or(is_arriving(context, queue), |it| it.is_awaited(context));
-        if !context.owns(queue) || is_moving {
+        if !context.owns(queue) || context.is_arriving(queue) {
             return None;
         }
         let (copy, mut new) = (owned.map(|it| it.copy()), Vec::new());

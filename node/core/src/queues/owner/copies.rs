@@ -20,14 +20,14 @@ impl QueueOwner {
         last: bool,
         mut piece: Piece,
     ) {
-        if context.is_in_doubt(from) {
+        if context.mesh.is_apart_from(from) {
             piece.mark();
         }
         let owned = self.merge(context, queue, [piece]);
         if last {
             owned.end_merge();
         }
-        owned.note_piece(from, seq, last, context.now);
+        owned.note_piece(from, seq, context.now);
         self.advance(context, queue);
     }
 
@@ -78,7 +78,7 @@ impl QueueOwner {
             let pieces = marked(replica.into_pieces(context.now));
             let owned = self.merge(context, &queue, pieces);
             owned.end_merge();
-            owned.note_promoted(context.now);
+            owned.note_promoted();
         }
     }
 

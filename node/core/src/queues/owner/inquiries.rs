@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::QueueOwner;
-use super::queue::{Cancellation, OwnedQueue, is_arriving};
+use super::queue::{Cancellation, OwnedQueue};
 use crate::mesh::{Coverage, Instance};
 use crate::queues::context::Context;
 use crate::wire::queues::{Inquiry, Message, Verdict};
@@ -35,14 +35,8 @@ impl QueueOwner {
     ) {
         let owned = self.queues.get_mut(queue);
         // Another copy may have the task, or know that it has run.
-        let is_unsure = !context.owns(queue)
-            || context.is_held()
-            || context.mesh.expects_copies(context.now)
-            || context.mesh.may_be_replaced(context.now)
-            || match &owned {
-                Some(owned) => owned.is_awaited(context),
-                None => is_arriving(context, queue),
-            };
+        let is_unsure =
+            !context.owns(queue) || context.mesh.expects_copies() || context.is_arriving(queue);
         let verdict = match (inquiry, owned) {
             (Inquiry::Leftovers, Some(owned)) if !owned.has_handed_off() => Verdict::Later,
             (Inquiry::Leftovers, _) => Verdict::Unknown,

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use bytes::Bytes;
 
 use super::QueueOwner;
-use super::queue::{OwnedQueue, is_arriving, running, waiting};
+use super::queue::{OwnedQueue, running, waiting};
 use crate::mesh::Time;
 
 use crate::queues::context::Context;
@@ -28,7 +28,7 @@ impl QueueOwner {
         match self.queues.get_mut(queue) {
             Some(owned) if is_owner => operated = owned.operate(context, operation),
             Some(owned) => operated.is_partial = owned.store().len() > 0,
-            None => operated.is_partial = is_owner && is_arriving(context, queue),
+            None => operated.is_partial = is_owner && context.is_arriving(queue),
         }
         if is_owner && operation == Operation::Delete {
             self.queues.retire_if_empty(context, queue);

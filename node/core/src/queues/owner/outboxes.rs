@@ -3,7 +3,6 @@
 use bytes::Bytes;
 
 use super::QueueOwner;
-use super::queue::is_arriving;
 use crate::mesh::ClientId;
 use crate::queues::context::Context;
 use crate::queues::copy::QueueCopy;
@@ -16,11 +15,8 @@ impl QueueOwner {
     }
 
     pub(in crate::queues) fn may_deliver(&self, context: &Context, queue: &Bytes) -> bool {
-        let waits = self
-            .queues
-            .get(queue)
-            .map(|it| it.is_awaited(context) || it.is_paused());
-        context.owns(queue) && !waits.unwrap_or_else(|| is_arriving(context, queue))
+        let is_paused = self.queues.get(queue).is_some_and(|it| it.is_paused());
+        context.owns(queue) && !is_paused && !context.is_arriving(queue)
     }
 
     pub(in crate::queues) fn usage_of(&self, context: &Context, queue: &Bytes) -> f64 {

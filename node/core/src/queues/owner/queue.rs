@@ -31,7 +31,6 @@ use bytes::Bytes;
 
 use self::activity::Activity;
 use self::arrival::Arrival;
-pub(super) use self::arrival::is_arriving;
 pub(super) use self::cancelling::Cancellation;
 use self::commits::Commits;
 use self::consumers::{Consumers, Lost};
@@ -158,11 +157,6 @@ impl OwnedQueue {
         self.workers().is_empty() && self.commits.len() == 0
     }
 
-    /// Whether the tasks of a former owner may still arrive.
-    pub(super) fn is_awaited(&self, context: &Context) -> bool {
-        self.arrival.is_awaited(context, self.copy.name())
-    }
-
     /// A pusher's node sends tasks. Returns `false` if tasks before them are missing.
     pub(super) fn push(
         &mut self,
@@ -207,7 +201,7 @@ impl OwnedQueue {
         if is_idle || context.cached_owner_of(self.name()) != context.me {
             return;
         }
-        if !self.is_awaited(context) && !context.is_held() && !self.commits.is_held(context.now) {
+        if !context.is_arriving(self.name()) {
             let outage = self.redelivery.outage();
             self.consumers
                 .give(context, &mut self.copy, outage, &mut self.counts);
@@ -313,15 +307,14 @@ impl OwnedQueue {
     }
 
     /// A piece of a hand-off was just merged.
-    pub(super) fn note_piece(&mut self, from: Instance, seq: u64, last: bool, now: Time) {
+    pub(super) fn note_piece(&mut self, from: Instance, seq: u64, now: Time) {
         let change = self.feeds().last_change();
-        self.arrival.note_piece(from, seq, last, change, now);
+        self.arrival.note_piece(from, seq, change, now);
     }
 
     /// The replica of a dead owner was just merged.
-    pub(super) fn note_promoted(&mut self, now: Time) {
+    pub(super) fn note_promoted(&mut self) {
         self.copy.extend_replica();
-        self.arrival.note_promoted(now);
     }
 
     /// Hands the queue off if it has another owner.
@@ -389,10 +382,6 @@ impl OwnedQueue {
         self.hand_off(context);
     }
 
-    pub(super) fn handle_ring(&mut self, context: &Context) {
-        self.arrival.handle_ring(context, self.copy.name());
-    }
-
     /// This node has not run for a while. If the whole machine was suspended, the workers have not
     /// run either, so they get this time in addition.
     pub(super) fn handle_pause(&mut self, pause: Pause, now: Time) {
@@ -401,8 +390,8 @@ impl OwnedQueue {
     }
 
     /// Marks the tasks that a replica or a pusher's node may have passed on without this node.
-    pub(super) fn mark_cut_off(&mut self, context: &Context, was_away: bool) {
-        let is_cut_off = |node| was_away || context.mesh.is_cut_off_from(node);
+    pub(super) fn mark_cut_off(&mut self, context: &Context) {
+        let is_cut_off = |node| context.mesh.was_away() || context.mesh.is_cut_off_from(node);
         if self.feeds().nodes().any(is_cut_off) {
             self.copy.states().mark_all();
         } else if context.mesh.is_split() {
@@ -446,7 +435,7 @@ impl OwnedQueue {
         self.commits.expire(context);
         self.redelivery
             .check(context, &mut self.copy, &mut self.consumers);
-        if context.owns(self.name()) && !self.is_awaited(context) {
+        if context.owns(self.name()) && !context.is_arriving(self.name()) {
             self.sweep.check(context, &mut self.copy);
         }
     }

@@ -193,13 +193,10 @@ impl Registry {
     }
 
     /// The queues to check now.
-    pub(super) fn due(&mut self, context: &Context) -> Vec<Bytes> {
+    pub(super) fn due(&mut self) -> Vec<Bytes> {
         self.turn = (self.turn + 1) % IDLE_SHARE;
-        // Even an empty queue may have to move to another owner.
-        let all = context.former_rings.is_recent(context.now);
         let queues = self.queues.values().enumerate();
-        let due =
-            queues.filter(|(index, it)| all || !it.is_idle() || index % IDLE_SHARE == self.turn);
+        let due = queues.filter(|(index, it)| !it.is_idle() || index % IDLE_SHARE == self.turn);
         due.map(|(_, it)| it.name().clone()).collect()
     }
 

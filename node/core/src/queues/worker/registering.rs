@@ -1,10 +1,11 @@
 //! Registers the workers of this node with the owners of their queues.
 
 use bytes::Bytes;
+use zmesh_partition::Partition;
 
 use super::Workers;
 use super::reports::Key;
-use crate::mesh::{ClientId, Instance};
+use crate::mesh::{ClientId, Instance, Ring};
 use crate::queues::context::Context;
 use crate::wire::queues::Registration;
 
@@ -124,12 +125,11 @@ impl Workers {
     }
 
     /// Other workers may have finished the tasks that have waited in this node's sockets during a
-    /// long pause. So all tasks go back to their owners until those have arrived.
+    /// pause. So all tasks go back to their owners until those have arrived.
     pub(in crate::queues) fn check_pause(&mut self, context: &mut Context) {
-        let is_held = context.is_held_after_long_pause();
+        let is_held = context.mesh.was_paused();
         if std::mem::replace(&mut self.is_held, is_held) != is_held {
             self.update_all(context);
-            context.start_ticking();
         }
     }
 
@@ -164,12 +164,14 @@ impl Workers {
     }
 
     /// The ring has changed: registers workers at the new owners.
-    pub(in crate::queues) fn handle_ring(&mut self, context: &mut Context) {
+    pub(in crate::queues) fn handle_ring(&mut self, context: &mut Context, before: &Ring) {
         let mut moved = Vec::new();
         for (client, worker) in &self.clients {
             for queue in worker.credits().queues() {
                 let owner = context.owner_of(queue);
-                let former = context.former_rings.owner_of(queue).unwrap_or(context.me);
+                let former = before
+                    .owner(Partition::of_topic(queue))
+                    .unwrap_or(context.me);
                 if owner != former {
                     moved.push((former, queue.clone(), *client));
                 }

@@ -1,6 +1,6 @@
 //! One part of a core as a node of the simulated mesh.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
@@ -18,6 +18,9 @@ use crate::support::{span, topology};
 pub(crate) struct Driven<P> {
     part: P,
     mesh: Mesh,
+    now: Time,
+    /// The barriers that peers have yet to agree to.
+    barriers: BTreeMap<Instance, u64>,
 }
 
 /// What a [`Driven`] part has to do with the mesh.
@@ -28,18 +31,37 @@ pub(crate) trait Part {
 
 impl<P: Part> Driven<P> {
     pub(crate) fn new(me: Instance, part: P) -> Self {
-        let mesh = Mesh::new(me);
-        Self { part, mesh }
+        Self {
+            part,
+            mesh: Mesh::new(me),
+            now: Time::ZERO,
+            barriers: BTreeMap::new(),
+        }
     }
 
     /// Passes the time and an input to the mesh, and the mesh to the part if it has changed.
     pub(crate) fn feed(&mut self, now: Time, input: impl FnOnce(&mut Mesh)) {
-        let deadline = self.part.deadline().unwrap_or(now);
+        let deadline = self.part.deadline().unwrap_or(now).max(self.now);
         self.mesh.handle_deadline(deadline, now);
+        self.now = now;
         input(&mut self.mesh);
         if self.mesh.take_changed() {
             self.part.take_mesh(&self.mesh, now);
         }
+    }
+
+    /// A peer has sent all its messages. Returns whether that answers a barrier.
+    pub(crate) fn answer_barrier(&mut self, peer: Instance, agrees: bool, now: Time) -> bool {
+        let number = self.mesh.take_barrier(peer);
+        self.barriers.extend(number.map(|it| (peer, it)));
+        let number = if agrees {
+            self.barriers.remove(&peer)
+        } else {
+            number
+        };
+        number
+            .inspect(|number| self.feed(now, |it| it.handle_answer(peer, *number, agrees, now)))
+            .is_some()
     }
 
     /// These other nodes are alive. Missing ones have ended.
@@ -87,6 +109,14 @@ macro_rules! machine {
 
             fn enter(&mut self, now: Time) {
                 self.feed(now, |_| {});
+            }
+
+            fn view(&self) -> Option<&Mesh> {
+                Some(&self.mesh)
+            }
+
+            fn handle_flushed(&mut self, peer: Instance, agrees: bool, now: Time) -> bool {
+                self.answer_barrier(peer, agrees, now)
             }
 
             fn poll_output(&mut self) -> Option<Output> {

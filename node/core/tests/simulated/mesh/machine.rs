@@ -1,7 +1,7 @@
 //! The interface between the simulated mesh and the cores.
 
 use bytes::Bytes;
-use zmesh_core::mesh::{ClientId, Instance, Time, Topology};
+use zmesh_core::mesh::{ClientId, Instance, Mesh, Time, Topology};
 use zmesh_core::output::Output;
 
 /// A whole core, or one of its parts.
@@ -19,6 +19,16 @@ pub(crate) trait Machine {
 
     /// Comes before each input, to notice a pause. A whole core does that itself.
     fn enter(&mut self, _: Time) {}
+
+    /// The simulated mesh answers the barriers of parts, which cannot send any.
+    fn view(&self) -> Option<&Mesh> {
+        None
+    }
+
+    /// A peer has sent all its messages. Returns whether that answers a barrier.
+    fn handle_flushed(&mut self, _: Instance, _agrees: bool, _: Time) -> bool {
+        false
+    }
 
     /// Only whole cores have sessions, with acks and pings.
     fn take_ack(&mut self, _: Instance) -> Option<Self::Message> {

@@ -60,11 +60,13 @@ fn a_message_from_a_stalled_link_counts_only_when_its_origin_sends_it_again() {
     receive(&mut mesh);
     (0..2).for_each(|_| mesh.pass(SECOND));
     mesh.publish(owner, OTHER, 1, "new");
+    mesh.separated.insert((next, owner));
     receive(&mut mesh);
     // Another owner may have acked it before "new". The link also holds a resend.
     (0..2).for_each(|_| mesh.publish(owner, origin, 1, "late"));
     assert_eq!(mesh.value(owner).as_deref(), Some("new"));
-    mesh.pass(SECOND / 4);
+    mesh.separated.clear();
+    mesh.carry_all();
     mesh.publish(owner, origin, 1, "late");
     mesh.publish(owner, origin, 2, "next");
     assert_eq!(mesh.values(owner), ["late", "next"]);

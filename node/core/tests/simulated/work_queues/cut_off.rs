@@ -198,8 +198,9 @@ fn tasks_that_wait_on_a_link_during_a_long_pause_return_to_their_owner() {
     work(&mut mesh, other);
     mesh.carry(other, owner);
     mesh.now += Duration::from_secs(3);
+    mesh.separated.insert((other, owner));
     assert_eq!(marks(&mut mesh, other).len(), 0);
-    mesh.pass(Duration::from_secs(3));
+    mesh.separated.clear();
     assert_eq!(marks(&mut mesh, other).len(), 3);
 }
 
@@ -222,7 +223,7 @@ fn tasks_are_marked_if_the_link_that_carries_them_stalls_or_comes_up_late() {
 
 #[test]
 fn tasks_of_a_former_owner_are_marked_once_the_next_one_can_have_delivered_them() {
-    for (millis, is_marked) in [(300, false), (700, true)] {
+    for (millis, is_marked) in [(1500, false), (2100, true)] {
         let (mut mesh, [owner, _, other]) = with_tasks();
         mesh.separated.insert((owner, other));
         work(&mut mesh, other);
@@ -236,32 +237,22 @@ fn tasks_of_a_former_owner_are_marked_once_the_next_one_can_have_delivered_them(
 }
 
 #[test]
-fn a_short_stall_marks_tasks_if_it_outlasts_their_time() {
-    for (seconds, is_marked) in [(1, true), (30, false)] {
+fn tasks_are_marked_after_a_stall_until_their_owner_has_answered() {
+    for is_answered in [false, true] {
         let (mut mesh, [owner, _, other]) = with_tasks();
-        set_rule(&mut mesh, other, timed(Duration::from_secs(seconds)));
         receive_pings(&mut mesh, (owner, other));
         mesh.separated.insert((owner, other));
         work(&mut mesh, other);
         mesh.pass(Duration::from_millis(1500));
-        mesh.separated.clear();
+        mesh.separated = [(other, owner)].into();
         mesh.input(other, Input::LinkReceived(Instance(owner)));
-        assert_eq!(marks(&mut mesh, other), [is_marked; 3]);
-    }
-}
-
-#[test]
-fn tasks_are_marked_while_the_backlog_of_a_long_stall_trickles_in() {
-    for (seconds, is_marked) in [(5, true), (10, false)] {
-        let (mut mesh, [owner, _, other]) = with_tasks();
-        set_rule(&mut mesh, other, timed(Duration::from_secs(7)));
-        receive_pings(&mut mesh, (owner, other));
-        for pause in [9].into_iter().chain(vec![1; seconds]) {
-            mesh.pass(Duration::from_secs(pause));
-            mesh.input(other, Input::LinkReceived(Instance(owner)));
-        }
-        work(&mut mesh, other);
-        assert_eq!(marks(&mut mesh, other), [is_marked; 3]);
+        assert_eq!(marks(&mut mesh, other), [true; 3]);
+        mesh.separated.retain(|_| !is_answered);
+        mesh.pass(Duration::from_secs(20));
+        assert_eq!(
+            mesh.nodes[&other].mesh().is_old(Instance(owner)),
+            !is_answered
+        );
     }
 }
 

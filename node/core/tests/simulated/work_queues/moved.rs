@@ -206,6 +206,9 @@ fn new_tasks_wait_for_those_of_the_former_owner() {
     };
     let part = handoff(&queue, vec![earlier]);
     node.handle_message(OLD, part, NOW + Duration::from_secs(1));
+    for peer in [OLD, REPLICA] {
+        node.answer_barrier(peer, true, NOW + Duration::from_secs(1));
+    }
     let sent = std::iter::from_fn(|| node.take_message(REPLICA));
     let given = sent.filter_map(|it| match it {
         Message::Give { tasks, .. } => Some(tasks),
@@ -297,7 +300,9 @@ fn an_outdated_copy_waits_for_the_finished_ids_of_each_former_owner() {
                 .for_each(|it| it.task.standing = Standing::Ready);
         }
         for (from, given) in [(REPLICA, 0), (OLD, 2)] {
-            node.handle_message(from, part.clone(), NOW + Duration::from_millis(900));
+            let now = NOW + Duration::from_millis(900);
+            node.handle_message(from, part.clone(), now);
+            node.answer_barrier(from, true, now);
             assert_eq!(node.queue(&queue).expect("it is here").given, given);
         }
     }

@@ -250,9 +250,7 @@ impl Keeper {
             has_changed = true;
         }
         // During a pause, another keeper may have published later values than those that wait here.
-        let mesh = context.core.mesh();
-        let has_others = !mesh.live().is_empty() || mesh.is_split();
-        let may_be_behind = has_others && mesh.was_paused(context.now);
+        let may_be_behind = context.core.mesh().was_paused();
         if !rules.knows_hub() || context.core.is_restoring() || may_be_behind {
             return self.stop(context, sessions) || has_changed;
         }

@@ -82,7 +82,7 @@ impl HeldTopics {
         rules: &EdgeRules,
     ) -> bool {
         let me = context.core.mesh().me();
-        let holds = match self.is_in_doubt || context.core.mesh().was_paused(context.now) {
+        let holds = match self.is_in_doubt || context.core.mesh().was_paused() {
             _ if sessions.holder().is_some_and(|it| it != me) => Some(false),
             true => context
                 .core

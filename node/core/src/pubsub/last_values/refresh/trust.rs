@@ -34,7 +34,7 @@ pub(super) struct Trust {
 impl Trust {
     pub(super) fn handle_tick(&mut self, mesh: &Mesh, peers: &Peers, now: Time) {
         let mut members = peers.awaited();
-        let is_in_doubt = members.any(|it| mesh.is_in_doubt(it.instance(), now));
+        let is_in_doubt = members.any(|it| mesh.is_apart_from(it.instance()));
         self.unsettled_since = is_in_doubt.then(|| self.unsettled_since.unwrap_or(now));
         let since = self.unsettled_since;
         self.is_unsettled = since.is_some_and(|it| now < it + MOST_UNSETTLED);

@@ -9,7 +9,7 @@ use crate::memory::Shrink;
 use crate::mesh::{Instance, Time};
 use crate::names::groups::GROUP;
 use crate::names::{MESSAGES_OUTBOX, VALUES_OUTBOX};
-use crate::queues::context::{Context, HANDOFF_TIMEOUT};
+use crate::queues::context::Context;
 use crate::queues::copy::{State, Store, key_in};
 use crate::queues::owner::capacity::Capacity;
 use crate::wire::queues::{
@@ -38,8 +38,6 @@ pub(super) struct Commits {
     /// Tasks without an ack, in order, each with the change that the replica must include.
     /// The last id is that in the queue. It differs for the task of an edge.
     unacked: VecDeque<(TaskId, u64, TaskId)>,
-    /// No task is delivered before this time.
-    held_until: Time,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -67,11 +65,6 @@ impl Commits {
     pub(super) fn waiting(&self) -> impl Iterator<Item = Instance> {
         let origins = self.origins.iter();
         origins.filter_map(|(node, it)| (it.committed < it.received).then_some(*node))
-    }
-
-    /// Whether deliveries wait for the copy of another owner, which has replaced this node.
-    pub(super) fn is_held(&self, now: Time) -> bool {
-        now < self.held_until
     }
 
     /// A new replica has all tasks when it includes this change.
@@ -115,7 +108,7 @@ impl Commits {
             return false;
         };
         // If the pusher's node has lost contact, it may have sent them to another owner, too.
-        let is_in_doubt = context.is_in_doubt(from);
+        let is_in_doubt = context.mesh.is_apart_from(from);
         let is_group = copy.name().starts_with(GROUP)
             || [VALUES_OUTBOX, MESSAGES_OUTBOX].contains(&&copy.name()[..]);
         let origin = from.0;
@@ -131,11 +124,6 @@ impl Commits {
             self.unacked.push_back((pushed, 0, id));
             if copy.store.contains(id) || copy.finished.contains(id) {
                 continue;
-            }
-            if task.again && context.mesh.may_be_replaced(context.now) {
-                // The other owner may not know yet that this node is back, and would deliver the
-                // task without a mark after this node has.
-                self.held_until = context.now + HANDOFF_TIMEOUT;
             }
             let mut is_again = task.again || is_in_doubt;
 
@@ -256,7 +244,7 @@ impl Commits {
     pub(super) fn expire(&mut self, context: &Context) {
         self.origins.retain(|node, origin| {
             let next = (origin.committed, context.now + CONFIRMED_AFTER);
-            if context.mesh.is_in_doubt(*node, context.now) {
+            if context.mesh.is_apart_from(*node) {
                 origin.next_confirmed = (origin.confirmed, next.1);
             } else if origin.next_confirmed.1 <= context.now {
                 origin.confirmed = std::mem::replace(&mut origin.next_confirmed, next).0;

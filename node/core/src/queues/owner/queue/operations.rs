@@ -38,7 +38,7 @@ impl OwnedQueue {
         Operated {
             tasks: count,
             exists,
-            is_partial: count == MAX_REMOVED || self.is_awaited(context),
+            is_partial: count == MAX_REMOVED || context.is_arriving(self.name()),
             owner: Some(context.me),
             change: self.feeds().last_change(),
         }

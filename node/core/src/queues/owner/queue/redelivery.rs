@@ -171,7 +171,7 @@ impl Redelivery {
         copy: &mut ReplicatedCopy,
         consumers: &mut Consumers,
     ) {
-        if !context.former_rings.is_recent(context.now) {
+        if context.mesh.is_agreed() {
             // Unlike `HashMap::clear`, this frees its memory.
             self.failed_early = HashMap::default();
         }

@@ -1,0 +1,87 @@
+//! Sends this node's barriers, and answers those of its peers.
+
+use std::collections::BTreeMap;
+
+use super::Core;
+use crate::mesh::Instance;
+use crate::output::Output;
+use crate::wire::Carried;
+use crate::wire::pubsub::Message;
+
+/// The last barrier of each peer.
+///
+/// Invariant: an answer follows all messages that had waited when it was decided. Requests do not
+/// count, because they have deadlines.
+#[derive(Debug, Default)]
+pub(super) struct Barriers(BTreeMap<Instance, Barrier>);
+
+#[derive(Debug)]
+struct Barrier {
+    number: u64,
+    ring: u64,
+    agrees: bool,
+    is_answered: bool,
+}
+
+impl Core {
+    /// A peer asks what this node has for it, and whether it has this ring.
+    pub(super) fn take_barrier(&mut self, peer: Instance, number: u64, ring: u64) {
+        let barrier = Barrier {
+            number,
+            ring,
+            agrees: false,
+            is_answered: true,
+        };
+        self.barriers.0.insert(peer, barrier);
+        self.answer_barrier(peer, true);
+    }
+
+    /// A session to a peer begins.
+    pub(super) fn repeat_barriers(&mut self, peer: Instance) {
+        self.context.mesh.repeat_barrier(peer, self.context.now);
+        self.context.outputs.push_back(Output::Link(peer));
+        self.answer_barrier(peer, true);
+    }
+
+    /// Answers again where this node agrees by now.
+    pub(super) fn review_barriers(&mut self) {
+        let (mesh, router) = (&self.context.mesh, &self.patterns.router);
+        let all = &mut self.barriers.0;
+        all.retain(|it, _| mesh.state_of(*it).is_any_up() || router.has_member(*it));
+        let open = all.iter().filter(|it| it.1.is_answered && !it.1.agrees);
+        for peer in Vec::from_iter(open.map(|it| *it.0)) {
+            self.answer_barrier(peer, false);
+        }
+    }
+
+    fn answer_barrier(&mut self, peer: Instance, is_due: bool) {
+        let (mesh, patterns) = (&self.context.mesh, &mut self.patterns);
+        let Some(barrier) = self.barriers.0.get_mut(&peer) else {
+            return;
+        };
+        barrier.agrees = mesh.is_live(peer)
+            && mesh.ring().digest() == barrier.ring
+            && patterns.kept.has_handed_off(peer);
+        if is_due || barrier.agrees {
+            barrier.is_answered = false;
+            patterns.begin_flush(peer);
+            self.context.outputs.push_back(Output::Link(peer));
+        }
+    }
+
+    /// The barrier or the answer to send to a peer now.
+    pub(super) fn next_barrier(&mut self, peer: Instance) -> Option<Carried> {
+        if let Some(number) = self.context.mesh.take_barrier(peer) {
+            let ring = self.context.mesh.ring().digest();
+            return Some(Carried::Core(Message::CatchUp { number, ring }));
+        }
+        let barrier = self.barriers.0.get_mut(&peer);
+        let barrier = barrier.filter(|it| !it.is_answered && self.patterns.is_flushed(peer))?;
+        barrier.is_answered = true;
+        let (number, agrees) = (barrier.number, barrier.agrees);
+        if !agrees {
+            self.answer_barrier(peer, false);
+        }
+        Some(Carried::Core(Message::CaughtUp { number, agrees }))
+    }
+}

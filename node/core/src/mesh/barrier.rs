@@ -1,0 +1,69 @@
+//! The barrier to one peer, which tells this node when it has caught up with that peer.
+//!
+//! The peer answers behind all messages that it has queued. So what arrives before the answer may
+//! be old. It also says when it *agrees*: it has the same ring, and has sent the copies and the
+//! registrations that belong here.
+
+use super::Time;
+
+/// Why the messages of a peer may be old.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Gap {
+    /// Its link has carried nothing for a while.
+    Stall,
+    /// It was silent, or counted as dead.
+    Cut,
+    /// This node did not run.
+    Pause,
+}
+
+/// Invariant: only an answer to the last barrier closes the gap.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Barrier {
+    phase: Phase,
+    gap: Option<Gap>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Agreed,
+    /// It has waited for the link since then.
+    Due(Time),
+    Sent(u64),
+}
+
+impl Barrier {
+    /// Replaces the barrier by a new one.
+    pub(super) fn raise(&mut self, gap: Option<Gap>, now: Time) {
+        (self.phase, self.gap) = (Phase::Due(now), self.gap.max(gap));
+    }
+
+    pub(super) fn gap(self) -> Option<Gap> {
+        self.gap
+    }
+
+    pub(super) fn is_agreed(self) -> bool {
+        self.phase == Phase::Agreed
+    }
+
+    pub(super) fn due_since(self) -> Option<Time> {
+        match self.phase {
+            Phase::Due(since) => Some(since),
+            _ => None,
+        }
+    }
+
+    pub(super) fn note_sent(&mut self, number: u64) {
+        self.phase = Phase::Sent(number);
+    }
+
+    pub(super) fn handle_answer(&mut self, number: u64, agrees: bool) {
+        if self.phase == Phase::Sent(number) {
+            self.gap = None;
+            if agrees {
+                self.phase = Phase::Agreed;
+            }
+        }
+    }
+}

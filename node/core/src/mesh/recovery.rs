@@ -1,0 +1,189 @@
+//! What follows from the barriers to all peers: whether this node has caught up with its mesh.
+
+use std::collections::BTreeSet;
+
+use super::barrier::Gap;
+use super::contact::Contact;
+use super::{Instance, Mesh, Ring, Standing, Time};
+
+/// How long a node waits for the members to agree. One of them may hang.
+pub(crate) const AGREEMENT_TIMEOUT: Time = Time::from_secs(2);
+
+/// Invariant: it is reviewed after each change of a contact.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Recovery {
+    away: Option<Away>,
+    /// No live peer answers.
+    is_isolated: bool,
+    /// The same, or their messages from before a cut are still arriving.
+    was_isolated: bool,
+    has_dissent: bool,
+    /// There is a cut or a gap, or the members have not agreed since.
+    is_apart: bool,
+    /// When that last began or ended.
+    changed_at: Time,
+}
+
+/// Others may have taken over from this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Away {
+    /// The awake time at which it stops waiting for them.
+    until: Time,
+    is_pause: bool,
+}
+
+impl Mesh {
+    /// Whether a message from a node may have waited during a stall, a pause or a cut.
+    pub fn is_old(&self, node: Instance) -> bool {
+        (self.contacts.get(&node)).is_some_and(|it| it.barrier.gap().is_some())
+    }
+
+    /// The same, or the node is silent or counts as dead. Others may have acted in place of the
+    /// sender or the receiver.
+    pub fn is_apart_from(&self, node: Instance) -> bool {
+        self.contacts.get(&node).is_some_and(Contact::is_apart)
+    }
+
+    /// Whether all live members have this node's ring, and have sent what belongs here.
+    pub fn is_agreed(&self) -> bool {
+        !self.recovery.has_dissent
+    }
+
+    /// Whether this node was paused, suspected or cut off from all others, and has not caught up.
+    pub fn was_away(&self) -> bool {
+        self.recovery.away.is_some()
+    }
+
+    /// The same, if a peer answers. That ends within [`AGREEMENT_TIMEOUT`].
+    pub(crate) fn is_catching_up(&self) -> bool {
+        self.was_away() && !self.recovery.is_isolated
+    }
+
+    /// Whether this node was paused, and has not caught up.
+    pub fn was_paused(&self) -> bool {
+        self.recovery.away.is_some_and(|it| it.is_pause)
+    }
+
+    /// Since when every member that may be running has answered, and agreed after the last gap.
+    pub fn whole_since(&self) -> Option<Time> {
+        (!self.recovery.is_apart).then_some(self.recovery.changed_at)
+    }
+
+    /// The peers whose barriers wait for their links.
+    pub fn due_barriers(&self) -> impl Iterator<Item = Instance> {
+        let due = self.contacts.iter().filter(|it| it.1.is_barrier_due());
+        due.map(|it| *it.0)
+    }
+
+    /// The number of the barrier to send to a peer now, if one is due.
+    pub fn take_barrier(&mut self, peer: Instance) -> Option<u64> {
+        let contact = self.contacts.get_mut(&peer);
+        let contact = contact.filter(|it| it.is_barrier_due())?;
+        self.barriers += 1;
+        contact.barrier.note_sent(self.barriers);
+        Some(self.barriers)
+    }
+
+    /// A peer has answered a barrier.
+    pub fn handle_answer(&mut self, peer: Instance, number: u64, agrees: bool, now: Time) {
+        if let Some(contact) = self.contacts.get_mut(&peer) {
+            self.is_changed |= contact.barrier.gap().is_some();
+            contact.barrier.handle_answer(number, agrees);
+            self.review(now);
+        }
+    }
+
+    /// A session to a peer begins, so an open barrier may be lost.
+    pub(crate) fn repeat_barrier(&mut self, peer: Instance, now: Time) {
+        let contact = self.contacts.get_mut(&peer);
+        if let Some(contact) = contact.filter(|it| !it.barrier.is_agreed()) {
+            contact.barrier.raise(None, now);
+        }
+    }
+
+    /// The ring is about to change. A node gets no partitions if only others join.
+    pub(super) fn note_ring(&mut self, ring: &Ring, now: Time) {
+        let (old, new) = (&self.ring, BTreeSet::from_iter(ring.members()));
+        let gains = old.members().any(|it| !new.contains(&it))
+            || new.contains(&self.me) && old.members().all(|it| it != self.me);
+        let barriers = self.contacts.values_mut().map(|it| &mut it.barrier);
+        for barrier in barriers.filter(|it| gains || !it.is_agreed()) {
+            barrier.raise(None, now);
+        }
+        self.is_changed = true;
+    }
+
+    /// This node was paused, or suspected. If only its own packets are lost, a suspicion is the one
+    /// sign that others may have taken over.
+    pub(super) fn note_away(&mut self, is_pause: bool, now: Time) {
+        for contact in self.contacts.values_mut() {
+            contact.barrier.raise(is_pause.then_some(Gap::Pause), now);
+        }
+        self.is_changed = true;
+        self.recovery.away = Some(Away {
+            until: self.awake_time(now) + AGREEMENT_TIMEOUT,
+            is_pause: is_pause || self.was_paused(),
+        });
+    }
+
+    pub(super) fn review(&mut self, now: Time) {
+        let (before, awake) = (self.recovery, self.awake_time(now));
+        let live = self.contacts.values();
+        let live = || {
+            live.clone()
+                .filter(|it| it.state().standing() == Standing::Alive)
+        };
+        let all = |is: fn(&Contact) -> bool| !self.live.is_empty() && live().all(is);
+        let is_isolated = all(|it| it.state().is_lost());
+        let was_isolated = all(|it| it.state().is_lost() || it.barrier.gap() >= Some(Gap::Cut));
+        let has_dissent = live().any(|it| !it.barrier.is_agreed());
+        let mut away = before.away.filter(|it| has_dissent && awake < it.until);
+        if is_isolated || before.is_isolated && has_dissent || was_isolated > before.was_isolated {
+            let (until, is_pause) = (
+                awake + AGREEMENT_TIMEOUT,
+                away.is_some_and(|it| it.is_pause),
+            );
+            // The wait after a pause must end, also if no peer ever answers.
+            away = Some(
+                away.filter(|_| is_pause)
+                    .unwrap_or(Away { until, is_pause }),
+            );
+        }
+        let has_gap = self.is_split() || self.has_unmet_dead() || live().any(Contact::is_apart);
+        let is_apart = has_gap || has_dissent && (before.is_apart || away.is_some());
+        let changed_at = match is_apart == before.is_apart {
+            true => before.changed_at,
+            false => now,
+        };
+        self.recovery = Recovery {
+            away,
+            is_isolated,
+            was_isolated,
+            has_dissent,
+            is_apart,
+            changed_at,
+        };
+        self.is_changed |= self.recovery.answers() != before.answers();
+    }
+
+    /// Whether a member is dead that this node has never met. It cannot tell that from a cut.
+    fn has_unmet_dead(&self) -> bool {
+        let mut dead = self.standings.iter().filter(|it| *it.1 == Standing::Dead);
+        dead.any(|it| !self.contacts.contains_key(it.0))
+    }
+}
+
+impl Recovery {
+    /// A node knows nothing of the time before its start.
+    pub(super) fn at_start() -> Self {
+        Self {
+            is_apart: true,
+            ..Self::default()
+        }
+    }
+
+    fn answers(self) -> impl Eq {
+        let is_pause = self.away.map(|it| it.is_pause);
+        (is_pause, self.is_isolated, self.has_dissent, self.is_apart)
+    }
+}
