@@ -33,7 +33,7 @@ mod rights;
 mod rules;
 mod tunnels;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 
@@ -93,8 +93,8 @@ pub struct Core {
     disk: Disk,
     barriers: Barriers,
     absences: Absences,
-    /// The peers that have yet to learn who is awaited.
-    uninformed: BTreeSet<Instance>,
+    /// Their last change for which the links were woken.
+    announced: u64,
 }
 
 impl Core {
@@ -118,7 +118,7 @@ impl Core {
             disk: Disk::default(),
             barriers: Barriers::default(),
             absences: Absences::default(),
-            uninformed: BTreeSet::new(),
+            announced: 0,
         }
     }
 
@@ -338,10 +338,8 @@ impl Core {
     /// before the node meets others.
     pub fn open_disk(&mut self, rows: Rows, now: Time) {
         self.enter(now);
-        self.absences.note_stored(rows.stored());
-        if rows.was_alone() {
-            self.absences.note_unmerged();
-        }
+        let has_data = rows.tasks() + rows.topics() > 0;
+        (self.absences).note_stored(rows.stored(), has_data, has_data && rows.was_alone());
         let rules = rows.header.extension.as_ref().map(|it| it.rules.clone());
         self.disk.open(&mut self.context, &mut self.patterns, rows);
         if let Some(rules) = rules.filter(|it| !it.is_empty()) {
@@ -466,33 +464,32 @@ impl Core {
         self.clients.notices_mut().handle_withdrawal();
         self.patterns.handle_withdrawal();
         self.tunnels.handle_withdrawal();
-        self.absences.note_drained();
-        self.check_exposure(false);
+        self.absences.note_withdrawal(&self.context.mesh);
+        self.review_absences();
     }
 
     fn take_timeout(&mut self) {
         let now = self.context.now;
         self.context.mesh.handle_timeout(now);
-        self.absences
-            .note_unconfirmed(self.patterns.kept.unconfirmed());
-        self.absences
-            .note_sources(&self.context.mesh, self.patterns.kept.only_sources());
-        self.absences.handle_timeout(&mut self.context.mesh, now);
-        self.announce_changes();
         self.patterns.share_mesh(&mut self.context);
-        if self.patterns.router.next_deadline() <= now {
+        let (is_tick, was_restoring) = (
+            self.patterns.router.next_deadline() <= now,
+            self.is_restoring(),
+        );
+        if is_tick {
             let Patterns { router, queues, .. } = &mut self.patterns;
             router.prolong_absences(|| queues.groups_with_jobs(now));
             router.handle_timeout(now);
-            self.check_exposure(false);
             self.review_rules();
             self.tunnels(now).handle_tick();
             self.tick_edges();
         }
         self.patterns.handle_timeout(now);
-        self.check_overdue();
         self.review_barriers();
         self.disk
             .handle_timeout(&mut self.context, &mut self.patterns, &mut self.absences);
+        if is_tick || self.disk.is_restoring() != was_restoring {
+            self.review_absences();
+        }
     }
 }

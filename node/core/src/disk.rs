@@ -318,10 +318,10 @@ impl Rows {
             .unwrap_or(if is_new { Stored::New } else { Stored::Intact })
     }
 
-    /// Whether it has data, and its node ran without any other when it last wrote.
+    /// Whether its node ran without any other when it last wrote.
     pub(crate) fn was_alone(&self) -> bool {
         let extension = self.header.extension.as_ref();
-        extension.is_some_and(|it| it.witnesses.is_empty()) && self.tasks() + self.topics() > 0
+        extension.is_some_and(|it| it.witnesses.is_empty())
     }
 
     pub(crate) fn has_group_messages(&self) -> bool {

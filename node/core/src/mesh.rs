@@ -24,7 +24,7 @@ use zmesh_gossip::{Member, Standby};
 use zmesh_partition::{Partition, Table};
 
 pub(crate) use self::absences::Holdings;
-pub use self::absences::{Absences, Copies, Coverage, Doubts, Exposure, History, Stored};
+pub use self::absences::{Absences, Copies, Coverage, History, Record, Stored};
 use self::contact::Contact;
 pub(crate) use self::ids::WorkerId;
 pub use self::ids::{ClientId, Instance, Time};
@@ -41,7 +41,6 @@ pub(crate) const PAUSE: Time = Time::from_secs(1);
 
 /// The first link version with barriers and partners.
 pub(crate) const BARRIER_PROTOCOL: u16 = 14;
-const DOUBT: Time = Time::from_secs(2);
 
 /// Something that happens on the links between this node and a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,7 +94,6 @@ pub struct Mesh {
     answered_at: Time,
     coverage: Coverage,
     incomplete_since: Option<Time>,
-    is_merging: bool,
     has_own_disk: bool,
     is_disk_lost: bool,
     knows_disks: bool,
@@ -124,7 +122,6 @@ impl Mesh {
             answered_at: Time::ZERO,
             coverage: Coverage::Complete,
             incomplete_since: None,
-            is_merging: false,
             has_own_disk: false,
             is_disk_lost: false,
             knows_disks: false,
@@ -147,9 +144,6 @@ impl Mesh {
             contact.or_insert(Contact::new(now)).has_barriers = has_barriers;
         }
         self.set_members(topology, now);
-        for (peer, contact) in &mut self.contacts {
-            contact.site = self.sites.of_peer(*peer).or(contact.site.take());
-        }
         self.review(now);
     }
 
@@ -380,9 +374,10 @@ impl Mesh {
         self.incomplete_since
     }
 
-    /// Whether the copies of returned members are being merged, also if that has stalled.
-    pub(crate) fn is_merging(&self) -> bool {
-        self.is_merging
+    fn set_coverage(&mut self, coverage: Coverage, now: Time) {
+        self.is_changed |= std::mem::replace(&mut self.coverage, coverage) != coverage;
+        let since = self.incomplete_since.unwrap_or(now);
+        self.incomplete_since = (coverage != Coverage::Complete).then_some(since);
     }
 
     /// Whether newer copies may be on their way to this node, so that readers must wait.

@@ -30,7 +30,6 @@ mod polls;
 mod refusals;
 mod replicas;
 mod replication;
-mod roll_call;
 mod room;
 mod stamping;
 mod store;
@@ -55,7 +54,6 @@ use self::pages::Fetches;
 use self::pieces::Incoming;
 use self::polls::Polls;
 use self::replicas::Replicas;
-use self::roll_call::RollCall;
 use self::room::Room;
 use self::stamping::Arrival;
 use crate::mesh::{Coverage, Instance, Mesh, Time};
@@ -83,7 +81,6 @@ pub struct Kept {
     offers: Offers,
     incoming: Incoming,
     fetches: Fetches,
-    roll_call: RollCall,
     room: Room,
     readings: Readings,
     /// Whether the copies on this node's disk have yet to be merged.
@@ -121,7 +118,6 @@ impl Kept {
             offers: Offers::default(),
             incoming: Incoming::default(),
             fetches: Fetches::default(),
-            roll_call: RollCall::default(),
             room: Room::default(),
             readings: Readings::default(),
             is_restoring: false,
@@ -193,7 +189,7 @@ impl Kept {
 
     /// Whether a node has this one's copies of its partitions, or gets them with the messages
     /// that wait now.
-    pub(crate) fn has_handed_off(&mut self, to: Instance) -> bool {
+    pub fn has_handed_off(&mut self, to: Instance) -> bool {
         let is_theirs = |it: &u16| self.context.owner_of(*it) == Some(to);
         let mut others = self.owned().clone();
         others.subtract(&self.context.mine);
@@ -260,7 +256,6 @@ impl Kept {
         if self.context.set_mesh(mesh) {
             self.handle_members(&before);
         }
-        self.roll_call.handle_mesh(&self.context);
         self.copies.check_split(&self.context);
         if self.context.is_unreachable() {
             self.copies.yield_unassigned(&self.context);
@@ -389,12 +384,6 @@ impl Kept {
         self.copies.ownership().readable(&self.context)
     }
 
-    /// The nodes that may have yet to offer a copy, after members have returned.
-    pub(crate) fn unconfirmed(&self) -> impl Iterator<Item = Instance> {
-        let silent = self.roll_call.silent(&self.context, self.owned());
-        silent.filter(|_| self.is_active())
-    }
-
     /// The deadline has passed.
     pub fn handle_timeout(&mut self, now: Time) {
         self.context.now = now;
@@ -422,7 +411,6 @@ impl Kept {
         self.owner.syncs_mut().send_requests(context, true);
         let owned = copies.ownership().owned();
         self.claims.check_overdue(context, owned);
-        self.roll_call.check(context, owned);
         self.room.check(context, copies);
         copies.expire(context);
         if self.has_joined || !self.is_restoring && clock::hears_all(context) {

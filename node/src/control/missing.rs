@@ -41,12 +41,13 @@ impl Missing {
 
 /// The members whose data may be missing.
 pub(super) fn awaited(core: &Core) -> Vec<String> {
-    core.absences().awaited().keys().cloned().collect()
+    core.absences().awaited().iter().cloned().collect()
 }
 
 /// These, and the members whose copies have yet to arrive.
 fn lacking(core: &Core) -> Vec<String> {
-    [awaited(core), core.absences().unmerged(core.mesh())].concat()
+    let absences = core.absences();
+    absences.awaited().union(absences.unmerged()).cloned().collect()
 }
 
 /// Turns a success into status 503 with the same JSON and the field `missing`, if members were

@@ -22,9 +22,8 @@ fn members_that_die_in_turn_are_replaced() {
         let mut mesh = with_values(3, disks);
         let processes = others(&mesh);
         mesh.0.kill(mesh.0.ids()[1]);
-        mesh.run(2.0);
         assert_eq!(copies(&mesh, &processes[..1]), [Copies::Undecided]);
-        mesh.run(8.0);
+        mesh.run(10.0);
         mesh.kill_all_but_first();
         assert_eq!(copies(&mesh, &processes), [Copies::Replaced; 2]);
         assert_eq!(get(&mut mesh), Ok(NAMES));

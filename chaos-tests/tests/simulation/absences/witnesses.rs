@@ -169,15 +169,15 @@ fn readers_wait_while_returned_values_arrive_over_a_slow_link() {
 }
 
 #[test]
-fn the_wait_does_not_end_between_two_pauses() {
-    let mut mesh = with_values(3, 3);
-    pause(&mut mesh, &[2], 12);
-    mesh.0.kill(ProcessId(3));
-    mesh.run(13.2);
-    pause(&mut mesh, &[2], 12);
-    for _ in 0..100 {
-        mesh.run(0.05);
-        assert_ne!(coverages(&mesh)[0], Coverage::Complete);
+fn no_get_lacks_values_after_a_short_return_between_two_pauses() {
+    for seconds in [12.01, 12.1, 12.4, 13.2] {
+        let mut mesh = with_values(3, 3);
+        pause(&mut mesh, &[2], 12);
+        mesh.0.kill(ProcessId(3));
+        mesh.run(seconds);
+        pause(&mut mesh, &[2], 30);
+        mesh.run(15.0);
+        assert_eq!(get(&mut mesh).unwrap_or(NAMES), NAMES, "{seconds}");
     }
 }
 

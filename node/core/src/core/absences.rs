@@ -1,7 +1,7 @@
-//! Feeds the [`Absences`], and tells the peers who is awaited.
+//! Feeds the [`Absences`], and passes their records between the nodes.
 
 use super::Core;
-use crate::mesh::{Absences, Copies, Doubts, Holdings, Instance, Time};
+use crate::mesh::{Absences, Copies, Holdings, Instance, Time};
 use crate::output::Output;
 use crate::wire::Carried;
 use crate::wire::pubsub::Message;
@@ -21,7 +21,7 @@ impl Core {
     /// the same, their copies are merged.
     pub fn accept_loss(&mut self, now: Time) -> Vec<String> {
         self.enter(now);
-        let names = self.absences.give_up(&self.context.mesh, now);
+        let names = self.absences.accept_loss(&self.context.mesh);
         self.patterns.kept.accept_loss();
         self.review_absences();
         names
@@ -46,9 +46,8 @@ impl Core {
     pub fn forget_member(&mut self, name: &str, now: Time) {
         self.enter(now);
         self.disk.forget_member(name, now);
-        if self.absences.forget_member(name) {
-            self.review_absences();
-        }
+        self.absences.forget_member(name);
+        self.review_absences();
     }
 
     /// Whether the disk may still have a forgotten member.
@@ -56,73 +55,32 @@ impl Core {
         self.disk.is_forgetting()
     }
 
-    pub(super) fn take_not_returned(&mut self, names: &[String]) {
-        self.absences.note_not_returned(names, self.context.now);
-        self.review_absences();
+    pub(super) fn next_records(&mut self, peer: Instance) -> Option<Carried> {
+        let (mesh, now) = (&self.context.mesh, self.context.now);
+        let records = self.absences.take_records(mesh, peer, now)?;
+        Some(Carried::Core(Message::Partners(records)))
     }
 
-    pub(super) fn take_absent(&mut self, from: Instance, doubts: Doubts) {
-        if !self.patterns.kept.has_joined() {
-            self.absences.note_doubts_at_start(&doubts);
-        }
-        self.absences.note_doubts(from, doubts, self.context.now);
-        self.review_absences();
-    }
-
-    pub(super) fn announce_changes(&mut self) {
-        if self.absences.take_changed() {
-            let mut peers = Vec::from_iter(self.mesh().live().iter().copied());
-            peers.sort_unstable();
-            peers.into_iter().for_each(|it| self.announce_absent(it));
-        }
-    }
-
-    /// A peer may have started after the awaited members went.
-    pub(super) fn announce_absent(&mut self, peer: Instance) {
-        if self.absences.doubts(self.context.now).is_some() {
-            let (mesh, router) = (&self.context.mesh, &self.patterns.router);
-            self.uninformed
-                .retain(|it| mesh.is_live(*it) || router.has_member(*it));
-            self.uninformed.insert(peer);
-            self.context.outputs.push_back(Output::Link(peer));
-        }
-    }
-
-    pub(super) fn next_absent(&mut self, peer: Instance) -> Option<Carried> {
-        if !self.uninformed.remove(&peer) {
-            return None;
-        }
-        let doubts = self.absences.doubts(self.context.now)?;
-        Some(Carried::Core(Message::Absent(doubts)))
-    }
-
-    pub(super) fn check_exposure(&mut self, has_lost_member: bool) {
-        let (mesh, all) = (&self.context.mesh, &self.patterns);
+    /// Renews this node's statement, and judges the coverage. The patterns must know the mesh.
+    pub(super) fn review_absences(&mut self) {
+        let (is_restoring, context, all) = (self.is_restoring(), &mut self.context, &self.patterns);
+        let (mesh, now) = (&context.mesh, context.now);
         let holdings = Holdings {
-            has_lost_member,
-            is_restoring: self.is_restoring(),
             writes: all.queues.committed() + all.kept.own_records(),
+            sources: all.kept.only_sources().collect(),
+            overdue: all.kept.overdue(),
         };
-        let has_only_copies = || all.queues.has_only_copies() || all.kept.has_only_copies();
-        if self
-            .absences
-            .check_exposure(mesh, holdings, has_only_copies)
-        {
-            self.review_absences();
+        let is_settled = || {
+            let has_only_copies = || all.queues.has_only_copies() || all.kept.has_only_copies();
+            let is_placed = all.kept.has_claimed() && all.queues.is_settled();
+            !is_restoring && is_placed && !(mesh.has_successor() && has_only_copies())
+        };
+        self.absences.state(mesh, holdings, is_settled, now);
+        self.absences.review(&mut context.mesh, now);
+        if std::mem::replace(&mut self.announced, self.absences.changes()) != self.announced {
+            let peers = context.mesh.current().map(Output::Link);
+            context.outputs.extend(peers);
         }
-    }
-
-    pub(super) fn check_overdue(&mut self) {
-        let nodes = self.patterns.kept.overdue();
-        if self.absences.note_overdue(&nodes, self.awake_time()) {
-            self.review_absences();
-        }
-    }
-
-    fn review_absences(&mut self) {
-        self.absences
-            .review(&mut self.context.mesh, self.context.now);
-        self.announce_changes();
-        self.patterns.share_mesh(&mut self.context);
+        self.patterns.share_mesh(context);
     }
 }

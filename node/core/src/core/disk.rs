@@ -161,7 +161,7 @@ impl Disk {
             self.horizon
                 .note_forgotten(Scope::of_partition(partition), age, now);
         }
-        if self.horizon.take_news(now) | absences.take_news() {
+        if self.horizon.take_news(now) {
             self.announce(context, patterns);
         }
         if self.horizon.take_clock_due(context.mesh.pause(), now) {
@@ -280,7 +280,7 @@ impl Disk {
                 wall_ms: (!is_behind).then_some(millis(wall)),
                 held_bytes: (queues.held_bytes() + kept.stats().bytes) as u64,
                 lacks_room: self.lacks_room(),
-                history: absences.news(context.now),
+                history: absences.news(),
             }))));
         }
         told.due = Due::Nothing;

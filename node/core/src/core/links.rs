@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::{Core, Turn};
-use crate::mesh::{Instance, LinkEvent, Time};
+use crate::mesh::{Coverage, Instance, LinkEvent, Time};
 use crate::wire::pubsub::Message;
 use crate::wire::{BadMessage, Carried, values};
 
@@ -18,12 +18,12 @@ impl Core {
             return Some(again);
         }
         // The peer must know the rules before it gets anything that they apply to.
-        let rules = self.next_rules(peer);
+        let rules = self.next_rules(peer).or_else(|| self.next_records(peer));
         let status = || {
             self.disk
                 .take_status(&self.context, &self.patterns, &self.absences, peer)
         };
-        if let Some(first) = rules.or_else(status).or_else(|| self.next_absent(peer)) {
+        if let Some(first) = rules.or_else(status) {
             return self.patterns.router.number(peer, first);
         }
         if let Some(reading) = self.patterns.kept.take_reading(peer, self.context.now) {
@@ -75,12 +75,6 @@ impl Core {
             Some(Carried::Request(message)) => patterns.services.handle_message(peer, message, now),
             Some(Carried::Queue(message)) => patterns.queues.handle_message(peer, message, now),
             Some(Carried::Kept(message)) => {
-                if matches!(message, values::Message::Merge(_)) {
-                    // A peer that no receipt can reach repeats its offers for ever.
-                    let is_awaited = patterns.kept.unconfirmed().any(|it| it == peer)
-                        && context.mesh.state_of(peer).is_up();
-                    self.absences.note_piece(is_awaited, now);
-                }
                 let yields = matches!(
                     message,
                     values::Message::Claim { .. } | values::Message::Superseded(_)
@@ -98,14 +92,20 @@ impl Core {
             Some(Carried::Core(Message::CaughtUp { number, agrees })) => {
                 context.mesh.handle_answer(peer, number, agrees, now);
                 patterns.share_mesh(context);
+                if context.mesh.coverage() != Coverage::Complete {
+                    self.review_absences();
+                }
             }
-            Some(Carried::Core(Message::Absent(doubts))) => self.take_absent(peer, doubts),
+            Some(Carried::Core(Message::Partners(records))) => {
+                self.absences
+                    .handle_records(&context.mesh, peer, records, now);
+                self.review_absences();
+            }
             Some(Carried::Core(Message::Rules(members, notes))) => {
                 self.take_member_rules(peer, members, notes)
             }
             Some(Carried::Core(Message::DiskNews(news))) => {
-                self.absences
-                    .handle_news(&mut context.mesh, peer, &news.history, now);
+                self.absences.handle_news(peer, &news.history);
                 self.disk.handle_news(context, patterns, peer, *news)
             }
             Some(Carried::Core(Message::Disk(status))) => {
@@ -137,7 +137,7 @@ impl Core {
 
     /// A session to a peer begins. Earlier messages may be lost.
     pub(super) fn begin_session(&mut self, peer: Instance) {
-        self.announce_absent(peer);
+        self.absences.handle_session(&self.context.mesh, peer);
         self.repeat_notices(peer);
         self.disk
             .handle_session(&mut self.context, &self.patterns, peer);

@@ -39,9 +39,6 @@ impl Core {
         self.disk
             .handle_topology(&patterns.kept, &topology, context.now);
         let before = context.mesh.live().clone();
-        if patterns.kept.has_claimed() {
-            self.absences.note_claimed(&context.mesh);
-        }
         self.absences
             .handle_topology(&mut context.mesh, &topology, context.now);
         let notices = self.clients.notices_mut();
@@ -66,8 +63,7 @@ impl Core {
         patterns.share_mesh(context);
         // They got no requests and tasks while they were considered dead.
         returned.into_iter().for_each(|it| self.begin_session(it));
-        self.check_exposure(!before.is_subset(self.mesh().live()));
-        self.announce_changes();
+        self.review_absences();
         self.review_barriers();
         for (rules, positions) in gossiped {
             let mut notes = RuleNotes::default();

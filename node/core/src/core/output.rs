@@ -35,9 +35,6 @@ impl Core {
                             _ => queues.handle_grouped(messages, self.context.now),
                         }
                     }
-                    if let Output::Restoring { missing, .. } = &output {
-                        self.take_not_returned(missing);
-                    }
                     return Some(output);
                 }
             }

@@ -47,7 +47,7 @@ impl Drain {
         let mesh = core.mesh();
         let others = || members.into_iter().flat_map(Members::handing_off);
         let facts = Facts {
-            is_in_view: !mesh.live().is_empty() && mesh.ring().members().any(|it| it == mesh.me()),
+            is_in_view: !mesh.live().is_empty() && mesh.is_in_ring(),
             has_publishers: connections.has_publishers,
             is_drained: core.is_drained(),
             others_have_handed_on: !others().any(|it| self.awaits(it) && mesh.is_awaited(it)),

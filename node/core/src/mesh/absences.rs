@@ -1,57 +1,36 @@
-//! The one place that knows whether tasks or values may be missing: because the nodes that can have
-//! all copies are away, are silent or have lost them, or because this node has not met its mesh.
+//! The one place that knows whether tasks or values may be missing.
+//!
+//! Each process states who may have its second copies: its *partners* (`statement`). Data may be
+//! missing while two partners are away, or one process that may have had the only copy (`record`).
+//! Nodes pass on what they know about processes that are away (`sharing`).
 
 mod copies;
-mod exposure;
 mod history;
-mod losses;
-mod merging;
-mod overdue;
-mod presence;
-mod repairs;
-mod reports;
+mod record;
 mod roster;
 mod sharing;
-mod sources;
-mod unreplicated;
+mod statement;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use zmesh_gossip::{Member, Standby};
 
 pub use self::copies::Copies;
-pub use self::exposure::Exposure;
-pub(crate) use self::exposure::Holdings;
-use self::exposure::OwnExposure;
 pub use self::history::{History, Stored};
-use self::losses::Losses;
-use self::merging::Merging;
-use self::overdue::Overdue;
-use self::presence::Presence;
-use self::repairs::Repairs;
-use self::reports::Reports;
+pub use self::record::Record;
 use self::roster::Roster;
-pub use self::sharing::Doubts;
-use self::sharing::Shared;
-use self::sources::Sources;
-use self::unreplicated::Witnesses;
-use super::placement::Site;
-use super::{Instance, Mesh, Standing, Time, Topology};
-
-/// The copies of a dead node have new replicas within this time after the report of its death,
-/// unless their holder says otherwise.
-const REPAIR: Time = Time::from_secs(3);
+pub(crate) use self::statement::Holdings;
+use self::statement::Own;
+use super::barrier::Gap;
+use super::{BARRIER_PROTOCOL, Instance, Mesh, Standing, Time, Topology};
 
 /// The data of a member that stays away for this long counts as lost.
 const LOST_AFTER: Time = Time::from_secs(600);
-
+/// Readers wait this long for the copies of a member that has returned. Then they get an error.
+const MERGE_TIMEOUT: Time = Time::from_secs(30);
 /// An absent disk is named for this long, or for as long as gossip reports its node as dead.
 const NAMED_FOR: Time = Time::from_secs(3600);
-
-const REVIEW_EVERY: Time = Time::from_millis(100);
-
-/// The limit of members that this node has only heard of, and of processes that gossip has dropped.
+/// The limit of processes that gossip does not list.
 const MAX_REMEMBERED: usize = 1024;
 
 /// Whether the live nodes have all data that still exists.
@@ -67,94 +46,54 @@ pub enum Coverage {
 
 /// The members that are away, and may have the last copy of something.
 ///
-/// Invariant: the coverage of the mesh is partial exactly while a member is awaited and readers
-/// wait for no merge. None is awaited for more than ten minutes.
+/// Invariant: the coverage of the mesh is partial exactly while a member is awaited.
 #[derive(Debug, Default)]
 pub struct Absences {
-    /// The processes that this node has seen alive, unless they have left.
+    own: Own,
     processes: BTreeMap<Instance, Process>,
-    /// Members that have left, or that only this node's disk has named.
-    unmet: BTreeMap<String, Unmet>,
-    /// The dead and unreachable processes of the last view when an operator accepted a loss.
-    accepted: BTreeSet<Instance>,
-    reports: Reports,
+    roster: Roster,
     /// The silent seeds of a node that has met nobody, and until when it waits for them.
     seeds: Option<(Vec<String>, Time)>,
-    own_name: String,
-    own_entry: Entry,
-    /// This node has got the copies of its first partitions.
-    has_claimed: bool,
-    roster: Roster,
-    losses: Losses,
-    exposure: OwnExposure,
-    repairs: Repairs,
-    sources: Sources,
-    overdue: Overdue,
-    /// The results of the last review. Only `awaited` includes the overdue members.
-    absent: BTreeMap<String, Time>,
-    awaited: BTreeMap<String, Time>,
+    /// The dead and unreachable processes of the last view when an operator accepted a loss.
+    accepted: BTreeSet<Instance>,
+    /// Counts the changes that peers must learn, and up to which one each knows them.
+    changes: u64,
+    told: BTreeMap<Instance, u64>,
+    /// The results of the last review.
+    awaited: BTreeSet<String>,
+    unmerged: BTreeSet<String>,
     disks: BTreeSet<String>,
-    shared: Option<Shared>,
-    is_changed: bool,
-    merging: Merging,
-    review_at: Time,
 }
 
-#[derive(Debug, Default)]
-struct Process {
-    name: String,
-    site: Option<Arc<Site>>,
-    has_disk: bool,
-    /// It has linked to this node, which is how it reports a disk.
-    has_linked: bool,
-    /// It has merged its disk, and joined.
-    has_joined: bool,
-    entry: Entry,
-    stored: Stored,
-    is_leaving: bool,
-    presence: Presence,
-    /// When it was reported dead, or replaced.
-    gone_at: Option<Time>,
-    witnesses: Witnesses,
-    /// Its node was awaited when it started.
-    was_awaited: bool,
-    /// It is awaited, or has reconnected since and does not count as present yet.
-    is_missing: bool,
-    /// A later process of its node has joined.
-    is_succeeded: bool,
-    /// What the next process of its node has found.
-    successor: Option<Stored>,
-    /// An operator has accepted the loss of its data.
-    is_given_up: bool,
-    /// An operator has removed its node.
-    is_forgotten: bool,
-}
-
-/// How a process has entered the ring.
-#[derive(Debug, Default)]
-struct Entry {
-    /// When this node first saw it there, and whether it had seen it outside before.
-    at: Option<Time>,
-    was_outside: bool,
-    /// Its record says that it takes no replicas now, not even as a reserve.
-    is_aside: bool,
-    /// When its last standby has ended, or the end of time while that lasts.
-    standby_until: Option<Time>,
-}
-
+/// Another process, and what only this node knows about it.
 #[derive(Debug)]
-struct Unmet {
-    awaited_until: Time,
-    named_until: Time,
-    /// This node has seen it stop with its copies on its disk.
-    has_stopped: bool,
+struct Process {
+    record: Record,
+    /// While it is away: since when this node knows that, and for how long it had been away then.
+    away: Option<(Time, Time)>,
+    was_live: bool,
+    /// This node would have got a later statement.
+    is_current: bool,
+    /// It has not answered since a cut.
+    is_returning: bool,
+    had_last_copies: bool,
+    /// It has been awaited since it went.
+    was_awaited: bool,
+    /// When it or its disk has returned after that, until its copies have arrived.
+    returned_at: Option<Time>,
+    /// The change with which peers last had to learn its record, if they have asked or must know.
+    shared: Option<u64>,
 }
 
 impl Absences {
-    /// The members whose data may be missing, each with the time at which it counts as lost. A node
-    /// that has met nobody names its seeds.
-    pub fn awaited(&self) -> &BTreeMap<String, Time> {
+    /// The members whose data may be missing. A node that has met nobody names its seeds.
+    pub fn awaited(&self) -> &BTreeSet<String> {
         &self.awaited
+    }
+
+    /// The members that have returned, and whose copies readers wait for.
+    pub fn unmerged(&self) -> &BTreeSet<String> {
+        &self.unmerged
     }
 
     /// The members whose absent or lost disks had last copies, also if they are no longer awaited.
@@ -166,37 +105,22 @@ impl Absences {
     pub(crate) fn handle_topology(&mut self, mesh: &mut Mesh, topology: &Topology, now: Time) {
         self.observe(mesh, now);
         mesh.handle_topology(topology, now);
-        if let Ok(own) = Member::decode(&topology.record) {
-            self.own_entry.note(&own, now);
-            self.own_name = own.name;
-        }
+        self.own.set_name(name_in(&topology.record, mesh.me));
         for peer in &topology.peers {
-            let process = self.processes.entry(peer.instance).or_default();
-            process.name = format!("{:016x}", peer.instance.0);
-            if let Ok(member) = Member::decode(&peer.record) {
-                process.was_awaited |=
-                    !process.has_joined && self.absent.contains_key(&member.name);
-                process.entry.note(&member, now);
-                process.has_joined |= member.in_view() || is_reserve(&member);
-                if process.has_joined {
-                    process.presence.note_member(now);
-                }
-                (process.name, process.is_leaving) = (member.name, member.leaving);
+            let process = self.processes.entry(peer.instance);
+            let record = &mut process.or_insert(Process::of(peer.instance)).record;
+            let member = Member::decode(&peer.record).ok();
+            record.statement.name = name_in(&peer.record, peer.instance);
+            if member.as_ref().is_none_or(has_joined) {
+                record.fate.has_joined = true;
+                self.roster.note(record.name(), Some(peer.instance), now);
             }
-        }
-        let live = self.processes.iter().filter(|it| mesh.is_live(*it.0));
-        let joined = live.filter(|it| it.1.has_joined);
-        let joined = BTreeMap::from_iter(joined.map(|(node, it)| (it.name.clone(), *node)));
-        for (name, node) in &joined {
-            self.roster.note(name, Some(*node), now);
-        }
-        for (node, it) in &mut self.processes {
-            it.is_succeeded |= joined.get(&it.name).is_some_and(|it| it != node);
+            // An older node states nothing. Its drain hands everything off.
+            record.statement.is_drained |= !mesh.supports(peer.instance, BARRIER_PROTOCOL)
+                && member.is_some_and(|it| it.leaving);
         }
         if !topology.peers.is_empty() {
-            // Its claims bring the copies of the others, so readers need not wait.
-            let (seeds, _) = self.seeds.replace(Default::default()).unwrap_or_default();
-            self.absent.retain(|name, _| !seeds.contains(name));
+            self.seeds = Some(Default::default());
         }
         self.review(mesh, now);
     }
@@ -207,258 +131,208 @@ impl Absences {
         *names = seeds.to_vec();
     }
 
-    /// This node has opened its disk.
-    pub(crate) fn note_stored(&mut self, stored: Stored) {
-        self.losses.note_own(stored);
-    }
-
-    /// Whether the running mesh has met a member, or has already waited for it.
-    pub(crate) fn knows(&self, name: &str) -> bool {
-        self.roster.contains(name)
-    }
-
-    /// Whether the mesh has run ever since an earlier process of this node was in it.
-    pub(crate) fn knows_predecessor(&self, mesh: &Mesh) -> bool {
-        let first = self.roster.first_process(&self.own_name);
-        first.is_some_and(|it| it != mesh.me())
-    }
-
-    /// This node begins to merge a disk that remembers these members.
-    pub(crate) fn note_remembered(
-        &mut self,
-        names: &[String],
-        disks: &BTreeSet<String>,
-        is_reboot: bool,
-        now: Time,
-    ) {
-        for name in names {
-            self.roster.note(name, None, now);
-        }
-        if is_reboot {
-            self.losses.expect(&self.own_name, names, disks);
-        }
-    }
-
-    /// Whether this node has found a loss since the last call.
-    pub(crate) fn take_news(&mut self) -> bool {
-        self.losses.take_news()
-    }
-
-    /// Its part of the news for a peer.
-    pub(crate) fn news(&self, now: Time) -> History {
-        let lost = self.losses.lost().iter();
-        let lost =
-            lost.map(|(name, until)| (name.clone(), until.saturating_sub(now).as_millis() as u64));
-        History {
-            stored: self.losses.own(),
-            roster: self.roster.to_list(),
-            lost: lost.collect(),
-            unmounted: self.losses.unmounted(),
-        }
-    }
-
-    pub(crate) fn handle_news(
-        &mut self,
-        mesh: &mut Mesh,
-        from: Instance,
-        news: &History,
-        now: Time,
-    ) {
-        (self.processes.entry(from)).and_modify(|it| it.stored = news.stored);
-        self.losses.note_peer(from, news.stored);
-        for (name, process) in news.roster.iter().take(MAX_REMEMBERED) {
-            self.roster.note(name, *process, Time::ZERO);
-            if *name == self.own_name && process.is_some_and(|it| it != mesh.me()) {
-                self.losses.note_acquainted(from);
-            }
-        }
-        if self.knows_predecessor(mesh) {
-            self.losses.expect_nobody();
-        }
-        let unmounted = BTreeSet::from_iter(&news.unmounted);
-        for (name, left_ms) in &news.lost {
-            let left = Time::from_millis(*left_ms).min(LOST_AFTER);
-            self.losses
-                .note_lost(name, now + left, unmounted.contains(name));
-        }
-        self.review(mesh, now);
-    }
-
-    /// The whole mesh has restarted without these members. One is enough: it may have run alone.
-    pub(crate) fn note_not_returned(&mut self, names: &[String], now: Time) {
-        for name in names {
-            self.unmet
-                .insert(name.clone(), Unmet::with_disk(false, now));
-        }
-    }
-
-    /// Stops waiting for the members that are away, and accepts the losses. Returns their names.
-    pub(crate) fn give_up(&mut self, mesh: &Mesh, now: Time) -> Vec<String> {
-        self.accepted = mesh.current().filter(|it| !mesh.is_live(*it)).collect();
-        let mut names = std::mem::take(&mut self.awaited);
-        self.absent.clear();
-        self.overdue.give_up();
-        names.extend(self.losses.lost().clone());
-        self.losses.accept();
-        self.merging.give_up(now);
-        self.reports = Reports::default();
-        self.processes
-            .values_mut()
-            .for_each(|it| it.is_given_up = it.gone_at.is_some());
-        self.unmet
-            .values_mut()
-            .for_each(|it| it.awaited_until = Time::ZERO);
-        self.seeds = Some(Default::default());
-        names.into_keys().collect()
-    }
-
-    pub(crate) fn handle_timeout(&mut self, mesh: &mut Mesh, now: Time) {
-        if now >= self.review_at {
-            self.review(mesh, now);
-        }
-    }
-
     /// Finds the awaited members, and sets the coverage of the mesh.
     pub(crate) fn review(&mut self, mesh: &mut Mesh, now: Time) {
         self.observe(mesh, now);
+        self.assume(mesh);
         self.forget(mesh, now);
-        let (mut awaited, mut disks) = (BTreeMap::new(), BTreeSet::new());
-        // A mesh that stops as a whole misses nothing. Only the nodes that start meanwhile do.
-        let unmet = self.unmet.iter();
-        for (name, it) in unmet.filter(|it| !(it.1.has_stopped && mesh.is_leaving)) {
-            awaited.insert(name.clone(), it.awaited_until);
-            disks.extend((now < it.named_until).then(|| name.clone()));
+        (self.awaited, self.unmerged, self.disks) = Default::default();
+        let concerned = self.processes.iter();
+        let concerned = concerned.filter(|(_, it)| it.away.is_some() || it.was_awaited);
+        for process in Vec::from_iter(concerned.map(|it| *it.0)) {
+            self.judge(mesh, process, now);
         }
-        for it in self.with_last_copies(mesh) {
-            if let Some(at) = it.gone_at.filter(|_| !it.is_given_up) {
-                wait_for(&mut awaited, &it.name, at + LOST_AFTER);
-            }
-            disks.extend(it.has_disk.then(|| it.name.clone()));
-        }
-        self.review_losses(mesh, now);
-        for (name, lost_until) in self.losses.lost() {
-            wait_for(&mut awaited, name, *lost_until);
-            disks.insert(name.clone());
-        }
-        self.share(mesh, &mut awaited, now);
-        if let Some((seeds, until)) = &self.seeds {
-            awaited.extend(seeds.iter().map(|it| (it.clone(), *until)));
-        }
-        awaited.retain(|_, until| now < *until);
-        self.set_coverage(mesh, awaited, now);
-        (self.disks, self.review_at) = (disks, now + REVIEW_EVERY);
+        let live = self.live().map(|it| &it.record.statement);
+        let overdue = live
+            .chain([self.own.statement()])
+            .flat_map(|it| &it.overdue);
+        let overdue = overdue.map(|it| match self.processes.get(it) {
+            Some(process) => process.record.name().into(),
+            None => self.own.statement().name.clone(),
+        });
+        self.awaited.extend(Vec::from_iter(overdue));
+        let seeds = self.seeds.iter().filter(|it| now < it.1);
+        self.awaited.extend(seeds.flat_map(|it| it.0.clone()));
+        mesh.set_coverage(
+            match (self.awaited.is_empty(), self.unmerged.is_empty()) {
+                (false, _) => Coverage::Partial,
+                (true, false) => Coverage::Merging,
+                (true, true) => Coverage::Complete,
+            },
+            now,
+        );
     }
 
-    fn observe(&mut self, mesh: &Mesh, now: Time) {
-        let mut gone = Vec::new();
-        for (node, it) in &mut self.processes {
-            gone.extend((it.gone_at.is_none() && !mesh.is_live(*node)).then_some(*node));
-            if let Some(contact) = mesh.contacts.get(node) {
-                it.site = contact.site.clone().or(it.site.take());
-                let is_present = contact
-                    .heard_at()
-                    .is_some_and(|at| it.presence.note_heard(at));
-                if is_present && mesh.is_live(*node) {
-                    it.witnesses.note_present();
-                    it.is_missing = false;
-                }
-                it.has_disk |= contact.has_disk;
-                it.has_linked |= contact.state().is_accepted();
-            }
-            it.gone_at = (!mesh.is_live(*node)).then(|| it.gone_at.unwrap_or(now));
-            it.is_missing |= it.gone_at.is_some() && self.absent.contains_key(&it.name);
-            it.is_given_up &= it.gone_at.is_some();
-            it.is_forgotten &= it.gone_at.is_some();
+    /// Names a process that is away or has returned, if its data may be missing.
+    fn judge(&mut self, mesh: &Mesh, id: Instance, now: Time) {
+        let one = &self.processes[&id];
+        let (is_away, record) = (one.away.is_some(), &one.record);
+        let had_last_copies = is_away && self.had_last_copies(record);
+        let has_last_copies = had_last_copies && record.may_return();
+        let is_lost = is_away && self.has_lost_copies(record);
+        let is_back = match is_away {
+            true => has_last_copies && self.has_successor(record),
+            false => !mesh.has_agreed(id),
+        };
+        // A mesh that stops as a whole misses nothing. Only the nodes that start meanwhile do.
+        let stops = mesh.is_leaving && mesh.state_of(id).standing() == Standing::Left;
+        let one = self.processes.get_mut(&id).expect("it was found");
+        one.had_last_copies = had_last_copies;
+        one.record.fate.is_lost |= is_lost;
+        one.returned_at = is_back.then(|| one.returned_at.unwrap_or(now));
+        let (fate, name) = (one.record.fate, || one.record.name().into());
+        let is_lost = fate.is_lost && !fate.is_accepted;
+        let is_absent = has_last_copies && !is_back && one.record.has_disk();
+        if is_lost || is_absent && !fate.is_forgotten {
+            self.disks.insert(name());
         }
-        gone.into_iter().for_each(|it| self.note_gone(mesh, it));
-        self.sources.observe(&self.processes, mesh);
-        self.repairs.observe(&self.processes, mesh, now);
+        let waited = one.returned_at.map_or(one.age(now), |at| now - at);
+        let is_over = fate.is_accepted || stops || one.age(now).max(waited) >= LOST_AFTER;
+        one.was_awaited = (has_last_copies || is_lost || is_back) && !is_over;
+        if one.was_awaited && is_back && waited < MERGE_TIMEOUT {
+            self.unmerged.insert(name());
+        } else if one.was_awaited {
+            self.awaited.insert(name());
+        }
+        if is_away && one.was_awaited && one.shared.is_none() {
+            one.share(&mut self.changes);
+        }
+    }
+
+    /// Notes which processes have gone or returned.
+    fn observe(&mut self, mesh: &Mesh, now: Time) {
+        let mut returned = Vec::new();
+        for (id, it) in &mut self.processes {
+            let (state, fate) = (mesh.state_of(*id), it.record.fate);
+            let is_older = !mesh.supports(*id, BARRIER_PROTOCOL);
+            if mesh.is_live(*id) {
+                if it.away.take().is_some() {
+                    (it.record.fate, it.shared) = (fate.reset(), None);
+                    returned.push(*id);
+                }
+                let is_known = it.record.statement.version > 0 || is_older && state.is_accepted();
+                it.is_current = (is_known || it.is_current)
+                    && mesh.gap_of(*id) != Some(Gap::Pause)
+                    && !mesh.is_unreachable();
+                (it.was_live, it.is_returning) = (true, mesh.gap_of(*id) == Some(Gap::Cut));
+                continue;
+            }
+            // A new process can link to this one before gossip knows it.
+            let is_new = state.standing() == Standing::Unknown && !it.was_live;
+            if !(is_new && state.is_accepted()) {
+                it.away.get_or_insert((now, Time::ZERO));
+            }
+            // A drain does not wait for a node that it takes for dead.
+            let was_skipped = state.standing() == Standing::Left && it.is_returning;
+            it.record.fate.is_witnessed |= std::mem::take(&mut it.is_current) && !was_skipped;
+            it.record.fate.has_ended |= state.has_ended()
+                || state.standing() == Standing::Left
+                || state.standing() == Standing::Unknown && it.was_live;
+            if it.shared.is_some() && it.record.fate != fate {
+                it.share(&mut self.changes);
+            }
+        }
+        // The others may share copies with these before their next statements arrive.
+        for it in self.processes.values_mut().filter(|it| it.away.is_none()) {
+            returned
+                .iter()
+                .for_each(|id| _ = it.record.statement.released.remove(id));
+        }
     }
 
     fn forget(&mut self, mesh: &Mesh, now: Time) {
         let is_full = self.processes.len() > mesh.standings.len() + MAX_REMEMBERED;
-        let memory = if is_full { REPAIR } else { NAMED_FOR };
-        self.processes.retain(|node, it| {
-            let standing = mesh.state_of(*node).standing();
-            if !it.has_left(standing) {
-                return standing.is_current() || it.gone_at.is_some_and(|at| now < at + memory);
-            }
-            let was_alone =
-                it.witnesses.is_empty() || self.repairs.is_exposed(*node, &self.sources);
-            let is_awaited = was_alone && it.may_have_disk(mesh) && !it.is_given_up;
-            if is_awaited && self.unmet.len() < MAX_REMEMBERED {
-                self.unmet
-                    .insert(it.name.clone(), Unmet::with_disk(true, now));
-                self.losses.note_stopped(it);
-            }
-            false
+        self.processes.retain(|id, it| {
+            let fate = it.record.fate;
+            let is_needed = it.age(now) < NAMED_FOR && it.had_last_copies
+                || it.age(now) < LOST_AFTER && !is_full;
+            is_needed
+                || fate.is_lost && !fate.is_accepted
+                || mesh.state_of(*id).standing().is_current()
         });
-        let live = self.processes.values().filter(|it| it.gone_at.is_none());
-        for it in live.filter(|it| it.has_joined) {
-            self.unmet.remove(&it.name);
-        }
-        self.unmet
-            .retain(|_, it| now < it.awaited_until.max(it.named_until));
-    }
-}
-
-/// Lets the wait for a member last at least until then.
-fn wait_for(awaited: &mut BTreeMap<String, Time>, name: &str, until: Time) {
-    let known = awaited.entry(name.into()).or_default();
-    *known = until.max(*known);
-}
-
-fn is_reserve(member: &Member) -> bool {
-    member
-        .standby()
-        .is_some_and(|it| it != Standby::Unreachable)
-}
-
-impl Unmet {
-    fn with_disk(has_stopped: bool, now: Time) -> Self {
-        Self {
-            awaited_until: now + LOST_AFTER,
-            named_until: now + NAMED_FOR,
-            has_stopped,
-        }
-    }
-}
-
-impl Entry {
-    fn note(&mut self, member: &Member, now: Time) {
-        self.at = self.at.or(member.in_view().then_some(now));
-        self.was_outside |= self.at.is_none();
-        self.is_aside = member.leaving || !(member.in_view() || is_reserve(member));
-        self.standby_until = match member.standby() {
-            Some(_) => Some(Time::MAX),
-            None => self.standby_until.map(|it| it.min(now)),
-        };
     }
 
-    /// Whether it has had the time to exchange copies by then.
-    fn is_settled(&self, then: Option<Time>) -> bool {
-        self.at.is_some_and(|at| Some(at + REPAIR) <= then)
+    /// The processes that are alive, or about to be.
+    fn live(&self) -> impl Iterator<Item = &Process> + Clone {
+        self.processes.values().filter(|it| it.away.is_none())
+    }
+
+    fn away(&self) -> impl Iterator<Item = &Record> {
+        let away = self.processes.values().filter(|it| it.away.is_some());
+        away.map(|it| &it.record)
+    }
+
+    /// Whether a later process of its node has joined with its disk.
+    fn has_successor(&self, one: &Record) -> bool {
+        let joined = self.live().filter(|it| it.record.fate.has_joined);
+        let mut all = joined
+            .map(|it| &it.record.statement)
+            .chain([self.own.statement()]);
+        all.any(|it| it.name == one.name() && it.stored == Stored::Intact)
+    }
+
+    /// The rule. It is for a process that is away.
+    fn had_last_copies(&self, one: &Record) -> bool {
+        !one.statement.is_drained
+            && (self.had_only_copy(one) || self.away().any(|it| one.is_partner_of(it)))
+    }
+
+    /// If nobody has seen its end, it may have continued alone.
+    fn had_only_copy(&self, one: &Record) -> bool {
+        let (statement, fate) = (&one.statement, one.fate);
+        let earlier = self.roster.first_process(one.name());
+        statement.has_only_copy
+            || statement.is_merging && earlier.is_none_or(|it| it == one.process)
+            || fate.has_joined && !fate.is_witnessed
+    }
+
+    /// Whether its node has returned without its disk's data, and no other copy is left.
+    fn has_lost_copies(&self, one: &Record) -> bool {
+        // Only its own folder can tell that it has not continued alone.
+        let is_replicated =
+            one.fate.successor == Some(Stored::Empty) && !one.statement.has_only_copy;
+        let mut partners = self.away().filter(|it| one.is_partner_of(it));
+        one.has_disk()
+            && one.is_emptied()
+            && !one.statement.is_drained
+            && (self.had_only_copy(one) && !is_replicated || partners.any(Record::is_emptied))
     }
 }
 
 impl Process {
-    /// If it could not tell this node, and no other is left to know, a mesh with disks assumes one.
-    fn may_have_disk(&self, mesh: &Mesh) -> bool {
-        self.has_disk || !self.has_linked && self.witnesses.is_empty() && mesh.knows_disks()
+    fn of(process: Instance) -> Self {
+        Self {
+            record: Record::unknown(process),
+            away: None,
+            was_live: false,
+            is_current: false,
+            is_returning: false,
+            had_last_copies: false,
+            was_awaited: false,
+            returned_at: None,
+            shared: None,
+        }
     }
 
-    /// After a quick restart, no view may have shown that.
-    fn has_left(&self, standing: Standing) -> bool {
-        standing == Standing::Left || standing == Standing::Unknown && self.is_leaving
+    /// For how long it has been away.
+    fn age(&self, now: Time) -> Time {
+        self.away.map_or(Time::ZERO, |(at, age)| age + (now - at))
     }
 
-    /// Whether both are gone, and neither could replace the copies of the other. Two processes of
-    /// one node have the same copies.
-    fn went_with(&self, other: &Self) -> bool {
-        let is_soon = |one: &Self, other: &Self| {
-            let times = one.presence.last().zip(other.gone_at);
-            times.is_some_and(|(present_at, gone_at)| present_at < gone_at + REPAIR)
-        };
-        is_soon(self, other) && is_soon(other, self) && self.name != other.name
+    fn share(&mut self, changes: &mut u64) {
+        *changes += 1;
+        self.shared = Some(*changes);
     }
+}
+
+fn name_in(record: &[u8], process: Instance) -> String {
+    Member::decode(record).map_or_else(|_| format!("{:016x}", process.0), |it| it.name)
+}
+
+/// Whether it can have copies.
+fn has_joined(member: &Member) -> bool {
+    let is_reserve = member
+        .standby()
+        .is_some_and(|it| it != Standby::Unreachable);
+    member.in_view() || member.leaving || is_reserve
 }

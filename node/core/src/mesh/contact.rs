@@ -1,10 +1,7 @@
 //! The contact to one other node: its state, and the timers that change it.
 
-use std::sync::Arc;
-
 use super::barrier::{Barrier, Gap};
 use super::ids::Time;
-use super::placement::Site;
 use super::state::{Health, Hearing, PeerState, Standing};
 use super::{AGREEMENT_TIMEOUT, LinkEvent};
 
@@ -16,15 +13,13 @@ const UNLINKED_AFTER: Time = Time::from_secs(2);
 
 /// Links carry a ping every second. After this much silence, the other node may have declared this
 /// one dead and be about to continue without it.
-pub(super) const SILENT_AFTER: Time = Time::from_secs(2);
+const SILENT_AFTER: Time = Time::from_secs(2);
 
 /// A link that carries nothing for this long has stalled: a ping is well overdue.
 const STALLED_AFTER: Time = Time::from_millis(1400);
 
 #[derive(Clone, Debug)]
 pub(super) struct Contact {
-    /// Where it runs, if it has said so.
-    pub(super) site: Option<Arc<Site>>,
     pub(super) has_disk: bool,
     /// Whether gossip has said that it knows barriers. For others, a timer stands for the answer.
     pub(super) has_barriers: bool,
@@ -43,7 +38,6 @@ pub(super) struct Contact {
 impl Contact {
     pub(super) fn new(now: Time) -> Self {
         Self {
-            site: None,
             has_disk: false,
             has_barriers: false,
             barrier: Barrier::default(),
@@ -69,10 +63,6 @@ impl Contact {
 
     pub(super) fn is_barrier_due(&self) -> bool {
         self.has_barriers && self.barrier.due_since().is_some()
-    }
-
-    pub(super) fn heard_at(&self) -> Option<Time> {
-        self.heard_at
     }
 
     /// Notes what gossip reports. Returns whether an answer has changed, as the next methods do.

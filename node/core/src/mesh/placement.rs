@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
+use bincode::{Decode, Encode};
 use zmesh_gossip::{Member, Standby};
 use zmesh_partition::Partition;
 
@@ -27,9 +27,29 @@ impl Mesh {
         in_ring.or(self.sites.staying)
     }
 
+    /// Where this node runs, the least distance of a new replica, and whether it gets no copies.
+    pub(super) fn placement(&self) -> (Site, Distance, bool) {
+        let is_usable = |it: &Instance| self.is_reachable(*it) && !self.sites.has_failed(*it);
+        let usable = self.ring.members().filter(is_usable);
+        let distance = usable
+            .filter_map(|it| self.sites.peers.get(&it).copied())
+            .max();
+        let is_empty =
+            self.own_standby() == Some(Standby::Weightless) && self.ring.members().nth(1).is_some();
+        (
+            self.sites.own.clone(),
+            distance.unwrap_or_default(),
+            is_empty,
+        )
+    }
+
     /// Whether a node knows the messages of a link version. An older one would close its link.
     pub(crate) fn supports(&self, node: Instance, version: u16) -> bool {
         (self.sites.versions.get(&node)).is_none_or(|it| *it >= version)
+    }
+
+    pub(crate) fn is_in_ring(&self) -> bool {
+        self.ring.members().any(|it| it == self.me)
     }
 
     /// Whether this node is about to stop.
@@ -49,8 +69,8 @@ impl Mesh {
 }
 
 /// How much another node has in common with this one, from most to least.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Distance {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+pub(super) enum Distance {
     #[default]
     SameHost,
     OtherHost,
@@ -58,31 +78,19 @@ enum Distance {
 }
 
 /// Where a node runs.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Site {
     zone: String,
     host: String,
-    /// It has weight 0 beside two owners, so it has no copies.
-    is_empty: bool,
 }
 
 impl Site {
-    pub(super) fn is_empty(&self) -> bool {
-        self.is_empty
-    }
-
-    fn of(member: &Member, ring: &Ring) -> Self {
+    fn of(member: &Member) -> Self {
         let (zone, host) = (member.zone.clone(), host(&member.link).into());
-        let is_weightless = member.standby() == Some(Standby::Weightless);
-        let is_empty = is_weightless && ring.members().nth(1).is_some();
-        Self {
-            zone,
-            host,
-            is_empty,
-        }
+        Self { zone, host }
     }
 
-    fn distance(&self, other: &Self) -> Distance {
+    pub(super) fn distance(&self, other: &Self) -> Distance {
         if self.zone != other.zone {
             Distance::OtherZone
         } else if self.host != other.host {
@@ -97,7 +105,7 @@ impl Site {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Sites {
     own: Site,
-    peers: BTreeMap<Instance, (Arc<Site>, Distance)>,
+    peers: BTreeMap<Instance, Distance>,
     /// The greatest distance of a peer that is not on standby.
     greatest: Distance,
     /// The farthest peer that is in the ring or will be in the next one. Without such a peer, the
@@ -115,12 +123,12 @@ impl Sites {
         let Ok(own) = Member::decode(&topology.record) else {
             return sites;
         };
-        sites.own = Site::of(&own, &topology.ring);
+        sites.own = Site::of(&own);
         for peer in &topology.peers {
             let Ok(member) = Member::decode(&peer.record) else {
                 continue;
             };
-            let (node, site) = (peer.instance, Site::of(&member, &topology.ring));
+            let (node, site) = (peer.instance, Site::of(&member));
             let (distance, standby) = (sites.own.distance(&site), member.standby());
             // Acks wait for a failing disk rather than go without a replica.
             let is_reserve = !member.leaving && standby.is_some_and(|it| it < Standby::Unreachable);
@@ -133,7 +141,7 @@ impl Sites {
             sites.standby.extend(standby.map(|it| (node, it)));
             sites.leaving.extend(member.leaving.then_some(node));
             sites.versions.insert(node, member.versions.1);
-            sites.peers.insert(node, (Arc::new(site), distance));
+            sites.peers.insert(node, distance);
         }
         sites.staying = staying.map(|(_, _, node)| node);
         sites
@@ -153,28 +161,6 @@ impl Sites {
         self.leaving.contains(&peer) || self.has_failed(peer)
     }
 
-    pub(super) fn of_peer(&self, peer: Instance) -> Option<Arc<Site>> {
-        self.peers.get(&peer).map(|(site, _)| Arc::clone(site))
-    }
-
-    /// Whether one of two nodes can have replicas of the other, because no live node is farther
-    /// from it. A peer counts only if it `has_replicas` already, and so does this node, as `None`.
-    pub(super) fn may_share(
-        &self,
-        one: &Option<Arc<Site>>,
-        other: &Option<Arc<Site>>,
-        has_replicas: impl Fn(Option<Instance>) -> bool,
-    ) -> bool {
-        let (Some(one), Some(other)) = (one, other) else {
-            return true;
-        };
-        let live = self.peers.iter().filter(|it| self.standby(*it.0).is_none());
-        let live = live.filter(|it| has_replicas(Some(*it.0)));
-        let own = Some(&self.own).filter(|it| !it.is_empty && has_replicas(None));
-        let mut live = live.map(|(_, it)| &*it.0).chain(own);
-        !one.is_empty && !other.is_empty && live.all(|it| one.distance(it) <= one.distance(other))
-    }
-
     /// The usable member of the ring that is farthest from this node. Among equals, it is the first
     /// in the partition's row, which is likely to be the next owner. If the row has none of them,
     /// rendezvous hashing spreads the partitions.
@@ -184,7 +170,7 @@ impl Sites {
         partition: Partition,
         is_usable: &dyn Fn(Instance) -> bool,
     ) -> Option<Instance> {
-        let distance = |node: &Instance| self.peers.get(node).map(|it| it.1).unwrap_or_default();
+        let distance = |node: &Instance| self.peers.get(node).copied().unwrap_or_default();
         let first_at = |wanted: Distance| {
             let mut row = ring.owners(partition);
             row.find(|it| distance(it) == wanted && is_usable(*it))

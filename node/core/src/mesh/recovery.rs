@@ -35,7 +35,19 @@ struct Away {
 impl Mesh {
     /// Whether a message from a node may have waited during a stall, a pause or a cut.
     pub fn is_old(&self, node: Instance) -> bool {
-        (self.contacts.get(&node)).is_some_and(|it| it.barrier.gap().is_some())
+        self.gap_of(node).is_some()
+    }
+
+    pub(super) fn gap_of(&self, node: Instance) -> Option<Gap> {
+        self.contacts.get(&node)?.barrier.gap()
+    }
+
+    pub(super) fn has_agreed(&self, node: Instance) -> bool {
+        (self.contacts.get(&node)).is_none_or(|it| it.barrier.is_agreed())
+    }
+
+    pub(super) fn has_barriers(&self, node: Instance) -> bool {
+        self.contacts.get(&node).is_some_and(|it| it.has_barriers)
     }
 
     /// The same, or the node is silent or counts as dead. Others may have acted in place of the

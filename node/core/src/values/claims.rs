@@ -181,15 +181,14 @@ impl Claims {
         for ((node, term), partitions) in self.unanswered.clone() {
             if context.mesh.is_answering(node) {
                 self.remind_at = self.remind_at.max(context.now + RETRY_AFTER);
-                context.send(node, Message::AskOffered(question_of(term), partitions));
+                context.send(node, Message::AskOffered(term, partitions));
             }
         }
     }
 
     /// A node has confirmed its offers.
-    pub(super) fn handle_offered(&mut self, from: Instance, number: u64) {
-        self.unanswered
-            .retain(|(node, term), _| (*node, question_of(*term)) != (from, number));
+    pub(super) fn handle_offered(&mut self, from: Instance, term: u64) {
+        self.unanswered.remove(&(from, term));
     }
 
     /// A node has sent a piece of its copy. Its answer also waits behind those for a replica.
@@ -314,11 +313,6 @@ impl Claims {
         }
         context.reply(from, Message::Claimed { term, refused });
     }
-}
-
-/// The number of the question about a claim. Those of roll calls count up from zero.
-fn question_of(term: u64) -> u64 {
-    u64::MAX - term
 }
 
 /// Whether this node has anything to answer to a claim of a partition.

@@ -65,7 +65,7 @@ impl Kept {
                 }
             }
             Message::AskOffered(number, asked) => self.handle_ask_offered(from, number, &asked),
-            Message::Offered(number) => self.handle_offered(from, number),
+            Message::Offered(number) => claims.handle_offered(from, number),
             Message::Park => offers.require_parking(),
             Message::Locate { .. }
             | Message::Located { .. }
@@ -82,11 +82,6 @@ impl Kept {
         {
             self.context.send(from, Message::Offered(number));
         }
-    }
-
-    fn handle_offered(&mut self, from: Instance, number: u64) {
-        self.roll_call.handle_answer(from, number);
-        self.claims.handle_offered(from, number);
     }
 
     /// A message to or from a coordinator, which can be this node.

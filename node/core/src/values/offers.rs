@@ -254,8 +254,7 @@ impl Offers {
                 return !copies.replica(*partition).is_some_and(|it| it.is_complete);
             }
             let cover = self.covered.get(partition).filter(|it| it.offer.is_none());
-            let is_pending = self.due.contains_key(partition) || context.mine.contains(*partition);
-            is_pending && !cover.is_some_and(|it| context.mesh.live().contains(&it.node))
+            !cover.is_some_and(|it| context.mesh.live().contains(&it.node))
         };
         let mut unconfirmed = copies.partitions().filter(is_unconfirmed);
         unconfirmed.any(|it| copies.values().topics_in(it) > 0)

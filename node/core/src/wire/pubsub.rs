@@ -14,7 +14,7 @@ use super::partitions::PartitionSet;
 use super::rules::MemberRules;
 use super::trailing::Trailing;
 use super::values::Page;
-use crate::mesh::{History, Instance};
+use crate::mesh::{History, Instance, Record};
 use crate::settings::QueuePolicy;
 
 /// A message between two nodes. All except [`Message::Begin`] and [`Message::Ack`] have sequence
@@ -126,8 +126,8 @@ pub enum Message {
     },
     /// Goes before each [`Message::Disk`].
     DiskNews(Box<DiskNews>),
-    /// The members whose data may be missing.
-    Absent(crate::mesh::Doubts),
+    /// Ignored. Version 13 sends it instead of [`Message::Partners`].
+    Absent(Doubts),
     /// Answers [`Message::Reached`]: the origin has no room to keep records for dead nodes.
     Overfull,
     /// Replaces [`Message::Disk`] if the running time includes pauses.
@@ -152,7 +152,14 @@ pub enum Message {
         /// receiver. Otherwise, it answers again when it has.
         agrees: bool,
     },
+    /// The sender's own record and those of processes that are away, each with the milliseconds
+    /// since it went. Since version 14.
+    Partners(Vec<(Record, u64)>),
 }
+
+/// The fields of [`Message::Absent`].
+pub type Doubts = (Names, Vec<Instance>, u32, Vec<Instance>, Names);
+type Names = Vec<(String, u64)>;
 
 /// What a node tells about disks before its [`DiskStatus`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]

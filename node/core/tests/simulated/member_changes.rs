@@ -139,10 +139,16 @@ fn a_change_costs_in_proportion_to_the_members() {
         mesh.pass(2 * SECOND);
         [join, drain, costs(&mut mesh, |it| end(it, 1))]
     });
-    let total = |costs: &Costs| costs.values().sum::<usize>();
+    // Each pair of nodes exchanges a barrier and a statement, which cost about as much as pings.
+    let is_pairwise = |kind: &str| ["CatchUp", "CaughtUp", "Partners"].contains(&kind);
+    let sum = |costs: &Costs, pairwise: bool| -> usize {
+        let kinds = costs.iter().filter(|it| is_pairwise(it.0) == pairwise);
+        kinds.map(|it| it.1).sum()
+    };
     for (few, many) in few.iter().zip(&many) {
         println!("15 members: {few:?}\n30 members: {many:?}");
-        assert!(total(many) < total(few) * 5 / 2);
+        assert!(sum(many, false) < sum(few, false) * 5 / 2);
+        assert!(sum(many, true) < 30 * 29 * 1200);
     }
     let [few, answers] = [few[0]["Answer"] / 14, many[0]["Answer"] / 29];
     assert!(

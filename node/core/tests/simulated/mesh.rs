@@ -220,6 +220,8 @@ impl<M: Machine> Mesh<M> {
         };
         let agrees = own.is_live(other.me())
             && own.ring().table().members() == other.ring().table().members();
+        let own = self.nodes.get_mut(&from).expect("it lives");
+        let agrees = agrees && own.has_handed_off(Instance(to));
         self.at(to, |it, now| it.handle_flushed(Instance(from), agrees, now))
     }
 

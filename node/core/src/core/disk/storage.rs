@@ -395,8 +395,9 @@ impl Storage {
         let rows = start.rows();
         let (tasks, topics) = (rows.tasks(), rows.topics());
         let Meeting { is_reboot, missing } = meeting;
-        absences.note_remembered(&rows.members(), &rows.member_disks(), is_reboot, now);
+        absences.note_remembered(&rows.members(), now);
         if is_reboot {
+            absences.note_restart((&rows.members(), &rows.member_disks()), &missing, now);
             patterns
                 .router
                 .keep_groups(self.groups.names().to_vec(), now);

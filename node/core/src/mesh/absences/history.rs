@@ -12,14 +12,14 @@ pub struct History {
     /// The members that the mesh has met or remembered since it last restarted as a whole, each
     /// with its first process that has joined.
     pub roster: Vec<(String, Option<Instance>)>,
-    /// The members that have lost data, each with the milliseconds for which reads still fail.
+    /// Only version 13 sends this: the members that have lost data.
     pub lost: Vec<(String, u64)>,
-    /// Those of them that have returned without any disk, and may still bring theirs.
+    /// The same: those of them that have returned without any disk.
     pub unmounted: Vec<String>,
 }
 
 /// What a node finds at its start.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub enum Stored {
     /// It has no disk.
     #[default]
@@ -32,10 +32,4 @@ pub enum Stored {
     Lost,
     /// Its folder is new, so it cannot tell what an earlier one had.
     New,
-}
-
-impl Stored {
-    pub(crate) fn is_empty(self) -> bool {
-        matches!(self, Self::Empty | Self::Lost | Self::New)
-    }
 }

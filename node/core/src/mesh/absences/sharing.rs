@@ -1,117 +1,169 @@
-//! Nodes tell each other whom they await and whose end they have missed, whenever that changes.
+//! Nodes send each other their own statements, and the records of processes that are away: all of
+//! them in a new session, and later those that a node awaits.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use bincode::{Decode, Encode};
-
-use super::{Absences, Exposure, wait_for};
-use crate::mesh::{Instance, Mesh, Time};
-
-/// What one node knows about absent members. It replaces what that node has said before.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub struct Doubts {
-    /// The members whose data may be missing, each with the milliseconds until it counts as lost.
-    pub awaited: Vec<(String, u64)>,
-    /// The processes that went while it could not have their replicas.
-    pub missed: Vec<Instance>,
-    /// Whether it has the only copy of something.
-    pub exposure: Exposure,
-    /// The processes with the only copy of values for which it lacks the memory.
-    pub sources: Vec<Instance>,
-    /// The live members that have not answered its claims, in the form of `awaited`.
-    pub overdue: Vec<(String, u64)>,
-}
-
-/// The doubts of this node.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Shared {
-    awaited: BTreeMap<String, Time>,
-    missed: Vec<Instance>,
-    exposure: Exposure,
-    sources: Vec<Instance>,
-    overdue: BTreeMap<String, Time>,
-}
+use super::record::Fate;
+use super::{Absences, History, MAX_REMEMBERED, NAMED_FOR, Process, Record, Stored};
+use crate::mesh::barrier::Gap;
+use crate::mesh::{BARRIER_PROTOCOL, Instance, Mesh, Time};
 
 impl Absences {
-    /// What peers must know. There is nothing until this node has its first doubt.
-    pub(crate) fn doubts(&self, now: Time) -> Option<Doubts> {
-        let shared = self.shared.as_ref()?;
-        let left_ms = |until: &Time| until.saturating_sub(now).as_millis() as u64;
-        let list = |all: &BTreeMap<String, Time>| {
-            all.iter().map(|it| (it.0.clone(), left_ms(it.1))).collect()
-        };
-        Some(Doubts {
-            awaited: list(&shared.awaited),
-            missed: shared.missed.clone(),
-            exposure: shared.exposure,
-            sources: shared.sources.clone(),
-            overdue: list(&shared.overdue),
-        })
+    /// A session to a peer begins.
+    pub(crate) fn handle_session(&mut self, mesh: &Mesh, peer: Instance) {
+        self.told
+            .retain(|it, _| *it != peer && mesh.contacts.contains_key(it));
     }
 
-    /// Whether that has changed since the last call.
-    pub(crate) fn take_changed(&mut self) -> bool {
-        std::mem::take(&mut self.is_changed)
+    /// Rises whenever peers must learn something.
+    pub(crate) fn changes(&self) -> u64 {
+        self.changes
     }
 
-    pub(crate) fn note_doubts(&mut self, from: Instance, mut doubts: Doubts, now: Time) {
-        self.repairs.note_peer(from, doubts.exposure);
-        self.sources.note_peer(from, &doubts.sources);
-        self.overdue.reports.replace(from, doubts.overdue, now);
-        doubts.missed.sort_unstable();
-        for (node, it) in &mut self.processes {
-            it.witnesses
-                .note_peer(from, doubts.missed.binary_search(node).is_ok());
+    /// The records that a peer lacks, each with the milliseconds for which its process is away.
+    pub(crate) fn take_records(
+        &mut self,
+        mesh: &Mesh,
+        peer: Instance,
+        now: Time,
+    ) -> Option<Vec<(Record, u64)>> {
+        if self.told.get(&peer) == Some(&self.changes) || !mesh.has_barriers(peer) {
+            return None;
         }
-        doubts.awaited.retain(|it| !self.can_judge(&it.0));
-        self.reports.replace(from, doubts.awaited, now);
+        let told = self.told.insert(peer, self.changes);
+        let mut own = Record::unknown(mesh.me);
+        own.statement = self.own.statement().clone();
+        let own = Some((own, 0)).filter(|_| self.own.shared > told.unwrap_or(0));
+        let others = self.processes.values().filter(|it| it.away.is_some());
+        let others = others.filter(|it| told.is_none() || it.shared > told);
+        let others = others.map(|it| (it.record.clone(), it.age(now).as_millis() as u64));
+        Some(Vec::from_iter(own.into_iter().chain(others))).filter(|it| !it.is_empty())
     }
 
-    fn can_judge(&self, name: &str) -> bool {
-        let processes = self
-            .processes
-            .values()
-            .filter(|it| it.name == name && it.has_joined);
-        let last = processes.max_by_key(|it| it.presence.last());
-        name == self.own_name
-            || self.unmet.contains_key(name)
-            || last.is_some_and(|it| it.presence.is_long() && !it.witnesses.is_missed_by(None))
-    }
-
-    /// Notes for the peers whom this node awaits, and then adds those that they await.
-    pub(super) fn share(&mut self, mesh: &Mesh, awaited: &mut BTreeMap<String, Time>, now: Time) {
-        let mut own = awaited.clone();
-        for (name, it) in self.unmet.iter().filter(|it| it.1.has_stopped) {
-            wait_for(&mut own, name, it.awaited_until);
-        }
-        let live = |name: &str| {
-            let mut processes = self.processes.values();
-            processes.find(|it| it.gone_at.is_none() && it.has_joined && it.name == name)
-        };
-        self.reports
-            .forget(|name| live(name)?.presence.confirmed(), now);
-        for (name, peer, until) in self.reports.iter().filter(|it| live(it.0).is_none()) {
-            wait_for(awaited, name, until);
-            // A live peer tells the others itself. An echo would keep it from ending the wait.
-            if !mesh.is_live(peer) && !mesh.is_answering(peer) {
-                wait_for(&mut own, name, until);
+    pub(crate) fn handle_records(
+        &mut self,
+        mesh: &Mesh,
+        from: Instance,
+        records: Vec<(Record, u64)>,
+        now: Time,
+    ) {
+        for (record, ms) in records.into_iter().filter(|it| it.0.process != mesh.me) {
+            let (id, age) = (record.process, Time::from_millis(ms).min(NAMED_FOR));
+            let is_full = self.processes.len() > mesh.standings.len() + 2 * MAX_REMEMBERED;
+            if is_full && !self.processes.contains_key(&id) {
+                continue;
+            }
+            let it = self.processes.entry(id).or_insert(Process::of(id));
+            it.record.merge(&record);
+            if id == from {
+                it.is_current |= it.away.is_some() && mesh.gap_of(id) != Some(Gap::Pause);
+                continue;
+            }
+            it.shared.get_or_insert(0);
+            if !mesh.is_live(id) && it.record.statement.version == record.statement.version {
+                it.away = Some((now, it.age(now).max(age)));
+            }
+            if (it.record.statement.version, it.record.fate)
+                != (record.statement.version, record.fate)
+            {
+                it.share(&mut self.changes);
             }
         }
-        own.retain(|_, until| now < *until);
-        let missed = self
-            .processes
-            .iter()
-            .filter(|it| it.1.witnesses.is_missed_by(None));
-        let unknown = mesh.current().filter(|it| !self.processes.contains_key(it));
-        let shared = Shared {
-            awaited: own,
-            missed: missed.map(|it| *it.0).chain(unknown).collect(),
-            exposure: self.exposure.current(),
-            sources: self.sources.own(),
-            overdue: self.own_overdue(mesh, now),
-        };
-        if shared != *self.shared.as_ref().unwrap_or(&Shared::default()) {
-            (self.shared, self.is_changed) = (Some(shared), true);
+        // A disk remembers names. If this process has met the sender's predecessor, and has none
+        // itself, that disk remembers this very process.
+        let sender = self.processes.get(&from).map(|it| it.record.name());
+        let earlier = sender.and_then(|it| self.roster.first_process(it));
+        if earlier.is_some_and(|it| it != from) && !self.knows_predecessor(mesh) {
+            self.succeed(Stored::Intact, true);
+        }
+    }
+
+    /// Whether the running mesh has met a member, or has already waited for it.
+    pub(crate) fn knows(&self, name: &str) -> bool {
+        self.roster.contains(name)
+    }
+
+    /// Whether the mesh has run ever since an earlier process of this node was in it.
+    pub(crate) fn knows_predecessor(&self, mesh: &Mesh) -> bool {
+        let first = self.roster.first_process(&self.own.statement().name);
+        first.is_some_and(|it| it != mesh.me())
+    }
+
+    /// This node begins to merge a disk that remembers these members.
+    pub(crate) fn note_remembered(&mut self, names: &[String], now: Time) {
+        names.iter().for_each(|it| self.roster.note(it, None, now));
+    }
+
+    /// The whole mesh has restarted, so nobody has seen the end of the remembered members. Those
+    /// that are `missing` or have returned without data get a record. Some had `disks`.
+    pub(crate) fn note_restart(
+        &mut self,
+        (names, disks): (&[String], &BTreeSet<String>),
+        missing: &[String],
+        now: Time,
+    ) {
+        let live = self.live().map(|it| &it.record.statement);
+        let emptied = live.filter(|it| it.stored != Stored::Intact && names.contains(&it.name));
+        let all = emptied.map(|it| &it.name).chain(missing);
+        let mut all = Vec::from_iter(all.map(|it| (it.clone(), disks.contains(it))));
+        // A new folder remembers no earlier one.
+        let has_lost_data = matches!(self.own.stored(), Stored::Empty | Stored::Lost);
+        all.extend(has_lost_data.then(|| (self.own.statement().name.clone(), true)));
+        for (name, had_disk) in all {
+            let hash = blake3::hash(name.as_bytes());
+            let id = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
+            let id = Instance(u64::from_be_bytes(*id));
+            let it = self.processes.entry(id).or_insert(Process::of(id));
+            let record = &mut it.record;
+            record.fate.has_ended |= !missing.contains(&name);
+            (record.statement.name, record.fate.has_joined) = (name, true);
+            if had_disk {
+                record.statement.stored = Stored::Intact;
+            }
+            it.away.get_or_insert((now, Time::ZERO));
+            it.share(&mut self.changes);
+        }
+    }
+
+    /// Its part of the news about disks.
+    pub(crate) fn news(&self) -> History {
+        History {
+            stored: self.own.stored(),
+            roster: self.roster.to_list(),
+            ..History::default()
+        }
+    }
+
+    pub(crate) fn handle_news(&mut self, from: Instance, news: &History) {
+        for (name, process) in news.roster.iter().take(MAX_REMEMBERED) {
+            self.roster.note(name, *process, Time::ZERO);
+        }
+        let it = self.processes.entry(from).or_insert(Process::of(from));
+        if it.record.statement.version == 0 {
+            it.record.statement.stored = news.stored;
+        }
+    }
+
+    /// Fills in what processes have not stated. One that cannot link to this node may have a disk.
+    /// One of the previous release is taken to have merged that of its predecessors.
+    pub(super) fn assume(&mut self, mesh: &Mesh) {
+        let mut older = BTreeSet::new();
+        for (id, it) in self.processes.iter_mut().filter(|it| mesh.is_live(*it.0)) {
+            let statement = &mut it.record.statement;
+            if statement.version == 0 && mesh.knows_disks() && !mesh.state_of(*id).is_accepted() {
+                statement.stored = statement.stored.max(Stored::Intact);
+            }
+            if it.record.fate.has_joined && !mesh.supports(*id, BARRIER_PROTOCOL) {
+                older.insert(statement.name.clone());
+            }
+        }
+        let away = self.processes.values_mut().filter(|it| it.away.is_some());
+        for it in away.filter(|it| older.contains(it.record.name())) {
+            it.record.fate = Fate {
+                has_ended: true,
+                is_merged: true,
+                ..it.record.fate
+            };
         }
     }
 }

@@ -252,6 +252,7 @@ impl Router {
                 it @ Carried::Core(
                     Message::Rules(..)
                     | Message::Absent(_)
+                    | Message::Partners(_)
                     | Message::CatchUp { .. }
                     | Message::CaughtUp { .. }
                     | Message::Disk(_)

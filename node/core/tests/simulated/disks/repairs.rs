@@ -1,7 +1,7 @@
 //! Data may be missing if a node goes before it has replaced its lost replicas, however late.
 
 use zmesh_core::core::Input;
-use zmesh_core::mesh::{Instance, Time};
+use zmesh_core::mesh::{Copies, Instance, Time};
 
 use super::{Stored, Table};
 use crate::support::{member, topology};
@@ -36,8 +36,10 @@ fn a_second_death_is_awaited_until_the_first_is_repaired() {
         stored.kill(1);
         stored.pass(10);
         assert_eq!(awaited(&mut stored, 3), 0);
+        let copies = stored.mesh.nodes[&3].copies_of(Instance(1));
+        assert_eq!(copies == Copies::Replaced, !is_slow, "{verb}");
         stored.kill(2);
-        assert_eq!(awaited(&mut stored, 3), usize::from(is_slow), "{verb}");
+        assert_eq!(awaited(&mut stored, 3), 2 * usize::from(is_slow), "{verb}");
     }
 }
 
@@ -60,6 +62,7 @@ fn one_of_two_nodes_is_awaited_until_they_have_merged_after_a_cut() {
             stored.mesh.view_of(node, &[node], &[node]);
         }
         stored.pass(5);
+        write(&mut stored, WRITES[0], 20);
         stored.mesh.separated.extend(is_slow.then_some((2, 1)));
         // The link is back before gossip reports that.
         stored.mesh.update_view(1);
@@ -72,7 +75,7 @@ fn one_of_two_nodes_is_awaited_until_they_have_merged_after_a_cut() {
 }
 
 #[test]
-fn a_node_that_drains_at_the_end_of_a_cut_is_awaited_unless_it_has_had_time_to_merge() {
+fn a_node_that_drains_at_the_end_of_a_cut_is_awaited_unless_it_has_answered_since() {
     for (seconds, expected) in [(0, 1), (3, 0)] {
         let mut stored = filled(2, WRITES[1]);
         name_as_first(&mut stored, 1, true);
@@ -151,6 +154,7 @@ fn a_restarted_node_that_fails_during_its_merge_is_awaited_only_if_it_was_alone(
             let table = stored.kill(1);
             stored.pass(5);
             let node = stored.boot(table);
+            name_as_first(&mut stored, node, true);
             merge_and_die(&mut stored, node, is_slow);
             let expected = usize::from(was_alone && is_slow);
             assert_eq!(

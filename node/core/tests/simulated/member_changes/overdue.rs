@@ -50,7 +50,7 @@ fn is_known_to_all(mesh: &Mesh<Core>, node: &Core) -> bool {
 /// Backups, lists, purges and `check` fail while a member is awaited.
 fn expect_awaited(mesh: &Mesh<Core>, names: &[&str]) {
     for node in mesh.nodes.values().filter(|it| is_known_to_all(mesh, it)) {
-        assert_eq!(Vec::from_iter(node.absences().awaited().keys()), names);
+        assert_eq!(Vec::from_iter(node.absences().awaited()), names);
         assert_eq!(
             node.mesh().coverage() == Coverage::Complete,
             names.is_empty()

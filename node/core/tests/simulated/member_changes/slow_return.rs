@@ -54,8 +54,8 @@ fn check_wait(mut mesh: Mesh<Core>, seconds: u32) {
 }
 
 #[test]
-fn readers_wait_for_as_long_as_the_copies_keep_arriving() {
-    check_wait(returned(&[1, 4]), 40);
+fn readers_wait_while_the_copies_arrive() {
+    check_wait(returned(&[1, 4]), 28);
 }
 
 /// A node that was alone claims its partitions again.
@@ -67,7 +67,7 @@ fn a_claim_waits_for_an_answer_behind_the_copies_for_a_replica() {
 /// No copy has arrived for so long that gets fail.
 fn stalled(side: &[u64]) -> Mesh<Core> {
     let mut mesh = returned(side);
-    for (seconds, coverage) in [(25, Coverage::Merging), (10, Coverage::Partial)] {
+    for (seconds, coverage) in [(15, Coverage::Merging), (20, Coverage::Partial)] {
         mesh.pass(seconds * SECOND);
         assert_eq!(mesh.nodes[&1].mesh().coverage(), coverage);
     }
@@ -97,7 +97,7 @@ fn ten_minutes_or_a_command_end_the_wait_for_a_stalled_merge() {
         mesh.tick = SECOND / 2;
         match is_accepted {
             true => assert_eq!(mesh.at(1, |it, now| it.accept_loss(now)).len(), 2),
-            false => mesh.pass(570 * SECOND),
+            false => mesh.pass(600 * SECOND),
         }
         assert_eq!(mesh.nodes[&1].mesh().coverage(), Coverage::Complete);
     }

@@ -93,7 +93,7 @@ impl<P> DerefMut for Driven<P> {
 
 /// The methods of all parts have the same names, except that for a new session.
 macro_rules! machine {
-    ($module:ident::$part:ident, $handle_session:ident) => {
+    ($module:ident::$part:ident, $handle_session:ident, $has_handed_off:expr) => {
         impl Part for $module::$part {
             fn deadline(&self) -> Option<Time> {
                 self.next_deadline()
@@ -113,6 +113,10 @@ macro_rules! machine {
 
             fn view(&self) -> Option<&Mesh> {
                 Some(&self.mesh)
+            }
+
+            fn has_handed_off(&mut self, peer: Instance) -> bool {
+                $has_handed_off(&mut self.part, peer)
             }
 
             fn handle_flushed(&mut self, peer: Instance, agrees: bool, now: Time) -> bool {
@@ -155,9 +159,9 @@ macro_rules! machine {
     };
 }
 
-machine!(values::Kept, handle_session);
-machine!(services::Services, handle_link_up);
-machine!(queues::Queues, handle_link_up);
+machine!(values::Kept, handle_session, values::Kept::has_handed_off);
+machine!(services::Services, handle_link_up, |_, _| true);
+machine!(queues::Queues, handle_link_up, |_, _| true);
 
 impl Edge for Driven<services::Services> {
     fn handle_frames(&mut self, client: ClientId, chunk: &Bytes, now: Time) {

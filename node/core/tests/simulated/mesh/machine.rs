@@ -25,6 +25,10 @@ pub(crate) trait Machine {
         None
     }
 
+    fn has_handed_off(&mut self, _: Instance) -> bool {
+        true
+    }
+
     /// A peer has sent all its messages. Returns whether that answers a barrier.
     fn handle_flushed(&mut self, _: Instance, _agrees: bool, _: Time) -> bool {
         false

@@ -1,0 +1,209 @@
+//! What this process says about its own data. It widens its statement at once, and narrows it only
+//! when all its copies have complete replicas.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bincode::{Decode, Encode};
+
+use super::record::Fate;
+use super::{Absences, LOST_AFTER, Stored};
+use crate::mesh::placement::{Distance, Site};
+use crate::mesh::{Instance, Mesh, Time};
+
+/// Who may have the second copies of a process. Its partners are all processes within its reach,
+/// except the released ones. So a join changes no other statement.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+pub(super) struct Statement {
+    /// 0 if the process has stated nothing.
+    pub(super) version: u64,
+    pub(super) name: String,
+    pub(super) stored: Stored,
+    site: Site,
+    /// The least distance of a node with its replicas.
+    reach: Distance,
+    /// It has no copies, because it has weight 0.
+    pub(super) is_empty: bool,
+    /// It has handed off everything.
+    pub(super) is_drained: bool,
+    pub(super) has_only_copy: bool,
+    /// It has started with data that the owners may lack.
+    pub(super) is_merging: bool,
+    /// Processes that are away. What it shared with them has new replicas.
+    pub(super) released: BTreeSet<Instance>,
+    /// The processes with the only copy of values for which it lacks the memory.
+    sources: BTreeSet<Instance>,
+    /// The live processes that have not answered its claims.
+    pub(super) overdue: BTreeSet<Instance>,
+}
+
+/// What the core knows about the data of this node.
+#[derive(Debug)]
+pub(crate) struct Holdings {
+    /// A number that grows when it stores values or commits tasks for its own clients.
+    pub(crate) writes: u64,
+    pub(crate) sources: BTreeSet<Instance>,
+    pub(crate) overdue: BTreeSet<Instance>,
+}
+
+/// Invariant: the version rises with each change of the statement, and after each suspicion.
+#[derive(Debug, Default)]
+pub(super) struct Own {
+    stated: Statement,
+    /// It has acked something alone, or may.
+    was_alone: bool,
+    is_merging: bool,
+    is_drained: bool,
+    stored: Stored,
+    /// Its [`Holdings::writes`] at the last check, if it was alone then.
+    writes: Option<u64>,
+    /// The awake time at which the values of each overdue process count as lost.
+    overdue: BTreeMap<Instance, Time>,
+    suspected_at: Option<Time>,
+    /// The change with which peers last had to learn the statement.
+    pub(super) shared: u64,
+}
+
+impl Statement {
+    /// Whether one of the two may have replicas of the other.
+    pub(super) fn is_in_reach(&self, other: &Self) -> bool {
+        let distance = self.site.distance(&other.site);
+        !self.is_empty && !other.is_empty && distance >= self.reach.min(other.reach)
+    }
+}
+
+impl Own {
+    pub(super) fn statement(&self) -> &Statement {
+        &self.stated
+    }
+
+    pub(super) fn stored(&self) -> Stored {
+        self.stored
+    }
+
+    pub(super) fn set_name(&mut self, name: String) {
+        self.stated.name = name;
+    }
+
+    pub(super) fn accept_loss(&mut self) {
+        self.overdue.values_mut().for_each(|it| *it = Time::ZERO);
+        if self.stored != Stored::NoDisk {
+            self.stored = Stored::Intact;
+        }
+    }
+
+    /// The overdue processes whose values do not count as lost yet.
+    fn await_overdue(&mut self, all: BTreeSet<Instance>, awake: Time) -> BTreeSet<Instance> {
+        let until = |it| self.overdue.get(&it).copied().unwrap_or(awake + LOST_AFTER);
+        self.overdue = all.into_iter().map(|it| (it, until(it))).collect();
+        let awaited = self.overdue.iter().filter(|it| awake < *it.1);
+        awaited.map(|it| *it.0).collect()
+    }
+
+    /// Behind a cut, a node is alone without knowing whether the others continue. Unless it acks
+    /// something there, they must not wait for it when it returns and goes again.
+    fn note_writes(&mut self, mesh: &Mesh, writes: u64) {
+        let is_alone = !mesh.has_successor();
+        let serves = mesh.is_in_ring() || mesh.stops_on_disk();
+        self.was_alone |= is_alone && serves && !mesh.is_split();
+        self.was_alone |= self.writes.is_some_and(|it| it != writes);
+        self.writes = is_alone.then_some(writes);
+    }
+}
+
+impl Absences {
+    /// This node has opened its disk.
+    pub(crate) fn note_stored(&mut self, stored: Stored, has_data: bool, was_alone: bool) {
+        let own = &mut self.own;
+        (own.stored, own.is_merging, own.was_alone) = (stored, has_data, was_alone);
+    }
+
+    /// This node has handed everything off, unless no other one stays.
+    pub(crate) fn note_withdrawal(&mut self, mesh: &Mesh) {
+        self.own.is_drained = mesh.has_successor();
+    }
+
+    /// Renews this node's statement. `is_settled` says whether its copies are at their owners, and
+    /// have complete replicas if another node stays.
+    pub(crate) fn state(
+        &mut self,
+        mesh: &Mesh,
+        holdings: Holdings,
+        is_settled: impl FnOnce() -> bool,
+        now: Time,
+    ) {
+        self.own.note_writes(mesh, holdings.writes);
+        let (old, (site, reach, is_empty)) = (&self.own.stated, mesh.placement());
+        let away = self.processes.iter().filter(|it| it.1.away.is_some());
+        let away = away.filter(|it| !it.1.record.statement.is_drained);
+        let (released, kept): (Vec<_>, Vec<_>) =
+            away.partition(|(id, it)| !it.was_live || old.released.contains(id));
+        let mut new = Statement {
+            version: old.version,
+            name: old.name.clone(),
+            stored: self.own.stored,
+            site,
+            reach: reach.min(old.reach),
+            is_empty: is_empty && old.is_empty,
+            is_drained: self.own.is_drained,
+            has_only_copy: false,
+            is_merging: false,
+            released: released.into_iter().map(|it| *it.0).collect(),
+            sources: holdings.sources,
+            overdue: BTreeSet::new(),
+        };
+        let is_wide = !kept.is_empty() || (reach, is_empty) != (new.reach, new.is_empty);
+        let may_narrow =
+            mesh.has_successor() && (is_wide || self.own.was_alone || self.own.is_merging);
+        let is_placed = mesh.has_successor() || mesh.is_in_ring();
+        let is_due = may_narrow || is_placed && self.has_unmerged_predecessor();
+        let is_settled = is_due && !mesh.was_away() && is_settled();
+        if is_settled && may_narrow {
+            (new.reach, new.is_empty) = (reach, is_empty);
+            (self.own.was_alone, self.own.is_merging) = (false, false);
+            new.released.extend(kept.into_iter().map(|it| *it.0));
+        }
+        let is_source = self
+            .live()
+            .any(|it| it.record.statement.sources.contains(&mesh.me));
+        (new.has_only_copy, new.is_merging) =
+            (self.own.was_alone || is_source, self.own.is_merging);
+        new.overdue = self
+            .own
+            .await_overdue(holdings.overdue, mesh.awake_time(now));
+        self.publish(mesh, new);
+        self.succeed(self.own.stored, is_settled);
+    }
+
+    /// A node that nobody can link to learns nothing, so its statement would only grow stale.
+    fn publish(&mut self, mesh: &Mesh, mut new: Statement) {
+        let own = &mut self.own;
+        let is_new = new != own.stated || new.version == 0 || own.suspected_at != mesh.suspected_at;
+        if is_new && !new.name.is_empty() && !mesh.is_unreachable() {
+            (new.version, self.changes) = (new.version + 1, self.changes + 1);
+            (own.stated, own.shared, own.suspected_at) = (new, self.changes, mesh.suspected_at);
+        }
+    }
+
+    fn has_unmerged_predecessor(&self) -> bool {
+        let mut earlier = self.away().filter(|it| it.name() == self.own.stated.name);
+        earlier.any(|it| it.may_return())
+    }
+
+    /// Adds what this process has found to the records of its node's earlier ones.
+    pub(super) fn succeed(&mut self, stored: Stored, is_settled: bool) {
+        let all = self.processes.values_mut();
+        for it in all.filter(|it| it.record.name() == self.own.stated.name) {
+            let before = it.record.fate;
+            let is_open = before.successor.is_none_or(|it| it == Stored::NoDisk);
+            it.record.fate = before.union(Fate {
+                has_ended: true,
+                successor: is_open.then_some(stored),
+                is_merged: is_settled && stored == Stored::Intact,
+                ..before
+            });
+            if it.record.fate != before {
+                it.share(&mut self.changes);
+            }
+        }
+    }
+}
