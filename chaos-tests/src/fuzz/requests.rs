@@ -242,6 +242,7 @@ impl Trial<'_> {
             heard: Vec::new(),
             pruned: Default::default(),
             stamps: Default::default(),
+            is_complete: Default::default(),
         };
         let stale = PartitionSet::default();
         self.services.handle_page(ME, &page, &stale, self.now);

@@ -39,6 +39,8 @@ pub use self::topology::{Peer, Ring, Topology};
 /// dead only after a longer time.
 pub(crate) const PAUSE: Time = Time::from_secs(1);
 
+/// The data of a member that stays away for this long counts as lost.
+const LOST_AFTER: Time = Time::from_secs(600);
 /// The first link version with barriers and partners.
 pub(crate) const BARRIER_PROTOCOL: u16 = 14;
 

@@ -26,7 +26,7 @@ pub use self::batch::{Batch, DIRECT, Header};
 pub use self::body::{Body, Frame};
 pub use self::partitions::PartitionSet;
 use self::pubsub::{Message, Part};
-pub use self::trailing::Trailing;
+pub use self::trailing::{Flag, Trailing};
 use crate::mesh::Instance;
 
 /// The newest version of the link protocol. Two nodes use the newest that both support.
@@ -375,8 +375,10 @@ mod tests {
 
     #[test]
     fn each_trailing_list_of_a_page_can_be_empty() {
-        for (pruned, stamps) in [(0, 0), (0, 2), (1, 0), (1, 2)] {
+        let lengths = [(0, 0), (0, 2), (1, 0), (1, 2)].into_iter();
+        for ((pruned, stamps), is_complete) in lengths.flat_map(|it| [(it, false), (it, true)]) {
             let page = Message::Page(Box::new(Page {
+                is_complete: Flag(is_complete),
                 pruned: Trailing(vec![7; pruned]),
                 stamps: Trailing(vec![9; stamps]),
                 ..Page::warning(Instance(5), 1)

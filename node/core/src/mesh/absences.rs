@@ -22,10 +22,8 @@ use self::roster::Roster;
 pub(crate) use self::statement::Holdings;
 use self::statement::Own;
 use super::barrier::Gap;
-use super::{BARRIER_PROTOCOL, Instance, Mesh, Standing, Time, Topology};
+use super::{BARRIER_PROTOCOL, Instance, LOST_AFTER, Mesh, Standing, Time, Topology};
 
-/// The data of a member that stays away for this long counts as lost.
-const LOST_AFTER: Time = Time::from_secs(600);
 /// Readers wait this long for the copies of a member that has returned. Then they get an error.
 const MERGE_TIMEOUT: Time = Time::from_secs(30);
 /// An absent disk is named for this long, or for as long as gossip reports its node as dead.

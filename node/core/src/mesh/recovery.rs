@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::barrier::Gap;
 use super::contact::Contact;
-use super::{Instance, Mesh, Ring, Standing, Time};
+use super::{Coverage, Instance, LOST_AFTER, Mesh, Ring, Standing, Time};
 
 /// How long a node waits for the members to agree. One of them may hang.
 pub(crate) const AGREEMENT_TIMEOUT: Time = Time::from_secs(2);
@@ -22,6 +22,9 @@ pub(super) struct Recovery {
     is_apart: bool,
     /// When that last began or ended.
     changed_at: Time,
+    /// How many members are cut off or behind a gap, and when their number last rose.
+    gaps: usize,
+    widened_at: Time,
 }
 
 /// Others may have taken over from this node.
@@ -79,6 +82,14 @@ impl Mesh {
     /// Since when every member that may be running has answered, and agreed after the last gap.
     pub fn whole_since(&self) -> Option<Time> {
         (!self.recovery.is_apart).then_some(self.recovery.changed_at)
+    }
+
+    /// Whether no other node can have values that this one lacks as their owner. A member that has
+    /// been cut off for long counts as lost, unless all are.
+    pub(crate) fn is_complete(&self, now: Time) -> bool {
+        let is_over = now >= self.recovery.widened_at + LOST_AFTER && !self.live.is_empty();
+        let is_whole = self.whole_since().is_some() || is_over;
+        is_whole && self.is_agreed() && self.coverage == Coverage::Complete
     }
 
     /// The peers whose barriers wait for their links.
@@ -161,8 +172,8 @@ impl Mesh {
                     .unwrap_or(Away { until, is_pause }),
             );
         }
-        let has_gap = self.is_split() || self.has_unmet_dead() || live().any(Contact::is_apart);
-        let is_apart = has_gap || has_dissent && (before.is_apart || away.is_some());
+        let gaps = self.current().filter(|it| self.has_gap_to(*it)).count();
+        let is_apart = gaps > 0 || has_dissent && (before.is_apart || away.is_some());
         let changed_at = match is_apart == before.is_apart {
             true => before.changed_at,
             false => now,
@@ -174,14 +185,20 @@ impl Mesh {
             has_dissent,
             is_apart,
             changed_at,
+            gaps,
+            widened_at: if gaps > before.gaps {
+                now
+            } else {
+                before.widened_at
+            },
         };
         self.is_changed |= self.recovery.answers() != before.answers();
     }
 
-    /// Whether a member is dead that this node has never met. It cannot tell that from a cut.
-    fn has_unmet_dead(&self) -> bool {
-        let mut dead = self.standings.iter().filter(|it| *it.1 == Standing::Dead);
-        dead.any(|it| !self.contacts.contains_key(it.0))
+    /// If a member is dead that this node has never met, it cannot tell that from a cut.
+    fn has_gap_to(&self, node: Instance) -> bool {
+        let contact = self.contacts.get(&node);
+        contact.is_none_or(|it| it.state().is_cut_off() || self.is_live(node) && it.is_apart())
     }
 }
 
@@ -196,6 +213,12 @@ impl Recovery {
 
     fn answers(self) -> impl Eq {
         let is_pause = self.away.map(|it| it.is_pause);
-        (is_pause, self.is_isolated, self.has_dissent, self.is_apart)
+        (
+            is_pause,
+            self.is_isolated,
+            self.has_dissent,
+            self.is_apart,
+            self.widened_at,
+        )
     }
 }

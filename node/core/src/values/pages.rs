@@ -15,7 +15,7 @@ use crate::mesh::{Coverage, Instance, Time};
 use crate::names::stem;
 use crate::output::Inner;
 use crate::wire::values::{FIRST_GET, Fetch, KEPT, Page, RETIRED, is_refresh};
-use crate::wire::{Batch, Header, PartitionSet, Trailing};
+use crate::wire::{Batch, Flag, Header, PartitionSet, Trailing};
 
 /// A page is full with this many bytes. It always contains whole partitions.
 const PAGE_BYTES: usize = 256 << 10;
@@ -110,11 +110,11 @@ impl Fetches {
         if is_unsure {
             wanted = PartitionSet::default();
         }
-        let is_calm = context.mesh.whole_since().is_some() && context.mesh.is_agreed();
+        let is_complete = context.mesh.is_complete(context.now);
         let builder = Builder {
             most_stamps: if is_get { 0 } else { MOST_STAMPS },
             // No new subscriber gets them, but its node must skip what they have superseded.
-            has_deletions: is_refresh(fetch.id) || !is_get && !is_calm,
+            has_deletions: is_refresh(fetch.id) || !is_get && !is_complete,
             ..Builder::default()
         };
         let (read, builder) = read_page(context, copies, builder, fetch, &wanted);
@@ -134,6 +134,7 @@ impl Fetches {
             heard,
             pruned: Trailing(pruned),
             stamps: Trailing(stamps),
+            is_complete: Flag(is_complete),
         };
         context.output(Inner::Page(from, Box::new(page)));
     }

@@ -73,3 +73,18 @@ impl<'de, Context, T: Decode<Context>> bincode::BorrowDecode<'de, Context> for T
         Self::decode(decoder)
     }
 }
+
+/// A flag that may be absent at the end of a first frame.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Flag(pub bool);
+
+impl<Context> Decode<Context> for Flag {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        match bool::decode(decoder) {
+            Err(DecodeError::UnexpectedEnd { .. }) => Ok(Self(false)),
+            flag => flag.map(Self),
+        }
+    }
+}
+
+bincode::impl_borrow_decode!(Flag);

@@ -156,7 +156,7 @@ fn a_change_costs_in_proportion_to_the_members() {
         "answers list no members: {few}, {answers}"
     );
     // The rest of 0.5 MB is for gossip.
-    assert!(total(&many[1]) < 300_000);
+    assert!(sum(&many[1], false) < 300_000);
 }
 
 #[test]

@@ -10,7 +10,6 @@
 //! them again.
 
 mod arrival;
-mod lags;
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound::{Included, Unbounded};
@@ -18,7 +17,6 @@ use std::ops::Bound::{Included, Unbounded};
 use foldhash::fast::FixedState;
 
 pub(crate) use self::arrival::handle_page;
-use self::lags::Lags;
 use super::reader::Reader;
 use super::refresh::Topic;
 use crate::mesh::{ClientId, Instance, Standing};
@@ -27,9 +25,7 @@ use crate::output::{Inner, Output};
 use crate::pubsub::context::Context;
 use crate::pubsub::named::progress::Progress;
 use crate::pubsub::subscribers::large::LargeValues;
-use crate::pubsub::subscribers::received::{Heard, Received};
 use crate::wire::PartitionSet;
-use crate::wire::values::{KEPT, Page};
 
 /// The next page is read when fewer bytes than this wait for the client.
 const READ_AHEAD_BYTES: usize = 256 << 10;
@@ -56,7 +52,6 @@ pub(crate) struct CatchingUp {
     asked: HashMap<u64, (ClientId, Vec<u8>), FixedState>,
     last_id: u64,
     large: LargeValues,
-    lags: Lags,
 }
 
 impl Reading {
@@ -67,21 +62,6 @@ impl Reading {
             left_out: PartitionSet::default(),
             is_again: false,
         }
-    }
-
-    /// The partitions in a page that do not include a message that was left out. The page is from a
-    /// former owner.
-    fn outdated(&self, page: &Page, received: &Received) -> PartitionSet {
-        let suspect = page.partitions.and(&self.left_out);
-        if suspect.is_empty() {
-            return suspect;
-        }
-        let heard = Heard::of(page);
-        let is_outdated = |partition: &u16| {
-            let mut origins = received.origins_of(*partition | KEPT);
-            origins.any(|origin| heard.last_of(origin, *partition).is_none())
-        };
-        suspect.iter().filter(is_outdated).collect()
     }
 }
 

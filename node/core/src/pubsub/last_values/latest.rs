@@ -14,7 +14,7 @@ use crate::memory::{PartitionMap, Shrink};
 use crate::names::deletes;
 
 /// Estimated memory of a topic, without its name.
-const TOPIC_BYTES: usize = 184;
+const TOPIC_BYTES: usize = 168;
 
 /// A topic, as one of its messages names it.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +51,7 @@ pub(crate) struct Latest {
     /// The memory that they may take. A forgotten value can be sent again, and its deletion can be
     /// missed.
     pub(crate) limit: usize,
-    /// Rises whenever a value is set.
+    /// Rises whenever a value is set or deleted.
     version: u64,
     deletions: Deletions,
     highest: PartitionMap<u64>,
@@ -62,9 +62,6 @@ pub(crate) struct Latest {
 pub(crate) struct Value {
     pub(crate) partition: u16,
     pub(crate) digest: Digest,
-    /// Set if only these subscribers have it, in ascending order. The owner did not send it to the
-    /// others, for example because it was cut off from the nodes that have it.
-    pub(crate) only_at: Option<Rc<[u32]>>,
     is_one_frame: bool,
     version: u64,
     stamp: Stamp,
@@ -86,14 +83,6 @@ impl Replaced {
             None => self.first,
             Some(other) => self.others.get(other).copied().flatten(),
         }
-    }
-}
-
-impl Value {
-    /// Whether it was passed to this subscriber.
-    pub(crate) fn is_at(&self, client: u32) -> bool {
-        let only_at = self.only_at.as_ref();
-        only_at.is_none_or(|ids| ids.binary_search(&client).is_ok())
     }
 }
 
@@ -127,7 +116,7 @@ impl Latest {
         let mut is_known = false;
         for_each_topic(message, |name, _, last| {
             is_known = match self.get(name) {
-                Some(value) => value.only_at.is_none() && value.digest == Digest::of(message),
+                Some(value) => value.digest == Digest::of(message),
                 None => deletes(&last, message),
             };
         });
@@ -141,33 +130,27 @@ impl Latest {
 
     /// The same, or `None` if subscribers have got neither.
     pub(crate) fn find_stamp(&self, name: &[u8]) -> Option<Stamp> {
-        let stamp = self.get(name).map(|it| it.stamp);
-        stamp.or_else(|| self.deletions.get(name))
+        self.find(name).map(|it| it.0)
     }
 
-    /// Whether a topic has the stamp of its deletion, although new subscribers may have a value.
-    pub(crate) fn ends_with_deletion(&self, name: &[u8]) -> bool {
-        self.deletions.get(name) == Some(self.stamp_of(name))
+    fn find(&self, name: &[u8]) -> Option<(Stamp, u64)> {
+        let known = self.get(name).map(|it| (it.stamp, it.version));
+        known.or_else(|| self.deletions.get(name))
+    }
+
+    pub(crate) fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Whether a topic has changed since that version.
+    pub(crate) fn has_changed(&self, name: &[u8], since: u64) -> bool {
+        self.find(name).is_some_and(|it| it.1 > since)
     }
 
     /// Whether any topic of a partition may have a later stamp. That is rare, and cheap to ask.
     pub(crate) fn may_supersede(&self, partition: u16, stamp: Stamp) -> bool {
         let highest = self.highest.get(&partition);
         highest.is_some_and(|it| (1..*it).contains(&stamp.time))
-    }
-
-    /// Changes only the stamp of a topic's value or deletion.
-    pub(crate) fn restamp(&mut self, topic: Name<'_>, stamp: Stamp) {
-        self.note_stamp(topic.partition, stamp.time);
-        match self.topics.get_mut(topic.bytes) {
-            Some(value) => value.stamp = stamp,
-            None => self.deletions.insert(topic.bytes, stamp),
-        }
-    }
-
-    fn note_stamp(&mut self, partition: u16, time: u64) {
-        let highest = self.highest.get_or_default(partition);
-        *highest = time.max(*highest);
     }
 
     /// All subscribers of a topic have this value, or none.
@@ -177,17 +160,15 @@ impl Latest {
 
     fn replace(&mut self, topic: Name<'_>, digest: Option<Digest>, stamp: Stamp) -> Before {
         let (partition, name) = (topic.partition, topic.bytes);
-        self.note_stamp(partition, stamp.time);
-        let before = |known: Value| known.only_at.is_none().then_some(Some(known.digest));
+        let highest = self.highest.get_or_default(partition);
+        (*highest, self.version) = (stamp.time.max(*highest), self.version + 1);
         let Some(digest) = digest else {
-            self.deletions.insert(name, stamp);
-            return self.remove(name).map_or(Some(None), before);
+            self.deletions.insert(name, (stamp, self.version));
+            return Some(self.remove(name).map(|it| it.digest));
         };
-        self.version += 1;
         let value = Value {
             partition,
             digest,
-            only_at: None,
             is_one_frame: topic.is_one_frame,
             version: self.version,
             stamp,
@@ -195,7 +176,9 @@ impl Latest {
         if let Some(known) = self.topics.get_mut(name) {
             // Another node has chosen the partition, and a wrong one must not break the index.
             let partition = known.partition;
-            return before(std::mem::replace(known, Value { partition, ..value }));
+            return Some(Some(
+                std::mem::replace(known, Value { partition, ..value }).digest,
+            ));
         }
         let shared: Rc<[u8]> = name.into();
         self.by_partition.insert((partition, Rc::clone(&shared)));
@@ -206,14 +189,6 @@ impl Latest {
             self.forget_oldest();
         }
         Some(None)
-    }
-
-    /// Only these subscribers have the value of a topic. Without any, it still shows that the
-    /// others have got no deletion.
-    pub(crate) fn restrict(&mut self, name: &[u8], clients: Rc<[u32]>) {
-        if let Some(value) = self.topics.get_mut(name) {
-            value.only_at = Some(clients);
-        }
     }
 
     /// The topics with a prefix.
@@ -246,7 +221,8 @@ impl Latest {
         };
     }
 
-    fn remove(&mut self, name: &[u8]) -> Option<Value> {
+    /// Forgets a topic.
+    pub(crate) fn remove(&mut self, name: &[u8]) -> Option<Value> {
         let (shared, value) = self.topics.remove_entry(name)?;
         self.topics.shrink();
         self.names.remove(name);

@@ -250,12 +250,6 @@ impl Missed {
         }
     }
 
-    /// Whether something of a partition is to be sent again.
-    pub(crate) fn lacks(&self, partition: u16, start: u64) -> bool {
-        let mut topics = self.topics.range(keys_of(partition));
-        self.lacks_whole(partition) || topics.any(|(_, gap)| gap.is_open(start))
-    }
-
     /// The next partitions to request, with about this many bytes of missed values.
     pub(crate) fn next_partitions(&mut self, start: u64, most: usize) -> PartitionSet {
         let from = std::mem::take(&mut self.next);

@@ -10,7 +10,7 @@ use crate::wire::values::{Fetch, Page};
 pub const READ_TICK: Time = Time::from_millis(250);
 
 /// If no page has arrived for this time, all nodes are asked again.
-pub(super) const RETRY_AFTER: Time = Time::from_secs(2);
+const RETRY_AFTER: Time = Time::from_secs(2);
 
 /// The partitions that are still to be read, and the nodes to read them from.
 #[derive(Debug)]
@@ -174,6 +174,7 @@ mod tests {
             heard: Vec::new(),
             pruned: Default::default(),
             stamps: Default::default(),
+            is_complete: Default::default(),
         };
         assert!(reader.has_asked_for(OWNER, &page));
         let none = PartitionSet::default();
@@ -193,6 +194,7 @@ mod tests {
             heard: Vec::new(),
             pruned: Default::default(),
             stamps: Default::default(),
+            is_complete: Default::default(),
         };
         reader.take(OWNER, &page, &partitions, Time::ZERO);
         assert_eq!(ask(&mut reader, &mut last_id, 0), None);
@@ -212,6 +214,7 @@ mod tests {
                 heard: Vec::new(),
                 pruned: Default::default(),
                 stamps: Default::default(),
+                is_complete: Default::default(),
             };
             let read = reader.take(OWNER, &page, &partitions, Time::from_secs(seconds));
             !read.is_empty()

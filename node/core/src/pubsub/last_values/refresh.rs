@@ -13,7 +13,6 @@
 mod compare;
 mod first_read;
 mod lost;
-mod trust;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +20,6 @@ use zmesh_partition::Partition;
 
 pub(crate) use self::compare::{PageTopics, Topic, handle_page};
 pub(crate) use self::first_read::{note_first_read, note_unread};
-use self::trust::Trust;
 use super::latest::Latest;
 use crate::mesh::{ClientId, Instance, Ring, Time};
 use crate::names::is_reserved;
@@ -39,8 +37,10 @@ const READ_AHEAD_BYTES: usize = 256 << 10;
 const PATIENCE: Time = Time::from_secs(5);
 const MOST_PATIENCE: Time = Time::from_secs(80);
 
-/// Partitions whose page was not trusted are read again after this time.
+/// Partitions whose page was behind are read again after this time.
 const RETRY_AFTER: Time = Time::from_secs(1);
+/// How long pages wait for the old messages of a member. A longer cut has ended its session.
+const MOST_UNSETTLED: Time = Time::from_secs(30);
 
 /// What this node's subscribers have, and the partitions that it reads again for them.
 #[derive(Debug, Default)]
@@ -63,7 +63,8 @@ pub(crate) struct Refresh {
     /// The open request to each owner.
     requests: BTreeMap<Instance, Request>,
     sent: u64,
-    trust: Trust,
+    /// When this node last knew that no old messages were on their way.
+    calm_at: Time,
     /// Partitions of this node whose values have changed by a merge since the last tick.
     merged: PartitionSet,
 }
@@ -83,6 +84,8 @@ struct Request {
     partitions: PartitionSet,
     /// Those that were taken out of [`Refresh::unsure`].
     unsure: PartitionSet,
+    /// That of the subscribers' values when it was sent.
+    version: u64,
     sent_at: Time,
     patience: Time,
 }
@@ -122,7 +125,8 @@ impl Refresh {
 
     /// Whether subscribers wait for an owner that lacks a message.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.trust.is_waiting()
+        let mut open = self.requests.values().map(|it| &it.unsure);
+        !self.deferred.is_empty() || !self.unsure.is_empty() || open.any(|it| !it.is_empty())
     }
 
     /// A client has disconnected.
@@ -190,18 +194,14 @@ fn subscriptions(context: &Context) -> impl Iterator<Item = &[u8]> {
 /// Announces merges, and requests what this node or its subscribers may have missed.
 pub(crate) fn handle_tick(context: &mut Context) {
     announce_merged(context);
-    let Context {
-        refresh,
-        mesh,
-        peers,
-        now,
-        ..
-    } = context;
-    refresh.trust.handle_tick(mesh, peers, *now);
-    if refresh.retry_at <= *now {
+    if !awaits_old_messages(context) {
+        context.refresh.calm_at = context.now;
+    }
+    let refresh = &mut context.refresh;
+    if refresh.retry_at <= context.now {
         let deferred = std::mem::take(&mut refresh.deferred);
         refresh.doubt(deferred.iter());
-        refresh.retry_at = *now + RETRY_AFTER;
+        refresh.retry_at = context.now + RETRY_AFTER;
     }
     let clients = context.clients.iter_mut();
     let behind = clients.filter_map(|(id, client)| {
@@ -217,6 +217,18 @@ pub(crate) fn handle_tick(context: &mut Context) {
         choose(context, client);
     }
     ask(context);
+}
+
+fn awaits_old_messages(context: &Context) -> bool {
+    let mut members = context.peers.awaited();
+    members.any(|it| context.mesh.is_apart_from(it.instance()))
+}
+
+/// Whether pages count. After a cut, published messages may still be on their way from a former
+/// owner. They must arrive before a page that includes them.
+fn is_calm(context: &Context) -> bool {
+    let is_over = context.now >= context.refresh.calm_at + MOST_UNSETTLED;
+    !awaits_old_messages(context) || is_over && !context.mesh.was_paused()
 }
 
 /// A subscriber that has missed values has read its whole queue.
@@ -262,8 +274,8 @@ fn choose(context: &mut Context, id: ClientId) -> bool {
 
 /// Sends a request to each owner that has something to be read, and no open request.
 fn ask(context: &mut Context) {
-    let refresh = &mut context.refresh;
-    let mut wanted = match refresh.trust.is_calm() {
+    let refresh = &context.refresh;
+    let mut wanted = match is_calm(context) {
         true => refresh.unsure.clone(),
         false => PartitionSet::default(),
     };
@@ -321,6 +333,7 @@ fn request(context: &mut Context, owner: Instance, partitions: PartitionSet) {
         prefix: fetch.prefix.clone(),
         partitions,
         unsure,
+        version: refresh.latest.version(),
         sent_at: now,
         patience,
     };

@@ -1,8 +1,8 @@
 //! The stamps of the values that subscribers have, so that no older message follows them.
 //!
 //! Around a network partition, a topic has two owners, and the messages of one can arrive late.
-//! Subscribers get them only if the topic keeps a history. An owner that is behind can only give
-//! them later values. But a trusted page replaces any value, and its stamp, too.
+//! Subscribers get them only if the topic keeps a history. Only a complete page can take a topic
+//! back.
 
 use std::collections::HashMap;
 
@@ -11,7 +11,7 @@ use foldhash::fast::FixedState;
 use super::digest::Digest;
 use crate::mesh::Instance;
 
-/// At least this many of the last deletions are remembered, and at most twice as many: 9 MiB.
+/// At least this many of the last deletions are remembered, and at most twice as many: 11 MiB.
 const DELETIONS: usize = 100_000;
 
 /// The place of a message among those of its topic. The default is unknown.
@@ -33,20 +33,20 @@ impl Stamp {
     }
 }
 
-/// The stamps of the last deletions, by the names of their topics.
+/// The stamps and versions of the last deletions, by the names of their topics.
 #[derive(Debug, Default)]
 pub(super) struct Deletions {
-    recent: HashMap<Digest, Stamp, FixedState>,
-    older: HashMap<Digest, Stamp, FixedState>,
+    recent: HashMap<Digest, (Stamp, u64), FixedState>,
+    older: HashMap<Digest, (Stamp, u64), FixedState>,
 }
 
 impl Deletions {
-    pub(super) fn get(&self, name: &[u8]) -> Option<Stamp> {
+    pub(super) fn get(&self, name: &[u8]) -> Option<(Stamp, u64)> {
         let name = Digest::of(name);
         self.recent.get(&name).or(self.older.get(&name)).copied()
     }
 
-    pub(super) fn insert(&mut self, name: &[u8], stamp: Stamp) {
+    pub(super) fn insert(&mut self, name: &[u8], stamp: (Stamp, u64)) {
         self.recent.insert(Digest::of(name), stamp);
         if self.recent.len() >= DELETIONS {
             self.older = std::mem::take(&mut self.recent);
@@ -74,9 +74,9 @@ mod tests {
     fn the_oldest_deletions_are_forgotten() {
         let mut deletions = Deletions::default();
         for number in 0..2 * DELETIONS {
-            deletions.insert(&number.to_le_bytes(), stamp(1, 1));
+            deletions.insert(&number.to_le_bytes(), (stamp(1, 1), 1));
         }
         let known = [DELETIONS - 1, DELETIONS].map(|it| deletions.get(&it.to_le_bytes()));
-        assert_eq!(known, [None, Some(stamp(1, 1))]);
+        assert_eq!(known, [None, Some((stamp(1, 1), 1))]);
     }
 }

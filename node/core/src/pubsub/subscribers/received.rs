@@ -7,6 +7,7 @@ use foldhash::fast::FixedState;
 
 use crate::memory::PartitionMap;
 use crate::mesh::{Instance, Time};
+use crate::wire::PartitionSet;
 use crate::wire::values::{KEPT, Page, RETIRED};
 
 /// How long a process is remembered after it has gone. If it was considered dead by mistake, or was
@@ -72,6 +73,14 @@ impl Received {
         })
     }
 
+    /// The partitions in which a page names a lower number than this node has received. Its sender
+    /// is probably a former owner, unless the page is complete.
+    pub(crate) fn stale_in(&self, page: &Page) -> PartitionSet {
+        let heard = page.heard.iter().filter(|_| !page.is_complete.0);
+        let stale = heard.filter(|it| self.last_of(it.1, it.0 | KEPT) > it.2);
+        stale.map(|it| it.0).collect()
+    }
+
     /// This node has the values of a partition. The messages that they include count as received,
     /// because a new owner may send the last ones again.
     pub(crate) fn include(&mut self, heard: &Heard, partition: u16) {
@@ -122,13 +131,6 @@ impl Received {
         let process = self.processes.get(&origin);
         let last = process.and_then(|it| it.partitions.get(&partition));
         last.copied().unwrap_or_default()
-    }
-
-    /// The origins of messages that were received in a partition.
-    pub(crate) fn origins_of(&self, partition: u16) -> impl Iterator<Item = Instance> {
-        let processes = self.processes.iter();
-        let all = processes.filter(move |(_, it)| it.partitions.contains_key(&partition));
-        all.map(|(origin, _)| *origin)
     }
 
     /// Forgets processes that have been gone for [`MEMORY`].

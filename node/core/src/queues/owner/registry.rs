@@ -347,7 +347,7 @@ mod tests {
         let piece = Piece::of_tasks(vec![Entry::alone(task)]);
         queues.merge(&mut context, &busy, [piece]);
         let mut checks: BTreeMap<Bytes, usize> = BTreeMap::new();
-        for queue in (0..IDLE_SHARE).flat_map(|_| queues.due(&context)) {
+        for queue in (0..IDLE_SHARE).flat_map(|_| queues.due()) {
             *checks.entry(queue).or_default() += 1;
         }
         assert_eq!(checks.remove(&busy), Some(IDLE_SHARE));

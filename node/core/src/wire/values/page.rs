@@ -6,9 +6,9 @@ use bincode::{Decode, Encode};
 use bytes::Bytes;
 
 use crate::mesh::Instance;
-use crate::wire::Trailing;
 use crate::wire::batch::Batch;
 use crate::wire::partitions::PartitionSet;
+use crate::wire::{Flag, Trailing};
 
 /// The lowest id of a request for a client's `$zmesh.get`. Those for subscribers have lower ones.
 pub(crate) const FIRST_GET: u64 = 1 << 63;
@@ -46,6 +46,8 @@ pub struct Page {
     pub pruned: Trailing<u16>,
     /// The stamp of each topic's last message, for the first topics. Not for a get.
     pub stamps: Trailing<u64>,
+    /// No other node can have values of these partitions that the sender lacks. Since version 14.
+    pub is_complete: Flag,
 }
 
 impl Encode for Page {
@@ -58,7 +60,10 @@ impl Encode for Page {
             &self.heard,
         )
             .encode(encoder)?;
-        self.pruned.encode_before(&self.stamps, encoder)
+        match self.is_complete.0 {
+            true => (Some(&self.pruned.0), Some(&self.stamps.0), true).encode(encoder),
+            false => self.pruned.encode_before(&self.stamps, encoder),
+        }
     }
 }
 
@@ -74,6 +79,7 @@ impl Page {
             heard: Vec::new(),
             pruned: Default::default(),
             stamps: Default::default(),
+            is_complete: Flag(false),
         }
     }
 

@@ -261,15 +261,16 @@ fn pages_that_wait_for_a_link_share_a_large_value() {
 }
 
 #[test]
-fn only_the_first_get_waits_for_an_owner_that_stays_behind() {
+fn a_get_waits_for_an_owner_that_is_behind_unless_its_page_is_complete() {
     let mut mesh = Nodes::with_values();
     mesh.open(READER, ClientId(3), ClientKind::Subscriber);
     mesh.subscribe(READER, ClientId(3), b"");
     mesh.carry_all();
     // The last record of each origin was in a log that has lost a merge.
-    mesh.intercept = |_, _, message| {
+    mesh.intercept = |mesh, _, message| {
         if let Carried::Core(Message::Page(page)) = message {
             page.heard.iter_mut().for_each(|it| it.2 -= 1);
+            page.is_complete.0 &= mesh.now >= crate::mesh::START + Time::from_secs(60);
         }
     };
     mesh.open(READER, CLIENT, ClientKind::Dealer);
@@ -277,7 +278,7 @@ fn only_the_first_get_waits_for_an_owner_that_stays_behind() {
         mesh.send_frames(READER, CLIENT, &[b"$zmesh.get", b""]);
         mesh.carry_all();
         let at_once = mesh.received();
-        mesh.pass(Time::from_secs(4));
+        mesh.pass(Time::from_secs(60));
         assert_eq!(
             (at_once < TOPICS, at_once + mesh.received()),
             (waits, TOPICS)

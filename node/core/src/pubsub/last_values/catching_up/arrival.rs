@@ -33,8 +33,7 @@ pub(crate) fn handle_page(
         received.note_start(page, context.now);
         return Ok(());
     }
-    let lags = &mut context.catching_up.lags;
-    let stale = lags.find_stale(received, from, page, context.now);
+    let mut stale = received.stale_in(page);
     if page.id >= FIRST_GET {
         let frames = context.limits.frames;
         page.batch
@@ -51,12 +50,17 @@ pub(crate) fn handle_page(
     let Some(reading) = reading.filter(|it| it.reader.has_asked_for(from, page)) else {
         return Ok(());
     };
-    let outdated = reading.outdated(page, received);
-    let stale = stale.iter().chain(outdated.iter()).collect();
+    // The page of a former owner may lack a message that was left out.
+    let (heard, mut got) = (Heard::of(page), BTreeSet::new());
+    let left_out = page.partitions.and(&reading.left_out);
+    stale.extend(
+        left_out
+            .iter()
+            .filter(|it| received.is_ahead_of(&heard, *it)),
+    );
     let reader = &mut reading.reader;
     let read = reader.take(from, page, &stale, context.now);
     let is_complete = reader.pending.is_empty();
-    let (heard, mut got) = (Heard::of(page), BTreeSet::new());
     context.clients.matcher.trim();
     let queued = queued_values(context, client);
     let mut stamps = page.stamps.iter();
@@ -65,14 +69,11 @@ pub(crate) fn handle_page(
         let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
         let topics = topics.stamped(&mut stamps);
         if read.contains(partition) {
-            let is_behind = received.is_ahead_of(&heard, partition);
             for topic in topics.iter() {
-                if topic.value().is_none() {
-                    topic.raise_stamp(context);
-                    continue;
+                if topic.value().is_some() {
+                    deliver(context, client, &prefix, &topic, &queued);
                 }
-                deliver(context, client, &prefix, &topic, &queued);
-                refresh::note_first_read(context, client, &prefix, &topic, is_behind);
+                refresh::note_first_read(context, client, &prefix, &topic);
                 got.insert(topic.key());
             }
         }

@@ -1,4 +1,7 @@
 //! Compares an owner's values with those of the subscribers, and sends each what it lacks.
+//!
+//! A topic is passed on if its stamp is later than theirs. A page takes a topic back, or deletes
+//! it, only if the page is complete and was requested after their value had arrived.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -6,7 +9,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use zmesh_zmtp::frames::{FrameError, FrameLimits, Span};
 
-use super::{READ_AHEAD_BYTES, Refresh, ask, choose, lost};
+use super::{READ_AHEAD_BYTES, ask, choose, is_calm, lost};
 use crate::memory::extract;
 use crate::mesh::{ClientId, Instance};
 use crate::names::{deletes, name_of};
@@ -14,7 +17,7 @@ use crate::output::Output;
 use crate::pubsub::context::Context;
 use crate::pubsub::last_values::catching_up;
 use crate::pubsub::last_values::digest::Digest;
-use crate::pubsub::last_values::latest::{Latest, Name, Value};
+use crate::pubsub::last_values::latest::{Latest, Name};
 use crate::pubsub::last_values::missed::{Key, Start};
 use crate::pubsub::last_values::stamps::Stamp;
 use crate::pubsub::publish::owner::for_each_message;
@@ -51,6 +54,9 @@ pub(crate) struct Topic<'a> {
 /// What is decided once for a whole page.
 #[derive(Debug, Default)]
 struct Pass {
+    is_calm: bool,
+    /// If the page is complete: the version of the subscribers' values when it was requested.
+    complete_at: Option<u64>,
     /// Whether a subscriber had room when the page arrived.
     has_room: BTreeMap<ClientId, bool>,
     /// Subscribers that have got all they lacked of some partition.
@@ -132,41 +138,14 @@ impl<'page> Topic<'page> {
     }
 
     /// Whether all subscribers were given the current value.
-    pub(super) fn is_known(&self, known: Option<&Value>) -> bool {
-        let is_at_all = known.is_none_or(|it| it.only_at.is_none());
-        is_at_all && known.map(|it| it.digest) == self.value()
+    pub(super) fn is_known(&self, latest: &Latest) -> bool {
+        latest.get(self.name).map(|it| it.digest) == self.value()
     }
 
     /// Whether its stamp shows that it takes no subscriber back.
-    pub(super) fn is_current(&self, latest: &Latest) -> bool {
-        match latest.find_stamp(self.name) {
-            None => self.stamp.time > 0,
-            Some(known) => (1..=self.stamp.time).contains(&known.time),
-        }
-    }
-
-    /// Whether its stamp shows that its owner is behind. The numbers of an origin hide that once
-    /// the owner has a later message of it. Without a cut, a merge has lowered the stamp.
-    pub(super) fn is_behind(&self, refresh: &Refresh) -> bool {
-        refresh.trust.is_cut()
-            && (1..refresh.latest.stamp_of(self.name).time).contains(&self.stamp.time)
-    }
-
-    /// Some subscribers follow an owner that may be behind, and others keep their value. No
-    /// message may take either back.
-    pub(crate) fn raise_stamp(&self, context: &mut Context) {
-        let latest = &mut context.refresh.latest;
-        if self.stamp.time > latest.stamp_of(self.name).time {
-            latest.restamp(self.name(), self.stamp);
-        }
-    }
-
-    /// Notes that a subscriber has this value, which may not be the current one.
-    pub(super) fn note_gap(&self, context: &mut Context, id: ClientId, value: Option<Digest>) {
-        if let Some(client) = context.clients.get_mut(id) {
-            let (message, end) = (self.message(self.last()), client.queue().end());
-            client.missed_mut().add(self.key(), value, message, end);
-        }
+    pub(super) fn is_later(&self, latest: &Latest) -> bool {
+        let known = latest.find_stamp(self.name);
+        known.is_none_or(|it| (1..self.stamp.time).contains(&it.time))
     }
 
     /// The position of the first message that fills a gap. It is past the last one if none does.
@@ -217,30 +196,40 @@ pub(crate) fn handle_page(
     let Some(request) = is_answer.then(|| requests.remove(&from)).flatten() else {
         return Ok(());
     };
-    // The page can arrive before the first tick after a pause, which was no time without a cut.
-    if context.has_stood_still() {
-        let trust = &mut context.refresh.trust;
-        trust.handle_tick(&context.mesh, &context.peers, context.now);
-    }
     let read = page.partitions.and(&request.partitions);
     let unread = request.unsure.iter().filter(|it| !read.contains(*it));
     context.refresh.doubt(unread);
     context.clients.matcher.trim();
     let heard = Heard::of(page);
-    let (mut pass, mut trusted) = (Pass::default(), PartitionSet::default());
-    let pruned = BTreeSet::from_iter(page.pruned.iter());
+    let mut pass = Pass {
+        is_calm: is_calm(context),
+        complete_at: page.is_complete.0.then_some(request.version),
+        ..Pass::default()
+    };
+    let (pruned, mut current) = (
+        BTreeSet::from_iter(page.pruned.iter()),
+        PartitionSet::default(),
+    );
     for partition in read.iter() {
         let kept = partitions.remove(&partition).unwrap_or_default();
         let place = (partition, pruned.contains(&partition));
-        let [lost, expired] = lost::values(context, place, &request.prefix, &kept);
+        let ([lost, expired], evicted) = lost::values(context, place, &request.prefix, &kept);
         let deleted = lost::deletions(context, partition, &kept);
-        let topics = [kept, lost, deleted, expired];
-        if pass.compare(context, received, &heard, partition, &topics) {
-            trusted.insert(partition);
+        match pass.compare(
+            context,
+            partition,
+            &[kept, lost, deleted, expired],
+            &evicted,
+        ) {
+            true => current.insert(partition),
+            false => context.refresh.deferred.insert(partition),
+        };
+        if pass.is_calm {
+            received.include(&heard, partition);
         }
     }
     context.refresh.read_elsewhere.retain(|_, unknown| {
-        unknown.subtract(&trusted);
+        unknown.subtract(&current);
         !unknown.is_empty()
     });
     for client in pass.served {
@@ -254,120 +243,65 @@ pub(crate) fn handle_page(
 }
 
 impl Pass {
-    /// Takes the kept, lost, deleted and expired topics of a partition, as far as they can be
-    /// trusted. Returns whether all can.
-    fn compare(
-        &mut self,
-        context: &mut Context,
-        received: &mut Received,
-        heard: &Heard,
-        partition: u16,
-        topics: &[PageTopics; 4],
-    ) -> bool {
-        let ([kept, lost, _, expired], now) = (topics, context.now);
-        let is_older = |it: Topic<'_>| {
-            it.is_behind(&context.refresh) && !it.is_known(context.refresh.latest.get(it.name))
-        };
-        let is_behind = received.is_ahead_of(heard, partition)
-            || kept.iter().any(is_older)
-            || lost.iter().any(|it| !it.subscribers(context, 0).is_empty());
-        let refresh = &context.refresh;
-        let is_trusted = refresh.trust.trusts(partition, is_behind, now);
-        // An owner that is behind can still have later values of other topics.
-        let may_spare = !is_trusted && refresh.trust.is_calm();
-        let spared = may_spare.then(|| kept.iter().filter(|it| it.is_current(&refresh.latest)));
-        let mut spared = BTreeSet::from_iter(spared.into_iter().flatten().map(|it| it.name));
-        let has_current = !spared.is_empty();
-        spared.extend(expired.iter().filter(|_| may_spare).map(|it| it.name));
-        let is_settled = self.take_partition(context, partition, topics, is_trusted, &spared);
-        let refresh = &mut context.refresh;
-        refresh.trust.note(partition, is_behind && !is_settled, now);
-        if is_trusted || has_current {
-            received.include(heard, partition);
-        }
-        if !is_trusted && (!is_settled || !refresh.trust.is_calm()) {
-            refresh.deferred.insert(partition);
-        }
-        is_trusted
+    fn may_take_back(&self, latest: &Latest, name: &[u8]) -> bool {
+        (self.complete_at).is_some_and(|it| !latest.has_changed(name, it))
     }
 
-    /// Compares the topics of a partition. Returns `false` if the page must be trusted for that.
-    /// The `spared` topics are trusted in any case.
-    fn take_partition(
+    /// Whether a topic replaces what the subscribers have.
+    fn counts(&self, latest: &Latest, topic: &Topic<'_>) -> bool {
+        let is_earlier = (1..latest.stamp_of(topic.name).time).contains(&topic.stamp.time);
+        let takes_back =
+            || (is_earlier || !topic.is_known(latest)) && self.may_take_back(latest, topic.name);
+        self.is_calm && (topic.is_later(latest) || topic.is_notice || takes_back())
+    }
+
+    /// Compares the topics of a partition. Returns `false` if subscribers must wait for another
+    /// page.
+    fn compare(
         &mut self,
         context: &mut Context,
         partition: u16,
         topics: &[PageTopics],
-        is_trusted: bool,
-        spared: &BTreeSet<&[u8]>,
+        evicted: &[Vec<u8>],
     ) -> bool {
         let waiting = self.take_waiting(context, partition);
-        let mut is_settled = true;
-        for topic in topics.iter().flat_map(PageTopics::iter) {
-            let mut clients = waiting.clone();
-            if !topic.is_known(context.refresh.latest.get(topic.name)) {
-                if !is_trusted && !spared.contains(topic.name) {
-                    is_settled &= topic.subscribers(context, topic.last()).is_empty();
-                    self.serve_newcomers(context, &topic);
-                    continue;
-                }
+        let all = || topics.iter().flat_map(PageTopics::iter);
+        let mut is_current = self.is_calm
+            && all().all(|it| {
+                let latest = &context.refresh.latest;
+                it.is_known(latest)
+                    || self.counts(latest, &it)
+                    || it.subscribers(context, it.last()).is_empty()
+            });
+        for topic in all() {
+            let (mut clients, latest) = (waiting.clone(), &context.refresh.latest);
+            if self.counts(latest, &topic) {
                 let lacking = pass_on(context, &topic, None).into_iter();
                 let others = lacking.filter(|it| waiting.binary_search(it).is_err());
                 clients.extend(others.filter(|it| self.has_room(context, *it)));
-            } else if is_trusted && topic.stamp.time > 0 && !topic.is_behind(&context.refresh) {
-                let latest = &mut context.refresh.latest;
-                let origin = latest.stamp_of(topic.name).origin;
-                latest.restamp(
-                    topic.name(),
-                    Stamp {
-                        origin,
-                        ..topic.stamp
-                    },
-                );
+            } else if !topic.is_known(latest) {
+                continue;
             }
-            let whole = |it: ClientId| is_trusted && waiting.binary_search(&it).is_ok();
+            let whole = |it: ClientId| is_current && waiting.binary_search(&it).is_ok();
             refill(context, &topic, &clients, whole);
         }
-        for id in waiting {
-            let Some(client) = context.clients.get_mut(id) else {
-                continue;
-            };
-            let (start, missed) = (client.queue().start(), client.missed_mut());
-            if is_trusted {
-                missed.settle(partition, start);
+        for name in evicted {
+            // Those who lack it must get it if it returns, so it no longer counts as known.
+            let key = (partition, Digest::of(name));
+            let mut clients = waiting.iter().filter_map(|it| context.clients.get(*it));
+            if clients.any(|it| it.queue().missed.contains(key)) {
+                let latest = &mut context.refresh.latest;
+                is_current &= self.may_take_back(latest, name) && latest.remove(name).is_some();
+            }
+        }
+        for id in waiting.into_iter().filter(|_| is_current) {
+            if let Some(client) = context.clients.get_mut(id) {
+                let start = client.queue().start();
+                client.missed_mut().settle(partition, start);
                 self.served.insert(id);
             }
-            is_settled &= !missed.lacks(partition, start);
         }
-        is_settled
-    }
-
-    /// Gives the messages of an owner that is behind to the subscribers that have got nothing of
-    /// the topic. They cannot go back, and a new subscriber would get these, too.
-    fn serve_newcomers(&mut self, context: &mut Context, topic: &Topic<'_>) {
-        let known = context.refresh.latest.get(topic.name).cloned();
-        let is_due = context.refresh.trust.is_calm()
-            && topic.value().is_some()
-            && !context.refresh.latest.ends_with_deletion(topic.name);
-        let Some(known) = known.filter(|_| is_due) else {
-            return;
-        };
-        let ids = topic.subscribers(context, topic.last()).iter();
-        let mut ids = Vec::from_iter(ids.filter(|it| !known.is_at(**it)).map(|it| ClientId(*it)));
-        ids.retain(|id| {
-            let client = context.clients.get(*id);
-            client.is_some_and(|it| !it.queue().missed.contains(topic.key()))
-                && !context.refresh.read_elsewhere.contains_key(id)
-                && topic.is_for(context, topic.last(), *id)
-                && self.has_room(context, *id)
-        });
-        ids.iter().for_each(|id| topic.note_gap(context, *id, None));
-        refill(context, topic, &ids, |_| false);
-        // The next trusted page corrects them.
-        for id in ids {
-            topic.note_gap(context, id, topic.value());
-            topic.raise_stamp(context);
-        }
+        is_current
     }
 
     /// The subscribers that wait for a partition and have room for it, in ascending order.
@@ -403,17 +337,23 @@ pub(super) fn pass_on(
     topic: &Topic<'_>,
     reader: Option<ClientId>,
 ) -> Vec<ClientId> {
-    let known = context.refresh.latest.get(topic.name).cloned();
     let ids = topic.subscribers(context, topic.last()).to_vec();
     if ids.is_empty() {
         return Vec::new();
     }
-    let (key, value) = (topic.key(), topic.value());
-    context.refresh.latest.set(topic.name(), value, topic.stamp);
+    let (latest, key, value) = (&mut context.refresh.latest, topic.key(), topic.value());
+    let has = latest.get(topic.name).map(|it| it.digest);
+    let origin = latest.stamp_of(topic.name).origin.filter(|_| has == value);
+    latest.set(
+        topic.name(),
+        value,
+        Stamp {
+            origin,
+            ..topic.stamp
+        },
+    );
     let subject = topic.spans[topic.last()].topic(topic.chunk);
     let lacks = |id: &ClientId| {
-        let has = known.as_ref().filter(|it| it.is_at(id.0));
-        let has = has.map(|it| it.digest);
         let elsewhere = context.refresh.read_elsewhere.get(id);
         let is_unknown = elsewhere.is_some_and(|it| it.contains(topic.partition));
         let has_value = has == value || has.is_none() && is_unknown;

@@ -1,66 +1,33 @@
-//! Compares the first pages of a new subscription with the values of the other subscribers.
-//!
-//! The pages can be older or newer than these values. Each difference is noted, so that the next
-//! trusted page brings all subscribers to the same value.
+//! Compares the first pages of a new subscription with the values of the other subscribers. If they
+//! are older, the new subscriber has missed these values.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use super::compare::{Topic, pass_on};
 use crate::mesh::ClientId;
 use crate::pubsub::context::Context;
 use crate::pubsub::last_values::catching_up;
 use crate::pubsub::last_values::digest::Digest;
-use crate::pubsub::last_values::latest::Value;
 use crate::pubsub::last_values::missed::Key;
 use crate::wire::PartitionSet;
 
-/// A new subscription to a prefix has got the kept messages of a topic. `is_behind` says that their
-/// owner lacks a message that this node has received.
+/// A new subscription to a prefix has got the kept messages of a topic.
 pub(crate) fn note_first_read(
     context: &mut Context,
     client: ClientId,
     prefix: &[u8],
     topic: &Topic<'_>,
-    is_behind: bool,
 ) {
-    let name = topic.name();
-    let known = context.refresh.latest.get(name.bytes()).cloned();
+    let (name, latest) = (topic.name().bytes(), &context.refresh.latest);
     // A longer prefix matches only some messages of the topic, and maybe not the last one.
-    if of_names(prefix).len() > name.bytes().len() && known.is_some() {
+    if of_names(prefix).len() > name.len() && latest.get(name).is_some() {
         return;
-    }
-    if topic.is_known(known.as_ref()) {
-        return topic.raise_stamp(context);
     }
     let has_read = catching_up::has_read_other(context, client, prefix, topic, topic.last());
-    if !is_behind && !topic.is_behind(&context.refresh) {
+    if topic.is_later(latest) {
         pass_on(context, topic, (!has_read).then_some(client));
-        return;
-    }
-    // The other subscribers must not go back to this value.
-    context.refresh.deferred.insert(topic.partition);
-    if has_read {
-        return;
-    }
-    let others = known
-        .as_ref()
-        .map(|it| holders(context, client, prefix, name.bytes(), it));
-    let others = others.unwrap_or_default();
-    let latest = &mut context.refresh.latest;
-    if others.is_empty() || known.map(|it| it.digest) == topic.value() {
-        let ids: BTreeSet<u32> = others.iter().copied().chain([client.0]).collect();
-        // The others may have got a later deletion.
-        let stamp = match topic.is_current(latest) {
-            true => topic.stamp,
-            false => latest.stamp_of(name.bytes()),
-        };
-        latest.set(name, topic.value(), stamp);
-        latest.restrict(name.bytes(), ids.into_iter().collect());
-    } else {
-        latest.restrict(name.bytes(), others);
-        topic.note_gap(context, client, topic.value());
-        topic.raise_stamp(context);
+    } else if !topic.is_known(latest) && !has_read {
+        note_missed(context, client, topic.key(), topic.value());
     }
 }
 
@@ -74,21 +41,24 @@ pub(crate) fn note_unread(
 ) {
     let start = of_names(prefix);
     let topics = context.refresh.latest.with_prefix(start);
-    let unread = topics.filter(|(name, value)| {
-        partitions.contains(value.partition)
-            && (*name == start || name.starts_with(prefix))
-            && value.is_at(client.0)
-            && !got.contains(&(value.partition, Digest::of(name)))
+    let unread = topics.filter_map(|(name, value)| {
+        let key = (value.partition, Digest::of(name));
+        let has_read = || {
+            let subject = [name, b" "].concat();
+            catching_up::has_read_except(context, client, key.0, &subject, Some(prefix))
+        };
+        let is_meant = partitions.contains(key.0) && (name == start || name.starts_with(prefix));
+        (is_meant && !got.contains(&key) && !has_read()).then_some(key)
     });
-    let unread = unread.map(|(name, value)| (name.to_vec(), value.clone()));
-    // Most topics have the same subscribers.
-    let mut shared: BTreeSet<Rc<[u32]>> = BTreeSet::new();
-    for (name, value) in unread.collect::<Vec<_>>() {
-        let ids = holders(context, client, prefix, &name, &value);
-        let ids = shared.get(&ids).cloned().unwrap_or(ids);
-        shared.insert(Rc::clone(&ids));
-        context.refresh.latest.restrict(&name, ids);
-        context.refresh.deferred.insert(value.partition);
+    for key in Vec::from_iter(unread) {
+        note_missed(context, client, key, None);
+    }
+}
+
+fn note_missed(context: &mut Context, id: ClientId, key: Key, value: Option<Digest>) {
+    if let Some(client) = context.clients.get_mut(id) {
+        let end = client.queue().end();
+        client.missed_mut().add(key, value, &[], end);
     }
 }
 
@@ -97,25 +67,4 @@ pub(crate) fn note_unread(
 fn of_names(prefix: &[u8]) -> &[u8] {
     let name = prefix.strip_suffix(b" ");
     name.filter(|it| !it.contains(&b' ')).unwrap_or(prefix)
-}
-
-/// The subscribers that have a value, given that this subscription has not got it.
-fn holders(
-    context: &mut Context,
-    client: ClientId,
-    prefix: &[u8],
-    name: &[u8],
-    value: &Value,
-) -> Rc<[u32]> {
-    let subject = [name, b" "].concat();
-    context.clients.matcher.trim();
-    let set = context.clients.matcher.find(&subject);
-    let ids = context.clients.matcher.wanted_by(set).0.iter().copied();
-    let has_it = |id: &u32| {
-        let except = (*id == client.0).then_some(prefix);
-        let (holder, partition) = (ClientId(*id), value.partition);
-        value.is_at(*id)
-            && catching_up::has_read_except(context, holder, partition, &subject, except)
-    };
-    ids.filter(has_it).collect()
 }

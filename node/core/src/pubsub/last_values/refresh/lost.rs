@@ -10,7 +10,8 @@ use crate::pubsub::context::Context;
 use crate::pubsub::last_values::digest::for_each_topic;
 
 /// Deletions of the values with a prefix that subscribers have got, and that a page lacks: first
-/// the lost ones, then the notices for those that have expired.
+/// the lost ones, then the notices for those that have expired. Also returns the names of
+/// those that subscribers keep.
 ///
 /// Only its age shows that a value has expired. A younger one may be at an owner that is cut off.
 pub(super) fn values(
@@ -18,11 +19,11 @@ pub(super) fn values(
     (partition, is_pruned): (u16, bool),
     prefix: &[u8],
     page: &PageTopics,
-) -> [PageTopics; 2] {
+) -> ([PageTopics; 2], Vec<Vec<u8>>) {
     let (latest, present) = (&context.refresh.latest, names_in(page));
     let clock = Time::from_nanos(context.clock_start) + context.now;
     let (mut lost, mut expired, mut stamps) = (Vec::new(), Vec::new(), Vec::new());
-    let names = latest.names_in(partition, prefix);
+    let (names, mut evicted) = (latest.names_in(partition, prefix), Vec::new());
     for name in names.filter(|it| !present.contains(it)) {
         let stamp = latest.stamp_of(name).time;
         match context.orders.notifies_after(name) {
@@ -31,15 +32,15 @@ pub(super) fn values(
                 stamps.push(stamp);
             }
             // Without `notify-expiry`, subscribers keep what was evicted or has expired.
-            None if is_pruned => {}
+            None if is_pruned => evicted.push(name.to_vec()),
             // After a deletion, the edge would fetch it again, and evict the next one.
-            Some(_) if is_pruned && context.refresh.is_cache => {}
+            Some(_) if is_pruned && context.refresh.is_cache => evicted.push(name.to_vec()),
             _ => lost.extend(latest.deletion_of(name)),
         }
     }
     // A notice has the stamp of its value, so it supersedes no later message.
     let expired = topics(partition, expired).stamped(stamps.iter());
-    [topics(partition, lost), expired.into_notices()]
+    ([topics(partition, lost), expired.into_notices()], evicted)
 }
 
 /// The deletions that waiting subscribers have missed, unless this node or the page knows better.

@@ -156,12 +156,13 @@ fn a_subscriber_that_reads_from_an_owner_without_the_values_gets_them_later() {
         if let Carried::Core(Message::Page(page)) = message {
             page.batch = Batch::received(page.batch.origin, Vec::new(), Bytes::new());
             page.heard.clear();
+            page.is_complete.0 = false;
         }
     };
     let mut later = Subscriber::new(&mut mesh, 11);
-    mesh.intercept = |_, _, _| {};
     while later.read_one(&mut mesh) {}
     assert!(later.state.len() < TOPICS);
+    mesh.intercept = |_, _, _| {};
     later.run(&mut mesh, 3);
     earlier.run(&mut mesh, 1);
     for subscriber in [&earlier, &later] {
