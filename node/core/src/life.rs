@@ -16,7 +16,7 @@ use self::fitness::Fitness;
 use self::members::Members;
 pub use self::steps::{Act, Facts, Steps};
 use crate::core::{Core, Input};
-use crate::mesh::{Instance, Time, Topology};
+use crate::mesh::{Awake, Instance, Time, Topology};
 
 /// How long a member that cannot open a link to this node can prevent it from joining.
 pub const JOIN_TIMEOUT: Time = Time::from_secs(10);
@@ -55,8 +55,8 @@ pub enum Event {
 enum Phase {
     /// It waits for gossip and for its disk.
     Starting,
-    /// It has waited for the members' subscriptions since this [`Core::awake_time`].
-    Greeting(Time),
+    /// It has waited for the members' subscriptions since then.
+    Greeting(Awake),
     /// It waits for the ring that follows from its role.
     Joined,
     Running,

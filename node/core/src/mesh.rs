@@ -14,6 +14,7 @@ mod mix;
 mod placement;
 mod recovery;
 mod state;
+mod time;
 mod topology;
 
 use std::collections::{BTreeMap, HashMap};
@@ -27,12 +28,14 @@ pub(crate) use self::absences::Holdings;
 pub use self::absences::{Absences, Copies, Coverage, History, Record, Stored};
 use self::contact::Contact;
 pub(crate) use self::ids::WorkerId;
-pub use self::ids::{ClientId, Instance, Time};
+pub use self::ids::{ClientId, Instance};
 pub(crate) use self::mix::mix;
 use self::placement::Sites;
 pub(crate) use self::recovery::AGREEMENT_TIMEOUT;
 use self::recovery::Recovery;
 pub(crate) use self::state::{PeerState, Standing};
+pub(crate) use self::time::Awake;
+pub use self::time::Time;
 pub use self::topology::{Peer, Ring, Topology};
 
 /// If an input comes this long after its deadline, this node was paused. Other nodes declare it
@@ -135,6 +138,7 @@ impl Mesh {
 
     /// Gossip has a new view.
     pub fn handle_topology(&mut self, topology: &Topology, now: Time) {
+        let awake = self.awake_time(now);
         self.note_record(&topology.record, now);
         let sites = Sites::of(topology);
         if sites != *self.sites {
@@ -143,9 +147,9 @@ impl Mesh {
         for peer in &topology.peers {
             let has_barriers = self.supports(peer.instance, BARRIER_PROTOCOL);
             let contact = self.contacts.entry(peer.instance);
-            contact.or_insert(Contact::new(now)).has_barriers = has_barriers;
+            contact.or_insert(Contact::new(awake)).has_barriers = has_barriers;
         }
-        self.set_members(topology, now);
+        self.set_members(topology, awake);
         self.review(now);
     }
 
@@ -169,7 +173,7 @@ impl Mesh {
         self.is_changed |= before != self.own_standby();
     }
 
-    fn set_members(&mut self, topology: &Topology, now: Time) {
+    fn set_members(&mut self, topology: &Topology, now: Awake) {
         let (standings, ring) = (Standing::of_all(topology, &self.sites), &topology.ring);
         let standing = |peer: &Instance| standings.get(peer).copied().unwrap_or_default();
         let live = standings.iter().filter(|it| *it.1 == Standing::Alive);
@@ -197,13 +201,17 @@ impl Mesh {
             LinkEvent::Up | LinkEvent::Heard => self.answered_at = now,
             LinkEvent::Down | LinkEvent::Refused | LinkEvent::Closed => {}
         }
+        let awake = self.awake_time(now);
         let contact = self.contacts.entry(peer).or_insert_with(|| {
-            let mut contact = Contact::new(now);
-            contact.set_standing(self.standings.get(&peer).copied().unwrap_or_default(), now);
+            let mut contact = Contact::new(awake);
+            contact.set_standing(
+                self.standings.get(&peer).copied().unwrap_or_default(),
+                awake,
+            );
             contact
         });
         let before = contact.state();
-        let is_news = contact.handle(event, now);
+        let is_news = contact.handle(event, awake);
         let is_changed = contact.state() != before;
         // The refusal of an unknown process ends its session, so it stays until the next view.
         if !contact.is_needed() && event != LinkEvent::Refused {
@@ -223,24 +231,21 @@ impl Mesh {
         if length >= PAUSE {
             let resumed_at = now;
             self.pause = Some(Pause { resumed_at, length });
-            let contacts = self.contacts.values_mut();
-            contacts.for_each(|it| it.excuse(length, now));
             self.paused += length;
             self.note_away(true, now);
             self.review(now);
         }
     }
 
-    /// The time on a clock that stops while this node is paused. It measures waits for others,
-    /// whose answers a paused node cannot read.
-    pub(crate) fn awake_time(&self, now: Time) -> Time {
-        now.saturating_sub(self.paused)
+    pub(crate) fn awake_time(&self, now: Time) -> Awake {
+        Awake(now.saturating_sub(self.paused))
     }
 
     /// Notices nodes that are silent or unreachable. Call it several times a second.
     pub fn handle_timeout(&mut self, now: Time) {
+        let awake = self.awake_time(now);
         for contact in self.contacts.values_mut() {
-            self.is_changed |= contact.check(now);
+            self.is_changed |= contact.check(awake);
         }
         self.review(now);
     }

@@ -25,7 +25,7 @@ use self::incoming::Incoming;
 pub(crate) use self::liveness::{RETURN_AFTER, STALL};
 pub(crate) use self::parts::{WHOLE_BYTES, cut};
 pub(crate) use self::peer::Peer;
-use crate::mesh::{Instance, Mesh, Time, mix};
+use crate::mesh::{Awake, Instance, Mesh, Time, mix};
 use crate::wire::pubsub::{KnownMember, Message};
 use crate::wire::{BadMessage, Carried};
 
@@ -87,7 +87,7 @@ impl<T: Default, A> Peers<T, A> {
         mesh: &Mesh,
         now: Time,
     ) -> Slot {
-        let mut others = self.slots[1..].iter();
+        let (mut others, now) = (self.slots[1..].iter(), mesh.awake_time(now));
         let free = others.clone().position(Option::is_none);
         let before = others.position(|it| it.as_ref().is_some_and(|it| it.instance() == instance));
         let slot = before.or(free).map_or(self.slots.len(), |it| it + 1);
@@ -204,13 +204,13 @@ impl<T: Default, A> Peers<T, A> {
     }
 
     /// The other members, for one that has asked.
-    pub(crate) fn list_for(&self, requester: Instance, now: Time) -> Vec<KnownMember> {
+    pub(crate) fn list_for(&self, requester: Instance, now: Awake) -> Vec<KnownMember> {
         let others = self.members().filter(|it| it.instance() != requester);
         others.filter_map(|it| it.listing(now)).collect()
     }
 
     /// Begins a session to a peer, which makes it a member.
-    pub(crate) fn begin_session(&mut self, slot: Slot, now: Time) {
+    pub(crate) fn begin_session(&mut self, slot: Slot, now: Awake) {
         self.epoch += 1;
         let epoch = self.epoch;
         self.get_mut(slot).begin_session(epoch, now);

@@ -161,7 +161,6 @@ impl Queues {
     pub fn handle_mesh(&mut self, mesh: &Mesh, now: Time) {
         self.enter(now);
         let context = &mut self.context;
-        let pause = mesh.pause().filter(|it| Some(*it) != context.mesh.pause());
         let gone = context.mesh.live().difference(mesh.live());
         let gone: Vec<Instance> = gone.copied().collect();
         for node in &gone {
@@ -170,9 +169,6 @@ impl Queues {
             }
         }
         let former_ring = context.set_mesh(mesh);
-        if let Some(pause) = pause {
-            self.owner.handle_pause(context, pause);
-        }
         self.workers.check_pause(context);
         self.owner.mark_cut_off(context);
         self.workers.mark_cut_off(context);

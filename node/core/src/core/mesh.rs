@@ -1,7 +1,7 @@
 //! Feeds the [`Mesh`](crate::mesh::Mesh), and passes its changes to the parts of the core.
 
 use super::Core;
-use crate::mesh::{Instance, LinkEvent, PAUSE, Time, Topology};
+use crate::mesh::{Awake, Instance, LinkEvent, PAUSE, Time, Topology};
 use crate::wire::Carried;
 use crate::wire::rules::RuleNotes;
 
@@ -20,7 +20,7 @@ impl Core {
     }
 
     /// The time of the last input, without this node's pauses.
-    pub(crate) fn awake_time(&self) -> Time {
+    pub(crate) fn awake_time(&self) -> Awake {
         self.context.mesh.awake_time(self.context.now)
     }
 

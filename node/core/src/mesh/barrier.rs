@@ -4,7 +4,7 @@
 //! be old. It also says when it *agrees*: it has the same ring, and has sent the copies and the
 //! registrations that belong here.
 
-use super::Time;
+use super::Awake;
 
 /// Why the messages of a peer may be old.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,13 +29,13 @@ enum Phase {
     #[default]
     Agreed,
     /// It has waited for the link since then.
-    Due(Time),
+    Due(Awake),
     Sent(u64),
 }
 
 impl Barrier {
     /// Replaces the barrier by a new one.
-    pub(super) fn raise(&mut self, gap: Option<Gap>, now: Time) {
+    pub(super) fn raise(&mut self, gap: Option<Gap>, now: Awake) {
         (self.phase, self.gap) = (Phase::Due(now), self.gap.max(gap));
     }
 
@@ -47,7 +47,7 @@ impl Barrier {
         self.phase == Phase::Agreed
     }
 
-    pub(super) fn due_since(self) -> Option<Time> {
+    pub(super) fn due_since(self) -> Option<Awake> {
         match self.phase {
             Phase::Due(since) => Some(since),
             _ => None,

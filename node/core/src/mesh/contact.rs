@@ -1,9 +1,8 @@
 //! The contact to one other node: its state, and the timers that change it.
 
 use super::barrier::{Barrier, Gap};
-use super::ids::Time;
 use super::state::{Health, Hearing, PeerState, Standing};
-use super::{AGREEMENT_TIMEOUT, LinkEvent};
+use super::{AGREEMENT_TIMEOUT, Awake, LinkEvent, Time};
 
 /// A node is unreachable when one of its links has been down for this long, or both silent.
 const UNREACHABLE_AFTER: Time = Time::from_secs(5);
@@ -26,17 +25,17 @@ pub(super) struct Contact {
     pub(super) barrier: Barrier,
     state: PeerState,
     /// Since when one of the two links is down.
-    down_since: Option<Time>,
+    down_since: Option<Awake>,
     /// Since when the link that this node dials is down.
-    dialing_since: Option<Time>,
+    dialing_since: Option<Awake>,
     /// When its last bytes arrived.
-    heard_at: Option<Time>,
+    heard_at: Option<Awake>,
     /// The same for the link that it dials. A link that comes up late has stalled, too.
-    received_at: Time,
+    received_at: Awake,
 }
 
 impl Contact {
-    pub(super) fn new(now: Time) -> Self {
+    pub(super) fn new(now: Awake) -> Self {
         Self {
             has_disk: false,
             has_barriers: false,
@@ -66,12 +65,12 @@ impl Contact {
     }
 
     /// Notes what gossip reports. Returns whether an answer has changed, as the next methods do.
-    pub(super) fn set_standing(&mut self, standing: Standing, now: Time) -> bool {
+    pub(super) fn set_standing(&mut self, standing: Standing, now: Awake) -> bool {
         let state = self.state.with_standing(standing);
         self.change(now, |it| it.state = state)
     }
 
-    pub(super) fn handle(&mut self, event: LinkEvent, now: Time) -> bool {
+    pub(super) fn handle(&mut self, event: LinkEvent, now: Awake) -> bool {
         self.change(now, |it| match event {
             LinkEvent::Heard => it.heard_at = Some(now),
             LinkEvent::Received => {
@@ -84,36 +83,21 @@ impl Contact {
         })
     }
 
-    pub(super) fn check(&mut self, now: Time) -> bool {
+    pub(super) fn check(&mut self, now: Awake) -> bool {
         self.change(now, |it| {
-            let is_over = |since: Time| now >= since + AGREEMENT_TIMEOUT;
+            let is_over = |since: Awake| now >= since + AGREEMENT_TIMEOUT;
             if !it.has_barriers && it.barrier.due_since().is_some_and(is_over) {
                 it.barrier = Barrier::default();
             }
         })
     }
 
-    /// This node did not run for this long, which is not the peer's fault.
-    pub(super) fn excuse(&mut self, paused: Time, now: Time) {
-        if !self.state.is_awaited() {
-            return;
-        }
-        let times = [
-            &mut self.heard_at,
-            &mut self.down_since,
-            &mut self.dialing_since,
-        ];
-        for since in times.into_iter().flatten() {
-            *since = (*since + paused).min(now);
-        }
-    }
-
-    fn change(&mut self, now: Time, change: impl FnOnce(&mut Self)) -> bool {
+    fn change(&mut self, now: Awake, change: impl FnOnce(&mut Self)) -> bool {
         let (before, barrier) = (self.state, self.barrier);
         change(self);
         let is_down = !self.state.is_up() || !self.state.is_accepted();
         self.down_since = is_down.then(|| self.down_since.unwrap_or(now));
-        let has_lasted = |since: Option<Time>, time| since.is_some_and(|it| now >= it + time);
+        let has_lasted = |since: Option<Awake>, time| since.is_some_and(|it| now >= it + time);
         let bad_since = [self.down_since, self.heard_at];
         self.dialing_since = (!self.state.is_up()).then(|| self.dialing_since.unwrap_or(now));
         self.state.set_health(Health {

@@ -11,8 +11,8 @@ impl Mesh {
         match node == self.me {
             true => self.has_own_disk = has_disk,
             false => {
-                let contact = self.contacts.entry(node).or_insert(Contact::new(now));
-                contact.has_disk = has_disk;
+                let new = Contact::new(self.awake_time(now));
+                self.contacts.entry(node).or_insert(new).has_disk = has_disk;
             }
         }
     }

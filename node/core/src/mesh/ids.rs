@@ -1,6 +1,4 @@
-//! The ids of nodes and their clients, and the time.
-
-use std::time::Duration;
+//! The ids of nodes and their clients.
 
 /// One process of a node: its random `nonce`. A restarted node is another instance.
 #[derive(
@@ -22,9 +20,6 @@ impl ClientId {
         self >= Self::INTERNAL
     }
 }
-
-/// Time since an arbitrary start.
-pub type Time = Duration;
 
 /// A worker's id in the whole mesh: its node, and its client id there.
 pub(crate) type WorkerId = (Instance, ClientId);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::barrier::Gap;
 use super::contact::Contact;
-use super::{Coverage, Instance, LOST_AFTER, Mesh, Ring, Standing, Time};
+use super::{Awake, Coverage, Instance, LOST_AFTER, Mesh, Ring, Standing, Time};
 
 /// How long a node waits for the members to agree. One of them may hang.
 pub(crate) const AGREEMENT_TIMEOUT: Time = Time::from_secs(2);
@@ -30,8 +30,8 @@ pub(super) struct Recovery {
 /// Others may have taken over from this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Away {
-    /// The awake time at which it stops waiting for them.
-    until: Time,
+    /// When it stops waiting for them.
+    until: Awake,
     is_pause: bool,
 }
 
@@ -118,14 +118,14 @@ impl Mesh {
 
     /// A session to a peer begins, so an open barrier may be lost.
     pub(crate) fn repeat_barrier(&mut self, peer: Instance, now: Time) {
-        let contact = self.contacts.get_mut(&peer);
+        let (now, contact) = (self.awake_time(now), self.contacts.get_mut(&peer));
         if let Some(contact) = contact.filter(|it| !it.barrier.is_agreed()) {
             contact.barrier.raise(None, now);
         }
     }
 
     /// The ring is about to change. A node gets no partitions if only others join.
-    pub(super) fn note_ring(&mut self, ring: &Ring, now: Time) {
+    pub(super) fn note_ring(&mut self, ring: &Ring, now: Awake) {
         let (old, new) = (&self.ring, BTreeSet::from_iter(ring.members()));
         let gains = old.members().any(|it| !new.contains(&it))
             || new.contains(&self.me) && old.members().all(|it| it != self.me);
@@ -139,12 +139,13 @@ impl Mesh {
     /// This node was paused, or suspected. If only its own packets are lost, a suspicion is the one
     /// sign that others may have taken over.
     pub(super) fn note_away(&mut self, is_pause: bool, now: Time) {
+        let now = self.awake_time(now);
         for contact in self.contacts.values_mut() {
             contact.barrier.raise(is_pause.then_some(Gap::Pause), now);
         }
         self.is_changed = true;
         self.recovery.away = Some(Away {
-            until: self.awake_time(now) + AGREEMENT_TIMEOUT,
+            until: now + AGREEMENT_TIMEOUT,
             is_pause: is_pause || self.was_paused(),
         });
     }

@@ -1,6 +1,6 @@
 //! When a peer last took part in its sessions.
 
-use crate::mesh::Time;
+use crate::mesh::{Awake, Time};
 
 /// A session ends when its peer has accepted nothing for this long. A silent link is closed after 4
 /// s, and dialing again takes up to 3 s. On a bad network there must be time for several attempts.
@@ -14,20 +14,18 @@ pub(crate) const STALL: Time = Time::from_millis(500);
 pub(crate) const RETURN_AFTER: Time = Time::from_secs(1);
 
 /// The signs of life of a peer.
-///
-/// Invariant: a pause of this node, once excused, does not count as silence of the peer.
 #[derive(Debug)]
 pub(crate) struct Liveness {
     /// When it last accepted anything.
-    progress_at: Time,
-    received_at: Time,
-    returned_at: Time,
-    taken_at: Time,
+    progress_at: Awake,
+    received_at: Awake,
+    returned_at: Awake,
+    taken_at: Awake,
     is_stalled: bool,
 }
 
 impl Liveness {
-    pub(super) fn new(now: Time) -> Self {
+    pub(super) fn new(now: Awake) -> Self {
         Self {
             progress_at: now,
             received_at: now,
@@ -38,17 +36,17 @@ impl Liveness {
     }
 
     /// When it last sent anything.
-    pub(crate) fn received_at(&self) -> Time {
+    pub(crate) fn received_at(&self) -> Awake {
         self.received_at
     }
 
     /// When it last sent something after a silence.
-    pub(crate) fn returned_at(&self) -> Time {
+    pub(crate) fn returned_at(&self) -> Awake {
         self.returned_at
     }
 
     /// When it last acked a message, or had no unacked ones.
-    pub(crate) fn taken_at(&self) -> Time {
+    pub(crate) fn taken_at(&self) -> Awake {
         self.taken_at
     }
 
@@ -58,20 +56,20 @@ impl Liveness {
     }
 
     /// Whether it has accepted nothing for so long that its session must end.
-    pub(crate) fn is_silent(&self, now: Time) -> bool {
+    pub(crate) fn is_silent(&self, now: Awake) -> bool {
         self.silence(now) >= SILENCE
     }
 
-    pub(super) fn silence(&self, now: Time) -> Time {
-        now.saturating_sub(self.progress_at)
+    pub(super) fn silence(&self, now: Awake) -> Time {
+        now.since(self.progress_at)
     }
 
-    pub(super) fn note_progress(&mut self, at: Time) {
+    pub(super) fn note_progress(&mut self, at: Awake) {
         self.progress_at = at;
     }
 
     /// It gets the full time for its next ack.
-    pub(super) fn restart(&mut self, now: Time) {
+    pub(super) fn restart(&mut self, now: Awake) {
         (self.progress_at, self.taken_at) = (now, now);
     }
 
@@ -79,8 +77,8 @@ impl Liveness {
         self.is_stalled = false;
     }
 
-    pub(super) fn note_received(&mut self, now: Time) -> bool {
-        let is_back = now.saturating_sub(self.received_at) >= RETURN_AFTER;
+    pub(super) fn note_received(&mut self, now: Awake) -> bool {
+        let is_back = now.since(self.received_at) >= RETURN_AFTER;
         if is_back {
             self.returned_at = now;
         }
@@ -88,22 +86,10 @@ impl Liveness {
         is_back
     }
 
-    /// This node did not run for this long, as a stopped process or a suspended machine. This time
-    /// does not count as silence of the peer.
-    pub(super) fn excuse(&mut self, late: Time, now: Time) {
-        for since in [
-            &mut self.progress_at,
-            &mut self.received_at,
-            &mut self.taken_at,
-        ] {
-            *since = (*since + late).min(now);
-        }
-    }
-
-    pub(super) fn check_stall(&mut self, is_up: bool, has_acked_all: bool, now: Time) {
+    pub(super) fn check_stall(&mut self, is_up: bool, has_acked_all: bool, now: Awake) {
         if has_acked_all {
             self.taken_at = now;
         }
-        self.is_stalled = !is_up || now.saturating_sub(self.taken_at) >= STALL;
+        self.is_stalled = !is_up || now.since(self.taken_at) >= STALL;
     }
 }

@@ -10,7 +10,7 @@ use super::acks::{Owed, Urgency};
 use super::liveness::Liveness;
 use super::parts::Joined;
 use super::session::{Session, Unacked};
-use crate::mesh::{Instance, PeerState, Standing, Time};
+use crate::mesh::{Awake, Instance, PeerState, Standing, Time};
 use crate::stats::Amount;
 use crate::wire::pubsub::KnownMember;
 use crate::wire::{BadMessage, Carried};
@@ -31,7 +31,7 @@ pub(crate) struct Peer<T, A> {
     /// A copy from the mesh, so that messages need no lookup there.
     state: PeerState,
     /// Since when gossip has not known it.
-    unknown_since: Option<Time>,
+    unknown_since: Option<Awake>,
     /// It has left, or has been unknown for too long.
     has_left: bool,
     /// It was unreachable before its reported death, so its address may refuse although it runs.
@@ -51,7 +51,7 @@ pub(crate) struct Peer<T, A> {
 }
 
 impl<T, A> Peer<T, A> {
-    pub(super) fn new(instance: Instance, traffic: T, now: Time) -> Self {
+    pub(super) fn new(instance: Instance, traffic: T, now: Awake) -> Self {
         Self {
             instance,
             record: Bytes::new(),
@@ -72,7 +72,7 @@ impl<T, A> Peer<T, A> {
     }
 
     /// A forgotten process has returned. Its own session may continue in the middle of a message.
-    pub(super) fn renew(self, renew: fn(T) -> T, now: Time) -> Self {
+    pub(super) fn renew(self, renew: fn(T) -> T, now: Awake) -> Self {
         Self {
             parts: self.parts,
             ..Self::new(self.instance, renew(self.traffic), now)
@@ -177,7 +177,7 @@ impl<T, A> Peer<T, A> {
 
     /// Describes it to another member, if its record is known. That member would wait in vain for
     /// a replaced process.
-    pub(super) fn listing(&self, now: Time) -> Option<KnownMember> {
+    pub(super) fn listing(&self, now: Awake) -> Option<KnownMember> {
         (!self.record.is_empty() && !self.state.is_replaced()).then(|| KnownMember {
             instance: self.instance,
             record: self.record.to_vec(),
@@ -186,30 +186,24 @@ impl<T, A> Peer<T, A> {
     }
 
     /// The link that this node dialed is up.
-    pub(crate) fn handle_link_up(&mut self, now: Time) {
+    pub(crate) fn handle_link_up(&mut self, now: Awake) {
         self.times_up += 1;
         self.liveness.restart(now);
         self.session.link_up();
     }
 
     /// It has accepted bytes at this time.
-    pub(crate) fn note_progress(&mut self, at: Time) {
+    pub(crate) fn note_progress(&mut self, at: Awake) {
         self.liveness.note_progress(at);
     }
 
     /// It has sent something. Returns whether it was silent before.
-    pub(crate) fn note_received(&mut self, now: Time) -> bool {
+    pub(crate) fn note_received(&mut self, now: Awake) -> bool {
         self.liveness.note_received(now)
     }
 
-    /// This node did not run for this long.
-    pub(crate) fn excuse(&mut self, late: Time, now: Time) {
-        self.liveness.excuse(late, now);
-        self.unknown_since = self.unknown_since.map(|it| (it + late).min(now));
-    }
-
     /// Notices that it is gone or stalled. `is_idle` says that nothing waits to enter the session.
-    pub(crate) fn check(&mut self, is_idle: bool, now: Time) {
+    pub(crate) fn check(&mut self, is_idle: bool, now: Awake) {
         if self.state.standing() == Standing::Unknown {
             let since = *self.unknown_since.get_or_insert(now);
             self.has_left |= now >= since + UNKNOWN_MEMBER_TIMEOUT;
@@ -220,7 +214,7 @@ impl<T, A> Peer<T, A> {
         }
     }
 
-    pub(super) fn begin_session(&mut self, epoch: u64, now: Time) {
+    pub(super) fn begin_session(&mut self, epoch: u64, now: Awake) {
         (self.is_member, self.session) = (true, Session::new(epoch));
         self.liveness.restart(now);
     }
@@ -262,7 +256,7 @@ impl<T, A> Peer<T, A> {
 
     /// It has acked everything up to this sequence number. Returns what to update, each with the
     /// time for which this node has put off its ack.
-    pub(crate) fn take_acked(&mut self, epoch: u64, number: u64, now: Time) -> Vec<(A, Time)> {
+    pub(crate) fn take_acked(&mut self, epoch: u64, number: u64, now: Awake) -> Vec<(A, Time)> {
         self.liveness.restart(now);
         self.liveness.end_stall();
         self.session.take_acked(epoch, number)

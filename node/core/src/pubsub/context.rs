@@ -30,7 +30,7 @@ use super::subscribers::lane::LaneId;
 use super::subscribers::queue::Segment;
 use super::system::subject;
 use super::{DropReason, Stats};
-use crate::mesh::{ClientId, Instance, Mesh, Ring, Time};
+use crate::mesh::{Awake, ClientId, Instance, Mesh, Ring, Time};
 use crate::output::Output;
 use crate::peers::Slot;
 use crate::wire::values::KEPT;
@@ -126,18 +126,14 @@ impl Context {
         self
     }
 
+    pub(super) fn awake_time(&self) -> Awake {
+        self.mesh.awake_time(self.now)
+    }
+
     /// Whether this node did not run for a while, as after a suspend, and has not reacted yet.
     #[inline]
     pub(super) fn has_stood_still(&self) -> bool {
-        self.pause().is_some()
-    }
-
-    /// The length of a pause of this node since time-outs were last checked.
-    #[inline]
-    pub(super) fn pause(&self) -> Option<Time> {
-        let pause = self.mesh.pause();
-        let pause = pause.filter(|it| it.resumed_at + TICK > self.next_tick);
-        pause.map(|it| it.length)
+        (self.mesh.pause()).is_some_and(|it| it.resumed_at + TICK > self.next_tick)
     }
 
     /// The owner of a partition, or its first usable successor if the link to the owner has been

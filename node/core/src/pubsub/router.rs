@@ -113,9 +113,6 @@ impl Router {
         let ran_until = if was_paused { context.next_tick } else { now };
         context.absences.handle_tick(&context.stats, ran_until);
         context.next_tick = now + TICK;
-        for peer in context.peers.iter_mut() {
-            peer.excuse(late, now);
-        }
         // Publishers that wait because of closed connections are only resumed here.
         context.stats.throttled_time += (TICK + late) * context.publishers.throttled() as u32;
         context.resume_publishers();
@@ -441,7 +438,7 @@ impl Router {
         let is_catching_up = context.catching_up.contains(client);
         let was_full = is_catching_up && !catching_up::has_room(context, client);
         if context.clients.is_named(client) {
-            if context.pause().is_some() {
+            if context.has_stood_still() {
                 // This node has just stood still: another one may have taken over.
                 return None;
             }

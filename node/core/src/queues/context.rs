@@ -17,7 +17,7 @@ use self::outbox::Outbox;
 use super::copy::{Deduplication, QueueCopy, Store};
 use super::disk::{Journal, Parked};
 use super::{DropReason, Limits};
-use crate::mesh::{AGREEMENT_TIMEOUT, ClientId, Instance, Mesh, Ring, Time};
+use crate::mesh::{AGREEMENT_TIMEOUT, Awake, ClientId, Instance, Mesh, Ring, Time};
 use crate::names::Prefixes;
 use crate::output::Output;
 use crate::settings::{RuleSet, Shares, WorkQueueRule};
@@ -40,10 +40,10 @@ pub(super) struct Context {
     pub(super) mesh: Mesh,
     rules: RuleSet<WorkQueueRule>,
     pub(super) shares: Shares,
-    /// The partitions that have come to this node since the members last agreed, and until which
-    /// awake time it waits for that.
+    /// The partitions that have come to this node since the members last agreed, and until when
+    /// it waits for that.
     arriving: PartitionSet,
-    arriving_until: Time,
+    arriving_until: Awake,
     /// The last queue that was looked up, and its owner.
     last_owner: Option<(Bytes, Instance)>,
     pub(super) outbox: Outbox,
@@ -75,7 +75,7 @@ impl Context {
             rules: RuleSet::new([], WorkQueueRule::named("")),
             shares: Shares::default(),
             arriving: PartitionSet::default(),
-            arriving_until: Time::ZERO,
+            arriving_until: Awake::default(),
             last_owner: None,
             outbox: Outbox::default(),
             outputs: VecDeque::new(),
@@ -127,7 +127,7 @@ impl Context {
         Some(former)
     }
 
-    pub(super) fn awake_time(&self) -> Time {
+    pub(super) fn awake_time(&self) -> Awake {
         self.mesh.awake_time(self.now)
     }
 

@@ -136,7 +136,8 @@ impl Queues {
 
     /// The oldest tasks in flight of a queue, `max` at most.
     pub fn running_tasks(&self, queue: &[u8], max: usize, now: Time) -> Vec<RunningTask> {
-        self.owner.running_tasks(queue, max, now)
+        self.owner
+            .running_tasks(queue, max, (now, self.context.mesh.awake_time(now)))
     }
 
     /// Whether each queue here is at its owner, and none is on its way.

@@ -31,7 +31,7 @@ use self::registry::Registry;
 use super::Limits;
 use super::context::Context;
 use super::copy::{Ids, QueueCopy};
-use crate::mesh::{Instance, Pause, Time};
+use crate::mesh::{Instance, Time};
 use crate::names::MESSAGES_OUTBOX;
 use crate::names::groups::GROUP;
 use crate::settings::Shares;
@@ -134,13 +134,6 @@ impl QueueOwner {
         }
     }
 
-    /// This node has not run for a while.
-    pub(super) fn handle_pause(&mut self, context: &mut Context, pause: Pause) {
-        for (_, owned) in self.queues.iter_mut() {
-            owned.handle_pause(pause, context.now);
-        }
-    }
-
     /// Marks the tasks that a replica or a pusher's node may have passed on without this node.
     pub(super) fn mark_cut_off(&mut self, context: &Context) {
         for (_, owned) in self.queues.iter_mut() {
@@ -237,7 +230,7 @@ impl QueueOwner {
         // This comes last, so that there is always a replica of each message.
         if let Some(owned) = self.queues.get_mut(queue) {
             owned.forget(context, &gone);
-            owned.activity_mut().note_review(context.now);
+            owned.activity_mut().note_review(context.awake_time());
         }
         if needs_room && self.queues.all()[queue].is_empty(false) {
             self.queues.evict(context, queue);

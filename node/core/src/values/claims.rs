@@ -8,7 +8,7 @@ use super::context::Context;
 use super::copies::Copies;
 use super::offers::Offers;
 use super::{Kept, polls};
-use crate::mesh::{Instance, Time};
+use crate::mesh::{Awake, Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
 
@@ -47,8 +47,8 @@ pub(super) struct Claims {
     asked_at: Time,
     /// When the last piece of an answer arrived.
     received_at: Time,
-    /// The awake time of that, or of a later piece for a replica from an awaited node.
-    heard_at: Time,
+    /// The same, or a later piece for a replica from an awaited node.
+    heard_at: Awake,
     patience: Time,
     refused: PartitionSet,
     /// When refused partitions are claimed again.

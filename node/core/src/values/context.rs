@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use zmesh_partition::Partition;
 
-use crate::mesh::{Instance, Mesh, Time};
+use crate::mesh::{Awake, Instance, Mesh, Time};
 use crate::output::{Inner, Output};
 use crate::wire::PartitionSet;
 use crate::wire::values::{KEPT, LastRecord, Message, Stamped};
@@ -62,8 +62,7 @@ impl Context {
         }
     }
 
-    /// The current [`Mesh::awake_time`].
-    pub(super) fn awake_time(&self) -> Time {
+    pub(super) fn awake_time(&self) -> Awake {
         self.mesh.awake_time(self.now)
     }
 

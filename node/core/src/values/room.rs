@@ -11,7 +11,7 @@ use super::context::Context;
 use super::copies::Copies;
 use super::pieces::Whole;
 use super::topic::cost_of;
-use crate::mesh::{Coverage, Instance, Time};
+use crate::mesh::{Awake, Coverage, Instance, Time};
 use crate::output::Output;
 use crate::wire::values::{Contents, Message};
 
@@ -35,8 +35,8 @@ struct Skipped {
     bytes: usize,
     /// The sender of the copy with that size.
     from: Option<Instance>,
-    /// The awake time of the last offer or request.
-    at: Time,
+    /// The time of the last offer or request.
+    at: Awake,
     /// The live nodes whose offers did not fit. Any of them can have the newest values.
     holders: BTreeSet<Instance>,
     /// Whether a copy of that size, or a later one of that sender, has fitted since.
@@ -99,7 +99,7 @@ impl Room {
     }
 
     /// Removes the values from a copy if they do not fit. Returns whether it has done so.
-    pub(super) fn skip(&mut self, copies: &mut Copies, whole: &mut Whole, awake: Time) -> bool {
+    pub(super) fn skip(&mut self, copies: &mut Copies, whole: &mut Whole, awake: Awake) -> bool {
         if self.memory.is_none() && self.skipped.is_empty() {
             return false;
         }
@@ -222,17 +222,17 @@ mod tests {
             copies.take_over(7, 1);
             room.set_memory(Some(0));
             for from in [2, 3] {
-                assert!(room.skip(&mut copies, &mut offer(from), Time::ZERO));
+                assert!(room.skip(&mut copies, &mut offer(from), Awake::default()));
             }
             room.set_memory(None);
-            assert!(!room.skip(&mut copies, &mut offer(2), Time::ZERO));
+            assert!(!room.skip(&mut copies, &mut offer(2), Awake::default()));
             room.check(&mut context, &mut copies);
             assert!(copies.ownership().withheld().contains(7));
             if does_die {
                 set_live(&mut context, &[]);
                 room.check(&mut context, &mut copies);
             } else {
-                room.skip(&mut copies, &mut offer(3), Time::ZERO);
+                room.skip(&mut copies, &mut offer(3), Awake::default());
             }
             assert!(copies.ownership().withheld().is_empty());
         }

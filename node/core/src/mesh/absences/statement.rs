@@ -8,7 +8,7 @@ use bincode::{Decode, Encode};
 use super::record::Fate;
 use super::{Absences, LOST_AFTER, Stored};
 use crate::mesh::placement::{Distance, Site};
-use crate::mesh::{Instance, Mesh, Time};
+use crate::mesh::{Awake, Instance, Mesh, Time};
 
 /// Who may have the second copies of a process. Its partners are all processes within its reach,
 /// except the released ones. So a join changes no other statement.
@@ -56,8 +56,8 @@ pub(super) struct Own {
     stored: Stored,
     /// Its [`Holdings::writes`] at the last check, if it was alone then.
     writes: Option<u64>,
-    /// The awake time at which the values of each overdue process count as lost.
-    overdue: BTreeMap<Instance, Time>,
+    /// When the values of each overdue process count as lost.
+    overdue: BTreeMap<Instance, Awake>,
     suspected_at: Option<Time>,
     /// The change with which peers last had to learn the statement.
     pub(super) shared: u64,
@@ -85,14 +85,16 @@ impl Own {
     }
 
     pub(super) fn accept_loss(&mut self) {
-        self.overdue.values_mut().for_each(|it| *it = Time::ZERO);
+        self.overdue
+            .values_mut()
+            .for_each(|it| *it = Awake::default());
         if self.stored != Stored::NoDisk {
             self.stored = Stored::Intact;
         }
     }
 
     /// The overdue processes whose values do not count as lost yet.
-    fn await_overdue(&mut self, all: BTreeSet<Instance>, awake: Time) -> BTreeSet<Instance> {
+    fn await_overdue(&mut self, all: BTreeSet<Instance>, awake: Awake) -> BTreeSet<Instance> {
         let until = |it| self.overdue.get(&it).copied().unwrap_or(awake + LOST_AFTER);
         self.overdue = all.into_iter().map(|it| (it, until(it))).collect();
         let awaited = self.overdue.iter().filter(|it| awake < *it.1);

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::mesh::{ClientId, Time};
+use crate::mesh::{Awake, ClientId, Time};
 use crate::names::groups::ABSENCE;
 use crate::settings::{RuleSet, WorkQueueRule};
 
@@ -32,7 +32,7 @@ impl Departure {
 struct Absence {
     departure: Departure,
     /// The awake time of its first tick. The time of an unsubscription can be from before a pause.
-    since: Option<Time>,
+    since: Option<Awake>,
     /// The mark that is announced.
     mark: Option<Departure>,
 }
@@ -121,7 +121,7 @@ impl AbsentMembers {
     }
 
     /// The names whose members have not returned in time.
-    pub(super) fn expired(&mut self, awake: Time) -> Vec<Vec<u8>> {
+    pub(super) fn expired(&mut self, awake: Awake) -> Vec<Vec<u8>> {
         let over = self.groups.iter_mut().filter_map(|(name, it)| {
             let time = absence_of(&self.rules, name).unwrap_or(ABSENCE);
             (*it.since.get_or_insert(awake) + time <= awake).then(|| name.clone())

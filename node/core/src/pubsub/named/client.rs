@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::RECHECK_AFTER;
 use super::progress::READ;
-use crate::mesh::{ClientId, Instance, Time};
+use crate::mesh::{Awake, ClientId, Instance, Time};
 use crate::output::Output;
 use crate::pubsub::context::Context;
 use crate::pubsub::last_values::catching_up;
@@ -77,7 +77,7 @@ struct Other {
     answers: bool,
     has_answered: bool,
     /// The last end of a silence that was noticed.
-    returned_at: Time,
+    returned_at: Awake,
 }
 
 impl NamedClient {
@@ -280,7 +280,7 @@ impl NamedClient {
             other.returned_at = context
                 .peers
                 .by_instance(*node)
-                .map_or(Time::ZERO, |it| it.liveness().returned_at());
+                .map_or(Awake::default(), |it| it.liveness().returned_at());
         }
     }
 
@@ -315,7 +315,7 @@ impl NamedClient {
             other.has_answered && (is_before || waited >= PRECEDENCE)
         });
         let may = is_known && is_first && !self.is_silent || waited >= ANSWER_TIMEOUT;
-        may && !self.is_leaving && context.pause().is_none()
+        may && !self.is_leaving && !context.has_stood_still()
     }
 
     /// Checks whether another node may have taken over without this one knowing.
@@ -325,8 +325,8 @@ impl NamedClient {
         let mut must_recheck = false;
         for (node, other) in &mut self.others {
             if let Some(peer) = context.peers.by_instance(*node) {
-                let is_cut_off =
-                    is_stuck && now.saturating_sub(peer.liveness().received_at()) >= RECHECK_AFTER;
+                let is_cut_off = is_stuck
+                    && context.awake_time().since(peer.liveness().received_at()) >= RECHECK_AFTER;
                 must_recheck |= is_cut_off || peer.liveness().returned_at() > other.returned_at;
                 other.returned_at = peer.liveness().returned_at();
             }
@@ -450,6 +450,6 @@ fn is_out(peer: &Peer) -> bool {
 /// Whether a node can take part in a decision.
 fn is_reachable(context: &Context, node: Instance) -> bool {
     context.peers.by_instance(node).is_some_and(|peer| {
-        !is_out(peer) && context.now.saturating_sub(peer.liveness().received_at()) < SILENCE
+        !is_out(peer) && context.awake_time().since(peer.liveness().received_at()) < SILENCE
     })
 }

@@ -107,7 +107,7 @@ impl Members {
     }
 
     fn begin_session(&mut self, context: &mut Context, in_flight: &mut InFlight, slot: Slot) {
-        context.peers.begin_session(slot, context.now);
+        context.peers.begin_session(slot, context.awake_time());
         let peer = context.peers.get_mut(slot);
         if peer.state().is_awaited() {
             self.joining.handle_member();
@@ -219,7 +219,7 @@ impl Members {
         slot: Slot,
         is_overfull: bool,
     ) {
-        let now = context.now;
+        let now = context.awake_time();
         let peer = context.peers.get_mut(slot);
         peer.check(peer.traffic.outgoing.is_empty(), now);
         if !peer.is_member() {
@@ -302,7 +302,7 @@ impl Members {
                 joined: context.has_joined,
                 members: match digest == Some(context.peers.digest(context.me)) {
                     true => Vec::new(),
-                    false => context.peers.list_for(instance, context.next_tick),
+                    false => context.peers.list_for(instance, context.awake_time()),
                 },
             }
         } else if let Some(since) = context.absences.aware_again(instance, acked) {
@@ -392,7 +392,7 @@ impl Members {
         joined: bool,
         members: Vec<KnownMember>,
     ) {
-        let now = context.now;
+        let now = context.awake_time();
         let peer = context.peers.get_mut(slot);
         peer.traffic.answers.handle_answer(version, joined);
         for member in members {
@@ -408,7 +408,7 @@ impl Members {
             let (peer, record) = (context.peers.get_mut(slot), Bytes::from(member.record));
             peer.handle_record(record.clone());
             let silent = Time::from_millis(member.silent_ms.into());
-            peer.note_progress(now.saturating_sub(silent));
+            peer.note_progress(now.before(silent).unwrap_or_default());
             context.outputs.push_back(Output::Learned(record));
         }
         self.joining.check_answers(context);

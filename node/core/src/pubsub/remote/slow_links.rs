@@ -193,7 +193,8 @@ fn speed_of(context: &Context, slot: Slot) -> Speed {
     let budget = context.limits.connection_budget;
     match peer.traffic.speed {
         Speed::Slow(since)
-            if has_unacked(budget / 8) && peer.liveness().taken_at() >= since + CERTAIN_AFTER =>
+            if has_unacked(budget / 8)
+                && peer.liveness().taken_at() >= context.mesh.awake_time(since) + CERTAIN_AFTER =>
         {
             Speed::Certain
         }

@@ -19,7 +19,8 @@ impl Router {
     pub fn handle_link_up(&mut self, peer: Instance, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         let slot = self.members.meet(context, in_flight, peer);
-        context.peers.get_mut(slot).handle_link_up(now);
+        let awake = context.awake_time();
+        context.peers.get_mut(slot).handle_link_up(awake);
         self.members.revive(context, in_flight, slot);
         context.outputs.push_back(Output::Link(peer));
         in_flight.revise_all(context);
@@ -67,7 +68,7 @@ impl Router {
     /// The link to a peer accepts bytes. So the peer is alive, even if one message takes long.
     pub fn handle_progress(&mut self, peer: Instance, now: Time) {
         if let Some(peer) = self.context.peers.by_instance_mut(peer) {
-            peer.note_progress(now);
+            peer.note_progress(self.context.mesh.awake_time(now));
         }
     }
 
@@ -75,7 +76,8 @@ impl Router {
     pub fn handle_link_alive(&mut self, peer: Instance, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         if let Some(slot) = context.peers.find(peer) {
-            context.peers.get_mut(slot).note_progress(now);
+            let awake = context.awake_time();
+            context.peers.get_mut(slot).note_progress(awake);
             self.members.revive(context, in_flight, slot);
             self.propagate();
         }
@@ -178,13 +180,14 @@ impl Router {
             return Err(BadMessage::Direction);
         };
         let context = self.context.at(now);
+        let awake = context.awake_time();
         let Some(peer) = context.peers.by_instance_mut(from) else {
             return Ok(());
         };
-        if peer.note_received(now) {
+        if peer.note_received(awake) {
             self.named.touch();
         }
-        for (on_ack, put_off) in peer.take_acked(epoch, number, now) {
+        for (on_ack, put_off) in peer.take_acked(epoch, number, awake) {
             match on_ack {
                 OnAck::Other => {}
                 OnAck::Interest(version) => {
@@ -229,7 +232,8 @@ impl Router {
         if context.peers.get_mut(slot).state().is_up() {
             self.members.revive(context, in_flight, slot);
         }
-        if context.peers.get_mut(slot).note_received(now) {
+        let awake = context.awake_time();
+        if context.peers.get_mut(slot).note_received(awake) {
             self.named.touch();
         }
         let arrival = context.peers.receive(slot, message)?;

@@ -9,7 +9,7 @@ use super::table::{Positions, Table};
 use super::task::PUSHED;
 use super::{Entered, Lane, Order, State, Task, Topics};
 use crate::memory::compact;
-use crate::mesh::{Time, WorkerId};
+use crate::mesh::{Awake, Time, WorkerId};
 use crate::wire::queues::{AGAIN, Entry, FailureKind, Note, TaskId};
 
 /// How many workers of a task are remembered.
@@ -31,9 +31,9 @@ pub(in crate::queues) struct Store {
     redelivered: Positions,
     later: BTreeSet<(Time, TaskId)>,
     dead: Positions,
-    given: BTreeSet<(Time, TaskId)>,
+    given: BTreeSet<(Awake, TaskId)>,
     delayed: BTreeSet<(Time, TaskId)>,
-    reserved: BTreeSet<(Time, TaskId)>,
+    reserved: BTreeSet<(Awake, TaskId)>,
     notes: Notes,
     uncommitted: usize,
     /// Bytes of all tasks, of uncommitted ones and of dead letters.
@@ -137,7 +137,7 @@ impl Store {
     }
 
     /// A task whose reservation has ended by this time, and how its worker was lost.
-    pub(in crate::queues) fn reserved_until(&self, time: Time) -> Option<(TaskId, FailureKind)> {
+    pub(in crate::queues) fn reserved_until(&self, time: Awake) -> Option<(TaskId, FailureKind)> {
         let (_, id) = self.reserved.first().filter(|(until, _)| *until <= time)?;
         match self.state(*id)? {
             State::Reserved(_, why) => Some((*id, why)),
@@ -146,26 +146,9 @@ impl Store {
     }
 
     /// A task that a worker has had since this time, or for longer.
-    pub(in crate::queues) fn given_before(&self, time: Time) -> Option<TaskId> {
+    pub(in crate::queues) fn given_before(&self, time: Awake) -> Option<TaskId> {
         let (since, id) = self.given.first()?;
         (*since <= time).then_some(*id)
-    }
-
-    /// This node did not run for this long. If the whole machine was suspended, the workers have
-    /// not run either, so this time does not count.
-    pub(in crate::queues) fn skip_pause(&mut self, paused: Time, now: Time) {
-        self.given.clear();
-        self.reserved.clear();
-        for task in self.tasks.iter_mut() {
-            if let State::Given(by, since) = task.state() {
-                let since = (since + paused).min(now);
-                task.set_state(State::Given(by, since));
-                self.given.insert((since, task.id));
-            } else if let State::Reserved(until, why) = task.state() {
-                task.set_state(State::Reserved(until + paused, why));
-                self.reserved.insert((until + paused, task.id));
-            }
-        }
     }
 
     pub(in crate::queues) fn dead(&self) -> usize {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-use crate::mesh::{Time, WorkerId};
+use crate::mesh::{Awake, Time, WorkerId};
 use crate::wire::queues::{Carried, Entry, FailureKind, Standing, TaskId};
 
 /// The bit in the [`Order`] of a task that was pushed here, and not merged from another copy.
@@ -26,9 +26,9 @@ pub(in crate::queues) enum State {
     /// Its pusher, its last worker or a rule has delayed it until this time.
     Delayed(Time),
     /// Its worker was lost for this reason, and can claim it again until this time.
-    Reserved(Time, FailureKind),
+    Reserved(Awake, FailureKind),
     /// The worker that has it, if known, and since when.
-    Given(Option<WorkerId>, Time),
+    Given(Option<WorkerId>, Awake),
     Dead,
 }
 
@@ -80,11 +80,17 @@ pub(in crate::queues) struct Task {
     is_ready: bool,
     /// Its state with [`Task::given_at`] or [`Task::due_since`]. Most ready and uncommitted tasks
     /// have none.
-    state: Option<Box<(State, Option<Time>)>>,
+    state: Option<Box<(State, Option<Since>)>>,
     /// The workers that had it and have not done it, if any.
     pub(in crate::queues) tried: Option<Box<Tried>>,
     pub(in crate::queues) entered: Entered,
     pub(in crate::queues) body: Bytes,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Since {
+    Given(Awake),
+    Due(Time),
 }
 
 impl Task {
@@ -124,22 +130,28 @@ impl Task {
             State::Reserved(..) => self.given_at(),
             _ => None,
         };
-        self.state = is_rare.then(|| Box::new((state, given_at)));
+        self.state = is_rare.then(|| Box::new((state, given_at.map(Since::Given))));
     }
 
     /// Since when it is in flight. Reports do not restart this time.
-    pub(in crate::queues) fn given_at(&self) -> Option<Time> {
-        self.state.as_ref().filter(|_| !self.is_ready)?.1
+    pub(in crate::queues) fn given_at(&self) -> Option<Awake> {
+        match self.state.as_ref()?.1? {
+            Since::Given(at) => Some(at),
+            Since::Due(_) => None,
+        }
     }
 
     /// Since when it is ready, if it was delayed, failed or dead before.
     fn due_since(&self) -> Option<Time> {
-        self.state.as_ref().filter(|_| self.is_ready)?.1
+        match self.state.as_ref()?.1? {
+            Since::Due(at) => Some(at),
+            Since::Given(_) => None,
+        }
     }
 
     pub(super) fn set_due_since(&mut self, time: Time) {
         if self.is_ready {
-            self.state = Some(Box::new((State::Ready, Some(time))));
+            self.state = Some(Box::new((State::Ready, Some(Since::Due(time)))));
         }
     }
 

@@ -69,7 +69,7 @@ impl Groups {
 
     fn is_abandoned(&self, context: &Context, owned: &OwnedQueue) -> bool {
         owned.name().starts_with(GROUP)
-            && owned.activity().unattended_for(context.now) >= ABANDONED_AFTER
+            && owned.activity().unattended_for(context.awake_time()) >= ABANDONED_AFTER
             && context.now >= self.keep_until
             && context.owns(owned.name())
     }
@@ -90,7 +90,7 @@ impl Groups {
         let backlogs = queues.active().filter(|it| it.store().open().0 > 0);
         let oldest = backlogs
             .filter(is_abandoned)
-            .max_by_key(|it| it.activity().unattended_for(context.now))?;
+            .max_by_key(|it| it.activity().unattended_for(context.awake_time()))?;
         let mut others = queues.active().filter(|it| !is_abandoned(it));
         let is_needed = admission.lacks_slots(context, queues)
             || others.any(|it| admission.lacks_room(context, queues, it.name()));
@@ -108,7 +108,7 @@ impl Groups {
         let owned = queues
             .get(queue)
             .filter(|it| self.is_abandoned(context, it))?;
-        let may_move = context.now >= owned.activity().reviewed_at() + ABANDONED_AFTER
+        let may_move = context.awake_time() >= owned.activity().reviewed_at() + ABANDONED_AFTER
             && attended_siblings(queues, queue).next().is_some();
         if !may_move && !needs_room && !self.has_ended(context, owned) {
             return None;
@@ -126,7 +126,8 @@ impl Groups {
             true => BACKLOG_TIME,
             false => context.rule(owned.name()).absence.unwrap_or_default(),
         };
-        owned.activity().unattended_for(context.now) >= time && !self.may_return(context.now)
+        owned.activity().unattended_for(context.awake_time()) >= time
+            && !self.may_return(context.now)
     }
 
     /// Reports messages that no other queue takes as dropped. Returns `false` if they must stay.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::QueueOwner;
 use super::queue::{OwnedQueue, running, waiting};
-use crate::mesh::Time;
+use crate::mesh::{Awake, Time};
 
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Task};
@@ -97,7 +97,7 @@ impl QueueOwner {
         &self,
         queue: &[u8],
         max: usize,
-        now: Time,
+        now: (Time, Awake),
     ) -> Vec<RunningTask> {
         let owned = self.queues.get_active(queue);
         owned.map_or_else(Vec::new, |it| running(it.store(), max, now))

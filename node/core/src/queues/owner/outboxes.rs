@@ -35,7 +35,7 @@ impl QueueOwner {
         failure: &Failure,
     ) {
         if let Some(owned) = self.queues.get_mut(queue) {
-            owned.give_to_nobody(&tasks, context.now);
+            owned.give_to_nobody(&tasks, context.awake_time());
             let me = context.me;
             self.handle_failed(context, me, queue, (me, ClientId::INTERNAL), tasks, failure);
         }

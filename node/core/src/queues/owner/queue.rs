@@ -45,7 +45,7 @@ use self::replicated::ReplicatedCopy;
 use self::worker_pool::WorkerPool;
 use super::capacity::Capacity;
 use super::releases::Releases;
-use crate::mesh::{Instance, Pause, Time, WorkerId};
+use crate::mesh::{Awake, Instance, Time, WorkerId};
 use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::copy::{Ids, QueueCopy, State, Store};
@@ -70,7 +70,7 @@ pub(super) struct OwnedQueue {
 }
 
 impl OwnedQueue {
-    pub(super) fn new(name: Bytes, now: Time) -> Self {
+    pub(super) fn new(name: Bytes, now: Awake) -> Self {
         Self {
             copy: ReplicatedCopy::new(name),
             commits: Commits::default(),
@@ -240,7 +240,7 @@ impl OwnedQueue {
     }
 
     /// Lets any worker fail these tasks.
-    pub(super) fn give_to_nobody(&mut self, tasks: &[TaskId], now: Time) {
+    pub(super) fn give_to_nobody(&mut self, tasks: &[TaskId], now: Awake) {
         tasks
             .iter()
             .for_each(|id| self.copy.states().set(*id, State::Given(None, now)));
@@ -292,7 +292,7 @@ impl OwnedQueue {
         let (copy, workers) = (&mut self.copy, self.consumers.pool());
         merge_piece(context, copy, workers, &mut self.redelivery, piece);
         // A group's members may not have registered here yet.
-        self.activity.attend(context.now);
+        self.activity.attend(context.awake_time());
     }
 
     /// All pieces of another copy are merged.
@@ -303,7 +303,7 @@ impl OwnedQueue {
     /// Adds tasks of a backup.
     pub(super) fn append(&mut self, context: &mut Context, piece: Piece) {
         merge::append(context, &mut self.copy, piece);
-        self.activity.attend(context.now);
+        self.activity.attend(context.awake_time());
     }
 
     /// A piece of a hand-off was just merged.
@@ -382,13 +382,6 @@ impl OwnedQueue {
         self.hand_off(context);
     }
 
-    /// This node has not run for a while. If the whole machine was suspended, the workers have not
-    /// run either, so they get this time in addition.
-    pub(super) fn handle_pause(&mut self, pause: Pause, now: Time) {
-        self.copy.states().skip_pause(pause.length, now);
-        self.activity.skip_pause(pause.length, now);
-    }
-
     /// Marks the tasks that a replica or a pusher's node may have passed on without this node.
     pub(super) fn mark_cut_off(&mut self, context: &Context) {
         let is_cut_off = |node| context.mesh.was_away() || context.mesh.is_cut_off_from(node);
@@ -425,7 +418,7 @@ impl OwnedQueue {
     pub(super) fn observe(&mut self, context: &Context) {
         self.copy.observe(context);
         if self.consumers.is_any_active() {
-            self.activity.attend(context.now);
+            self.activity.attend(context.awake_time());
         }
     }
 

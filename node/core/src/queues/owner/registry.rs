@@ -104,12 +104,12 @@ impl Registry {
         let owned = match self.queues.entry(queue.clone()) {
             btree_map::Entry::Occupied(entry) => entry.into_mut(),
             btree_map::Entry::Vacant(entry) => {
-                let owned = entry.insert(OwnedQueue::new(queue.clone(), context.now));
+                let owned = entry.insert(OwnedQueue::new(queue.clone(), context.awake_time()));
                 owned.choose_replica(context, &mut self.releases);
                 owned
             }
         };
-        self.dormant -= usize::from(owned.activity_mut().wake(context.now));
+        self.dormant -= usize::from(owned.activity_mut().wake(context.awake_time()));
         context.start_ticking();
         owned
     }
@@ -221,7 +221,8 @@ impl Registry {
         // Dead letters do not keep a queue while others wait for its slot.
         let is_full = refused > self.free_slots(context);
         let is_used = self.get_active(queue).is_some_and(|owned| {
-            !owned.is_empty(is_full) || context.now < owned.activity().used_at() + dormant_after
+            !owned.is_empty(is_full)
+                || context.awake_time() < owned.activity().used_at() + dormant_after
         });
         match is_used {
             true => {}

@@ -1,26 +1,25 @@
 //! When a queue was last used, and when it last had a worker.
 
-use crate::mesh::Time;
+use crate::mesh::{Awake, Time};
 
 /// How much a queue is in use.
 ///
-/// **Invariant:** the time in which a queue is dormant, or this node is paused, does not count as
-/// time without workers.
+/// **Invariant:** the time in which a queue is dormant does not count as time without workers.
 #[derive(Debug)]
 pub(in crate::queues::owner) struct Activity {
     /// It is no longer used, and stays only for its finished ids. Users do not see it.
     is_dormant: bool,
-    used_at: Time,
+    used_at: Awake,
     /// When it last had a worker, or when it came here.
-    attended_at: Time,
+    attended_at: Awake,
     /// Whether any of its workers acks, if one has registered with this owner.
     has_acks: Option<bool>,
     /// When the messages of a group without members were last examined.
-    reviewed_at: Time,
+    reviewed_at: Awake,
 }
 
 impl Activity {
-    pub(super) fn new(now: Time) -> Self {
+    pub(super) fn new(now: Awake) -> Self {
         Self {
             is_dormant: false,
             used_at: now,
@@ -34,13 +33,13 @@ impl Activity {
         self.is_dormant
     }
 
-    pub(in crate::queues::owner) fn used_at(&self) -> Time {
+    pub(in crate::queues::owner) fn used_at(&self) -> Awake {
         self.used_at
     }
 
     /// For how long it has had no worker.
-    pub(in crate::queues::owner) fn unattended_for(&self, now: Time) -> Time {
-        now.saturating_sub(self.attended_at)
+    pub(in crate::queues::owner) fn unattended_for(&self, now: Awake) -> Time {
+        now.since(self.attended_at)
     }
 
     /// Whether its workers ack. A new owner that has met none must assume so.
@@ -52,16 +51,16 @@ impl Activity {
         self.has_acks = self.has_acks.max(Some(acks));
     }
 
-    pub(in crate::queues::owner) fn reviewed_at(&self) -> Time {
+    pub(in crate::queues::owner) fn reviewed_at(&self) -> Awake {
         self.reviewed_at
     }
 
-    pub(in crate::queues::owner) fn note_review(&mut self, now: Time) {
+    pub(in crate::queues::owner) fn note_review(&mut self, now: Awake) {
         self.reviewed_at = now;
     }
 
     /// It is used now. Returns whether it was dormant.
-    pub(in crate::queues::owner) fn wake(&mut self, now: Time) -> bool {
+    pub(in crate::queues::owner) fn wake(&mut self, now: Awake) -> bool {
         if self.is_dormant {
             self.attended_at = now;
         }
@@ -75,11 +74,7 @@ impl Activity {
     }
 
     /// Its time without workers begins again.
-    pub(super) fn attend(&mut self, now: Time) {
+    pub(super) fn attend(&mut self, now: Awake) {
         self.attended_at = now;
-    }
-
-    pub(super) fn skip_pause(&mut self, paused: Time, now: Time) {
-        self.attended_at = (self.attended_at + paused).min(now);
     }
 }

@@ -7,7 +7,7 @@ use super::consumers::Consumers;
 use super::replicated::ReplicatedCopy;
 use super::worker_pool::Load;
 use super::{marks, time_limit};
-use crate::mesh::{Time, WorkerId};
+use crate::mesh::{Awake, Time, WorkerId};
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Store};
 use crate::queues::limits::{CLAIM_TIME, MIN_REPORTED_TIME};
@@ -91,7 +91,7 @@ fn assign(
     worker_id: WorkerId,
 ) {
     let (id, store) = (task.id, copy.states());
-    store.set(id, State::Given(Some(worker_id), context.now));
+    store.set(id, State::Given(Some(worker_id), context.awake_time()));
     consumers.claim(worker_id, id, Load::of(store, id));
     copy.note_progress(context, id, Some(task.mark));
     marks::reserve(context, copy, id, task.mark);
@@ -117,7 +117,7 @@ fn restart_time(context: &Context, copy: &mut ReplicatedCopy, id: TaskId, worker
         Some(_) => MIN_REPORTED_TIME.saturating_sub(context.rule(copy.name()).time),
         None => Time::ZERO,
     };
-    let state = State::Given(Some(worker_id), context.now + extra);
+    let state = State::Given(Some(worker_id), context.awake_time() + extra);
     copy.states().set(id, state);
 }
 
@@ -134,7 +134,12 @@ fn is_free_for(store: &Store, task: ReportedTask, worker_id: WorkerId) -> bool {
 }
 
 /// The state of a task that waits for its lost worker, if that has reported progress.
-pub(super) fn reservation(store: &Store, id: TaskId, why: FailureKind, now: Time) -> Option<State> {
+pub(super) fn reservation(
+    store: &Store,
+    id: TaskId,
+    why: FailureKind,
+    now: Awake,
+) -> Option<State> {
     let is_reported = store.notes().of(id).progress.is_some();
     is_reported.then_some(State::Reserved(now + CLAIM_TIME, why))
 }

@@ -139,7 +139,9 @@ impl Consumers {
                 // A task with reports belongs to the worker with their mark, and the marks follow.
                 State::Given(None, since) if !is_reported => since,
                 // A worker that has had the task for too long does not get it back.
-                State::Ready | State::Later(_) if !task.tried_by().contains(&worker_id) => now,
+                State::Ready | State::Later(_) if !task.tried_by().contains(&worker_id) => {
+                    context.awake_time()
+                }
                 // Nor does it take one from another worker, whose attempt its failure would end.
                 // Uncommitted tasks, reserved ones and dead letters stay as they are.
                 _ => continue,

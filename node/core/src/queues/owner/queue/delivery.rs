@@ -47,7 +47,7 @@ pub(super) fn give(
         let (number, load) = (context.next_seq(), Load::of(copy.store(), id));
         workers.give(&worker_id, id, number, load);
         copy.states()
-            .set(id, State::Given(Some(worker_id), context.now));
+            .set(id, State::Given(Some(worker_id), context.awake_time()));
         if let Some(task) = copy.store().get(id) {
             counts.given += 1;
             counts.again += u64::from(task.attempt > 0);

@@ -215,14 +215,14 @@ fn take_over(
             copy.note_delay(context, id, delay);
         }
     }
-    let reserved = reservation(copy.store(), id, FailureKind::Unlucky, context.now);
+    let reserved = reservation(copy.store(), id, FailureKind::Unlucky, context.awake_time());
     let is_running = matches!(state, State::Given(..) | State::Reserved(..));
     let next = match (state, theirs.standing) {
         // Both copies have the same retries by now.
         (_, Standing::Dead) if !is_running => State::Dead,
-        (State::Uncommitted, _) if holder.is_some() => State::Given(holder, context.now),
+        (State::Uncommitted, _) if holder.is_some() => State::Given(holder, context.awake_time()),
         (State::Uncommitted, Standing::Given) if !has_failed => {
-            reserved.unwrap_or(State::Given(None, context.now))
+            reserved.unwrap_or(State::Given(None, context.awake_time()))
         }
         (State::Uncommitted, _) => reserved.unwrap_or(State::Ready),
         // Its delay may have changed.

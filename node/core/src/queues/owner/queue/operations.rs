@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use super::OwnedQueue;
 use super::replicated::ReplicatedCopy;
-use crate::mesh::Time;
+use crate::mesh::{Awake, Time};
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Store, Task};
 use crate::queues::{Operated, Operation, RunningTask, WaitingTask};
@@ -48,7 +48,7 @@ impl OwnedQueue {
     pub(in crate::queues::owner) fn revive(&mut self, context: &mut Context, dead: &[TaskId]) {
         if !dead.is_empty() {
             // A group without members keeps them for a while, like new messages.
-            self.activity.attend(context.now);
+            self.activity.attend(context.awake_time());
         }
         revive(context, &mut self.copy, dead);
         self.give(context);
@@ -95,10 +95,14 @@ fn revive(context: &mut Context, copy: &mut ReplicatedCopy, dead: &[TaskId]) {
 }
 
 /// The oldest tasks in flight, `max` at most.
-pub(in crate::queues::owner) fn running(store: &Store, max: usize, now: Time) -> Vec<RunningTask> {
+pub(in crate::queues::owner) fn running(
+    store: &Store,
+    max: usize,
+    (now, awake): (Time, Awake),
+) -> Vec<RunningTask> {
     let describe = |id| {
         let task = store.get(id)?;
-        let given_for = task.given_at().map(|at| now.saturating_sub(at));
+        let given_for = task.given_at().map(|at| awake.since(at));
         let running_for = store.notes().of(id).running_for(now);
         Some(RunningTask {
             id,

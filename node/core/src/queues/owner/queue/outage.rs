@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::replicated::ReplicatedCopy;
 use super::worker_pool::WorkerPool;
-use crate::mesh::{Time, WorkerId};
+use crate::mesh::{Awake, Time, WorkerId};
 use crate::output::Output;
 use crate::queues::context::Context;
 use crate::queues::copy::{Order, State, Store};
@@ -37,7 +37,7 @@ const MIN_SPACING: Time = Time::from_millis(20);
 const MAX_SPACING: Time = Time::from_secs(1);
 
 /// Orders the deliveries of tasks.
-type Delivery = (Time, Order);
+type Delivery = (Awake, Order);
 
 /// Detects and ends the outages of one queue.
 ///

@@ -147,7 +147,7 @@ impl Redelivery {
         workers: &mut WorkerPool,
         lost: Lost,
     ) {
-        let (worker_id, first, now) = (lost.worker_id, lost.first, context.now);
+        let (worker_id, first, now) = (lost.worker_id, lost.first, context.awake_time());
         // A worker's node gives up a late task when the worker asks for more, which can be just
         // before its time ends here.
         let almost = context.rule(copy.name()).time * 3 / 4;
@@ -196,8 +196,8 @@ impl Redelivery {
         copy: &mut ReplicatedCopy,
         consumers: &mut Consumers,
     ) {
-        let now = context.now;
-        let Some(time) = now.checked_sub(context.rule(copy.name()).time) else {
+        let now = context.awake_time();
+        let Some(time) = now.before(context.rule(copy.name()).time) else {
             return;
         };
         // The first task of each late worker. It stays the same, since the worker keeps its tasks.
@@ -244,9 +244,10 @@ impl Redelivery {
         copy: &mut ReplicatedCopy,
         workers: &mut WorkerPool,
     ) {
-        while let Some((id, why)) = copy.store().reserved_until(context.now) {
+        while let Some((id, why)) = copy.store().reserved_until(context.awake_time()) {
             time_limit::abandon(context, copy, id);
-            copy.states().set(id, State::Given(None, context.now));
+            copy.states()
+                .set(id, State::Given(None, context.awake_time()));
             let reason = Bytes::from_static(b"its worker was lost");
             self.redeliver(context, copy, workers, (id, None), &Failure { why, reason });
         }
@@ -294,7 +295,9 @@ impl Redelivery {
             State::Delayed(_) if why == Rejected && attempt > 0 => {}
             _ => return,
         }
-        if let Some(reserved) = reservation(copy.store(), id, why, now).filter(|_| !is_reported) {
+        if let Some(reserved) =
+            reservation(copy.store(), id, why, context.awake_time()).filter(|_| !is_reported)
+        {
             return copy.states().set(id, reserved);
         }
         let is_failure = why.is_counted() && why != Rejected;

@@ -1,0 +1,32 @@
+//! The two kinds of time.
+
+use std::ops::Add;
+use std::time::Duration;
+
+/// Time since an arbitrary start, or a span of time. It measures stamps, delays, expiry and the
+/// deadlines of requests.
+pub type Time = Duration;
+
+/// The same on a clock that stops while this node is paused. It measures waits for peers and
+/// workers, whose answers a paused node cannot read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Awake(pub(super) Time);
+
+impl Awake {
+    pub(crate) fn since(self, earlier: Self) -> Time {
+        self.0.saturating_sub(earlier.0)
+    }
+
+    /// The time so much earlier, if the clock was running then.
+    pub(crate) fn before(self, span: Time) -> Option<Self> {
+        self.0.checked_sub(span).map(Self)
+    }
+}
+
+impl Add<Time> for Awake {
+    type Output = Self;
+
+    fn add(self, span: Time) -> Self {
+        Self(self.0 + span)
+    }
+}
