@@ -47,7 +47,11 @@ pub(super) fn awaited(core: &Core) -> Vec<String> {
 /// These, and the members whose copies have yet to arrive.
 fn lacking(core: &Core) -> Vec<String> {
     let absences = core.absences();
-    absences.awaited().union(absences.unmerged()).cloned().collect()
+    absences
+        .awaited()
+        .union(absences.unmerged())
+        .cloned()
+        .collect()
 }
 
 /// Turns a success into status 503 with the same JSON and the field `missing`, if members were
