@@ -26,7 +26,6 @@ mod ownership;
 mod pages;
 mod parked;
 mod pieces;
-mod polls;
 mod refusals;
 mod replicas;
 mod replication;
@@ -52,7 +51,6 @@ use self::offers::{GRACE, Offers};
 use self::owner::Owner;
 use self::pages::Fetches;
 use self::pieces::Incoming;
-use self::polls::Polls;
 use self::replicas::Replicas;
 use self::room::Room;
 use self::stamping::Arrival;
@@ -75,7 +73,6 @@ pub struct Kept {
     context: Context,
     copies: Copies,
     claims: Claims,
-    polls: Polls,
     owner: Owner,
     replicas: Replicas,
     offers: Offers,
@@ -112,7 +109,6 @@ impl Kept {
             context: Context::new(me),
             copies: Copies::default(),
             claims: Claims::default(),
-            polls: Polls::default(),
             owner: Owner::default(),
             replicas: Replicas::default(),
             offers: Offers::default(),
@@ -161,9 +157,6 @@ impl Kept {
 
     /// The next output, oldest first. The driver must drain all outputs after each input.
     pub fn poll_output(&mut self) -> Option<Output> {
-        while let Some(message) = self.context.take_posted() {
-            self.handle_polling(self.context.me, message);
-        }
         self.owner.flush(&mut self.context, &self.copies);
         let output = self.context.poll_output();
         output.or_else(|| self.room.poll_output(&self.copies))
@@ -171,8 +164,10 @@ impl Kept {
 
     /// When to call [`Kept::handle_timeout`], if ever.
     pub fn next_deadline(&self) -> Option<Time> {
-        let (claims, polls) = (self.claims.next_deadline(), self.polls.next_deadline());
-        [self.next_tick, claims, polls].into_iter().flatten().min()
+        self.next_tick
+            .into_iter()
+            .chain(self.claims.next_deadline())
+            .min()
     }
 
     /// The next message for the link to a node.
@@ -257,7 +252,7 @@ impl Kept {
             self.handle_members(&before);
         }
         self.copies.check_split(&self.context);
-        if self.context.is_unreachable() {
+        if self.context.mesh.is_unreachable() {
             self.copies.yield_unassigned(&self.context);
         }
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
@@ -275,7 +270,6 @@ impl Kept {
         self.owner.retain_live(&self.context);
         self.replicas.retain_live(&mut self.context);
         self.offers.retain_live(&self.context);
-        self.polls.advance(&mut self.context);
         self.incoming.forget_gone(&mut self.context);
         let at = self.context.now + GRACE;
         self.offers.check_all_at(self.copies.partitions(), at);
@@ -387,7 +381,6 @@ impl Kept {
     /// The deadline has passed.
     pub fn handle_timeout(&mut self, now: Time) {
         self.context.now = now;
-        self.polls.advance(&mut self.context);
         if self.claims.take_retry(now) {
             self.review();
         }
@@ -465,7 +458,7 @@ impl Kept {
         if self.context.mesh.live().is_empty() || !self.context.mesh.has_successor() {
             // Only a node that is apart from its mesh could still have handed them off.
             let is_partial = self.context.mesh.coverage() == Coverage::Partial;
-            return usize::from(is_partial || self.context.may_be_split()) * self.stats().topics;
+            return usize::from(is_partial || self.context.mesh.is_split()) * self.stats().topics;
         }
         let mut partitions = self.owner.replication().unacked();
         for partition in self.offers.to_hand_off(&self.context, &self.copies) {

@@ -77,7 +77,12 @@ impl Disk {
     pub(super) fn open(&mut self, context: &mut Context, patterns: &mut Patterns, mut rows: Rows) {
         let now = context.now;
         self.horizon.open(&mut rows, now);
-        self.storage = Some(Box::new(Storage::new(rows, patterns.kept.wall(now), now)));
+        self.storage = Some(Box::new(Storage::new(
+            rows,
+            &context.mesh,
+            patterns.kept.wall(now),
+            now,
+        )));
         patterns.queues.open_disk();
         patterns.kept.open_disk();
         context.mesh.handle_disk(context.mesh.me(), true, now);

@@ -1,13 +1,12 @@
 //! A new owner of partitions asks all other nodes for what they know about them, before it accepts
 //! messages. So it does not matter whether the former owner has died, left or lost its role.
-//! In a large mesh, a coordinator answers for the nodes that know nothing (`polls`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::Kept;
 use super::context::Context;
 use super::copies::Copies;
 use super::offers::Offers;
-use super::{Kept, polls};
 use crate::mesh::{Awake, Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
@@ -42,8 +41,6 @@ pub(super) struct Claims {
     partitions: PartitionSet,
     /// Nodes that have not answered.
     waiting: BTreeSet<Instance>,
-    /// The node that finds out which of them must be asked. Without its answer, all are.
-    coordinator: Option<Instance>,
     asked_at: Time,
     /// When the last piece of an answer arrived.
     received_at: Time,
@@ -106,34 +103,12 @@ impl Claims {
         self.waiting = context.mesh.live().iter().copied().collect();
         (self.received_at, self.patience) = (context.now, PATIENCE);
         self.heard_at = context.awake_time();
-        (self.coordinator, self.asked_at) = (polls::coordinator(context), context.now);
-        let (term, partitions) = (self.current, self.partitions.clone());
-        match self.coordinator {
-            Some(node) => context.post(node, Message::Locate { term, partitions }),
-            None => self.ask(context),
-        }
-    }
-
-    /// The coordinator has answered. That only counts if it has polled this node's members.
-    pub(super) fn handle_located(
-        &mut self,
-        context: &mut Context,
-        term: u64,
-        polled: u64,
-        holders: &[Instance],
-    ) {
-        if term != self.current || self.coordinator.is_none() {
-            return;
-        }
-        if polled == polls::digest(context.mesh.live().iter().chain([&context.me])) {
-            self.waiting.retain(|it| holders.contains(it));
-        }
         self.ask(context);
     }
 
     /// Asks all nodes that have not answered.
     fn ask(&mut self, context: &mut Context) {
-        (self.coordinator, self.asked_at) = (None, context.now);
+        self.asked_at = context.now;
         for node in self.waiting.clone() {
             self.ask_one(context, node);
         }
@@ -150,8 +125,7 @@ impl Claims {
     /// Repeats questions that were not answered.
     pub(super) fn ask_again(&mut self, context: &mut Context) {
         let last = self.asked_at.max(self.received_at);
-        let is_lost = self.coordinator.is_some_and(|it| !context.mesh.is_live(it));
-        if is_lost || context.now.saturating_sub(last) >= RETRY_AFTER {
+        if context.now.saturating_sub(last) >= RETRY_AFTER {
             self.ask(context);
         } else if context.now.saturating_sub(self.asked_at) >= self.patience {
             self.patience = self.patience.saturating_mul(2);
@@ -193,7 +167,7 @@ impl Claims {
 
     /// A node has sent a piece of its copy. Its answer also waits behind those for a replica.
     pub(super) fn note_piece(&mut self, context: &Context, from: Instance, is_offer: bool) {
-        if self.coordinator.is_none() && self.waiting.contains(&from) {
+        if self.waiting.contains(&from) {
             self.heard_at = context.awake_time();
             if is_offer {
                 self.received_at = context.now;
@@ -316,6 +290,6 @@ impl Claims {
 }
 
 /// Whether this node has anything to answer to a claim of a partition.
-pub(super) fn holds(context: &Context, copies: &Copies, partition: u16) -> bool {
+fn holds(context: &Context, copies: &Copies, partition: u16) -> bool {
     copies.log(partition).is_some() || copies.owns(partition) || context.mine.contains(partition)
 }

@@ -23,8 +23,6 @@ pub(super) struct Context {
     /// The time of the current input.
     pub(super) now: Time,
     pub(super) mesh: Mesh,
-    /// Nodes that were alive, and may still be running without contact to this one.
-    lost: BTreeSet<Instance>,
     /// Since when other nodes have not been alive.
     gone: HashMap<Instance, Time>,
     /// The partitions that the ring assigns to this node.
@@ -38,8 +36,6 @@ pub(super) struct Context {
     urgent: BTreeMap<Instance, VecDeque<Message>>,
     /// Bytes of the records in the last message for each node.
     open: BTreeMap<Instance, usize>,
-    /// Messages from this node to itself.
-    inbox: VecDeque<Message>,
     outputs: VecDeque<Output>,
 }
 
@@ -49,7 +45,6 @@ impl Context {
             me,
             now: Time::ZERO,
             mesh: Mesh::new(me),
-            lost: BTreeSet::new(),
             gone: HashMap::new(),
             mine: PartitionSet::default(),
             orphaned: PartitionSet::default(),
@@ -57,7 +52,6 @@ impl Context {
             ahead: BTreeMap::new(),
             urgent: BTreeMap::new(),
             open: BTreeMap::new(),
-            inbox: VecDeque::new(),
             outputs: VecDeque::new(),
         }
     }
@@ -69,8 +63,6 @@ impl Context {
     /// Replaces the mesh. Returns whether the live nodes or the ring have changed.
     pub(super) fn set_mesh(&mut self, mesh: &Mesh) -> bool {
         let live = mesh.live();
-        self.lost.extend(self.mesh.live());
-        self.lost.retain(|node| mesh.is_cut_off_from(*node));
         let is_same = self.mesh.live() == live && Arc::ptr_eq(self.mesh.ring(), mesh.ring());
         self.mesh = mesh.clone();
         if is_same {
@@ -94,16 +86,6 @@ impl Context {
             };
         }
         true
-    }
-
-    /// Whether this node has withdrawn because nobody can link to it. It gets no answers then.
-    pub(super) fn is_unreachable(&self) -> bool {
-        self.mesh.is_unreachable()
-    }
-
-    /// Whether the network may be split, so that other nodes own the same partitions.
-    pub(super) fn may_be_split(&self) -> bool {
-        !self.lost.is_empty()
     }
 
     /// Whether some of these partitions, which this node does not own, may soon be its own.
@@ -177,19 +159,6 @@ impl Context {
         if self.mesh.live().contains(&to) {
             self.reply(to, message);
         }
-    }
-
-    /// The same for a node that can be this one.
-    pub(super) fn post(&mut self, to: Instance, message: Message) {
-        match to == self.me {
-            true => self.inbox.push_back(message),
-            false => self.send(to, message),
-        }
-    }
-
-    /// The next message from this node to itself.
-    pub(super) fn take_posted(&mut self) -> Option<Message> {
-        self.inbox.pop_front()
     }
 
     /// Sends a message to a node that has sent one, even if it is considered dead.

@@ -383,8 +383,7 @@ impl Copies {
     /// Prepares for a merge, while other nodes may have acked messages unknown to this one.
     pub(super) fn check_split(&mut self, context: &Context) {
         // A node that has withdrawn as unreachable owns nothing, and still sends its copies.
-        let is_split = context.may_be_split() && context.mesh.may_hide_clients();
-        if is_split || context.mesh.coverage() != Coverage::Complete {
+        if context.mesh.may_hide_clients() || context.mesh.coverage() != Coverage::Complete {
             self.values.note_split(context.now);
         }
     }

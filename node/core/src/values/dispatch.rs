@@ -1,7 +1,7 @@
 //! Passes the messages of other nodes to the parts of [`Kept`].
 
 use super::offers::GRACE;
-use super::{Kept, claims, parked};
+use super::{Kept, parked};
 use crate::mesh::{Instance, Time};
 use crate::output::Inner;
 use crate::wire::PartitionSet;
@@ -56,7 +56,11 @@ impl Kept {
                 syncs.handle_replica_synced(context, copies, from, request);
             }
             Message::AskFinished(asked) => parked::tell_ended(context, copies, from, &asked),
-            Message::FinishedIds(..) => {}
+            Message::FinishedIds(..)
+            | Message::Locate { .. }
+            | Message::Located { .. }
+            | Message::Poll { .. }
+            | Message::Held { .. } => {}
             Message::Clock(stamp) => copies.values_mut().clock_mut().handle_reading(stamp, now),
             Message::Overwritten(partition, topics) => {
                 let is_new = copies.values_mut().merge_known(partition, topics, now);
@@ -67,10 +71,6 @@ impl Kept {
             Message::AskOffered(number, asked) => self.handle_ask_offered(from, number, &asked),
             Message::Offered(number) => claims.handle_offered(from, number),
             Message::Park => offers.require_parking(),
-            Message::Locate { .. }
-            | Message::Located { .. }
-            | Message::Poll { .. }
-            | Message::Held { .. } => self.handle_polling(from, message),
         }
     }
 
@@ -82,36 +82,6 @@ impl Kept {
         {
             self.context.send(from, Message::Offered(number));
         }
-    }
-
-    /// A message to or from a coordinator, which can be this node.
-    pub(super) fn handle_polling(&mut self, from: Instance, message: Message) {
-        let (context, polls) = (&mut self.context, &mut self.polls);
-        match message {
-            Message::Locate { term, partitions } => polls.handle_locate(from, term, partitions),
-            Message::Held { number, partitions } => polls.handle_held(from, number, partitions),
-            Message::Poll {
-                number,
-                term,
-                partitions,
-            } => {
-                self.claims.note_term(term);
-                let holds =
-                    |it: &u16| self.is_restoring || claims::holds(context, &self.copies, *it);
-                let partitions = partitions.iter().filter(holds).collect();
-                context.post(from, Message::Held { number, partitions });
-            }
-            Message::Located {
-                term,
-                polled,
-                holders,
-            } => {
-                self.claims.handle_located(context, term, polled, &holders);
-                self.check_claims();
-            }
-            _ => {}
-        }
-        self.polls.advance(&mut self.context);
     }
 
     /// A node sends a piece of a copy.

@@ -167,7 +167,7 @@ impl Offers {
         self.parked.remove(partition);
         self.lost.remove(partition);
         let number = self.number(partition, to);
-        let wait = match context.is_unreachable() {
+        let wait = match context.mesh.is_unreachable() {
             true => RETRY_UNREACHABLE_AFTER,
             false => RETRY_AFTER,
         };

@@ -172,7 +172,8 @@ pub enum Message {
     FinishedIds(u16, Vec<FinishedIds>),
     /// Owner → draining node with a disk: there is no replica, so it must park what it releases.
     Park,
-    /// New owner → coordinator: asks which nodes must get its claim.
+    /// Ignored, like the next three. Version 13 asks a coordinator which nodes must get its claim,
+    /// and sends it to all if no answer comes.
     Locate {
         /// The term of the claim.
         term: u64,

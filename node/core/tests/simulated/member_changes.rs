@@ -12,12 +12,11 @@ use rand::RngExt;
 use zmesh_core::core::{ClientKind, Core, Input, Rules};
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::settings::TopicRule;
-use zmesh_core::wire::values::Message;
-use zmesh_core::wire::{Carried, encode_carried};
+use zmesh_core::wire::encode_carried;
 
 use crate::each_seed;
 use crate::mesh::{Ends, Mesh, START};
-use crate::support::{nothing, plain_rules, wide_limits};
+use crate::support::{plain_rules, wide_limits};
 
 const CLIENT: ClientId = ClientId(1);
 const SECOND: Time = Time::from_secs(1);
@@ -131,7 +130,7 @@ fn expect_values(mesh: &mut Mesh<Core>, node: u64, value: &str, within: Time) {
 }
 
 #[test]
-fn a_change_costs_in_proportion_to_the_members() {
+fn a_join_costs_in_proportion_to_the_members_and_an_end_little_for_each_pair() {
     let [few, many] = [15, 30].map(|count| {
         let mut mesh = joined(0, count - 1);
         let [join, drain] = [costs(&mut mesh, join), costs(&mut mesh, |it| drain(it, 5))];
@@ -139,24 +138,18 @@ fn a_change_costs_in_proportion_to_the_members() {
         mesh.pass(2 * SECOND);
         [join, drain, costs(&mut mesh, |it| end(it, 1))]
     });
-    // Each pair of nodes exchanges a barrier and a statement, which cost about as much as pings.
-    let is_pairwise = |kind: &str| ["CatchUp", "CaughtUp", "Partners"].contains(&kind);
-    let sum = |costs: &Costs, pairwise: bool| -> usize {
-        let kinds = costs.iter().filter(|it| is_pairwise(it.0) == pairwise);
-        kinds.map(|it| it.1).sum()
-    };
-    for (few, many) in few.iter().zip(&many) {
-        println!("15 members: {few:?}\n30 members: {many:?}");
-        assert!(sum(many, false) < sum(few, false) * 5 / 2);
-        assert!(sum(many, true) < 30 * 29 * 1200);
+    let total = |costs: &Costs| costs.values().sum::<usize>();
+    println!("15 members: {few:?}\n30 members: {many:?}");
+    assert!(total(&many[0]) < total(&few[0]) * 5 / 2);
+    // All nodes get partitions, so each asks each. Their pings cost as much in a few seconds.
+    for end in &many[1..] {
+        assert!(total(end) < 29 * 28 * 2500);
     }
     let [few, answers] = [few[0]["Answer"] / 14, many[0]["Answer"] / 29];
     assert!(
         answers < few * 5 / 4,
         "answers list no members: {few}, {answers}"
     );
-    // The rest of 0.5 MB is for gossip.
-    assert!(sum(&many[1], false) < 300_000);
 }
 
 #[test]
@@ -167,7 +160,6 @@ fn new_owners_in_a_large_mesh_show_all_acked_values_at_once() {
             publish(&mut mesh, 11, value);
             mesh.pass(SECOND / 2);
             expect_acks(&mut mesh, 11);
-            // The first node is the coordinator.
             let node = Vec::from_iter(mesh.ids())[mesh.rng.random_range(0..3)];
             match mesh.rng.random_range(0..3) {
                 0 => join(&mut mesh),
@@ -180,29 +172,4 @@ fn new_owners_in_a_large_mesh_show_all_acked_values_at_once() {
             expect_values(&mut mesh, 11, value, 3 * SECOND);
         }
     });
-}
-
-#[test]
-fn a_claim_needs_no_message_of_a_poll() {
-    let losses: [fn(&mut Mesh<Core>, _, &mut Carried); 2] = [
-        |_, _, message| {
-            if matches!(message, Carried::Kept(Message::Located { .. })) {
-                *message = nothing();
-            }
-        },
-        |_, _, message| {
-            if matches!(message, Carried::Kept(Message::Held { .. })) {
-                *message = nothing();
-            }
-        },
-    ];
-    for loss in losses {
-        let mut mesh = joined(0, 10);
-        publish(&mut mesh, 2, "x");
-        mesh.pass(SECOND);
-        expect_acks(&mut mesh, 2);
-        mesh.intercept = loss;
-        join(&mut mesh);
-        expect_values(&mut mesh, 2, "x", 3 * SECOND);
-    }
 }

@@ -9,7 +9,7 @@ use super::horizon::Horizon;
 use super::members::Members;
 use crate::core::Patterns;
 use crate::disk::{Clocks, Header, KeyRow, MessageIdRow, Rows};
-use crate::mesh::{Absences, Instance, Mesh, Time};
+use crate::mesh::{Absences, Awake, Instance, Mesh, Time};
 
 /// How long a node waits for the members that it remembers.
 pub const START_WAIT: Time = Time::from_secs(10);
@@ -26,7 +26,7 @@ pub(super) struct Start {
     message_ids: BTreeMap<Bytes, Vec<MessageIdRow>>,
     keys: BTreeMap<u16, Vec<KeyRow>>,
     /// The end of the wait, until it is over.
-    waits_until: Option<Time>,
+    waits_until: Option<Awake>,
     /// The members that have sent their status, each with whether it is starting, too.
     heard: BTreeMap<Instance, bool>,
     /// Whether gossip has named the members.
@@ -44,7 +44,7 @@ pub(super) struct Meeting {
 }
 
 impl Start {
-    pub(super) fn new(mut rows: Rows, now: Time) -> Self {
+    pub(super) fn new(mut rows: Rows, now: Awake) -> Self {
         let (mut message_ids, mut keys) =
             (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
         for recent in std::mem::take(&mut rows.recent).into_values() {
@@ -72,12 +72,6 @@ impl Start {
 
     pub(super) fn next_deadline(&self) -> Option<Time> {
         self.check_at
-            .or(self.waits_until.filter(|_| self.knows_members))
-    }
-
-    /// A pause of this node prolongs the wait, because it could hear no member.
-    pub(super) fn note_pause(&mut self, length: Time) {
-        self.waits_until = self.waits_until.map(|it| it + length);
     }
 
     pub(super) fn note_members(&mut self, now: Time) {
@@ -130,7 +124,7 @@ impl Start {
         let is_heard = |it: &Instance| self.heard.contains_key(it);
         let mut awaited = mesh.live().iter().filter(|it| mesh.is_awaited(**it));
         let has_met = awaited.all(is_heard) && (is_running || missing.is_empty());
-        if !has_met && now < until {
+        if !has_met && mesh.awake_time(now) < until {
             return None;
         }
         self.waits_until = None;

@@ -71,7 +71,7 @@ enum Phase {
 }
 
 impl Storage {
-    pub(super) fn new(rows: Rows, wall: Time, now: Time) -> Self {
+    pub(super) fn new(rows: Rows, mesh: &Mesh, wall: Time, now: Time) -> Self {
         let clock = Clock::new(rows.header.clocks, wall, now);
         let clocks = clock.read(wall, now);
         Self {
@@ -82,7 +82,7 @@ impl Storage {
             groups: Groups::new(rows.groups.clone().unwrap_or_default()),
             recent: Recent::of(&rows),
             was_full_at_bytes: (rows.header.extension.as_ref()).and_then(|it| it.full_at_bytes),
-            phase: Phase::Starting(Box::new(Start::new(rows, now))),
+            phase: Phase::Starting(Box::new(Start::new(rows, mesh.awake_time(now)))),
             rules: Vec::new(),
             rules_version: 0,
             rules_at: Time::ZERO,
@@ -335,9 +335,6 @@ impl Storage {
 
     pub(super) fn note_pause(&mut self, length: Time) {
         self.clock.note_pause(length);
-        if let Phase::Starting(start) = &mut self.phase {
-            start.note_pause(length);
-        }
     }
 
     /// Takes the next step of the start, or looks for changed groups.
