@@ -16,22 +16,16 @@ mod backup;
 mod barriers;
 mod cancelling;
 mod clients;
-mod context;
-mod deleting;
 mod disk;
-mod edges;
 mod endpoints;
 mod input;
 mod links;
 mod mesh;
 mod notices;
 mod output;
-mod patterns;
-mod protection;
 mod pushing;
 mod rights;
 mod rules;
-mod tunnels;
 
 use std::collections::VecDeque;
 
@@ -41,56 +35,45 @@ pub use self::backup::{Added, BackupPage};
 use self::barriers::Barriers;
 use self::clients::Clients;
 pub use self::clients::{ClientKind, Segment};
-use self::context::Context;
-use self::deleting::Deletions;
-pub use self::deleting::{DeletedTopic, Deletion};
-use self::disk::Disk;
-pub use self::disk::{Batch, START_WAIT};
-use self::edges::Edges;
-pub use self::edges::{
-    EdgeSettings, RESUMABLE as UPLINK_RESUMABLE, UPLINK_ELECTION, UPLINK_LIMITS, UPLINK_PING,
-    UPLINK_PINGS, UplinkStatus,
-};
 use self::endpoints::Candidacies;
 pub use self::endpoints::Endpoints;
 pub use self::input::{ClientMessages, Input, Rules};
-use self::patterns::Patterns;
-pub use self::patterns::Turn;
-pub use self::tunnels::{TunnelStatus, Tunnels};
 use crate::disk::{FormatError, Rows};
+use crate::edges::Edges;
+pub use crate::edges::{
+    EdgeSettings, RESUMABLE as UPLINK_RESUMABLE, UPLINK_ELECTION, UPLINK_LIMITS, UPLINK_PING,
+    UPLINK_PINGS, UplinkStatus,
+};
 use crate::mesh::{Absences, ClientId, Coverage, Instance, Mesh, Time};
+use crate::patterns::Patterns;
+use crate::patterns::context::Context;
+pub use crate::patterns::{Limits, Turn};
 pub use crate::peers::Urgency;
 use crate::pubsub::{Router, SubscribeError};
 use crate::queues::{Operated, Operation, Queues, Retried};
 use crate::rules::MeshRules;
 use crate::services::Services;
+use crate::storage::Disk;
+pub use crate::storage::{Batch, START_WAIT};
+pub use crate::tunnels::{TunnelStatus, Tunnels};
 use crate::values::Kept;
-use crate::{pubsub, queues, services};
-
-/// The limits of a core.
-#[derive(Clone, Copy, Debug)]
-pub struct Limits {
-    /// Publish/subscribe.
-    pub router: pubsub::Limits,
-    /// Work queues.
-    pub queues: queues::Limits,
-    /// Requests.
-    pub services: services::Limits,
-}
+use crate::values::deleting::Deletions;
+pub use crate::values::deleting::{DeletedTopic, Deletion};
+use crate::{pubsub, tunnels};
 
 /// The core of a node: takes every input and passes it to the right part. The driver must drain the
 /// outputs after each call that changes the core.
 #[derive(Debug)]
 pub struct Core {
-    context: Context,
-    patterns: Patterns,
-    rules: MeshRules,
-    clients: Clients,
+    pub(crate) context: Context,
+    pub(crate) patterns: Patterns,
+    pub(crate) rules: MeshRules,
+    pub(crate) clients: Clients,
     candidacies: Candidacies,
     deletions: Deletions,
     tunnels: tunnels::State,
-    edges: Option<Box<Edges>>,
-    disk: Disk,
+    pub(crate) edges: Option<Box<Edges>>,
+    pub(crate) disk: Disk,
     barriers: Barriers,
     absences: Absences,
     /// Their last change for which the links were woken.
@@ -327,61 +310,21 @@ impl Core {
         self.deletions.unacked(deletion)
     }
 
+    /// Access for this node's tunnels.
+    pub fn tunnels(&mut self, now: Time) -> Tunnels<'_> {
+        self.enter(now);
+        Tunnels::new(
+            &mut self.tunnels,
+            &mut self.patterns.router,
+            &mut self.context,
+        )
+    }
+
     /// Access for this node's endpoints.
     pub fn endpoints(&mut self, now: Time) -> Endpoints<'_> {
         self.enter(now);
         let router = &mut self.patterns.router;
         Endpoints::new(&self.context, router, &mut self.candidacies)
-    }
-
-    /// Gives the node a disk with these rows. Call it once, after the first [`Input::Clock`] and
-    /// before the node meets others.
-    pub fn open_disk(&mut self, rows: Rows, now: Time) {
-        self.enter(now);
-        let has_data = rows.tasks() + rows.topics() > 0;
-        (self.absences).note_stored(rows.stored(), has_data, has_data && rows.was_alone());
-        let rules = rows.header.extension.as_ref().map(|it| it.rules.clone());
-        self.disk.open(&mut self.context, &mut self.patterns, rows);
-        if let Some(rules) = rules.filter(|it| !it.is_empty()) {
-            self.restore_rules(&rules);
-        }
-    }
-
-    /// Whether the node may not join yet, because it has not merged its disk.
-    pub fn is_restoring(&self) -> bool {
-        self.disk.is_restoring()
-    }
-
-    /// Since when the disk has had a batch without syncing it, or has lacked room.
-    pub(crate) fn disk_failing_since(&self) -> Option<Time> {
-        self.disk.failing_since()
-    }
-
-    /// The next batch, after [`Output::Disk`](crate::output::Output::Disk).
-    pub fn take_batch(&mut self, now: Time) -> Option<Batch> {
-        self.enter(now);
-        self.disk.take_batch(&self.context, &mut self.patterns)
-    }
-
-    /// The last batch does not fit into the space that this node can use in all, and
-    /// [its erasures](Batch::take_erasures) are written. Returns the changes since then, which it
-    /// must [absorb](Batch::absorb) before the next attempt.
-    pub fn handle_full(&mut self, room_bytes: u64, now: Time) -> Option<Batch> {
-        self.enter(now);
-        self.disk
-            .handle_full(&mut self.context, &mut self.patterns, room_bytes)
-    }
-
-    /// The space that this node can use in all. Pass it before [`Core::handle_synced`].
-    pub fn handle_room(&mut self, room_bytes: u64) {
-        self.disk.handle_room(room_bytes);
-    }
-
-    /// The disk has synced the last batch.
-    pub fn handle_synced(&mut self, now: Time) {
-        self.enter(now);
-        self.disk
-            .handle_synced(&mut self.context, &mut self.patterns);
     }
 
     /// The number of tasks and topics that this node owns, unless some are moving.

@@ -12,19 +12,23 @@
 //! 3. `peers`: the other processes, and the sessions that carry the messages of all patterns.
 //!    `copies`: what the copies of queues and values share.
 //! 4. The patterns: [`pubsub`], [`values`], [`queues`] and [`services`].
-//! 5. [`rules`] merges the settings of all members, and [`core`] combines everything.
-//! 6. [`life`] joins and drains a core, and [`dialing`] chooses its links.
+//! 5. [`rules`] merges the settings of all members, and `patterns` holds the four patterns.
+//!    `tunnels` and `storage` build on them, and [`core`] passes each input to its part.
+//! 6. `edges` joins a core to its hub or its edges,
+//!    [`life`] joins and drains a core, and [`dialing`] chooses its links.
 
 pub mod command;
 mod copies;
 pub mod core;
 pub mod dialing;
 pub mod disk;
+mod edges;
 pub mod life;
 pub mod memory;
 pub mod mesh;
 pub mod names;
 pub mod output;
+mod patterns;
 mod peers;
 pub mod pubsub;
 pub mod queues;
@@ -32,7 +36,9 @@ pub mod rules;
 pub mod services;
 pub mod settings;
 pub mod stats;
+mod storage;
 pub mod text;
+mod tunnels;
 pub mod values;
 pub mod wire;
 pub mod workers;

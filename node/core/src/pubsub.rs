@@ -26,9 +26,9 @@
 //! - `named/`: clients with connections to several nodes, of which one delivers.
 //! - `last_values/`: brings subscribers of topics with `keep` to the current values.
 
+mod catch_up;
 mod context;
 mod interest;
-mod last_values;
 mod limits;
 mod named;
 mod publish;
@@ -38,10 +38,10 @@ mod stats;
 mod subscribers;
 mod system;
 
+pub use self::catch_up::reader::READ_TICK;
+pub(crate) use self::catch_up::reader::Reader;
 pub(crate) use self::interest::prefixes::PrefixIndex;
 pub use self::interest::subscriptions::SubscribeError;
-pub use self::last_values::reader::READ_TICK;
-pub(crate) use self::last_values::reader::Reader;
 pub use self::limits::Limits;
 pub(crate) use self::publish::acked::MISSED;
 pub use self::publish::acked::message_key;

@@ -18,6 +18,7 @@ mod claims;
 mod clock;
 mod context;
 mod copies;
+pub(crate) mod deleting;
 mod dispatch;
 mod log;
 mod offers;

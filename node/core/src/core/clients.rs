@@ -13,13 +13,14 @@ use zmesh_zmtp::parts::Parts;
 use super::answers::refuse;
 use super::input::ClientMessages;
 use super::notices::Notices;
-use super::protection::REFUSAL;
 use super::pushing::Enveloped;
 use super::rights::Rights;
-use super::{Context, Patterns};
 use crate::command::Command;
 use crate::mesh::{ClientId, Time};
 use crate::output::Output;
+use crate::patterns::Patterns;
+use crate::patterns::context::Context;
+use crate::patterns::protection::REFUSAL;
 use crate::settings::Right;
 use crate::{command, pubsub};
 
@@ -116,18 +117,18 @@ impl Segment {
 /// Invariant: a client is open in the router, and in the patterns that its kind uses, for as long
 /// as it is here. What it publishes or pushes reaches them only if its rights allow it.
 #[derive(Debug, Default)]
-pub(super) struct Clients {
+pub(crate) struct Clients {
     kinds: HashMap<ClientId, ClientKind, FixedState>,
     rights: Rights,
     notices: Notices,
 }
 
 impl Clients {
-    pub(super) fn kind_of(&self, client: ClientId) -> Option<&ClientKind> {
+    pub(crate) fn kind_of(&self, client: ClientId) -> Option<&ClientKind> {
         self.kinds.get(&client)
     }
 
-    pub(super) fn rights_mut(&mut self) -> &mut Rights {
+    pub(crate) fn rights_mut(&mut self) -> &mut Rights {
         &mut self.rights
     }
 
@@ -168,7 +169,7 @@ impl Clients {
         is_free && published && patterns.services.is_idle(client) && patterns.queues.is_idle(client)
     }
 
-    pub(super) fn take_segment(
+    pub(crate) fn take_segment(
         &self,
         patterns: &mut Patterns,
         client: ClientId,

@@ -1,60 +1,60 @@
-//! This node's disk. It is one more copy: it is merged, never believed.
+//! What the driver and the disk tell each other.
 
-mod batch;
-mod clock;
-mod groups;
-mod horizon;
-mod members;
-mod recent;
-mod shortage;
-mod start;
-mod storage;
-
-use std::collections::BTreeMap;
-
-pub use self::batch::Batch;
-use self::clock::MeshTime;
-use self::horizon::Horizon;
-pub use self::start::START_WAIT;
-use self::storage::Storage;
-use super::{Context, Core, Patterns};
-use crate::disk::{Rows, Scope, millis};
-use crate::mesh::{Absences, Instance, Time, Topology};
-use crate::output::Output;
-use crate::rules::MeshRules;
-use crate::values::Kept;
-use crate::wire::Carried;
-use crate::wire::pubsub::{DiskNews, DiskStatus, Message};
-
-/// This node's disk, if it has one, and the status that members exchange about their disks.
-///
-/// Invariant: once a disk is known in the mesh, a status is due in every new session, and for all
-/// members when this node has merged its disk.
-#[derive(Debug, Default)]
-pub(super) struct Disk {
-    storage: Option<Box<Storage>>,
-    horizon: Horizon,
-    peers: BTreeMap<Instance, Told>,
-}
-
-/// What a peer has got in its session.
-#[derive(Debug, Default)]
-struct Told {
-    due: Due,
-    /// The version of the horizons that it knows.
-    version: Option<u64>,
-}
-
-/// News go first, because a starting node acts when it has the status.
-#[derive(Debug, Default, PartialEq)]
-enum Due {
-    #[default]
-    News,
-    Status,
-    Nothing,
-}
+use super::{Batch, Core};
+use crate::disk::Rows;
+use crate::mesh::Time;
 
 impl Core {
+    /// Gives the node a disk with these rows. Call it once, after the first [`Input::Clock`] and
+    /// before the node meets others.
+    pub fn open_disk(&mut self, rows: Rows, now: Time) {
+        self.enter(now);
+        let has_data = rows.tasks() + rows.topics() > 0;
+        (self.absences).note_stored(rows.stored(), has_data, has_data && rows.was_alone());
+        let rules = rows.header.extension.as_ref().map(|it| it.rules.clone());
+        self.disk.open(&mut self.context, &mut self.patterns, rows);
+        if let Some(rules) = rules.filter(|it| !it.is_empty()) {
+            self.restore_rules(&rules);
+        }
+    }
+
+    /// Whether the node may not join yet, because it has not merged its disk.
+    pub fn is_restoring(&self) -> bool {
+        self.disk.is_restoring()
+    }
+
+    /// Since when the disk has had a batch without syncing it, or has lacked room.
+    pub(crate) fn disk_failing_since(&self) -> Option<Time> {
+        self.disk.failing_since()
+    }
+
+    /// The next batch, after [`Output::Disk`](crate::output::Output::Disk).
+    pub fn take_batch(&mut self, now: Time) -> Option<Batch> {
+        self.enter(now);
+        self.disk.take_batch(&self.context, &mut self.patterns)
+    }
+
+    /// The last batch does not fit into the space that this node can use in all, and
+    /// [its erasures](Batch::take_erasures) are written. Returns the changes since then, which it
+    /// must [absorb](Batch::absorb) before the next attempt.
+    pub fn handle_full(&mut self, room_bytes: u64, now: Time) -> Option<Batch> {
+        self.enter(now);
+        self.disk
+            .handle_full(&mut self.context, &mut self.patterns, room_bytes)
+    }
+
+    /// The space that this node can use in all. Pass it before [`Core::handle_synced`].
+    pub fn handle_room(&mut self, room_bytes: u64) {
+        self.disk.handle_room(room_bytes);
+    }
+
+    /// The disk has synced the last batch.
+    pub fn handle_synced(&mut self, now: Time) {
+        self.enter(now);
+        self.disk
+            .handle_synced(&mut self.context, &mut self.patterns);
+    }
+
     /// Whether the disk has lost what it had synced. A drain does not rely on it then.
     pub fn handle_disk_loss(&mut self, is_lost: bool, now: Time) {
         self.enter(now);
@@ -64,284 +64,11 @@ impl Core {
 
     /// Whether the disk is full, and retries have not helped.
     pub(crate) fn disk_stays_full(&self) -> bool {
-        (self.disk.storage.as_ref()).is_some_and(|it| it.stays_full())
+        self.disk.stays_full()
     }
 
     /// Whether the disk is full, as it was before this node restarted. Waiting will not help then.
     pub(crate) fn is_disk_full_again(&self) -> bool {
-        (self.disk.storage.as_ref()).is_some_and(|it| it.is_full_again())
-    }
-}
-
-impl Disk {
-    pub(super) fn open(&mut self, context: &mut Context, patterns: &mut Patterns, mut rows: Rows) {
-        let now = context.now;
-        self.horizon.open(&mut rows, now);
-        self.storage = Some(Box::new(Storage::new(
-            rows,
-            &context.mesh,
-            patterns.kept.wall(now),
-            now,
-        )));
-        patterns.queues.open_disk();
-        patterns.kept.open_disk();
-        context.mesh.handle_disk(context.mesh.me(), true, now);
-        patterns.share_mesh(context);
-    }
-
-    pub(super) fn is_restoring(&self) -> bool {
-        self.storage.as_ref().is_some_and(|it| it.is_restoring())
-    }
-
-    pub(super) fn failing_since(&self) -> Option<Time> {
-        self.storage.as_ref()?.failing_since()
-    }
-
-    pub(super) fn is_drained(&self, context: &Context, patterns: &Patterns) -> bool {
-        let storage = self.storage.as_ref();
-        storage.is_none_or(|it| it.is_drained(context, patterns))
-    }
-
-    pub(super) fn next_deadline(&self, patterns: &Patterns, now: Time) -> Option<Time> {
-        self.storage.as_ref()?.next_deadline(patterns, now)
-    }
-
-    pub(super) fn poll_output(&mut self, patterns: &Patterns, now: Time) -> Option<Output> {
-        self.storage.as_mut()?.poll_output(patterns, now)
-    }
-
-    pub(super) fn take_batch(
-        &mut self,
-        context: &Context,
-        patterns: &mut Patterns,
-    ) -> Option<Batch> {
-        let storage = self.storage.as_mut()?;
-        storage.take_batch(context, patterns, &mut self.horizon)
-    }
-
-    pub(super) fn handle_full(
-        &mut self,
-        context: &mut Context,
-        patterns: &mut Patterns,
-        room_bytes: u64,
-    ) -> Option<Batch> {
-        patterns.kept.handle_full();
-        self.announce(context, patterns);
-        let storage = self.storage.as_mut()?;
-        storage.handle_full(context, patterns, &mut self.horizon, room_bytes)
-    }
-
-    pub(super) fn handle_room(&mut self, bytes: u64) {
-        if let Some(storage) = &mut self.storage {
-            storage.handle_room(bytes);
-        }
-    }
-
-    pub(super) fn handle_synced(&mut self, context: &mut Context, patterns: &mut Patterns) {
-        if let Some(storage) = &mut self.storage {
-            storage.handle_synced(&context.mesh, patterns, context.now);
-        }
-        if self.lacks_room() {
-            self.announce(context, patterns);
-        }
-    }
-
-    pub(super) fn lacks_room(&self) -> bool {
-        self.storage.as_ref().is_some_and(|it| it.lacks_room())
-    }
-
-    /// Does everything whose time has come.
-    pub(super) fn handle_timeout(
-        &mut self,
-        context: &mut Context,
-        patterns: &mut Patterns,
-        absences: &mut Absences,
-    ) {
-        let now = context.now;
-        for (queue, age) in patterns.queues.take_forgotten() {
-            self.horizon
-                .note_forgotten(Scope::of_queue(&queue), age, now);
-        }
-        for (partition, age) in patterns.kept.take_forgotten(now) {
-            self.horizon
-                .note_forgotten(Scope::of_partition(partition), age, now);
-        }
-        if self.horizon.take_news(now) {
-            self.announce(context, patterns);
-        }
-        if self.horizon.take_clock_due(context.mesh.pause(), now) {
-            self.repeat_status(context);
-        }
-        let Some(storage) = &mut self.storage else {
-            return;
-        };
-        let was_restoring = storage.is_restoring();
-        storage.handle_timeout(context, patterns, &self.horizon, absences);
-        if was_restoring && !storage.is_restoring() {
-            self.announce(context, patterns);
-        }
-    }
-
-    pub(super) fn handle_topology(&mut self, kept: &Kept, topology: &Topology, now: Time) {
-        if let Some(storage) = &mut self.storage {
-            storage.handle_topology(topology, kept.wall(now), now);
-        }
-    }
-
-    pub(super) fn remembers(&self, name: &str) -> bool {
-        (self.storage.as_ref()).is_some_and(|it| it.members().contains(name))
-    }
-
-    pub(super) fn is_forgetting(&self) -> bool {
-        (self.storage.as_ref()).is_some_and(|it| it.members().is_forgetting())
-    }
-
-    pub(super) fn forget_member(&mut self, name: &str, now: Time) {
-        if let Some(storage) = &mut self.storage {
-            storage.forget_member(name, now);
-        }
-    }
-
-    pub(super) fn note_pause(&mut self, length: Time) {
-        self.horizon.note_pause(length);
-        if let Some(storage) = &mut self.storage {
-            storage.note_pause(length);
-        }
-    }
-
-    pub(super) fn note_rules(&mut self, rules: &MeshRules, now: Time) {
-        if let Some(storage) = &mut self.storage {
-            storage.note_rules(rules, now);
-        }
-    }
-
-    pub(super) fn handle_leaving(&mut self) {
-        if let Some(storage) = &mut self.storage {
-            storage.handle_leaving();
-        }
-    }
-
-    /// Sends this node's status to all members.
-    pub(super) fn announce(&mut self, context: &mut Context, patterns: &Patterns) {
-        let mut peers = Vec::from_iter(context.mesh.live().iter().copied());
-        peers.sort_unstable();
-        for peer in peers {
-            self.send_status(context, patterns, peer);
-        }
-    }
-
-    /// Sends the status again, without the news, whose size grows with the mesh.
-    fn repeat_status(&mut self, context: &mut Context) {
-        for (peer, told) in &mut self.peers {
-            if told.due == Due::Nothing && context.mesh.is_live(*peer) {
-                told.due = Due::Status;
-                context.outputs.push_back(Output::Link(*peer));
-            }
-        }
-    }
-
-    /// A peer may lack all that it was told.
-    pub(super) fn handle_session(
-        &mut self,
-        context: &mut Context,
-        patterns: &Patterns,
-        peer: Instance,
-    ) {
-        self.peers.remove(&peer);
-        self.send_status(context, patterns, peer);
-    }
-
-    /// Without disks and restored groups, nodes send none.
-    fn send_status(&mut self, context: &mut Context, patterns: &Patterns, peer: Instance) {
-        let (mesh, router) = (&context.mesh, &patterns.router);
-        if mesh.knows_disks() || !patterns.queues.keeps_groups(context.now).is_zero() {
-            self.peers
-                .retain(|it, _| mesh.is_live(*it) || router.has_member(*it));
-            self.peers.entry(peer).or_default().due = Due::News;
-            context.outputs.push_back(Output::Link(peer));
-        }
-    }
-
-    /// This node's status, if it is due. It must go before all acks, which mean more with a disk.
-    pub(super) fn take_status(
-        &mut self,
-        context: &Context,
-        patterns: &Patterns,
-        absences: &Absences,
-        peer: Instance,
-    ) -> Option<Carried> {
-        let told = self.peers.get_mut(&peer)?;
-        if told.due == Due::Nothing {
-            return None;
-        }
-        let Patterns { queues, kept, .. } = patterns;
-        if told.due == Due::News {
-            told.due = Due::Status;
-            let (storage, wall) = (self.storage.as_ref(), kept.wall(context.now));
-            let is_behind = storage.is_some_and(|it| it.is_clock_behind(wall, context.now));
-            return Some(Carried::Core(Message::DiskNews(Box::new(DiskNews {
-                horizons: self.horizon.tell(&mut told.version),
-                floor_ms: self.horizon.floor_ms(),
-                wall_ms: (!is_behind).then_some(millis(wall)),
-                held_bytes: (queues.held_bytes() + kept.stats().bytes) as u64,
-                lacks_room: self.lacks_room(),
-                history: absences.news(),
-            }))));
-        }
-        told.due = Due::Nothing;
-        let (mesh_ms, forgotten_ms) = self.horizon.times(context.now);
-        let status = DiskStatus {
-            has_disk: self.storage.is_some(),
-            is_restoring: self.is_restoring(),
-            mesh_ms,
-            forgotten_ms,
-            keeps_groups_ms: millis(queues.keeps_groups(context.now)),
-        };
-        let paused_ms = self.horizon.clock(context.now).paused_ms;
-        Some(Carried::Core(match paused_ms > 0 {
-            true => Message::DiskWithPauses { status, paused_ms },
-            false => Message::Disk(status),
-        }))
-    }
-
-    pub(super) fn handle_news(
-        &mut self,
-        context: &mut Context,
-        patterns: &Patterns,
-        from: Instance,
-        news: DiskNews,
-    ) {
-        if let Some(storage) = &mut self.storage {
-            storage.note_news(&context.mesh, from, &news, context.now);
-        }
-        self.horizon.adopt(news.floor_ms, news.horizons);
-        // Two nodes without room would answer each other for ever.
-        if news.lacks_room && !self.lacks_room() {
-            self.send_status(context, patterns, from);
-        }
-    }
-
-    pub(super) fn handle_status(
-        &mut self,
-        context: &mut Context,
-        patterns: &mut Patterns,
-        from: Instance,
-        status: DiskStatus,
-        paused_ms: u64,
-    ) {
-        let (is_first, now) = (!context.mesh.knows_disks(), context.now);
-        let ms = status.mesh_ms;
-        self.horizon.adopt_clock(MeshTime { ms, paused_ms }, now);
-        let time = Time::from_millis(status.keeps_groups_ms);
-        patterns.queues.keep_groups(time, now);
-        context.mesh.handle_disk(from, status.has_disk, now);
-        patterns.share_mesh(context);
-        if let Some(storage) = &mut self.storage {
-            storage.note_status(from, status.is_restoring, patterns.kept.wall(now), now);
-        }
-        if is_first {
-            self.handle_session(context, patterns, from);
-            self.announce(context, patterns);
-        }
+        self.disk.is_full_again()
     }
 }

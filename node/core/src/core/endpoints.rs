@@ -4,8 +4,9 @@
 mod failover;
 
 pub(super) use self::failover::Candidacies;
-use super::{Context, Core};
+use super::Core;
 use crate::mesh::{ClientId, Mesh, Time};
+use crate::patterns::context::Context;
 use crate::pubsub::Router;
 
 impl Core {

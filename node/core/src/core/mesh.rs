@@ -7,7 +7,7 @@ use crate::wire::rules::RuleNotes;
 
 impl Core {
     /// Sets the time of an input. After a pause, the parts learn of it before anything else.
-    pub(super) fn enter(&mut self, now: Time) {
+    pub(crate) fn enter(&mut self, now: Time) {
         let start = self.patterns.kept.clock_start();
         self.patterns.router.set_clock(start, now);
         let before = std::mem::replace(&mut self.context.now, now);

@@ -1,11 +1,12 @@
 //! Polls the parts of the core, and passes outputs from one part to another.
 
+use super::Core;
 use super::answers::{notify_joined, notify_published, notify_unpublished};
 use super::cancelling::notify_cancelled;
 use super::pushing::{notify_identified, notify_pushed};
-use super::{Core, Patterns};
 use crate::mesh::Mesh;
 use crate::output::{Inner, InquiryError, Output, PublishError, PushError};
+use crate::patterns::Patterns;
 use crate::pubsub::NOBODY;
 
 impl Core {

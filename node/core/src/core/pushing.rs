@@ -5,11 +5,11 @@ use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::{Span, frames};
 use zmesh_zmtp::parts::Parts;
 
-use super::context::Context;
 use super::rights::Rights;
 use crate::command::{self, Cancel, MAX_NAME_BYTES, QueueCommand, Wrong};
 use crate::mesh::ClientId;
 use crate::output::{InquiryError, PushError, PushId};
+use crate::patterns::context::Context;
 use crate::queues::AckedPush;
 use crate::services::Services;
 use crate::settings::Right;

@@ -10,12 +10,13 @@ use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::Span;
 
 use super::answers::deny;
-use super::{Context, Patterns};
 use crate::command::Command;
 use crate::mesh::ClientId;
 use crate::names::groups::parts;
 use crate::names::{DENIED_TOPIC, MAX_PREFIX_BYTES, asks_for};
 use crate::output::Output;
+use crate::patterns::Patterns;
+use crate::patterns::context::Context;
 use crate::pubsub::{RESTRICTED_KEY, Router, SubscribeError, message_key};
 use crate::settings::{ClientRule, Right, SHOWN_BYTES, Scope};
 
@@ -28,17 +29,17 @@ const MOST_REFUSED: usize = 100;
 /// Invariant: the router has only the permitted parts of a restricted client's subscriptions, also
 /// after its rule has changed.
 #[derive(Debug, Default)]
-pub(super) struct Rights {
+pub(crate) struct Rights {
     restricted: HashMap<ClientId, Restricted, FixedState>,
 }
 
 impl Rights {
-    pub(super) fn rule_of(&self, client: ClientId) -> Option<&Arc<ClientRule>> {
+    pub(crate) fn rule_of(&self, client: ClientId) -> Option<&Arc<ClientRule>> {
         self.restricted.get(&client).map(|it| &it.rule)
     }
 
     /// The queues and groups whose tasks a client may finish, unless these are all.
-    pub(super) fn scope_of(&self, client: ClientId) -> Option<Arc<Scope>> {
+    pub(crate) fn scope_of(&self, client: ClientId) -> Option<Arc<Scope>> {
         self.restricted.get(&client)?.scope.clone()
     }
 
@@ -48,7 +49,7 @@ impl Rights {
 
     /// The deduplication key of an acked message. A restricted client has ids of its own, so that
     /// it cannot suppress the messages of others.
-    pub(super) fn message_key(&self, client: ClientId, publisher: &[u8], id: &[u8]) -> u128 {
+    pub(crate) fn message_key(&self, client: ClientId, publisher: &[u8], id: &[u8]) -> u128 {
         let key = message_key(publisher, id);
         let Some(restricted) = self.restricted.get(&client) else {
             return key;
@@ -125,7 +126,7 @@ impl Rights {
     }
 
     /// Whether a client has a permission. If not, the driver is notified.
-    pub(super) fn may(
+    pub(crate) fn may(
         &self,
         context: &mut Context,
         client: ClientId,
@@ -226,7 +227,7 @@ impl Rights {
     }
 
     /// Whether a client has the permission for a command. If not, it gets an error.
-    pub(super) fn permits(
+    pub(crate) fn permits(
         &self,
         context: &mut Context,
         patterns: &mut Patterns,

@@ -19,7 +19,7 @@ impl Core {
     }
 
     /// This node's settings have changed.
-    pub(super) fn take_rules(&mut self, rules: &Rules<'_>) {
+    pub(crate) fn take_rules(&mut self, rules: &Rules<'_>) {
         let router = &mut self.patterns.router;
         router.handle_kept_size(rules.kept_size);
         router.handle_queue_budget(rules.queue_budget, self.context.now);
@@ -31,7 +31,7 @@ impl Core {
     }
 
     /// Sets this node's part of the rules that all members merge.
-    pub(super) fn share_rules(
+    pub(crate) fn share_rules(
         &mut self,
         topics: &[TopicRule],
         kept_size: usize,

@@ -10,9 +10,9 @@ use foldhash::fast::FixedState;
 use zmesh_partition::Partition;
 use zmesh_zmtp::pool::{POOL_BYTES, Pool};
 
+use super::catch_up::catching_up::CatchingUp;
+use super::catch_up::refresh::Refresh;
 use super::interest::prefixes::PrefixIndex;
-use super::last_values::catching_up::CatchingUp;
-use super::last_values::refresh::Refresh;
 use super::limits::Limits;
 use super::publish::budgets::{Budgets, Publishers};
 use super::publish::flight::Tally;

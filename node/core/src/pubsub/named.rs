@@ -12,9 +12,9 @@ pub(super) mod progress;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::client::{End, NamedClient};
+use super::catch_up::catching_up;
 use super::context::Context;
 use super::interest::subscriptions::Subscriptions;
-use super::last_values::catching_up;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::peers::RETURN_AFTER;

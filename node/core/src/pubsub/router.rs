@@ -16,9 +16,9 @@ use zmesh_zmtp::frames::Span;
 
 pub use self::explain::Explained;
 pub use self::queries::Left;
+use super::catch_up::{catching_up, refresh};
 use super::context::{Context, TICK};
 use super::interest::subscriptions::Subscriptions;
-use super::last_values::{catching_up, refresh};
 use super::limits::Limits;
 use super::named::NamedClients;
 use super::publish::origin::{Acked, Origin, Waiting};

@@ -6,11 +6,13 @@ use zmesh_zmtp::parts::Parts;
 
 use super::Clients;
 use crate::command::{self, Command, Wrong};
+use crate::core::ClientMessages;
 use crate::core::answers::refuse;
-use crate::core::protection::REFUSAL;
 use crate::core::pushing::{Accepted, Enveloped};
-use crate::core::{ClientMessages, Context, Patterns};
 use crate::mesh::ClientId;
+use crate::patterns::Patterns;
+use crate::patterns::context::Context;
+use crate::patterns::protection::REFUSAL;
 use crate::services::NO_PROXY;
 
 impl Clients {

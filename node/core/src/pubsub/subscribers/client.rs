@@ -12,7 +12,7 @@ use super::stalled::is_large;
 use super::subscribed::Subscribed;
 use crate::mesh::{ClientId, Time};
 use crate::names;
-use crate::pubsub::last_values::missed::{Count, Missed};
+use crate::pubsub::catch_up::missed::{Count, Missed};
 use crate::pubsub::named::progress::{Progress, Record};
 use crate::pubsub::publish::budgets::Publisher;
 use crate::pubsub::system::{self, DROPPED_TOPIC};

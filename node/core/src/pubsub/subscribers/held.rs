@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::queue::Segment;
 use crate::memory::compact;
-use crate::pubsub::last_values::latest::{Before, Replaced};
+use crate::pubsub::catch_up::latest::{Before, Replaced};
 
 /// Memory that a segment takes in addition to its bytes, and memory for each queue that it is in.
 const SEGMENT_BYTES: usize = 128;

@@ -8,7 +8,7 @@ use super::held::Held;
 use crate::memory::Shrink;
 use crate::mesh::Time;
 use crate::pubsub::DropReason;
-use crate::pubsub::last_values::missed::Missed;
+use crate::pubsub::catch_up::missed::Missed;
 use crate::settings::{QueueConfig, QueuePolicy};
 
 /// Larger segments are only copied once they have waited: under load, most leave before that.

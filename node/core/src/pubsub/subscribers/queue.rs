@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::held::Held;
 use super::lane::{Dropped, Lane, LaneId, Push, Pushed, Waiting};
 use crate::mesh::Time;
-use crate::pubsub::last_values::missed::{Count, Missed};
+use crate::pubsub::catch_up::missed::{Count, Missed};
 use crate::settings::{QueueConfig, QueuePolicy};
 
 /// From this many waiting segments, the next ones will wait long and are copied out of their

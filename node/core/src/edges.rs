@@ -1,0 +1,462 @@
+//! Edges and hubs. An edge is a mesh of its own, with one connection to the client port of a hub.
+//!
+//! To the driver, this uplink is a client at both ends. It carries *sessions*, each between one
+//! node of the edge and the hub's node, with its own order and back-pressure (`stream`). A session
+//! survives a short break. Its end loses no task and no value, because these wait in queues.
+//!
+//! Both ends use the patterns through *internal clients* (`context`). At the hub, these have the
+//! rule of the connection, so an edge can do what its key could do as a client.
+
+mod carriers;
+mod context;
+mod edge;
+mod hub;
+mod inbox;
+mod interest;
+mod lanes;
+mod members;
+mod pings;
+mod requests;
+mod steady;
+mod stream;
+mod terms;
+mod topics;
+mod waits;
+
+use zmesh_zmtp::frames::FrameLimits;
+
+use self::context::{Common, Context};
+use self::edge::Edge;
+pub use self::edge::UplinkStatus;
+use self::hub::Hub;
+use self::pings::Pings;
+pub use self::pings::{UPLINK_PING, UPLINK_PINGS};
+use crate::core::{ClientKind, ClientMessages, Core, Input, Segment};
+use crate::mesh::{ClientId, Instance, Time};
+use crate::names::Prefixes;
+use crate::output::Output;
+use crate::wire::edges::clocks::nanos;
+use crate::wire::edges::waits::Wait;
+use crate::wire::edges::{KnownEdge, Notice, Packet, encode};
+use crate::wire::{Body, Carried};
+
+/// The limits of a ZMTP message on an uplink. The largest one has the hub's rules.
+pub const UPLINK_LIMITS: FrameLimits = FrameLimits {
+    message_bytes: 4 << 20,
+    frames: 1,
+};
+
+/// What the nodes of an edge compete for. No endpoint has this address.
+pub const UPLINK_ELECTION: &str = "uplink";
+
+/// For how long sessions wait for the next connection.
+pub const RESUMABLE: Time = Time::from_secs(30);
+
+/// An edge tells its hub at most so many other names.
+const MAX_ALIASES: usize = 16;
+
+/// An edge is not read while it leaves so many bytes unread.
+const MAX_UNWRITTEN: usize = 16 << 20;
+
+/// The settings of a node as a part of a hub or an edge.
+#[derive(Clone, Debug)]
+pub struct EdgeSettings {
+    /// Set at an edge: the names that stay there. It does not change while the node runs.
+    pub local: Option<Prefixes>,
+    /// The name that the other side shows.
+    pub name: String,
+    /// The version of the program.
+    pub version: String,
+    /// The limits of clients' messages.
+    pub limits: FrameLimits,
+    /// The memory for the data of all sessions at a hub.
+    pub budget: usize,
+    /// Whether to compress. If unset, this depends on the line.
+    pub compresses: Option<bool>,
+    /// Whether an edge refuses acked messages while its outbox is full.
+    pub refuses_overflow: bool,
+}
+
+/// The other side has broken the protocol, or a session cannot keep its guarantees. It ends.
+#[derive(Clone, Copy, Debug)]
+struct Broken;
+
+#[derive(Debug)]
+pub(crate) struct Edges {
+    common: Common,
+    role: Role,
+}
+
+#[derive(Debug)]
+enum Role {
+    Hub(Box<Hub>),
+    Edge(Box<Edge>),
+}
+
+impl Core {
+    /// Lets the node accept uplinks, or have one. Call it before the first [`Input::Rules`].
+    pub fn configure_edges(&mut self, settings: EdgeSettings) {
+        if let Some(edges) = &mut self.edges {
+            edges.common.settings.compresses = settings.compresses;
+            return;
+        }
+        let role = match settings.local.clone() {
+            Some(local) => {
+                self.patterns.queues.watch_outboxes(local.clone());
+                self.patterns.router.set_edge();
+                Role::Edge(Box::new(Edge::new(local, settings.name.clone())))
+            }
+            None => Role::Hub(Box::default()),
+        };
+        self.edges = Some(Box::new(Edges {
+            common: Common::new(settings),
+            role,
+        }));
+    }
+
+    /// Sets the time between the pings of this node's next uplinks, within [`UPLINK_PINGS`].
+    pub fn set_uplink_ping(&mut self, every: Time) {
+        if let Some(edges) = &mut self.edges {
+            edges.common.pings = Pings::new(every);
+        }
+    }
+
+    /// The state of the uplink, at an edge.
+    pub fn uplink(&self) -> Option<UplinkStatus> {
+        self.edge().map(|it| it.status(self))
+    }
+
+    /// Whether an edge knows which acked messages to store. Its disks may tell that late.
+    pub fn knows_demand(&self) -> bool {
+        self.edge().is_none_or(Edge::knows_demand)
+    }
+
+    /// Whether the hub's node leaves, so that the driver should open a further uplink to another.
+    pub fn seeks_uplink(&self) -> bool {
+        self.edge().is_some_and(Edge::seeks_uplink)
+    }
+
+    /// Whether the hub has accepted the last uplink that was opened.
+    pub fn is_last_uplink_up(&self) -> bool {
+        self.edge().is_some_and(Edge::is_last_uplink_up)
+    }
+
+    /// No other node has accepted an uplink, so the leaving one need not wait.
+    pub fn stay_at_hub_node(&mut self, now: Time) {
+        self.enter(now);
+        self.with_edges(|role, context| {
+            if let Role::Edge(edge) = role {
+                edge.stay(context);
+            }
+        });
+    }
+
+    /// The edges of the whole hub, by name.
+    pub fn known_edges(&self) -> Vec<KnownEdge> {
+        match self.edges.as_ref().map(|it| &it.role) {
+            Some(Role::Hub(hub)) => hub.roster().list(self),
+            _ => Vec::new(),
+        }
+    }
+
+    /// The names that several edges of the hub use at the same time.
+    pub fn duplicate_edges(&self) -> Vec<String> {
+        match self.edges.as_ref().map(|it| &it.role) {
+            Some(Role::Hub(hub)) => hub.roster().shared_names(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// What waits for the uplink of one of these edges. The oldest comes first.
+    pub fn waits_of(&self, edge: &KnownEdge) -> Vec<Wait> {
+        match self.edges.as_ref().map(|it| &it.role) {
+            Some(Role::Hub(hub)) => hub.waits().of(edge, self.context.now),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Forgets the offline edges of this name at all members. Returns their number.
+    pub fn forget_edge(&mut self, name: &str, now: Time) -> usize {
+        self.enter(now);
+        self.with_edges(|role, context| match role {
+            Role::Hub(hub) => hub.forget(context, name),
+            Role::Edge(_) => 0,
+        })
+    }
+
+    /// Whether [`Core::read_values`] finds the values with a prefix. If not, an edge fetches them
+    /// from its hub, and keeps them for a while.
+    pub fn fetch_values(&mut self, prefix: &[u8], now: Time) -> bool {
+        self.enter(now);
+        !self.with_edges(|role, _| match role {
+            Role::Hub(_) => false,
+            Role::Edge(edge) => !edge.fetch_values(prefix, now),
+        })
+    }
+
+    /// Whether a client gets tasks of the hub.
+    pub fn has_proxy(&self, client: ClientId) -> bool {
+        self.edge()
+            .is_some_and(|it| it.proxies().has_worker(client))
+    }
+
+    /// Whether it reports on them, and has too few to overlook a PING.
+    pub fn works_for_hub(&self, client: ClientId) -> bool {
+        self.edge().is_some_and(|it| it.proxies().works(client))
+    }
+
+    pub(crate) fn is_edge(&self) -> bool {
+        self.edge().is_some()
+    }
+
+    /// Whether this is an edge that lacks the rules of its hub.
+    pub(crate) fn awaits_hub_rules(&self) -> bool {
+        self.edge().is_some_and(|it| !it.knows_hub())
+    }
+
+    fn edge(&self) -> Option<&Edge> {
+        match &self.edges.as_ref()?.role {
+            Role::Edge(edge) => Some(edge),
+            Role::Hub(_) => None,
+        }
+    }
+
+    fn with_edges<T: Default>(&mut self, call: impl FnOnce(&mut Role, &mut Context<'_>) -> T) -> T {
+        let Some(mut edges) = self.edges.take() else {
+            return T::default();
+        };
+        let (now, common) = (self.context.now, &mut edges.common);
+        let result = call(
+            &mut edges.role,
+            &mut Context {
+                core: self,
+                common,
+                now,
+            },
+        );
+        self.edges = Some(edges);
+        result
+    }
+
+    /// Sees each input before the patterns. Returns whether they must not get it.
+    pub(crate) fn intercept(&mut self, input: &Input<'_>) -> bool {
+        self.with_edges(|role, context| role.intercept(context, input))
+    }
+
+    /// Sees each output. Returns it, unless it is for an internal client.
+    pub(crate) fn divert(&mut self, mut output: Output) -> Option<Output> {
+        match &mut output {
+            Output::Client(client)
+            | Output::CloseClient(client)
+            | Output::Denied(client, ..)
+            | Output::Dropped(client, _)
+            | Output::Slow(client, _)
+                if client.is_internal() =>
+            {
+                let client = *client;
+                self.with_edges(|role, context| match role {
+                    Role::Hub(hub) => hub.handle_output(context, client, output),
+                    Role::Edge(edge) => {
+                        edge.wake();
+                        None
+                    }
+                })
+            }
+            Output::Grouped(messages) => {
+                self.with_edges(|role, context| {
+                    if let Role::Edge(edge) = role {
+                        edge.redirect_writes(context, messages);
+                    }
+                });
+                Some(output)
+            }
+            _ => Some(output),
+        }
+    }
+
+    /// Does what is due, once all outputs are drained. Returns whether anything was.
+    pub(crate) fn advance_edges(&mut self) -> bool {
+        self.with_edges(|role, context| match role {
+            Role::Hub(hub) => {
+                context.common.steady.watch(context.core, context.now);
+                hub.advance(context)
+            }
+            Role::Edge(edge) => edge.advance(context),
+        })
+    }
+
+    pub(crate) fn edges_deadline(&self) -> Option<Time> {
+        match &self.edges.as_ref()?.role {
+            Role::Hub(hub) => hub.next_deadline(),
+            Role::Edge(edge) => edge.next_deadline(),
+        }
+    }
+
+    pub(crate) fn tick_edges(&mut self) {
+        self.with_edges(|role, context| {
+            context.common.members.handle_tick(context.core);
+            match role {
+                Role::Hub(hub) => hub.handle_tick(context),
+                Role::Edge(edge) => edge.handle_tick(context),
+            }
+        });
+    }
+
+    /// A client is about to subscribe.
+    pub(crate) fn note_subscription(&mut self, client: ClientId, prefix: &[u8]) {
+        self.with_edges(|role, context| match role {
+            Role::Hub(hub) => hub.note_change(),
+            Role::Edge(edge) => edge.note_subscription(context, client, prefix),
+        });
+    }
+
+    /// The next packet for an uplink, or the next messages for a client, also from the hub.
+    pub(crate) fn take_any_segment(&mut self, client: ClientId) -> Option<Segment> {
+        self.with_edges(|role, context| {
+            if let Some(packet) = context.common.take_packet(client) {
+                return Some(Segment::Replies(packet));
+            }
+            let core = &mut *context.core;
+            let own = core
+                .clients
+                .take_segment(&mut core.patterns, client, context.now);
+            match role {
+                Role::Hub(_) => own,
+                Role::Edge(edge) => edge.take_segment(context, client, own),
+            }
+        })
+    }
+
+    pub(crate) fn is_unread_edge(&self, client: ClientId) -> bool {
+        let unwritten = self
+            .edges
+            .as_ref()
+            .and_then(|it| it.common.unwritten(client));
+        unwritten >= Some(MAX_UNWRITTEN) && self.edge().is_none()
+    }
+
+    /// Whether a client waits for the other end of an uplink, or that for the client.
+    pub(crate) fn is_busy_with_hub(&self, client: ClientId) -> bool {
+        self.edges.as_ref().is_some_and(|it| match &it.role {
+            Role::Hub(hub) => hub.is_finishing(client),
+            Role::Edge(edge) => edge.is_busy_with(client),
+        })
+    }
+
+    pub(crate) fn is_uplink_drained(&self) -> bool {
+        self.edges.as_ref().is_none_or(|it| match &it.role {
+            Role::Hub(hub) => hub.have_edges_moved(self.context.now),
+            Role::Edge(edge) => edge.is_drained(self),
+        })
+    }
+
+    /// A session to a member begins. Earlier notices may be lost.
+    pub(crate) fn repeat_notices(&mut self, peer: Instance) {
+        self.with_edges(|role, context| match role {
+            Role::Hub(hub) => hub.repeat_notices(context, peer),
+            Role::Edge(edge) => {
+                edge.handle_notice(context, peer, Notice::Repeat);
+                context
+                    .common
+                    .members
+                    .send(context.core, peer, Notice::Repeat);
+            }
+        });
+    }
+
+    pub(crate) fn next_notice(&mut self, peer: Instance) -> Option<Carried> {
+        let mut notice = self.edges.as_mut()?.common.members.take(peer)?;
+        if let Notice::Clock(readings) = &mut notice {
+            readings.uptime = nanos(self.context.now);
+        }
+        Some(Carried::Edge(Body(encode(&notice).into())))
+    }
+
+    pub(crate) fn take_notice(&mut self, peer: Instance, bytes: &[u8]) {
+        match postcard::from_bytes(bytes) {
+            Ok(Notice::Gap(topics)) => {
+                self.patterns
+                    .router
+                    .report_gap(&topics, ClientId::INTERNAL, self.context.now)
+            }
+            Ok(notice) => self.with_edges(|role, context| match role {
+                Role::Hub(hub) => hub.handle_notice(context, notice),
+                Role::Edge(edge) => edge.handle_notice(context, peer, notice),
+            }),
+            // Later versions can have further notices.
+            Err(_) => {}
+        }
+    }
+}
+
+impl Role {
+    fn intercept(&mut self, context: &mut Context<'_>, input: &Input<'_>) -> bool {
+        context.common.is_leaving |= matches!(input, Input::Leaving);
+        match (input, &mut *self) {
+            (Input::ClientSent(client, messages), _)
+                if context.common.unwritten(*client).is_some() =>
+            {
+                if self.take_packets(context, *client, messages).is_err() {
+                    context.output(Output::CloseClient(*client));
+                }
+                return true;
+            }
+            (Input::ClientOpened(client, ClientKind::Uplink), role) => {
+                context.common.connect(*client);
+                match role {
+                    Self::Hub(hub) => hub.connect(context, *client),
+                    Self::Edge(edge) => edge.connect(context, *client),
+                }
+            }
+            (Input::ClientClosed(client), role) if context.common.disconnect(*client) => match role
+            {
+                Self::Hub(hub) => hub.disconnect(context, *client),
+                Self::Edge(edge) => edge.disconnect(context, *client),
+            },
+            (_, Self::Hub(hub)) => hub.observe(context, input),
+            (_, Self::Edge(edge)) => return edge.intercept(context, input),
+        }
+        false
+    }
+
+    fn take_packets(
+        &mut self,
+        context: &mut Context<'_>,
+        client: ClientId,
+        messages: &ClientMessages<'_>,
+    ) -> Result<(), Broken> {
+        messages.spans.iter().try_for_each(|span| {
+            let packet = Packet::decode(&messages.chunk.slice_ref(span.topic(messages.chunk)))
+                .map_err(|_| Broken)?;
+            match self {
+                Self::Hub(hub) => hub.handle_packet(context, client, packet),
+                Self::Edge(edge) => edge.handle_packet(context, client, packet),
+            }
+        })
+    }
+}
+
+/// When the subscriptions are next compared with those across the uplinks.
+///
+/// Invariant: the pause after a review grows with its work, so reviews take a small part of the
+/// time.
+#[derive(Debug, Default)]
+struct Review {
+    is_needed: bool,
+    not_before: Time,
+}
+
+impl Review {
+    fn deadline(&self) -> Option<Time> {
+        self.is_needed.then_some(self.not_before)
+    }
+
+    fn is_due(&self, now: Time) -> bool {
+        self.is_needed && self.not_before <= now
+    }
+
+    fn finish(&mut self, prefixes: usize, now: Time) {
+        self.is_needed = false;
+        self.not_before = now + Time::from_micros(10_000 + 20 * prefixes as u64);
+    }
+}

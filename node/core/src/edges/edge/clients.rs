@@ -1,0 +1,320 @@
+//! Decides which commands of an edge's clients go to the hub, and when a subscription is ready.
+
+use bytes::Bytes;
+use zmesh_zmtp::address::Address;
+use zmesh_zmtp::frames::Span;
+use zmesh_zmtp::parts::Parts;
+
+use super::Edge;
+use crate::command::{Command, is_about_requests, is_publish};
+use crate::core::{ClientKind, ClientMessages, Input, Segment};
+use crate::edges::context::{Context, fits};
+use crate::mesh::{ClientId, Time};
+use crate::names::{Prefixes, groups, is_reserved};
+use crate::settings::Right;
+use crate::wire::edges::{Fact, Kind};
+use crate::wire::queues::TaskId;
+
+/// A subscription waits at most this long for the hub, because the line may have just failed.
+const READY_TIMEOUT: Time = Time::from_secs(5);
+
+/// How long the values stay that an operator has read: enough for the next page.
+const FETCHED_FOR: Time = Time::from_secs(30);
+
+impl Edge {
+    /// Returns whether the patterns must not get the input.
+    pub(in crate::edges) fn intercept(
+        &mut self,
+        context: &mut Context<'_>,
+        input: &Input<'_>,
+    ) -> bool {
+        match input {
+            Input::Rules(rules) => {
+                let (name, local) = (&context.common.settings.name, self.rules.local());
+                let settings = Fact::Settings(name.clone(), local.clone());
+                self.facts.share(context, settings);
+                self.rules.handle_settings(context, rules);
+            }
+            Input::ClientOpened(client, ClientKind::Puller(queue))
+                if !self.rules.local().covers(queue) =>
+            {
+                // To the patterns, it is a client that gets nothing.
+                context.input(Input::ClientOpened(*client, ClientKind::Subscriber));
+                self.proxies.worker(*client, Kind::Puller(queue.clone()));
+            }
+            Input::ClientRetired(client) if self.proxies.has_worker(*client) => {
+                self.proxies
+                    .worker(*client, Kind::Dealer)
+                    .retire(&mut self.sessions);
+            }
+            Input::TasksWritten(client, bytes) => {
+                self.proxies
+                    .handle_written(context, &mut self.sessions, *client, *bytes)
+            }
+            Input::ClientSent(client, messages) => {
+                return self.take_messages(context, *client, messages);
+            }
+            Input::ClientClosed(client) => {
+                self.proxies.handle_closed(&mut self.sessions, *client);
+                self.review.is_needed = true;
+                return false;
+            }
+            Input::ClientOpened(..) | Input::ClientAllowed(..) | Input::Unsubscribe(..) => {
+                self.review.is_needed = true;
+                return false;
+            }
+            _ => return false,
+        }
+        self.wake();
+        true
+    }
+
+    pub(in crate::edges) fn take_segment(
+        &mut self,
+        context: &Context<'_>,
+        client: ClientId,
+        own: Option<Segment>,
+    ) -> Option<Segment> {
+        let segment = self
+            .proxies
+            .take_segment(&mut self.sessions, client, own, context.now);
+        self.is_due |= self.proxies.has_due();
+        segment
+    }
+
+    fn take_messages(
+        &mut self,
+        context: &mut Context<'_>,
+        client: ClientId,
+        messages: &ClientMessages<'_>,
+    ) -> bool {
+        let kind = match context.core.clients.kind_of(client) {
+            Some(ClientKind::Dealer) => Kind::Dealer,
+            Some(ClientKind::Req) => Kind::Req,
+            _ => return false,
+        };
+        let (chunk, mut spans) = (messages.chunk, messages.spans.to_vec());
+        spans.retain(|span| match span.topic(chunk) {
+            first if is_publish(first) => true,
+            b"$zmesh.sync" => !self
+                .proxies
+                .pass_barrier(&mut self.sessions, client, chunk, span),
+            b"$zmesh.serve" | b"$zmesh.unserve" => {
+                self.review.is_needed |= !context.core.services().serves(client);
+                true
+            }
+            first if is_about_requests(first) => {
+                !self.take_get(context, client, &kind, chunk, span)
+            }
+            _ => !self.take_command(context, client, chunk, span),
+        });
+        self.is_due |= self.proxies.has_due();
+        context.input(Input::ClientSent(
+            client,
+            ClientMessages {
+                spans: &spans,
+                ..*messages
+            },
+        ));
+        true
+    }
+
+    /// Returns whether this is a get for the hub.
+    fn take_get(
+        &mut self,
+        context: &mut Context<'_>,
+        client: ClientId,
+        kind: &Kind,
+        chunk: &Bytes,
+        span: &Span,
+    ) -> bool {
+        let Some(prefix) = context.core.services().permitted_get(client, chunk, span) else {
+            return false;
+        };
+        let shared = Prefixes::from_iter([prefix.clone()]).and(self.rules.hub().keeping());
+        let is_kept = |it: &Bytes| {
+            self.keeper.keeps(it, &self.sessions) && context.core.kept().stats().evicted == 0
+        };
+        let is_here = match self.rules.knows_hub() {
+            true => shared
+                .iter()
+                .all(|it| self.rules.local().covers(it) || is_kept(it)),
+            false => self.rules.local().covers(&prefix),
+        };
+        let message = Bytes::copy_from_slice(&chunk[span.range()]);
+        if !is_here
+            && !self
+                .proxies
+                .add_get(client, kind.clone(), message.clone(), context.now)
+        {
+            context.core.patterns.services.fail_get(
+                client,
+                &message,
+                "too many gets wait for the hub: ask later",
+            );
+        }
+        !is_here
+    }
+
+    pub(in crate::edges) fn fetch_values(&mut self, prefix: &[u8], now: Time) -> bool {
+        let mut shared =
+            Prefixes::from_iter([Bytes::copy_from_slice(prefix)]).and(self.rules.hub().keeping());
+        if let Some(terms) = self.sessions.terms() {
+            shared = shared.and(terms.allowed(Right::Subscribe));
+        }
+        let mut has_all = self.rules.knows_hub() || self.rules.local().covers(prefix);
+        for prefix in shared.iter().filter(|it| !self.rules.local().covers(it)) {
+            has_all &= self.keeper.keeps(prefix, &self.sessions);
+            if self.fetched.len() < super::MAX_PREFIXES {
+                self.review.is_needed |= self
+                    .fetched
+                    .insert(prefix.clone(), now + FETCHED_FOR)
+                    .is_none();
+            }
+        }
+        has_all
+    }
+
+    /// Takes a command of a worker or a group's member. Returns whether it is only for the hub.
+    fn take_command(
+        &mut self,
+        context: &mut Context<'_>,
+        client: ClientId,
+        chunk: &Bytes,
+        span: &Span,
+    ) -> bool {
+        let Ok(command) = Command::parse(&Parts::of(chunk, span)) else {
+            return false;
+        };
+        let (core, local) = (&mut *context.core, self.rules.local());
+        let is_local = |name: &[u8]| local.covers(groups::parts(name).map_or(name, |it| it.1));
+        let has_proxy = self.proxies.has_worker(client);
+        let (stays, may_be_local) = match &command {
+            Command::Work { queue: name, .. }
+            | Command::Unwork { queue: name }
+            | Command::Join { name, .. }
+            | Command::Leave { name } => (is_local(name), false),
+            Command::Done { id }
+            | Command::Working { id }
+            | Command::Failed { id, .. }
+            | Command::Retry { id, .. }
+            | Command::Reject { id, .. } => {
+                // After a reconnect, only the owner knows a task. The hub cannot check a local
+                // rule.
+                let is_restricted = core.clients.rights_mut().scope_of(client).is_some();
+                let is_known =
+                    core.queues().queue_of(client, id).is_some() || TaskId::parse(id).is_none();
+                (
+                    is_known || !has_proxy && (is_restricted || core.queues().works(client)),
+                    !self.proxies.works(client) && !local.is_empty(),
+                )
+            }
+            _ => (true, true),
+        };
+        if stays {
+            return false;
+        }
+        if core.clients.rights_mut().permits(
+            &mut core.context,
+            &mut core.patterns,
+            client,
+            &Address::NONE,
+            &command,
+        ) {
+            self.send_command(
+                client,
+                command,
+                Bytes::copy_from_slice(&chunk[span.range()]),
+                context.now,
+            );
+            return !may_be_local;
+        }
+        true
+    }
+
+    fn send_command(&mut self, client: ClientId, command: Command, message: Bytes, now: Time) {
+        if let Command::Work { queue: name, .. } | Command::Join { name, .. } = &command
+            && self.proxies.is_repeat(client, name, &message, now)
+        {
+            return;
+        }
+        let (proxy, sessions) = (
+            self.proxies.worker(client, Kind::Dealer),
+            &mut self.sessions,
+        );
+        match command {
+            _ if sessions
+                .terms()
+                .is_some_and(|it| !fits(&message, it.limits())) => {}
+            Command::Work { queue, credit } => {
+                proxy.register(sessions, queue, message, Some(credit))
+            }
+            Command::Join { name, credit, .. } => proxy.register(sessions, name, message, credit),
+            Command::Unwork { queue: name } | Command::Leave { name } => {
+                proxy.unregister(sessions, &name, message)
+            }
+            Command::Working { id } => proxy.pass_report(sessions, &id, message, false),
+            Command::Done { id }
+            | Command::Failed { id, .. }
+            | Command::Retry { id, .. }
+            | Command::Reject { id, .. } => proxy.pass_report(sessions, &id, message, true),
+            _ => {}
+        }
+    }
+
+    pub(in crate::edges) fn note_subscription(
+        &mut self,
+        context: &mut Context<'_>,
+        client: ClientId,
+        prefix: &[u8],
+    ) {
+        let router = &mut context.core.patterns.router;
+        if is_reserved(prefix)
+            || self.rules.local().covers(prefix)
+            || router.subscribes(client, prefix)
+        {
+            return;
+        }
+        self.review.is_needed = true;
+        if self.sessions.terms().is_some() && self.withheld.len() < super::MAX_PREFIXES {
+            router.withhold_ready(client, prefix);
+            self.withheld.insert(
+                (client, Bytes::copy_from_slice(prefix)),
+                context.now + READY_TIMEOUT,
+            );
+        }
+    }
+
+    /// Lets those subscriptions become ready whose topics and values come from the hub.
+    pub(super) fn release_subscriptions(&mut self, context: &mut Context<'_>) {
+        if self.withheld.is_empty() {
+            return;
+        }
+        let ((topics, values), rules) =
+            (self.facts.confirmed(context.core.mesh()), self.rules.hub());
+        self.withheld.retain(|(client, prefix), until| {
+            let waits =
+                self.sessions
+                    .terms()
+                    .filter(|_| context.now < *until)
+                    .is_some_and(|terms| {
+                        let asked = Prefixes::from_iter([prefix.clone()])
+                            .and(terms.allowed(Right::Subscribe));
+                        asked.iter().any(|it| {
+                            !is_reserved(it) && !rules.keeps_all(it) && !topics.covers(it)
+                        }) || asked
+                            .and(rules.keeping())
+                            .iter()
+                            .any(|it| !values.covers(it))
+                    });
+            if !waits {
+                context
+                    .core
+                    .patterns
+                    .router
+                    .release_ready(*client, prefix, context.now);
+            }
+            waits
+        });
+    }
+}

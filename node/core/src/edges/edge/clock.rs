@@ -1,0 +1,237 @@
+//! The hub's clock at a node of an edge.
+//!
+//! Its base is the *uptime* of a process, which is its monotonic clock. The clock that the edge's
+//! nodes share would be no base, because it steps when they meet.
+
+use std::num::Saturating;
+
+use super::uptimes::Uptimes;
+use super::write::Moment;
+use crate::edges::context::Context;
+use crate::edges::steady::GRID;
+use crate::mesh::{Instance, Time};
+use crate::wire::edges::Notice;
+use crate::wire::edges::clocks::{Era, Nanos, Readings, nanos, stamp_of};
+
+/// A larger correction is taken for a step of the hub's clock.
+pub(super) const STEP: Nanos = Saturating(250_000_000);
+
+/// The widest bounds that a first round trip may leave. Each further one may leave so much more,
+/// because the line may just be slow. Answers within this time count as one: they show a stall.
+const PRECISION: Nanos = Saturating(500_000_000);
+
+const SHARE_EVERY: Time = Time::from_secs(1);
+
+/// Invariant: it changes only if a reading contradicts it, so jitter reorders no writes. Of the
+/// measurements of all nodes, the latest counts.
+#[derive(Debug, Default)]
+pub(super) struct HubClock {
+    /// With the uptime at which its node has measured it.
+    measured: Option<(Era, Nanos)>,
+    uptimes: Uptimes,
+    last_write: Nanos,
+    next_share: Time,
+    /// Counts the changes.
+    version: u64,
+}
+
+/// What round trips say about the hub's clock at this node's uptime zero.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Probe {
+    least: Nanos,
+    most: Nanos,
+    /// The trips that count, and the uptime when the last of them ended.
+    trips: u32,
+    counted_at: Nanos,
+    /// The uptime when the last one began.
+    sent: Nanos,
+    /// See [`Era::since`].
+    since: Nanos,
+}
+
+impl Probe {
+    /// The hub has read its clock between `sent` and `now`, when it had not stepped for `steady`.
+    pub(super) fn new(sent: Time, now: Time, reading: u64, steady: Time) -> Self {
+        let (reading, sent) = (Saturating(reading.into()), nanos(sent.min(now)));
+        let since = reading - nanos(steady);
+        Self {
+            least: reading - nanos(now),
+            most: reading - sent,
+            trips: 1,
+            counted_at: nanos(now),
+            sent,
+            since: since - since % Saturating(GRID.into()),
+        }
+    }
+
+    pub(super) fn after(mut self, earlier: Self) -> Self {
+        let (least, most) = (self.least.max(earlier.least), self.most.min(earlier.most));
+        if least <= most {
+            (self.least, self.most) = (least, most);
+        }
+        (self.trips, self.counted_at) = match self.counted_at - earlier.counted_at >= PRECISION {
+            true => (earlier.trips.saturating_add(1), self.counted_at),
+            false => (earlier.trips, earlier.counted_at),
+        };
+        self
+    }
+
+    fn is_precise(&self) -> bool {
+        self.most - self.least <= PRECISION * Saturating(self.trips.into())
+    }
+}
+
+impl HubClock {
+    pub(super) fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub(super) fn uptimes(&self) -> &Uptimes {
+        &self.uptimes
+    }
+
+    pub(super) fn measured_at(&self, context: &Context<'_>) -> Option<Nanos> {
+        Some(self.own(context)?.1)
+    }
+
+    /// Its reading at this node's uptime zero.
+    pub(super) fn start(&self, context: &Context<'_>) -> Option<Nanos> {
+        Some(self.own(context)?.0.start)
+    }
+
+    /// How far it is ahead of the edge's clock.
+    pub(super) fn offset(&self, context: &Context<'_>) -> Option<i64> {
+        let start = Saturating(context.core.kept().clock_start().into());
+        Some((self.own(context)?.0.start - start).0 as i64)
+    }
+
+    /// The current era, for each known process.
+    pub(super) fn eras(&self, context: &Context<'_>) -> Vec<Era> {
+        let Some((own, _)) = self.own(context) else {
+            return Vec::new();
+        };
+        let others = self.uptimes.leads().map(|(node, lead)| Era {
+            node,
+            start: own.start - lead,
+            ..own
+        });
+        others.chain([own]).collect()
+    }
+
+    /// The moment of a new write. No two are equal.
+    pub(super) fn next_moment(&mut self, context: &Context<'_>, stored_offset: i64) -> Moment {
+        self.last_write = nanos(context.now).max(self.last_write + Saturating(1));
+        let (uptime, own) = (self.last_write, self.own(context));
+        let at_edge = uptime + Saturating(context.core.kept().clock_start().into());
+        let guess = at_edge + Saturating(stored_offset.into());
+        Moment {
+            uptime: stamp_of(uptime),
+            at_edge: stamp_of(at_edge),
+            at_hub: stamp_of(own.map_or(guess, |it| it.0.start + uptime)),
+            measured_ago: own.map(|it| stamp_of(uptime - it.1)),
+        }
+    }
+
+    pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
+        if self.next_share <= context.now {
+            self.next_share = context.now + SHARE_EVERY;
+            context.broadcast(&self.notice());
+        }
+    }
+
+    pub(super) fn notice(&self) -> Notice {
+        Notice::Clock(Box::new(Readings {
+            uptime: Nanos::default(),
+            leads: self.uptimes.leads().collect(),
+            hub: self.measured,
+        }))
+    }
+
+    pub(super) fn adopt(&mut self, context: &Context<'_>, from: Instance, readings: &Readings) {
+        let needed = [self.measured, readings.hub].map(|it| Some(it?.0.node));
+        self.uptimes.learn(context, from, readings, &needed);
+        let at = |it| self.convert(context, it).map(|it| it.1);
+        if at(readings.hub) > at(self.measured) {
+            self.measured = readings.hub;
+        }
+        self.version += 1;
+    }
+
+    /// Whether the clock is known after this probe. A single late packet must not date writes.
+    pub(super) fn is_settled_by(&self, context: &Context<'_>, probe: &Probe) -> bool {
+        let holds = |(era, at): (Era, Nanos)| {
+            (probe.least..=probe.most).contains(&era.start) && probe.since <= probe.least + at
+        };
+        probe.is_precise() || self.own(context).is_some_and(holds)
+    }
+
+    pub(super) fn measure(&mut self, context: &mut Context<'_>, probe: &Probe) {
+        let (Probe { least, most, .. }, known) = (*probe, self.own(context));
+        let (start, since) = match known.map(|it| it.0) {
+            Some(it) if (least - STEP..=most + STEP).contains(&it.start) => {
+                (it.start.clamp(least, most), it.since)
+            }
+            _ => ((least + most) / Saturating(2), probe.since),
+        };
+        let at = known.map_or(probe.sent, |it| probe.sent.max(it.1 + Saturating(1)));
+        self.set(context, start, since, at);
+    }
+
+    /// The hub has read its clock before now. So a write that follows a value beats it.
+    pub(super) fn observe(&mut self, context: &mut Context<'_>, reading: u64) {
+        let (reading, now) = (Saturating(reading.into()), nanos(context.now));
+        if let Some((era, at)) = self.own(context)
+            && era.start + now < reading
+        {
+            // The reading may be old, so it outranks only the measurement that it corrects.
+            let at = now.min(at + STEP).max(at + Saturating(1));
+            self.set(context, reading - now, era.since, at);
+        }
+    }
+
+    fn set(&mut self, context: &mut Context<'_>, start: Nanos, since: Nanos, at: Nanos) {
+        let node = context.core.mesh().me().0;
+        self.measured = Some((Era { node, start, since }, at));
+        self.version += 1;
+        context.broadcast(&self.notice());
+    }
+
+    fn own(&self, context: &Context<'_>) -> Option<(Era, Nanos)> {
+        self.convert(context, self.measured)
+    }
+
+    /// Bases a measurement on this node's uptime.
+    fn convert(
+        &self,
+        context: &Context<'_>,
+        measured: Option<(Era, Nanos)>,
+    ) -> Option<(Era, Nanos)> {
+        let (mut era, at) = measured?;
+        let lead = self.uptimes.lead_of(context, era.node)?;
+        (era.node, era.start) = (context.core.mesh().me().0, era.start + lead);
+        Some((era, at - lead))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The number of answers that date writes, if a ping is sent and read each second.
+    fn answers_needed(arrival: fn(u64) -> u64) -> Option<usize> {
+        let mut probe: Option<Probe> = None;
+        let found = (0..12).position(|second| {
+            let [sent, now] = [second, arrival(second)].map(Time::from_secs);
+            let next = Probe::new(sent, now, sent.as_nanos() as u64, Time::ZERO);
+            probe = Some(probe.map_or(next, |it| next.after(it)));
+            probe.is_some_and(|it| it.is_precise())
+        });
+        found.map(|it| it + 1)
+    }
+
+    #[test]
+    fn a_slow_line_widens_the_tolerance_but_a_stall_does_not() {
+        assert_eq!(answers_needed(|sent| sent + 3), Some(6));
+        assert_eq!(answers_needed(|_| 13), None);
+    }
+}

@@ -1,0 +1,97 @@
+//! Tells the hub which values of new subscriptions the edge has, so that only the others cross.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use crate::edges::Broken;
+use crate::edges::stream::Stream;
+use crate::wire::edges::comparison::{Compare, Digest, Key, MAX_VALUES, Salt, bucket_of, sums};
+use crate::wire::edges::{Frame, MAX_ITEMS};
+
+/// Up to so many values are listed at once. Sums would save less than their round trip costs.
+const FEW_VALUES: usize = 32;
+
+/// The values of a bucket. With more, each change costs more, and with fewer, each return.
+const BUCKET_VALUES: usize = 16;
+
+/// Invariant: it has each value as the hub was told, until the hub has said whether that is
+/// unchanged. An unchanged one then counts as a message of the hub.
+#[derive(Debug, Default)]
+pub(super) struct Comparison {
+    salt: Salt,
+    values: BTreeMap<Key, (Digest, Bytes)>,
+    /// The number of sums that the hub has yet to answer.
+    buckets: usize,
+}
+
+impl Comparison {
+    /// Takes the name and the last message of each topic that the edge has within the prefixes.
+    pub(super) fn begin<'a>(
+        salt: Salt,
+        prefixes: Vec<Bytes>,
+        values: impl Iterator<Item = (&'a Bytes, &'a Bytes)>,
+        stream: &mut Stream,
+    ) -> Self {
+        let values = values.take(MAX_VALUES);
+        let values = values.map(|(name, it)| (salt.hash(name), (salt.hash(it), it.clone())));
+        let mut new = Self {
+            salt,
+            values: values.collect(),
+            buckets: 0,
+        };
+        let count = new.values.len();
+        if count <= FEW_VALUES {
+            new.list(stream, |_| true);
+            return new;
+        }
+        new.buckets = MAX_ITEMS.min(count / BUCKET_VALUES);
+        stream.send(&Frame::Compare(Compare::Sums {
+            salt,
+            prefixes,
+            count: count as u32,
+            sums: sums(new.digests(), new.buckets),
+        }));
+        new
+    }
+
+    /// Whether the subscriptions must wait, because the hub does not know the values yet.
+    pub(super) fn is_asking(&self) -> bool {
+        self.buckets > 0
+    }
+
+    /// Returns a value that the hub has left out.
+    pub(super) fn handle(
+        &mut self,
+        step: Compare,
+        stream: &mut Stream,
+    ) -> Result<Option<Bytes>, Broken> {
+        match step {
+            Compare::Differing(numbers) if self.is_asking() => {
+                let differing = BTreeSet::from_iter(numbers.into_iter().map(usize::from));
+                let buckets = std::mem::take(&mut self.buckets);
+                self.list(stream, |key| differing.contains(&bucket_of(key, buckets)));
+            }
+            Compare::Unchanged(key) => return Ok(Some(self.values.remove(&key).ok_or(Broken)?.1)),
+            Compare::Changed(keys) => keys.iter().for_each(|it| _ = self.values.remove(it)),
+            _ => return Err(Broken),
+        }
+        Ok(None)
+    }
+
+    /// The hub has answered the subscriptions. Returns the other values that it has left out.
+    pub(super) fn finish(&mut self) -> impl Iterator<Item = Bytes> + use<> {
+        std::mem::take(self).values.into_values().map(|it| it.1)
+    }
+
+    fn digests(&self) -> impl Iterator<Item = (Key, Digest)> {
+        self.values.iter().map(|(key, it)| (*key, it.0))
+    }
+
+    fn list(&self, stream: &mut Stream, is_listed: impl Fn(Key) -> bool) {
+        let listed = Vec::from_iter(self.digests().filter(|it| is_listed(it.0)));
+        for part in listed.chunks(MAX_ITEMS) {
+            stream.send(&Frame::Compare(Compare::Known(self.salt, part.to_vec())));
+        }
+    }
+}

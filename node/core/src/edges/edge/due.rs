@@ -1,0 +1,58 @@
+//! The hub's messages that are to be published at the edge.
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{Span, WIDEST};
+
+use crate::edges::context::{Context, spans};
+use crate::mesh::ClientId;
+use crate::names::deletes;
+use crate::pubsub::Guarded;
+use crate::wire::edges::guard::Guard;
+
+/// The most bytes under one guard, unless a single message has more.
+const RECORD_BYTES: u32 = 8 << 10;
+
+/// Invariant: the messages of a topic are all plain or all guarded, so they keep their order.
+#[derive(Debug, Default)]
+pub(super) struct Due {
+    plain: Vec<u8>,
+    guarded: Vec<Guarded>,
+}
+
+impl Due {
+    /// Adds messages of one topic. With a guard, they replace only the values that it expects.
+    pub(super) fn add(&mut self, messages: &[u8], guard: Option<Guard>) {
+        let Some(mut guard) = guard else {
+            return self.plain.extend_from_slice(messages);
+        };
+        let are_close = |a: &Span, b: &Span| a.start / RECORD_BYTES == b.end / RECORD_BYTES;
+        for run in spans(messages, WIDEST)
+            .unwrap_or_default()
+            .chunk_by(are_close)
+        {
+            let last = &run[run.len() - 1];
+            let chunk = Bytes::copy_from_slice(&messages[run[0].range().start..last.range().end]);
+            let spans = spans(&chunk, WIDEST).unwrap_or_default();
+            self.guarded.push(Guarded {
+                guard,
+                chunk,
+                spans,
+            });
+            if last.range().end < messages.len() {
+                guard =
+                    Guard::new([(!deletes(last, messages)).then(|| &messages[last.range()]); 2]);
+            }
+        }
+    }
+
+    pub(super) fn publish(self, context: &mut Context<'_>, publisher: ClientId) {
+        let (router, chunk) = (&mut context.core.patterns.router, Bytes::from(self.plain));
+        if !chunk.is_empty() {
+            let all = spans(&chunk, WIDEST).unwrap_or_default();
+            router.publish_for_hub(publisher, &chunk, &all, context.now);
+        }
+        for run in &self.guarded {
+            router.publish_guarded(publisher, run, context.now);
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! What the nodes of an edge know about each other.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
+
+use bytes::Bytes;
+
+use crate::core::Core;
+use crate::edges::context::Context;
+use crate::mesh::{Instance, Mesh, Time};
+use crate::names::Prefixes;
+use crate::wire::edges::{Backlog, Fact, Notice, Terms};
+
+/// The facts of a new member arrive within this time.
+const ARRIVAL: Time = Time::from_secs(5);
+
+/// Invariant: a node has at most one fact of each kind. Only a live node holds or offers anything.
+#[derive(Debug, Default)]
+pub(super) struct Facts {
+    nodes: BTreeMap<Instance, Vec<Fact>>,
+    /// The live nodes at the last tick.
+    live: BTreeSet<Instance>,
+    /// Since when they have not agreed.
+    differing_since: Option<Time>,
+}
+
+impl Facts {
+    pub(super) fn of(&self, node: Instance) -> impl Iterator<Item = &Fact> {
+        self.nodes.get(&node).into_iter().flatten()
+    }
+
+    pub(super) fn set(&mut self, node: Instance, fact: Fact) {
+        let facts = self.nodes.entry(node).or_default();
+        facts.retain(|it| discriminant(it) != discriminant(&fact));
+        facts.push(fact);
+    }
+
+    /// Sets a fact of this node. Returns whether it is new.
+    pub(super) fn share(&mut self, context: &mut Context<'_>, fact: Fact) -> bool {
+        let me = context.core.mesh().me();
+        let is_new = self.of(me).all(|it| *it != fact);
+        if is_new {
+            context.broadcast(&Notice::Fact(fact.clone()));
+            self.set(me, fact);
+        }
+        is_new
+    }
+
+    /// Returns whether the nodes have changed.
+    pub(super) fn handle_tick(&mut self, core: &Core) -> bool {
+        let known = self.nodes.len();
+        self.nodes
+            .retain(|it, _| core.mesh().is_live(*it) || core.router().has_member(*it));
+        let since = self.differing_since.unwrap_or(core.context.now);
+        self.differing_since = (!self.agree(core.mesh())).then_some(since);
+        let live = core.mesh().live().iter().copied().collect();
+        std::mem::replace(&mut self.live, live) != self.live || self.nodes.len() < known
+    }
+
+    /// Whether all members have an uplink, and the same `local`. The writes at another member would
+    /// miss the outbox, and the hub's values would replace them.
+    pub(super) fn agree(&self, mesh: &Mesh) -> bool {
+        let local = |node| self.settings_of(node).map(|it| it.1);
+        let mut linked = mesh.live().iter().filter(|it| mesh.is_linked(**it));
+        linked.all(|it| local(*it) == local(mesh.me()))
+    }
+
+    /// Whether they have not agreed for longer than a join explains.
+    pub(super) fn differ(&self, now: Time) -> bool {
+        self.differing_since.is_some_and(|it| it + ARRIVAL <= now)
+    }
+
+    /// The names that the live nodes would give the edge.
+    pub(super) fn names(&self, mesh: &Mesh) -> impl Iterator<Item = &String> {
+        let live = self.nodes.keys().filter(move |it| mesh.is_live(**it));
+        live.filter_map(|it| Some(self.settings_of(*it)?.0))
+    }
+
+    fn settings_of(&self, node: Instance) -> Option<(&String, &Prefixes)> {
+        self.of(node).find_map(|fact| match fact {
+            Fact::Settings(name, local) => Some((name, local)),
+            _ => None,
+        })
+    }
+
+    fn all<'a>(&'a self, mesh: &Mesh) -> impl Iterator<Item = (Instance, &'a Fact)> {
+        let live = self.nodes.iter().filter(move |it| mesh.is_live(*it.0));
+        live.flat_map(|(node, facts)| facts.iter().map(move |it| (*node, it)))
+    }
+
+    /// The node with the uplink. If there are two for a moment, all choose the same one.
+    pub(super) fn holder(&self, mesh: &Mesh) -> Option<(Instance, &(String, Terms))> {
+        self.all(mesh).find_map(|(node, fact)| match fact {
+            Fact::Uplink(uplink) => Some((node, uplink.as_deref()?)),
+            _ => None,
+        })
+    }
+
+    /// This includes the nodes that are reported dead, because they get their messages if they
+    /// return.
+    pub(super) fn wanted(&self) -> Prefixes {
+        self.nodes
+            .values()
+            .flatten()
+            .fold(Prefixes::default(), |all, fact| match fact {
+                Fact::Wanted(more) => all.or(more),
+                _ => all,
+            })
+    }
+
+    /// What the hub wants, as any node knows it.
+    pub(super) fn any_demand(&self) -> Option<&BTreeSet<Bytes>> {
+        self.nodes.values().flatten().find_map(|fact| match fact {
+            Fact::Demand(demand) => Some(demand),
+            _ => None,
+        })
+    }
+
+    /// The topics and the values that come from the hub.
+    pub(super) fn confirmed(&self, mesh: &Mesh) -> (Prefixes, Prefixes) {
+        let (mut topics, mut values) = <(Prefixes, Prefixes)>::default();
+        for (_, fact) in self.all(mesh) {
+            match fact {
+                Fact::Topics(more) => topics = topics.or(more),
+                Fact::Values(more) => values = values.or(more),
+                _ => {}
+            }
+        }
+        (topics, values)
+    }
+
+    /// The services with a worker at another node.
+    pub(super) fn offered_elsewhere(&self, mesh: &Mesh) -> BTreeSet<Bytes> {
+        let offered = self.all(mesh).flat_map(|(node, fact)| match fact {
+            Fact::Offered(services) if node != mesh.me() => &services[..],
+            _ => &[],
+        });
+        offered.cloned().collect()
+    }
+
+    pub(super) fn backlog(&self, mesh: &Mesh) -> Backlog {
+        self.all(mesh)
+            .fold(Backlog::default(), |all, (_, fact)| match fact {
+                Fact::Backlog(more) => Backlog {
+                    tasks: all.tasks.saturating_add(more.tasks),
+                    values: all.values.saturating_add(more.values),
+                    refused: all.refused.saturating_add(more.refused),
+                },
+                _ => all,
+            })
+    }
+}

@@ -1,0 +1,290 @@
+//! Runs the exchange of last values while this node owns their outbox, and stores the profile.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use zmesh_partition::Partition;
+
+use super::clock::HubClock;
+use super::facts::Facts;
+use super::profile;
+use super::rules::EdgeRules;
+use super::sessions::{Sessions, Slot};
+use super::values::Values;
+use super::write::OUTBOX;
+use super::writes::Writes;
+use crate::core::Core;
+use crate::edges::context::Context;
+use crate::edges::terms::HubRules;
+use crate::mesh::Instance;
+use crate::names::{Prefixes, VALUES_OUTBOX, stem};
+use crate::settings::Right;
+use crate::wire::edges::{Fact, Kind, Profile, Terms};
+
+/// Invariant: only the owner of the outbox has `values`, and stores the profile. Each session has
+/// new `values`, so it begins with a comparison of both sides.
+#[derive(Debug, Default)]
+pub(super) struct Keeper {
+    profile: Option<Profile>,
+    slot: Slot,
+    values: Option<Values>,
+    wanted: Rc<Prefixes>,
+    /// What the current session has confirmed.
+    confirmed: Prefixes,
+    /// Whether a newer profile has arrived since `values` was opened. A new session must check it.
+    has_new_profile: bool,
+    /// The version of the clock whose eras the profile has.
+    noted_clock: Option<u64>,
+}
+
+impl Keeper {
+    pub(super) fn slot(&self) -> Slot {
+        self.slot
+    }
+
+    pub(super) fn is_due(&self, core: &Core) -> bool {
+        self.values.as_ref().is_some_and(|it| it.has_stored(core))
+    }
+
+    pub(super) fn writes(&self) -> Option<&Writes> {
+        self.values.as_ref().map(Values::writes)
+    }
+
+    /// The topics of the writes that the hub does not take.
+    pub(super) fn held(&self) -> impl Iterator<Item = &Bytes> {
+        self.writes().into_iter().flat_map(Writes::held)
+    }
+
+    pub(super) fn stored_offset(&self) -> i64 {
+        self.profile.as_ref().and_then(|it| it.offset).unwrap_or(0)
+    }
+
+    pub(super) fn kept(&self) -> Prefixes {
+        let profile = self.profile.as_ref();
+        profile.map(|it| it.kept.clone()).unwrap_or_default()
+    }
+
+    /// Whether the edge has all values with this prefix, or has written it and cannot ask the hub.
+    pub(super) fn keeps(&self, prefix: &[u8], sessions: &Sessions) -> bool {
+        let may_ask = sessions
+            .terms()
+            .is_some_and(|it| it.allowed(Right::Subscribe).covers(prefix));
+        self.profile
+            .as_ref()
+            .is_some_and(|it| it.kept.covers(prefix) || !may_ask && it.unconfirmed.covers(prefix))
+    }
+
+    pub(super) fn set_wanted(&mut self, subscribed: &Prefixes, terms: &Terms, rules: &HubRules) {
+        let written = self
+            .profile
+            .iter()
+            .flat_map(|it| it.written.iter().cloned());
+        // A prefix that reaches into the value would miss the message that replaces it.
+        let all = Prefixes::from_iter(
+            subscribed
+                .iter()
+                .map(|it| it.slice(..stem(it).len()))
+                .chain(written),
+        );
+        self.wanted = super::permitted(&all.and(rules.keeping()), terms);
+        self.confirmed = self.confirmed.and(&self.wanted);
+    }
+
+    /// The newer profile wins, and among equals the keeper's. Returns whether this one is newer.
+    pub(super) fn handle_profile(
+        &mut self,
+        context: &mut Context<'_>,
+        from: Instance,
+        profile: Option<Profile>,
+        rules: &mut EdgeRules,
+    ) -> bool {
+        let [new, old] = [&profile, &self.profile].map(|it| Some(it.as_ref()?.version()));
+        let is_better = new > old || new == old && is_keeper(context.core, from);
+        if let Some(mut profile) = profile.filter(|_| is_better) {
+            if !rules.knows_hub() {
+                rules.follow(context, &profile.topics);
+            }
+            if let Some(older) = self.profile.as_ref().filter(|_| new > old) {
+                profile.inherit(older);
+                self.has_new_profile = true;
+            }
+            (self.profile, self.noted_clock) = (Some(profile), None);
+        }
+        new > old
+    }
+
+    pub(super) fn share(&self, context: &mut Context<'_>, facts: &mut Facts) {
+        facts.share(context, Fact::Profile(self.profile.clone()));
+        facts.share(context, Fact::Values(self.confirmed.clone()));
+        self.store(context);
+    }
+
+    /// The first profile is stored at once, so that the disk has it before any value is acked.
+    fn store(&self, context: &mut Context<'_>) {
+        let (mesh, queues) = (context.core.mesh(), context.core.queues());
+        let may_store = match queues.waiting_in(&profile::QUEUE) {
+            0 => is_keeper(context.core, mesh.me()) && !context.core.is_restoring(),
+            _ => self.values.is_some() && queues.may_deliver(&profile::QUEUE),
+        };
+        if let Some(profile) = &self.profile
+            && may_store
+            && mesh.knows_disks()
+        {
+            profile.store(context);
+        }
+    }
+
+    /// Returns whether the profile has changed.
+    pub(super) fn handle_tick(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        rules: &mut EdgeRules,
+        clock: &HubClock,
+    ) -> bool {
+        let has_changed = self.follow_role(context, sessions, rules)
+            | self.watch(context, sessions, rules, clock);
+        if context.core.queues().waiting_in(&profile::QUEUE) != 1 {
+            self.store(context);
+        }
+        if self
+            .values
+            .as_ref()
+            .is_some_and(|it| self.has_new_profile || it.is_outdated(context.core))
+        {
+            return self.stop(context, sessions);
+        }
+        if let (Some(values), Some(profile), true, Some(stream)) = (
+            &mut self.values,
+            &self.profile,
+            sessions.is_flowing(self.slot),
+            sessions.stream(self.slot),
+        ) {
+            values.handle_tick(context, stream, &self.wanted, &profile.written, clock);
+        }
+        has_changed
+    }
+
+    /// Returns whether the profile or the confirmed prefixes may have changed.
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        rules: &mut EdgeRules,
+        clock: &mut HubClock,
+    ) -> bool {
+        let mut has_changed = self.follow_role(context, sessions, rules)
+            | self.watch(context, sessions, rules, clock);
+        has_changed |= self.note_clock(context, clock);
+        let (Some(values), Some(profile)) = (&mut self.values, &mut self.profile) else {
+            return has_changed;
+        };
+        if let Some(confirmed) = values.take_confirmed(context.core) {
+            profile.note_kept(confirmed, context.clock());
+            (self.confirmed, has_changed) = (confirmed.clone(), true);
+        }
+        if let (Some(terms), Some(_), Some(stream)) = (
+            sessions.terms().cloned(),
+            clock.offset(context),
+            sessions.stream(self.slot),
+        ) {
+            if values
+                .receive(context, stream, rules, clock, &profile.written)
+                .is_err()
+            {
+                return self.stop(context, sessions);
+            }
+            values.send(context, stream, &self.wanted, &terms, clock, &profile.eras);
+        }
+        has_changed
+    }
+
+    /// Returns whether the profile has changed.
+    fn note_clock(&mut self, context: &mut Context<'_>, clock: &HubClock) -> bool {
+        let (Some(profile), Some(offset)) = (&mut self.profile, clock.offset(context)) else {
+            return false;
+        };
+        let mut has_changed = profile.note_offset(offset);
+        let version = clock.version();
+        if self.values.is_some() && self.noted_clock.replace(version) != Some(version) {
+            has_changed |= profile.note_eras(clock.eras(context));
+        }
+        if has_changed {
+            self.store(context);
+        }
+        has_changed
+    }
+
+    fn watch(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &Sessions,
+        rules: &EdgeRules,
+        clock: &HubClock,
+    ) -> bool {
+        let (Some(values), Some(profile)) = (&mut self.values, &mut self.profile) else {
+            return false;
+        };
+        let mut names = values.watch(context, rules, clock, sessions.is_open(self.slot));
+        let has_contributed = !profile.has_contributed && values.contribute(context);
+        if has_contributed {
+            profile.has_contributed = true;
+            names.extend(values.watch(context, rules, clock, true));
+        }
+        profile.note_written(names) || has_contributed
+    }
+
+    fn follow_role(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        rules: &mut EdgeRules,
+    ) -> bool {
+        let (me, mut has_changed) = (context.core.mesh().me(), false);
+        let is_new = self.profile.as_ref().is_none_or(|it| !it.has_contributed);
+        if is_new
+            && let Some(stored) = Profile::load(context.core)
+            && (stored.has_contributed || self.profile.is_none())
+        {
+            self.handle_profile(context, me, Some(stored), rules);
+            has_changed = true;
+        }
+        // During a pause, another keeper may have published later values than those that wait here.
+        let may_be_behind = context.core.mesh().was_paused();
+        if !rules.knows_hub() || context.core.is_restoring() || may_be_behind {
+            return self.stop(context, sessions) || has_changed;
+        }
+        let profile = self.profile.get_or_insert_with(|| Profile {
+            topics: rules.hub().all().to_vec(),
+            ..Profile::default()
+        });
+        let queues = context.core.queues();
+        if !queues.may_deliver(&OUTBOX) || is_new && !queues.may_deliver(&profile::QUEUE) {
+            return self.stop(context, sessions) || has_changed;
+        }
+        if profile.topics != rules.hub().all() {
+            profile.topics = rules.hub().all().to_vec();
+            self.stop(context, sessions);
+        }
+        if sessions.open(&mut self.slot, &Kind::Values, context.now) || self.values.is_none() {
+            self.values
+                .replace(Values::open(context, rules))
+                .into_iter()
+                .for_each(|it| it.close(context));
+            (self.confirmed, has_changed) = (Prefixes::default(), true);
+            self.has_new_profile = false;
+        }
+        has_changed
+    }
+
+    /// Returns whether it was running.
+    fn stop(&mut self, context: &mut Context<'_>, sessions: &mut Sessions) -> bool {
+        sessions.close(self.slot);
+        self.confirmed = Prefixes::default();
+        self.values.take().map(|it| it.close(context)).is_some()
+    }
+}
+
+fn is_keeper(core: &Core, node: Instance) -> bool {
+    core.mesh().owner_of(Partition::of_topic(VALUES_OUTBOX)) == Some(node)
+}

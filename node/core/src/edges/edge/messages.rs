@@ -1,0 +1,284 @@
+//! The outbox of acked messages: which ones enter it, and their way to the hub.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use zmesh_partition::Partition;
+
+use super::facts::Facts;
+use super::record;
+use super::sessions::{Sessions, Slot};
+use super::write::first_frame;
+use crate::core::Core;
+use crate::edges::Broken;
+use crate::edges::context::{Context, fits};
+use crate::edges::stream::Stream;
+use crate::edges::terms::TOO_LARGE;
+use crate::mesh::Time;
+use crate::names::{MESSAGES_OUTBOX, Prefixes, groups};
+use crate::pubsub::plain;
+use crate::wire::edges::{
+    Fact, Frame, Kind, MAX_GROUPS, MAX_ITEMS, MESSAGE_WINDOW, OutboxId, Terms, cost_of, encode,
+};
+
+const OUTBOX: Bytes = Bytes::from_static(MESSAGES_OUTBOX);
+
+/// The queue that stores the demand. It has the same owner as the outbox.
+const DEMAND: Bytes = Bytes::from_static(b"$zmesh.uplink demand");
+
+/// Subscriptions can change all the time, and an edge's disk may be a memory card.
+const STORE_PAUSE: Time = Time::from_secs(1);
+
+/// The outbox is full from this usage on, until it falls below the next. The rest is room for the
+/// messages that are on their way, so that their publishers never wait for the line.
+const FULL: f64 = 0.9;
+const HAS_ROOM: f64 = 0.8;
+
+/// The link version of the nodes that know the mark of a stored message.
+const MARK_VERSION: u16 = 14;
+
+/// Invariant: a message stays in the outbox until the hub's subscribers and groups have it. Each
+/// session sends the outbox in order, from its first message on.
+#[derive(Debug, Default)]
+pub(super) struct Messages {
+    /// The prefixes that the hub was last known to want, and the names of its groups for them.
+    demand: Option<BTreeSet<Bytes>>,
+    /// Whether that includes what the disks have, which may reach a new owner late.
+    is_loaded: bool,
+    is_stored: bool,
+    next_store: Time,
+    /// Whether it is known which messages enter the outbox.
+    is_settled: bool,
+    is_full: bool,
+    /// The last node of the hub takes nothing from the outbox, so nothing may enter it.
+    is_hub_old: bool,
+    slot: Slot,
+    /// The position of the last message that was looked at.
+    after: u64,
+    /// The cost of each message without an answer, and their sum.
+    sent: BTreeMap<OutboxId, usize>,
+    sent_bytes: usize,
+}
+
+impl Messages {
+    pub(super) fn slot(&self) -> Slot {
+        self.slot
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        self.is_settled
+    }
+
+    pub(super) fn follow_hub(&mut self, sessions: &Sessions) {
+        self.is_hub_old = (sessions.terms()).map_or(self.is_hub_old, |it| it.protocol < 2);
+    }
+
+    /// Shares the state of the outbox or adopts its owner's, and tells the publishers' side.
+    pub(super) fn review(
+        &mut self,
+        context: &mut Context<'_>,
+        facts: &mut Facts,
+        local: &Prefixes,
+    ) {
+        let mesh = context.core.mesh();
+        let owner = mesh.owner_of(Partition::of_topic(MESSAGES_OUTBOX));
+        let is_known = mesh
+            .live()
+            .iter()
+            .all(|it| mesh.supports(*it, MARK_VERSION));
+        let is_owner = owner == Some(mesh.me());
+        if self.demand.is_none() {
+            self.demand = facts.any_demand().cloned();
+        }
+        for fact in (owner.filter(|_| !is_owner).into_iter()).flat_map(|it| facts.of(it)) {
+            match fact {
+                Fact::Demand(demand) => self.demand = Some(demand.clone()),
+                Fact::OutboxFull(is_full) => self.is_full = *is_full,
+                _ => {}
+            }
+        }
+        self.is_loaded &= is_owner;
+        self.is_stored &= is_owner;
+        // Each node tells it, so that a new one has it before it takes clients.
+        if let Some(demand) = &self.demand {
+            facts.share(context, Fact::Demand(demand.clone()));
+        }
+        facts.share(context, Fact::OutboxFull(is_owner && self.is_full));
+        let names = self.demand.iter().flatten();
+        let stores = is_known && !self.is_hub_old;
+        self.is_settled = !stores || self.demand.is_some();
+        let prefixes = names.filter(|it| stores && groups::parts(it).is_none());
+        let storing = context.core.patterns.router.storing();
+        (storing.wanted, storing.local) = (prefixes.cloned().collect(), local.clone());
+        storing.is_full = self.is_full;
+        storing.refuses = context.common.settings.refuses_overflow;
+    }
+
+    /// A merge or a retry can put messages before those that were sent.
+    pub(super) fn handle_tick(&mut self) {
+        self.after = 0;
+    }
+
+    /// Returns whether a review is due.
+    pub(super) fn advance(&mut self, context: &mut Context<'_>, sessions: &mut Sessions) -> bool {
+        let core = &*context.core;
+        let owner = core.mesh().owner_of(Partition::of_topic(MESSAGES_OUTBOX));
+        if owner != Some(core.mesh().me()) || core.is_restoring() {
+            sessions.close(self.slot);
+            return false;
+        }
+        let is_full = self.lacks_room(core);
+        let mut has_changed = std::mem::replace(&mut self.is_full, is_full) != is_full;
+        if !self.is_loaded && self.load(core) {
+            // The hub must await these receivers, too.
+            sessions.close(self.slot);
+            has_changed = true;
+        }
+        if self.is_loaded && self.demand.is_none() {
+            (self.demand, has_changed) = (Some(BTreeSet::new()), true);
+        }
+        if let Some(terms) = sessions.terms().filter(|it| it.protocol >= 2).cloned() {
+            match self.exchange(context, sessions, &terms) {
+                Ok(is_new) => has_changed |= is_new,
+                Err(Broken) => sessions.close(self.slot),
+            }
+        }
+        self.store(context);
+        has_changed
+    }
+
+    /// Returns whether the disks have added to the demand.
+    fn load(&mut self, core: &Core) -> bool {
+        self.is_loaded = core.queues().may_deliver(&DEMAND);
+        let stored = record::all(core, &DEMAND).last();
+        let stored = stored.and_then(|it| postcard::from_bytes::<BTreeSet<Bytes>>(&it).ok());
+        let names = stored.into_iter().flatten();
+        let new = names.filter(|it| self.demand.get_or_insert_default().insert(it.clone()));
+        new.count() > 0
+    }
+
+    fn lacks_room(&self, core: &Core) -> bool {
+        let limit = if self.is_full { HAS_ROOM } else { FULL };
+        core.queues().usage_of(&OUTBOX) >= limit || core.disk.lacks_room()
+    }
+
+    fn store(&mut self, context: &mut Context<'_>) {
+        let waiting = context.core.queues().waiting_in(&DEMAND);
+        if let Some(demand) = self
+            .demand
+            .as_ref()
+            .filter(|it| waiting > 0 || !it.is_empty())
+            && self.is_loaded
+            && (!self.is_stored || waiting != 1)
+            && self.next_store <= context.now
+            && context.core.mesh().knows_disks()
+        {
+            record::store(context, &DEMAND, &encode(demand));
+            (self.is_stored, self.next_store) = (true, context.now + STORE_PAUSE);
+        }
+    }
+
+    /// Returns whether the demand has changed.
+    fn exchange(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        terms: &Terms,
+    ) -> Result<bool, Broken> {
+        let mesh = context.core.mesh();
+        // An older holder of the uplink would not relay this kind of session.
+        let is_relayed = sessions
+            .holder()
+            .is_some_and(|it| mesh.supports(it, MARK_VERSION));
+        let is_new = is_relayed && sessions.open(&mut self.slot, &Kind::Messages, context.now);
+        let Some(stream) = sessions.stream(self.slot) else {
+            return Ok(false);
+        };
+        if is_new {
+            (self.after, self.sent, self.sent_bytes) = Default::default();
+            let (added, removed) = (self.demand.iter().flatten().cloned().collect(), Vec::new());
+            stream.send(&Frame::Subscribe { added, removed });
+        }
+        let mut has_changed = false;
+        while let Some(frame) = stream.take()? {
+            let (ids, refusal) = match frame {
+                Frame::Subscribe { added, removed } => {
+                    let demand = self.demand.get_or_insert_default();
+                    removed.iter().for_each(|it| _ = demand.remove(it));
+                    let room = MAX_ITEMS.saturating_sub(demand.len());
+                    demand.extend(added.into_iter().take(room));
+                    (self.is_stored, has_changed) = (false, true);
+                    let gone = Vec::from_iter(removed.iter().filter_map(|it| groups::parts(it)));
+                    if !gone.is_empty() {
+                        set_aside(context, &gone, demand);
+                        sessions.close(self.slot);
+                        return Ok(true);
+                    }
+                    continue;
+                }
+                Frame::Pushed(ids) => (ids, None),
+                Frame::Written(id, Err((_, text))) => (vec![id], Some(text)),
+                _ => return Err(Broken),
+            };
+            self.sent_bytes -= ids
+                .iter()
+                .filter_map(|it| self.sent.remove(it))
+                .sum::<usize>();
+            let queues = &mut context.core.patterns.queues;
+            queues.end_in_outbox(&OUTBOX, &ids, refusal.as_deref(), context.now);
+        }
+        if self.is_loaded && context.core.queues().may_deliver(&OUTBOX) {
+            self.send(context, stream, terms);
+        }
+        Ok(has_changed)
+    }
+
+    fn send(&mut self, context: &mut Context<'_>, stream: &mut Stream, terms: &Terms) {
+        let (queues, mut too_large) = (&mut context.core.patterns.queues, Vec::new());
+        for (position, is_committed, task) in queues.outbox(&OUTBOX, self.after) {
+            if !is_committed || self.sent_bytes >= MESSAGE_WINDOW || !stream.has_room() {
+                break;
+            }
+            self.after = position;
+            if self.sent.contains_key(&task.id) {
+                continue;
+            }
+            let message = plain(&task.body);
+            if fits(&message, terms.limits()) {
+                let cost = cost_of(&message);
+                self.sent.insert(task.id, cost);
+                self.sent_bytes += cost;
+                stream.send(&Frame::Publish(task.id, task.previous, message));
+            } else {
+                too_large.push(task.id);
+            }
+        }
+        queues.end_in_outbox(&OUTBOX, &too_large, Some(TOO_LARGE), context.now);
+    }
+}
+
+/// Makes dead letters of the messages whose last group has ended. Otherwise, a consumer that is
+/// down when the edge returns would lose the whole backlog, and nobody would notice.
+fn set_aside(context: &mut Context<'_>, gone: &[(&[u8], &[u8])], demand: &BTreeSet<Bytes>) {
+    let staying = Vec::from_iter(demand.iter().filter_map(|it| groups::parts(it)));
+    if staying.len() >= MAX_GROUPS {
+        // One may only be missing from the list.
+        return;
+    }
+    let queues = &mut context.core.patterns.queues;
+    let mut orphans: BTreeMap<&[u8], Vec<OutboxId>> = BTreeMap::new();
+    for (_, _, task) in queues.outbox(&OUTBOX, 0).filter(|it| it.1) {
+        let message = plain(&task.body);
+        let wants = |it: &&(&[u8], &[u8])| first_frame(&message).starts_with(it.1);
+        if let (Some(group), None) = (gone.iter().find(wants), staying.iter().find(wants)) {
+            orphans.entry(group.0).or_default().push(task.id);
+        }
+    }
+    for (group, ids) in orphans {
+        let text = format!(
+            "the hub no longer has the group {:?}: start a member, and retry",
+            String::from_utf8_lossy(group)
+        );
+        queues.end_in_outbox(&OUTBOX, &ids, Some(&text), context.now);
+    }
+}

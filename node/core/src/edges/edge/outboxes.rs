@@ -1,0 +1,218 @@
+//! Moves tasks to the hub. At an edge, each queue that is not local is an outbox: its workers
+//! register at the hub, so only this takes its tasks.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::Bytes;
+
+use super::sessions::{Sessions, Slot};
+use crate::core::Core;
+use crate::edges::Broken;
+use crate::edges::context::{Context, fits};
+use crate::edges::stream::{PIECE_BYTES, Stream};
+use crate::edges::terms::TOO_LARGE;
+use crate::names::{MESSAGES_OUTBOX, Prefixes, VALUES_OUTBOX, is_reserved};
+use crate::settings::Right;
+use crate::wire::edges::{Backlog, Frame, Kind, OutboxId, OutboxTask, Terms};
+
+/// The bytes of one queue that the hub may have yet to commit. This is a part of what it takes from
+/// a pusher, so that a full queue does not stop the others.
+const WINDOW_BYTES: usize = 512 << 10;
+const TASK_BYTES: usize = 128;
+
+/// Invariant: a task stays in its queue until the hub has committed it. Each session sends a
+/// queue's tasks in order, from the first one on.
+#[derive(Debug, Default)]
+pub(super) struct Outboxes {
+    slot: Slot,
+    /// The queue and the cost of each task that was sent.
+    sent: BTreeMap<OutboxId, (Bytes, usize)>,
+    windows: BTreeMap<Bytes, Window>,
+    /// The queues that may have more, in the order of their turns.
+    turns: VecDeque<Bytes>,
+    due: BTreeSet<Bytes>,
+}
+
+#[derive(Debug, Default)]
+struct Window {
+    bytes: usize,
+    /// The position of the last task that was looked at.
+    after: u64,
+}
+
+/// What has become of a queue's turn.
+enum Turn {
+    Used,
+    /// The stream has no room for its next task. It goes first when there is.
+    Kept,
+    Over,
+}
+
+impl Outboxes {
+    pub(super) fn slot(&self) -> Slot {
+        self.slot
+    }
+
+    /// A merge or a retry can put tasks before those that were sent.
+    pub(super) fn handle_tick(&mut self) {
+        self.windows.retain(|_, it| it.bytes > 0);
+        self.windows.values_mut().for_each(|it| it.after = 0);
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        local: &Prefixes,
+    ) {
+        // The owner lists each queue with tasks again at its next check.
+        let advanced = context.core.patterns.queues.take_advanced();
+        if sessions.open(&mut self.slot, &Kind::Outboxes, context.now) {
+            *self = Self {
+                slot: self.slot,
+                ..Self::default()
+            };
+        }
+        let (Some(terms), Some(stream)) = (sessions.terms().cloned(), sessions.stream(self.slot))
+        else {
+            return;
+        };
+        for queue in advanced {
+            if is_outbox(&queue, local) && terms.allowed(Right::Push).covers(&queue) {
+                self.schedule(queue);
+            }
+        }
+        if self.receive(context, stream).is_err() {
+            return sessions.close(self.slot);
+        }
+        let mut waiting = VecDeque::new();
+        while stream.has_room()
+            && let Some(queue) = self.turns.pop_front()
+        {
+            match self.send(context, stream, &queue, &terms) {
+                Turn::Used => self.turns.push_back(queue),
+                Turn::Kept => waiting.push_back(queue),
+                Turn::Over => _ = self.due.remove(&queue),
+            }
+        }
+        for queue in waiting.into_iter().rev() {
+            self.turns.push_front(queue);
+        }
+    }
+
+    fn schedule(&mut self, queue: Bytes) {
+        if self.due.insert(queue.clone()) {
+            self.turns.push_back(queue);
+        }
+    }
+
+    fn receive(&mut self, context: &mut Context<'_>, stream: &mut Stream) -> Result<(), Broken> {
+        while let Some(frame) = stream.take()? {
+            let Frame::Pushed(ids) = frame else {
+                return Err(Broken);
+            };
+            let mut moved: BTreeMap<Bytes, Vec<OutboxId>> = BTreeMap::new();
+            for id in ids {
+                let (queue, bytes) = self.sent.remove(&id).ok_or(Broken)?;
+                self.windows.get_mut(&queue).expect("it has bytes").bytes -= bytes;
+                moved.entry(queue).or_default().push(id);
+            }
+            for (queue, ids) in moved {
+                context
+                    .core
+                    .patterns
+                    .queues
+                    .end_in_outbox(&queue, &ids, None, context.now);
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the next tasks of a queue.
+    fn send(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        queue: &Bytes,
+        terms: &Terms,
+    ) -> Turn {
+        let sent = context.hub_time();
+        let (queues, window) = (
+            &mut context.core.patterns.queues,
+            self.windows.entry(queue.clone()).or_default(),
+        );
+        if !queues.may_deliver(queue) {
+            return Turn::Over;
+        }
+        let mut turn = Turn::Over;
+        let (mut tasks, mut refused, end) = (
+            Vec::new(),
+            Vec::new(),
+            WINDOW_BYTES.min(window.bytes + PIECE_BYTES),
+        );
+        for (position, is_committed, task) in queues.outbox(queue, window.after) {
+            if !is_committed || window.bytes >= end {
+                break;
+            }
+            if !self.sent.contains_key(&task.id) && !stream.has_room_in(queue, task.body.len()) {
+                turn = Turn::Kept;
+                break;
+            }
+            window.after = position;
+            if self.sent.contains_key(&task.id) {
+                continue;
+            }
+            if fits(&task.body, terms.limits()) {
+                window.bytes += TASK_BYTES + task.body.len();
+                self.sent
+                    .insert(task.id, (queue.clone(), TASK_BYTES + task.body.len()));
+                tasks.push(task);
+            } else {
+                refused.push(task.id);
+            }
+        }
+        queues.end_in_outbox(queue, &refused, Some(TOO_LARGE), context.now);
+        if tasks.is_empty() {
+            return turn;
+        }
+        stream.send_in(queue, &push(stream, queue, tasks, sent));
+        Turn::Used
+    }
+}
+
+fn push(stream: &Stream, queue: &Bytes, tasks: Vec<OutboxTask>, sent: Option<u64>) -> Frame {
+    if !stream.speaks(2) {
+        return Frame::Push(queue.clone(), tasks);
+    }
+    let with_age = |task: OutboxTask| {
+        let age_ms = task.age_ms;
+        (task, age_ms)
+    };
+    Frame::AgedPush(
+        queue.clone(),
+        sent,
+        tasks.into_iter().map(with_age).collect(),
+    )
+}
+
+pub(super) fn is_outbox(queue: &[u8], local: &Prefixes) -> bool {
+    !is_reserved(queue) && !local.covers(queue)
+}
+
+/// What waits in the outboxes that this node owns.
+pub(super) fn backlog(core: &Core, local: &Prefixes, terms: Option<&Terms>) -> Backlog {
+    let mut backlog = Backlog::default();
+    for (queue, waiting, dead) in core.queues().sizes() {
+        if queue == MESSAGES_OUTBOX {
+            backlog.refused += dead as u64;
+        }
+        *match terms {
+            _ if queue == VALUES_OUTBOX => &mut backlog.values,
+            _ if !is_outbox(queue, local) => continue,
+            Some(terms) if !terms.allowed(Right::Push).covers(queue) => &mut backlog.refused,
+            _ => &mut backlog.tasks,
+        } += waiting as u64;
+        backlog.refused += dead as u64;
+    }
+    backlog
+}

@@ -1,0 +1,122 @@
+//! The profile on an edge's disks: the last task of a queue with the same owner as the outbox of
+//! values.
+
+use bytes::Bytes;
+
+use super::clock::STEP;
+use super::record;
+use crate::core::Core;
+use crate::edges::context::Context;
+use crate::names::Prefixes;
+use crate::wire::edges::clocks::Era;
+use crate::wire::edges::{Profile, encode};
+
+pub(super) const QUEUE: Bytes = Bytes::from_static(b"$zmesh.uplink rules");
+
+/// The topics that an edge has written are followed by at most so many prefixes.
+const MAX_WRITTEN: usize = 256;
+
+/// The bytes of the names that can be read offline although the hub has never sent them.
+const MAX_UNCONFIRMED: usize = 32 << 10;
+
+/// A smaller change of the offset, in nanoseconds, is not worth a write to the disk.
+const OFFSET_STEP: u64 = 50_000_000;
+
+/// Enough for several steps of the hub's clock, for each process that a node remembers.
+const MAX_ERAS: usize = 256;
+
+impl Profile {
+    /// A node may have begun a new one before the older one has reached it.
+    pub(super) fn load(core: &Core) -> Option<Self> {
+        // A profile that ends before its eras has none.
+        record::all(core, &QUEUE)
+            .map(|it| [it, vec![0]].concat())
+            .filter_map(|it| postcard::from_bytes::<Self>(&it).ok())
+            .max_by_key(Self::version)
+    }
+
+    /// Orders the profiles of nodes that were apart, or have disks of different ages.
+    pub(super) fn version(&self) -> (bool, u64) {
+        (self.has_contributed, self.kept_at)
+    }
+
+    /// Goes on following and dating what was written under an older profile.
+    pub(super) fn inherit(&mut self, older: &Self) {
+        self.written = self.written.or(&older.written).limited(MAX_WRITTEN);
+        let missing = older
+            .eras
+            .iter()
+            .filter(|it| self.position_of(it).is_none());
+        let missing = Vec::from_iter(missing.copied());
+        self.eras.splice(..0, missing);
+        self.note_eras(Vec::new());
+    }
+
+    /// Returns whether it has changed. It ignores small corrections, so that a resent write keeps
+    /// its stamp.
+    pub(super) fn note_eras(&mut self, eras: Vec<Era>) -> bool {
+        let mut has_changed = false;
+        for era in eras {
+            match self.position_of(&era) {
+                Some(at) if (self.eras[at].start - era.start).abs() <= STEP => continue,
+                Some(at) => self.eras[at] = era,
+                None => self.eras.push(era),
+            }
+            has_changed = true;
+        }
+        self.eras.drain(..self.eras.len().saturating_sub(MAX_ERAS));
+        has_changed
+    }
+
+    fn position_of(&self, era: &Era) -> Option<usize> {
+        let is_same = |it: &Era| (it.node, it.since) == (era.node, era.since);
+        self.eras.iter().position(is_same)
+    }
+
+    pub(super) fn store(&self, context: &mut Context<'_>) {
+        record::store(context, &QUEUE, &encode(self));
+    }
+
+    /// Returns whether it has changed.
+    pub(super) fn note_offset(&mut self, offset: i64) -> bool {
+        let is_new = self
+            .offset
+            .is_none_or(|it| it.abs_diff(offset) >= OFFSET_STEP);
+        if is_new {
+            self.offset = Some(offset);
+        }
+        is_new
+    }
+
+    /// Returns whether it may have changed.
+    pub(super) fn note_written(&mut self, mut names: Vec<Bytes>) -> bool {
+        let is_known = |it: &[u8]| self.kept.covers(it) || self.unconfirmed.covers(it);
+        names.retain(|it| !self.written.covers(it) || !is_known(it));
+        if names.is_empty() {
+            return false;
+        }
+        self.written = self
+            .written
+            .or(&names.iter().cloned().collect())
+            .limited(MAX_WRITTEN);
+        self.set_unconfirmed(names);
+        true
+    }
+
+    pub(super) fn note_kept(&mut self, kept: &Prefixes, clock: u64) {
+        if self.kept != *kept {
+            self.kept = kept.clone();
+            self.kept_at = clock.max(self.kept_at.saturating_add(1));
+        }
+        self.set_unconfirmed(Vec::new());
+    }
+
+    fn set_unconfirmed(&mut self, new: Vec<Bytes>) {
+        let (all, mut bytes) = (self.unconfirmed.iter().cloned().chain(new), 0);
+        let fitting = all.filter(|it| !self.kept.covers(it)).take_while(|it| {
+            bytes += it.len();
+            bytes <= MAX_UNCONFIRMED
+        });
+        self.unconfirmed = fitting.collect();
+    }
+}

@@ -1,0 +1,247 @@
+//! The clients of this node that work for the hub, or wait for its values.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::Span;
+
+use super::flushes::Flushed;
+use super::proxy::Proxy;
+use super::sessions::{Sessions, Slot};
+use crate::core::{Input, Segment};
+use crate::edges::context::Context;
+use crate::mesh::{ClientId, Time};
+use crate::wire::edges::{Frame, Kind};
+
+/// With so many proxies, gets fail, and the reports of a client end with its connection.
+const MAX_PROXIES: usize = 2000;
+
+/// How long a get waits for earlier writes to reach the hub.
+const WRITE_TIME: Time = Time::from_secs(5);
+
+/// An idle worker repeats its registration every second. The hub needs that only to free the credit
+/// of tasks that have timed out.
+const REPEAT_EVERY: Time = Time::from_secs(30);
+
+/// A client, and 0 or the number of one of its gets.
+type Key = (ClientId, u64);
+
+/// Invariant: `by_session` names the sessions of each proxy, and some that have ended since the
+/// last tick.
+#[derive(Debug, Default)]
+pub(in crate::edges) struct Proxies {
+    all: BTreeMap<Key, Proxy>,
+    by_session: BTreeMap<u64, Key>,
+    due: BTreeSet<Key>,
+    last_get: u64,
+    /// The gets up to this number wait for no write.
+    flushed: u64,
+    /// The bytes of tasks that the driver has yet to write, each with its session unless it is
+    /// local.
+    writing: BTreeMap<ClientId, VecDeque<(usize, Option<Slot>)>>,
+    /// The workers that have had tasks since their last registration, and when they got the last.
+    given_at: BTreeMap<ClientId, Time>,
+}
+
+fn keys_of(client: ClientId) -> RangeInclusive<Key> {
+    (client, 0)..=(client, u64::MAX)
+}
+
+impl Proxies {
+    pub(in crate::edges) fn works(&self, client: ClientId) -> bool {
+        self.all.get(&(client, 0)).is_some_and(Proxy::reports_tasks)
+    }
+
+    pub(in crate::edges) fn has_worker(&self, client: ClientId) -> bool {
+        self.all.contains_key(&(client, 0))
+    }
+
+    pub(super) fn is_busy(&self, client: ClientId) -> bool {
+        self.all.range(keys_of(client)).any(|it| it.1.is_busy())
+    }
+
+    pub(super) fn queues(&self) -> impl Iterator<Item = &Bytes> {
+        self.all.values().flat_map(Proxy::queues)
+    }
+
+    pub(super) fn last_get(&self) -> u64 {
+        self.last_get
+    }
+
+    pub(super) fn is_any_busy(&self) -> bool {
+        self.all.values().any(Proxy::is_busy)
+    }
+
+    pub(super) fn wake(&mut self, session: u64) {
+        self.due.extend(self.by_session.get(&session));
+    }
+
+    pub(super) fn wake_all(&mut self) {
+        self.due.extend(self.all.keys());
+        self.by_session.retain(|number, key| {
+            let proxy = self.all.get(key);
+            proxy.is_some_and(|it| it.slots().any(|it| it.number() == *number))
+        });
+    }
+
+    pub(super) fn worker(&mut self, client: ClientId, kind: Kind) -> &mut Proxy {
+        self.due.insert((client, 0));
+        self.all
+            .entry((client, 0))
+            .or_insert_with(|| Proxy::new(kind, None))
+    }
+
+    /// Whether a registration tells the hub nothing, and would only keep an idle line busy.
+    pub(super) fn is_repeat(
+        &self,
+        client: ClientId,
+        queue: &[u8],
+        message: &[u8],
+        now: Time,
+    ) -> bool {
+        let is_turn = now.as_secs() % REPEAT_EVERY.as_secs() < 2;
+        let may_be_late = self
+            .given_at
+            .get(&client)
+            .is_some_and(|at| is_turn || now < *at + 2 * REPEAT_EVERY);
+        !may_be_late
+            && self
+                .all
+                .get(&(client, 0))
+                .is_some_and(|it| it.is_registered(queue, message))
+    }
+
+    /// Sends a worker's `$zmesh.sync` to the hub, whose answer follows the tasks that are on their
+    /// way. Returns `false` if no tasks can come from there.
+    pub(super) fn pass_barrier(
+        &mut self,
+        sessions: &mut Sessions,
+        client: ClientId,
+        chunk: &Bytes,
+        span: &Span,
+    ) -> bool {
+        let proxy = self.all.get(&(client, 0));
+        let Some(proxy) = proxy.filter(|it| it.is_busy() && sessions.is_open(it.slot())) else {
+            return false;
+        };
+        proxy.send(sessions, Bytes::copy_from_slice(&chunk[span.range()]));
+        self.due.insert((client, 0));
+        true
+    }
+
+    /// Returns `false` if there are too many.
+    pub(super) fn add_get(
+        &mut self,
+        client: ClientId,
+        kind: Kind,
+        message: Bytes,
+        now: Time,
+    ) -> bool {
+        let has_room = self.all.len() < MAX_PROXIES;
+        if has_room {
+            self.last_get += 1;
+            self.all.insert(
+                (client, self.last_get),
+                Proxy::new(kind, Some((message, now + WRITE_TIME))),
+            );
+            self.due.insert((client, self.last_get));
+        }
+        has_room
+    }
+
+    pub(super) fn handle_closed(&mut self, sessions: &mut Sessions, client: ClientId) {
+        self.writing.remove(&client);
+        self.given_at.remove(&client);
+        for (key, proxy) in self.all.range_mut(keys_of(client)) {
+            proxy.close();
+            self.due.insert(*key);
+        }
+        if self.all.len() > MAX_PROXIES && sessions.terms().is_none() {
+            self.remove(sessions, (client, 0));
+        }
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        flushed: Flushed,
+    ) {
+        let before = std::mem::replace(&mut self.flushed, flushed.up_to);
+        if before < flushed.up_to {
+            self.due.extend(self.all.keys().filter(|it| it.1 > before));
+        }
+        for key in std::mem::take(&mut self.due) {
+            let Some(proxy) = self.all.get_mut(&key) else {
+                continue;
+            };
+            match proxy.advance(context, sessions, key, flushed) {
+                true => _ = self.by_session.insert(proxy.slot().number(), key),
+                false => self.remove(sessions, key),
+            }
+        }
+    }
+
+    fn remove(&mut self, sessions: &mut Sessions, key: Key) {
+        if let Some(proxy) = self.all.remove(&key) {
+            proxy.slots().for_each(|it| sessions.close(it));
+        }
+    }
+
+    /// The next messages for a client: the patterns' `own`, or else the hub's.
+    pub(super) fn take_segment(
+        &mut self,
+        sessions: &mut Sessions,
+        client: ClientId,
+        own: Option<Segment>,
+        now: Time,
+    ) -> Option<Segment> {
+        let (segment, slot) = match own {
+            Some(segment) => (segment, None),
+            None => self
+                .all
+                .range_mut(keys_of(client))
+                .find_map(|(key, proxy)| {
+                    self.due.insert(*key);
+                    proxy.take(sessions).map(|it| (it.0, Some(it.1)))
+                })?,
+        };
+        if let Segment::Tasks(bytes) = &segment {
+            self.writing
+                .entry(client)
+                .or_default()
+                .push_back((bytes.len(), slot));
+            self.given_at.extend(slot.map(|_| (client, now)));
+        }
+        Some(segment)
+    }
+
+    pub(super) fn has_due(&self) -> bool {
+        !self.due.is_empty()
+    }
+
+    pub(super) fn handle_written(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        client: ClientId,
+        mut bytes: usize,
+    ) {
+        while bytes > 0
+            && let Some(writing) = self.writing.get_mut(&client)
+            && let Some((left, slot)) = writing.pop_front()
+        {
+            let written = left.min(bytes);
+            bytes -= written;
+            if written < left {
+                writing.push_front((left - written, slot));
+            }
+            match slot.map(|it| sessions.stream(it)) {
+                Some(Some(stream)) => stream.send(&Frame::Delivered(written as u64)),
+                Some(None) => {}
+                None => context.input(Input::TasksWritten(client, written)),
+            }
+        }
+    }
+}

@@ -1,0 +1,322 @@
+//! The session in which the hub stands in for a worker of this node, or answers one get.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+
+use super::flushes::Flushed;
+use super::formers::Formers;
+use super::sessions::{Sessions, Slot};
+use crate::command::MAX_CREDIT;
+use crate::core::Segment;
+use crate::edges::context::Context;
+use crate::edges::terms::BEHIND;
+use crate::mesh::{ClientId, Time};
+use crate::output::Output;
+use crate::wire::edges::{Frame, Kind};
+
+/// With up to so many tasks, a worker's queue has room for a PING.
+const MAX_UNREAD: u32 = 500;
+
+/// As many as a client of the hub can have.
+const MAX_QUEUES: usize = 1000;
+
+/// Beyond so many bytes of reports, the oldest are dropped. Their tasks are then done again.
+const MAX_REPORT_BYTES: usize = MAX_CREDIT as usize * 128;
+
+pub(super) const OFFLINE: &str = "the uplink is down, and this edge may lack values with this \
+    prefix: ask again later, and stay subscribed to keep them for the next outage";
+
+/// Invariant: each session begins with the registrations, and with the reports that the hub may
+/// lack. A get has only one session.
+#[derive(Debug)]
+pub(super) struct Proxy {
+    kind: Kind,
+    slot: Slot,
+    formers: Formers,
+    /// The command for each queue, and its credit.
+    registrations: BTreeMap<Bytes, (Bytes, Option<u32>)>,
+    /// Each with its end in the stream.
+    reports: VecDeque<(Bytes, u64)>,
+    report_bytes: usize,
+    /// The command, and until when it waits for earlier writes.
+    get: Option<(Bytes, Time)>,
+    phase: Phase,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Working,
+    /// It waits until the hub finds it idle.
+    Retiring,
+    Idle,
+    /// Its client has gone. It stays until the hub has its reports.
+    Closed,
+}
+
+impl Proxy {
+    pub(super) fn new(kind: Kind, get: Option<(Bytes, Time)>) -> Self {
+        Self {
+            kind,
+            slot: Slot::default(),
+            formers: Formers::default(),
+            registrations: BTreeMap::new(),
+            reports: VecDeque::new(),
+            report_bytes: 0,
+            get,
+            phase: Phase::Working,
+        }
+    }
+
+    pub(super) fn slot(&self) -> Slot {
+        self.slot
+    }
+
+    /// Its session, and those at nodes that leave.
+    pub(super) fn slots(&self) -> impl Iterator<Item = Slot> {
+        self.formers.slots().chain([self.slot])
+    }
+
+    pub(super) fn queues(&self) -> impl Iterator<Item = &Bytes> {
+        self.registrations.keys().chain(match &self.kind {
+            Kind::Puller(queue) => Some(queue),
+            _ => None,
+        })
+    }
+
+    pub(super) fn reports_tasks(&self) -> bool {
+        let credit: Option<u32> = self.registrations.values().map(|it| it.1).sum();
+        credit.is_some_and(|it| (1..=MAX_UNREAD).contains(&it))
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        match self.phase {
+            Phase::Working | Phase::Retiring => true,
+            Phase::Idle => self.formers.slots().next().is_some(),
+            Phase::Closed => false,
+        }
+    }
+
+    pub(super) fn close(&mut self) {
+        self.phase = Phase::Closed;
+    }
+
+    /// Sends a command that is worthless later.
+    pub(super) fn send(&self, sessions: &mut Sessions, message: Bytes) {
+        send(sessions, self.slot, message);
+    }
+
+    pub(super) fn register(
+        &mut self,
+        sessions: &mut Sessions,
+        queue: Bytes,
+        message: Bytes,
+        credit: Option<u32>,
+    ) {
+        if self.phase == Phase::Working {
+            if let Some(message) = self.formers.limit(&queue, &message, credit) {
+                self.send(sessions, message);
+            }
+            if self.registrations.len() < MAX_QUEUES || self.registrations.contains_key(&queue) {
+                self.registrations.insert(queue, (message, credit));
+            }
+        }
+    }
+
+    pub(super) fn is_registered(&self, queue: &[u8], message: &[u8]) -> bool {
+        self.registrations
+            .get(queue)
+            .is_some_and(|it| it.0 == message)
+    }
+
+    pub(super) fn unregister(&mut self, sessions: &mut Sessions, queue: &[u8], message: Bytes) {
+        self.registrations.remove(queue);
+        self.slots()
+            .for_each(|it| send(sessions, it, message.clone()));
+    }
+
+    /// Sends the registrations of these queues.
+    fn repeat(&self, sessions: &mut Sessions, is_due: impl Fn(&Bytes) -> bool) {
+        let due = self
+            .registrations
+            .iter()
+            .filter(|it| self.phase == Phase::Working && is_due(it.0));
+        for message in due.filter_map(|(queue, it)| self.formers.limit(queue, &it.0, it.1)) {
+            self.send(sessions, message);
+        }
+    }
+
+    /// Sends a report to the node that has given its task. A final one is repeated after a break.
+    pub(super) fn pass_report(
+        &mut self,
+        sessions: &mut Sessions,
+        id: &[u8],
+        message: Bytes,
+        is_final: bool,
+    ) {
+        match self
+            .formers
+            .find(id, is_final)
+            .filter(|it| sessions.is_open(it.0))
+        {
+            Some((slot, queue)) => {
+                send(sessions, slot, message);
+                self.repeat(sessions, |it| is_final && *it == queue);
+            }
+            None if is_final => self.report(sessions, message),
+            None => self.send(sessions, message),
+        }
+    }
+
+    fn report(&mut self, sessions: &mut Sessions, message: Bytes) {
+        self.send(sessions, message.clone());
+        self.report_bytes += message.len();
+        self.reports.push_back((
+            message,
+            sessions.stream(self.slot).map_or(u64::MAX, |it| it.end()),
+        ));
+        while self.report_bytes > MAX_REPORT_BYTES {
+            self.drop_report();
+        }
+    }
+
+    fn drop_report(&mut self) {
+        self.report_bytes -= self.reports.pop_front().map_or(0, |it| it.0.len());
+    }
+
+    /// The client gets no more tasks.
+    pub(super) fn retire(&mut self, sessions: &mut Sessions) {
+        if self.phase != Phase::Working {
+            return;
+        }
+        let queues = Vec::from_iter(self.queues().cloned());
+        self.phase = Phase::Retiring;
+        sessions
+            .stream(self.slot)
+            .into_iter()
+            .for_each(|it| it.send(&Frame::Retire(queues.clone())));
+    }
+
+    /// Returns whether it is still needed.
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        (client, number): (ClientId, u64),
+        flushed: Flushed,
+    ) -> bool {
+        let has_writes = number > flushed.up_to;
+        let is_lost = self.phase == Phase::Retiring && !sessions.is_open(self.slot);
+        match self.get.clone() {
+            Some(_) if !self.is_busy() => return false,
+            Some((message, _)) if is_lost || sessions.terms().is_none() => {
+                context
+                    .core
+                    .patterns
+                    .services
+                    .fail_get(client, &message, OFFLINE);
+                return false;
+            }
+            Some((message, until)) if has_writes && until <= context.now => {
+                let services = &mut context.core.patterns.services;
+                services.fail_get(client, &message, BEHIND);
+                return false;
+            }
+            Some((message, _)) => {
+                if !has_writes && sessions.open(&mut self.slot, &self.kind, context.now) {
+                    if let Some(stream) = sessions.stream(self.slot)
+                        && number <= flushed.partial_up_to
+                    {
+                        stream.send(&Frame::Gap);
+                    }
+                    self.send(sessions, message);
+                    self.retire(sessions);
+                }
+            }
+            None if is_lost => self.phase = Phase::Idle,
+            None if context.common.is_leaving && self.phase == Phase::Working => {
+                self.retire(sessions)
+            }
+            None => self.reopen(sessions, context.now),
+        }
+        let is_finishing = self.finish_formers(context, sessions, client);
+        let Some(stream) = sessions.stream(self.slot) else {
+            return self.phase != Phase::Closed || !self.reports.is_empty() || is_finishing;
+        };
+        while self
+            .reports
+            .front()
+            .is_some_and(|it| it.1 <= stream.acked())
+        {
+            self.drop_report();
+        }
+        if stream.has_frame() {
+            context.output(Output::Client(client));
+        }
+        self.phase != Phase::Closed || stream.backlog() > 0 || is_finishing
+    }
+
+    /// Returns whether a node that leaves lacks reports.
+    fn finish_formers(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        client: ClientId,
+    ) -> bool {
+        if self.get.is_none() && self.phase == Phase::Working {
+            self.formers.ask(sessions, self.slot);
+        }
+        if self.formers.forget_ended(sessions) {
+            self.repeat(sessions, |_| true);
+        }
+        let mut is_finishing = false;
+        for slot in self.formers.slots() {
+            if let Some(stream) = sessions.stream(slot) {
+                is_finishing |= stream.backlog() > 0;
+                if stream.has_frame() {
+                    context.output(Output::Client(client));
+                }
+            }
+        }
+        is_finishing
+    }
+
+    fn reopen(&mut self, sessions: &mut Sessions, now: Time) {
+        let is_working = self.phase == Phase::Working;
+        if (is_working || !self.reports.is_empty())
+            && sessions.open(&mut self.slot, &self.kind, now)
+        {
+            self.report_bytes = 0;
+            std::mem::take(&mut self.reports)
+                .into_iter()
+                .for_each(|it| self.report(sessions, it.0));
+            self.repeat(sessions, |_| true);
+        }
+    }
+
+    /// The next messages for the client, and their session.
+    pub(super) fn take(&mut self, sessions: &mut Sessions) -> Option<(Segment, Slot)> {
+        loop {
+            if let Some(found) = self.formers.take(sessions) {
+                return Some(found);
+            }
+            match sessions.stream(self.slot)?.take().transpose()? {
+                Ok(Frame::Messages(bytes)) => return Some((Segment::Replies(bytes), self.slot)),
+                Ok(Frame::Tasks(bytes)) => return Some((Segment::Tasks(bytes), self.slot)),
+                Ok(Frame::Holding(tasks)) if self.formers.is_asking() => {
+                    self.formers.add(std::mem::take(&mut self.slot), tasks);
+                    (self.reports, self.report_bytes) = Default::default();
+                }
+                Ok(Frame::Idle) if self.phase == Phase::Retiring => self.phase = Phase::Idle,
+                _ => sessions.close(self.slot),
+            }
+        }
+    }
+}
+
+fn send(sessions: &mut Sessions, slot: Slot, message: Bytes) {
+    let stream = sessions.stream(slot);
+    if let Some(stream) = stream.filter(|it| it.backlog() < 2 * MAX_REPORT_BYTES) {
+        stream.send(&Frame::Messages(message));
+    }
+}

@@ -1,0 +1,273 @@
+//! Sends the hub the requests that no worker of the edge takes, and passes on those of the hub.
+
+use bytes::Bytes;
+
+use super::facts::Facts;
+use super::sessions::{Sessions, Slot};
+use crate::core::ClientKind;
+use crate::edges::Broken;
+use crate::edges::context::{Context, Owner, answer_in, fits};
+use crate::edges::requests::{Asked, Request};
+use crate::edges::stream::Stream;
+use crate::edges::terms::TOO_LARGE;
+use crate::memory::compact;
+use crate::mesh::{ClientId, Time};
+use crate::names::Prefixes;
+use crate::services::Forwarding;
+use crate::wire::edges::{Fact, Frame, Kind, MAX_ITEMS, Terms, encode};
+use crate::wire::services::{Code, RequestId};
+
+/// Requests fail while so many bytes of them wait for the line.
+const MAX_BACKLOG: usize = 16 << 20;
+
+/// Invariant: a request is sent in at most one session, and fails when that ends.
+#[derive(Debug, Default)]
+pub(super) struct Requests {
+    slot: Slot,
+    /// Sends the hub's requests. It ends with the session.
+    requester: Option<ClientId>,
+    asked: Asked<RequestId>,
+    /// The services of this node's workers, and those that the hub knows.
+    offers: Vec<(Bytes, u32)>,
+    has_offered: bool,
+}
+
+impl Requests {
+    pub(super) fn is_idle(&self) -> bool {
+        self.asked.is_empty()
+    }
+
+    pub(super) fn note_heard(&mut self, now: Time) {
+        self.asked.note_heard(now);
+    }
+
+    /// Its session, and see [`Asked::waiting`].
+    pub(super) fn waiting(&self, now: Time) -> (Slot, (u64, Option<Time>)) {
+        (self.slot, self.asked.waiting(now))
+    }
+
+    /// Workers or the uplink may have come or gone.
+    pub(super) fn review(
+        &mut self,
+        context: &mut Context<'_>,
+        facts: &mut Facts,
+        sessions: &Sessions,
+        local: &Prefixes,
+    ) {
+        let offers = Vec::from_iter(
+            context
+                .core
+                .services()
+                .offers()
+                .into_iter()
+                .filter(|it| !local.covers(&it.0))
+                .take(MAX_ITEMS),
+        );
+        facts.share(
+            context,
+            Fact::Offered(offers.iter().map(|it| it.0.clone()).collect()),
+        );
+        self.has_offered &= std::mem::replace(&mut self.offers, offers) == self.offers;
+        let served = facts.offered_elsewhere(context.core.mesh());
+        let forwarding = Forwarding::new(local.clone(), served, sessions.terms().is_some());
+        context.core.patterns.services.handle_forwarding(forwarding);
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        local: &Prefixes,
+    ) {
+        if self.is_stale(context, sessions) {
+            sessions.close(self.slot);
+        }
+        self.end_if_closed(context, sessions);
+        if sessions.open(&mut self.slot, &Kind::Requests, context.now) {
+            (self.requester, self.has_offered) = (
+                Some(context.open(ClientKind::Dealer, &Owner::default())),
+                false,
+            );
+        }
+        let is_flowing = sessions.is_flowing(self.slot);
+        let (Some(terms), Some(stream)) = (sessions.terms().cloned(), sessions.stream(self.slot))
+        else {
+            return self.wait_for_uplink(context, sessions.is_open(self.slot));
+        };
+        self.send(context, stream, &terms, is_flowing);
+        if self.receive(context, stream, local).is_err() {
+            sessions.close(self.slot);
+        }
+    }
+
+    /// Takes the sent requests out, if the hub's node leaves. All others go to the next.
+    pub(super) fn take_former(&mut self, sessions: &Sessions) -> Option<Self> {
+        if !sessions.is_former(self.slot) {
+            return None;
+        }
+        let (offers, asked) = (self.offers.clone(), self.asked.take_unsent());
+        Some(std::mem::replace(
+            self,
+            Self {
+                offers,
+                asked,
+                ..Self::default()
+            },
+        ))
+    }
+
+    /// Carries what remains of a former session, until the hub ends it. Returns whether it goes on.
+    pub(super) fn finish(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        local: &Prefixes,
+    ) -> bool {
+        if let (Some(terms), Some(stream)) = (sessions.terms().cloned(), sessions.stream(self.slot))
+        {
+            stream.send_move();
+            self.send_replies(context, stream, &terms);
+            if self.receive(context, stream, local).is_err() {
+                sessions.close(self.slot);
+            }
+        }
+        self.end_if_closed(context, sessions);
+        self.requester.is_some()
+    }
+
+    fn end_if_closed(&mut self, context: &mut Context<'_>, sessions: &Sessions) {
+        if !sessions.is_open(self.slot)
+            && let Some(requester) = self.requester.take()
+        {
+            context.close(requester);
+            for id in self.asked.take_sent(|_| true) {
+                fail(
+                    context,
+                    id,
+                    Code::WorkerLost,
+                    "the uplink has broken: it may have been executed",
+                );
+            }
+        }
+    }
+
+    /// Whether resuming the session could run expired requests. A hub of version 1 cannot tell.
+    fn is_stale(&self, context: &Context<'_>, sessions: &Sessions) -> bool {
+        let (now, is_offline) = (context.now, sessions.terms().is_none());
+        let is_serving = || {
+            self.requester
+                .is_some_and(|it| context.core.services().asks(it))
+        };
+        sessions.peek(self.slot).is_some_and(|stream| {
+            !sessions.is_flowing(self.slot) && self.asked.would_resend_expired(stream, now)
+                || is_offline
+                    && !self.offers.is_empty()
+                    && !is_serving()
+                    && self.asked.may_get_expired(stream, now)
+        })
+    }
+
+    /// New requests fail. Earlier ones wait while their session can be resumed.
+    fn wait_for_uplink(&mut self, context: &mut Context<'_>, has_session: bool) {
+        let mut failed = Vec::new();
+        match has_session {
+            true => _ = self.asked.send(context, None),
+            false => failed.extend(self.asked.take_all()),
+        }
+        let services = &mut context.core.patterns.services;
+        failed.extend(std::iter::from_fn(|| services.take_forwarded()).map(|it| it.id));
+        for id in failed {
+            let text = "no worker of this edge serves it, and the uplink is down";
+            fail(context, id, Code::NoWorker, text);
+        }
+    }
+
+    fn send(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        terms: &Terms,
+        is_flowing: bool,
+    ) {
+        if !std::mem::replace(&mut self.has_offered, true) {
+            stream.send(&Frame::Serve(self.offers.clone()));
+        }
+        while let Some(new) = context.core.patterns.services.take_forwarded() {
+            if !fits(&new.body, terms.limits()) {
+                fail(context, new.id, Code::BadRequest, TOO_LARGE);
+            } else if stream.backlog() + self.asked.memory() >= MAX_BACKLOG {
+                let text = "too many bytes wait for the uplink: ask later";
+                fail(context, new.id, Code::Busy, text);
+            } else {
+                let request = Request {
+                    id: encode(&(new.id.number, new.id.attempt)).into(),
+                    service: new.service,
+                    body: compact(&new.body),
+                };
+                self.asked.add(request, new.id, new.until, context.now);
+            }
+        }
+        // The requesters of those that have expired have their errors already.
+        self.asked.send(context, is_flowing.then_some(&mut *stream));
+        self.send_replies(context, stream, terms);
+    }
+
+    fn send_replies(&self, context: &mut Context<'_>, stream: &mut Stream, terms: &Terms) {
+        if let Some(requester) = self.requester {
+            context.read(requester, |message| {
+                let (id, mut reply) = answer_in(message);
+                if reply.as_ref().is_ok_and(|it| !fits(it, terms.limits())) {
+                    reply = Err((
+                        Code::WorkerLost.name().into(),
+                        format!("the reply was dropped: {TOO_LARGE}"),
+                    ));
+                }
+                stream.send_by_length(&Frame::Reply(id, reply));
+            });
+        }
+    }
+
+    fn receive(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        local: &Prefixes,
+    ) -> Result<(), Broken> {
+        while let Some(frame) = stream.take()? {
+            let (frame, deadline) = self.asked.receive(frame, context.now);
+            match frame {
+                Frame::Request { id, service, body } if !local.covers(&service) => {
+                    let requester = self.requester.ok_or(Broken)?;
+                    Request { id, service, body }.submit(context, stream, requester, deadline);
+                }
+                Frame::Reply(id, reply) => {
+                    let code = |name: &str| {
+                        Code::ALL
+                            .iter()
+                            .find(|it| it.0 == name)
+                            .map_or(Code::WorkerLost, |it| it.1)
+                    };
+                    let (id, reply) = (
+                        self.asked.answer(&id).ok_or(Broken)?,
+                        reply.map_err(|it| (code(&it.0), it.1)),
+                    );
+                    context
+                        .core
+                        .patterns
+                        .services
+                        .handle_hub_reply(id, reply, context.now);
+                }
+                _ => return Err(Broken),
+            }
+        }
+        Ok(())
+    }
+}
+
+fn fail(context: &mut Context<'_>, id: RequestId, code: Code, text: &str) {
+    context
+        .core
+        .patterns
+        .services
+        .handle_hub_reply(id, Err((code, text.into())), context.now);
+}

@@ -1,0 +1,79 @@
+//! The topic rules of an edge's node: its own, and those of the hub.
+
+use crate::core::Rules;
+use crate::edges::context::Context;
+use crate::edges::terms::HubRules;
+use crate::names::{Prefixes, groups};
+use crate::settings::{TopicRule, WorkQueueRule};
+use crate::wire::edges::HubRule;
+
+/// Invariant: the node announces a group without a name for each prefix that the hub keeps. So a
+/// written value enters an outbox, and its ack waits for that. No client can join such a group.
+#[derive(Debug, Default)]
+pub(super) struct EdgeRules {
+    local: Prefixes,
+    own: (Vec<TopicRule>, usize, Vec<WorkQueueRule>),
+    hub: HubRules,
+    knows_hub: bool,
+}
+
+impl EdgeRules {
+    pub(super) fn new(local: Prefixes) -> Self {
+        Self {
+            local,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn local(&self) -> &Prefixes {
+        &self.local
+    }
+
+    pub(super) fn hub(&self) -> &HubRules {
+        &self.hub
+    }
+
+    pub(super) fn knows_hub(&self) -> bool {
+        self.knows_hub
+    }
+
+    /// How many messages of a topic both sides keep.
+    pub(super) fn keep_of(&self, topic: &[u8]) -> usize {
+        if self.local.covers(topic) {
+            0
+        } else {
+            self.hub.keep_of(topic)
+        }
+    }
+
+    pub(super) fn handle_settings(&mut self, context: &mut Context<'_>, rules: &Rules<'_>) {
+        self.own = (
+            rules.topics.to_vec(),
+            rules.kept_size,
+            rules.queues.to_vec(),
+        );
+        let topics = &self.hub.with(rules.topics, &self.local);
+        context.core.take_rules(&Rules { topics, ..*rules });
+    }
+
+    pub(super) fn follow(&mut self, context: &mut Context<'_>, rules: &[HubRule]) {
+        self.knows_hub = true;
+        if self.hub.all() == rules {
+            return;
+        }
+        let before = std::mem::replace(&mut self.hub, HubRules::new(rules.to_vec()));
+        let router = &mut context.core.patterns.router;
+        self.hub
+            .keeping()
+            .iter()
+            .for_each(|it| router.set_group(&groups::name(b"", it), true));
+        before
+            .keeping()
+            .iter()
+            .for_each(|it| router.set_group(&groups::name(b"", it), false));
+        let (topics, kept_size, queues) = &self.own;
+        context
+            .core
+            .share_rules(&self.hub.with(topics, &self.local), *kept_size, queues);
+    }
+}

@@ -1,0 +1,220 @@
+//! This node's sessions with the hub, and their way there.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use super::moving::Moving;
+use super::uplink::Uplink;
+use crate::edges::RESUMABLE;
+use crate::edges::context::Context;
+use crate::edges::stream::Stream;
+use crate::mesh::{Instance, Time};
+use crate::wire::edges::{Kind, Notice, Step, Terms};
+
+/// After the hub has ended a session, the next one of its user waits this long.
+const REOPEN_AFTER: Time = Time::from_secs(1);
+
+/// Invariant: no number is used twice. After a change of the route, a session sends nothing until
+/// the hub has resumed it. The hub's node on the route has no other sessions of this node, because
+/// their workers would attract requests and tasks.
+#[derive(Debug, Default)]
+pub(super) struct Sessions {
+    /// The holder, and the terms of its connection.
+    route: Option<(Instance, Rc<Terms>)>,
+    /// Since when there has been a route, or none.
+    since: Time,
+    streams: BTreeMap<u64, Stream>,
+    resuming: BTreeSet<u64>,
+    /// Those that lose nothing by ending, because their data waits in queues.
+    restartable: BTreeSet<u64>,
+    /// The sessions up to this number are at a node that leaves.
+    former: u64,
+    /// Those that may have something to send, and other steps.
+    touched: BTreeSet<u64>,
+    steps: Vec<(u64, Step)>,
+    last: u64,
+}
+
+/// A user's session, which may have ended.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Slot {
+    number: u64,
+    not_before: Time,
+}
+
+impl Slot {
+    pub(super) fn number(self) -> u64 {
+        self.number
+    }
+}
+
+impl Sessions {
+    pub(super) fn holder(&self) -> Option<Instance> {
+        self.route.as_ref().map(|it| it.0)
+    }
+
+    /// There are terms exactly while the edge is online.
+    pub(super) fn terms(&self) -> Option<&Rc<Terms>> {
+        self.route.as_ref().map(|it| &it.1)
+    }
+
+    pub(super) fn since(&self) -> Time {
+        self.since
+    }
+
+    pub(super) fn is_flushed(&self) -> bool {
+        self.route.is_none() || self.streams.values().all(|it| it.backlog() == 0)
+    }
+
+    pub(super) fn set_route(&mut self, route: Option<(Instance, Rc<Terms>)>, now: Time) {
+        if route.is_some() != self.route.is_some() {
+            self.since = now;
+        }
+        self.route = route;
+        self.resuming = self.streams.keys().copied().collect();
+        self.steps.clear();
+        let mut first = 1;
+        for open in self.streams.keys().copied().chain([self.last + 1]) {
+            self.steps
+                .extend((first < open).then_some((open - 1, Step::CloseFrom(first))));
+            first = open + 1;
+        }
+        self.steps
+            .extend(self.resuming.iter().map(|it| (*it, Step::Resume)));
+    }
+
+    pub(super) fn handle_tick(&mut self, now: Time) {
+        if self.route.is_none() && self.since + RESUMABLE <= now {
+            *self = Self {
+                since: self.since,
+                last: self.last,
+                ..Self::default()
+            };
+        }
+    }
+
+    /// The next sessions begin at another node.
+    pub(super) fn handle_former(&mut self, highest: u64) {
+        self.former = self.former.max(highest);
+        let former = self.streams.range(..=highest);
+        let over = former.filter(|it| self.restartable.contains(it.0) || !it.1.speaks(2));
+        for number in Vec::from_iter(over.map(|it| *it.0)) {
+            self.end(number);
+        }
+    }
+
+    /// Whether its user must move to a new session.
+    pub(super) fn is_former(&self, slot: Slot) -> bool {
+        slot.number <= self.former && self.is_open(slot)
+    }
+
+    pub(super) fn is_open(&self, slot: Slot) -> bool {
+        self.streams.contains_key(&slot.number)
+    }
+
+    /// Whether a frame would reach the hub now.
+    pub(super) fn is_flowing(&self, slot: Slot) -> bool {
+        self.is_open(slot) && !self.resuming.contains(&slot.number)
+    }
+
+    /// Opens a session, if the slot has none and the edge is online. Returns whether it has.
+    pub(super) fn open(&mut self, slot: &mut Slot, kind: &Kind, now: Time) -> bool {
+        let opens = self.route.is_some() && !self.is_open(*slot) && slot.not_before <= now;
+        if opens {
+            self.last += 1;
+            *slot = Slot {
+                number: self.last,
+                not_before: now + REOPEN_AFTER,
+            };
+            let version = self.terms().map_or(1, |it| it.protocol);
+            self.streams.insert(self.last, Stream::open(version));
+            self.touched.insert(self.last);
+            if matches!(kind, Kind::Values | Kind::Outboxes | Kind::Messages) {
+                self.restartable.insert(self.last);
+            }
+            self.steps.push((self.last, Step::Open(kind.clone())));
+        }
+        opens
+    }
+
+    pub(super) fn peek(&self, slot: Slot) -> Option<&Stream> {
+        self.streams.get(&slot.number)
+    }
+
+    pub(super) fn stream(&mut self, slot: Slot) -> Option<&mut Stream> {
+        self.streams
+            .get_mut(&slot.number)
+            .inspect(|_| _ = self.touched.insert(slot.number))
+    }
+
+    pub(super) fn close(&mut self, slot: Slot) {
+        if self.is_open(slot) {
+            self.end(slot.number);
+        }
+    }
+
+    fn end(&mut self, number: u64) {
+        self.streams.remove(&number);
+        self.restartable.remove(&number);
+        if self.resuming.remove(&number) {
+            // Otherwise, the hub would act on what it still has of this session.
+            self.steps.retain(|it| *it != (number, Step::Resume));
+        }
+        self.steps.push((number, Step::Close));
+    }
+
+    pub(super) fn handle(&mut self, number: u64, step: Step, now: Time) {
+        self.touched.insert(number);
+        match (step, self.streams.get_mut(&number)) {
+            (Step::Close, None) => {}
+            // It may come from a former route, so the current one must learn of it.
+            (Step::Close, Some(_)) => self.end(number),
+            (Step::Resume, Some(stream)) => {
+                stream.rewind();
+                self.resuming.remove(&number);
+            }
+            (Step::Moved, Some(_)) => {
+                self.resuming.insert(number);
+                self.steps.push((number, Step::Resume));
+            }
+            (step, stream) => {
+                if stream.is_none_or(|it| it.handle(step, now).is_err()) {
+                    self.end(number);
+                }
+            }
+        }
+    }
+
+    pub(super) fn flush(
+        &mut self,
+        context: &mut Context<'_>,
+        uplink: &mut Uplink,
+        moving: &mut Moving,
+    ) {
+        let Some(holder) = self.holder() else {
+            return;
+        };
+        for number in std::mem::take(&mut self.touched).difference(&self.resuming) {
+            if let Some(stream) = self.streams.get_mut(number) {
+                let steps = std::iter::from_fn(|| {
+                    stream.poll(context.common.settings.compresses, context.now)
+                });
+                self.steps.extend(steps.map(|it| (*number, it)));
+            }
+        }
+        for (number, step) in self.steps.drain(..) {
+            match holder == context.core.mesh().me() {
+                true => moving
+                    .former_of(holder, number)
+                    .unwrap_or(uplink)
+                    .send(context, holder, number, step),
+                false => {
+                    context
+                        .common
+                        .members
+                        .send(context.core, holder, Notice::ToHub(number, step))
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! What operators see of an uplink, and what a drain waits for.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+use super::Edge;
+use super::outboxes::{backlog, is_outbox};
+use crate::core::Core;
+use crate::edges::waits::notable;
+use crate::mesh::{ClientId, Instance, Time};
+use crate::names::MESSAGES_OUTBOX;
+use crate::settings::Right;
+use crate::wire::edges::waits::Wait;
+use crate::wire::edges::{Backlog, Terms};
+
+/// How many names without a permission are listed.
+const MAX_DENIED: usize = 10;
+
+/// The uplink, as one node of an edge sees it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct UplinkStatus {
+    /// The name of the edge.
+    pub name: String,
+    /// While the edge is online: the node that holds the uplink, and the name of the hub's node.
+    pub route: Option<(Instance, String)>,
+    /// Since when it is online or offline.
+    pub since: Time,
+    /// That of the last ping, at the holder.
+    pub round_trip: Option<Time>,
+    /// That of all nodes.
+    pub backlog: Backlog,
+    /// The messages that wait at all nodes, acked or not.
+    pub messages: u64,
+    /// What has waited for some seconds, here or at the hub. The oldest comes first.
+    pub waits: Vec<Wait>,
+    /// Some queues, topics and services that the hub does not permit.
+    pub denied: Vec<(Right, Bytes)>,
+    /// Why either side has refused this node's last connection.
+    pub refusal: Option<String>,
+    /// Whether the outbox of acked messages is full.
+    pub is_outbox_full: bool,
+    /// The acked messages of this node that have met a full outbox.
+    pub overflowed: u64,
+}
+
+impl Edge {
+    pub(in crate::edges) fn status(&self, core: &Core) -> UplinkStatus {
+        let (terms, waits) = (self.sessions.terms(), self.waits.all(core.context.now));
+        let (is_outbox_full, overflowed) = core.router().overflow();
+        UplinkStatus {
+            name: self.name.clone(),
+            route: self.sessions.holder().zip(terms.map(|it| it.node.clone())),
+            since: self.sessions.since(),
+            round_trip: self.uplink.round_trip(),
+            backlog: self.facts.backlog(core.mesh()),
+            messages: Wait::messages_to_hub(&waits),
+            waits: notable(waits),
+            denied: terms.map(|it| self.denied(core, it)).unwrap_or_default(),
+            refusal: self.uplink.refusal(),
+            is_outbox_full,
+            overflowed,
+        }
+    }
+
+    fn denied(&self, core: &Core, terms: &Terms) -> Vec<(Right, Bytes)> {
+        let (local, wanted) = (self.rules.local(), self.facts.wanted());
+        let queues = core
+            .queues()
+            .sizes()
+            .filter(|it| it.1 > 0)
+            .map(|it| (Right::Push, it.0.clone()));
+        let services = core
+            .services()
+            .offers()
+            .into_keys()
+            .map(|it| (Right::Serve, it));
+        let workers = self.proxies.queues().map(|it| (Right::Work, it.clone()));
+        let writes = self
+            .keeper
+            .held()
+            .take(MAX_DENIED)
+            .map(|it| (Right::Publish, it.clone()));
+        let names = queues
+            .chain(services)
+            .chain(workers)
+            .chain(writes)
+            .filter(|(right, it)| is_outbox(it, local) && !terms.allowed(*right).covers(it));
+        let topics = wanted
+            .iter()
+            .filter(|it| !terms.allowed(Right::Subscribe).overlaps(it));
+        let mut all = Vec::new();
+        for denied in names.chain(topics.map(|it| (Right::Subscribe, it.clone()))) {
+            if all.len() < MAX_DENIED && !all.contains(&denied) {
+                all.push(denied);
+            }
+        }
+        all
+    }
+
+    pub(in crate::edges) fn is_busy_with(&self, client: ClientId) -> bool {
+        self.sessions.terms().is_some()
+            && match self.uplink.connection() == Some(client) || self.moving.is_former(client) {
+                true => {
+                    !self.sessions.is_flushed()
+                        || !self.requests.is_idle()
+                        || !self.former_requests.is_empty()
+                        || self.proxies.is_any_busy()
+                }
+                false => self.proxies.is_busy(client),
+            }
+    }
+
+    /// Whether the hub has all that would otherwise end with this node.
+    pub(in crate::edges) fn is_drained(&self, core: &Core) -> bool {
+        let (left, mesh) = (self.own_backlog(core), core.mesh());
+        let messages = core.queues().waiting_in(MESSAGES_OUTBOX) as u64;
+        (self.sessions.terms().is_none() || self.topics.is_drained(core))
+            && (mesh.has_intact_disk() || left.tasks + left.values + messages == 0)
+    }
+
+    /// What waits in the outboxes that this node owns.
+    pub(super) fn own_backlog(&self, core: &Core) -> Backlog {
+        let all = backlog(
+            core,
+            self.rules.local(),
+            self.sessions.terms().map(Rc::as_ref),
+        );
+        let held = all.values.min(self.keeper.held().count() as u64);
+        Backlog {
+            values: all.values - held,
+            refused: all.refused + held,
+            ..all
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The session for topics at the hub's next node, until it replaces that at a node that leaves.
+
+use std::rc::Rc;
+
+use super::sessions::{Sessions, Slot};
+use crate::edges::Broken;
+use crate::edges::interest::Interest;
+use crate::edges::topics::{Topics, send_passed};
+use crate::mesh::Time;
+use crate::names::Prefixes;
+use crate::wire::edges::{Epoch, Frame, Kind};
+
+/// Invariant: both sessions ask for the same prefixes, and have the same epoch, so that neither
+/// fences the other.
+#[derive(Debug)]
+pub(super) struct Successor {
+    slot: Slot,
+    wanted: Rc<Prefixes>,
+    interest: Interest,
+    is_ready: bool,
+    has_gap: bool,
+}
+
+impl Successor {
+    /// Fails if the next node is too old.
+    pub(super) fn open(
+        sessions: &mut Sessions,
+        topics: &Topics,
+        epoch: Epoch,
+        now: Time,
+    ) -> Result<Self, Broken> {
+        let (mut slot, mut interest) = (Slot::default(), Interest::default());
+        let wanted = Rc::new(topics.interest().asked().clone());
+        if sessions.terms().is_some_and(|it| it.protocol >= 2) {
+            sessions.open(&mut slot, &Kind::NextTopics(epoch), now);
+        }
+        interest.ask(&wanted, sessions.stream(slot).ok_or(Broken)?);
+        Ok(Self {
+            slot,
+            wanted,
+            interest,
+            is_ready: false,
+            has_gap: false,
+        })
+    }
+
+    pub(super) fn wanted(&self) -> &Rc<Prefixes> {
+        &self.wanted
+    }
+
+    /// Pauses the `former` session once the next node has the subscriptions.
+    pub(super) fn advance(
+        &mut self,
+        sessions: &mut Sessions,
+        topics: &mut Topics,
+        former: Slot,
+    ) -> Result<(), Broken> {
+        let stream = sessions.stream(self.slot).ok_or(Broken)?;
+        while let Some(frame) = stream.take()? {
+            match frame {
+                Frame::Subscribed(_) => {
+                    self.interest.handle_answer(true);
+                    self.is_ready = true;
+                }
+                Frame::Gap => self.has_gap = true,
+                _ => return Err(Broken),
+            }
+        }
+        let stream = sessions.stream(former).ok_or(Broken)?;
+        if self.is_ready {
+            topics.pause(stream);
+        }
+        Ok(())
+    }
+
+    /// Takes the topics over, if the `former` session has ended its part. Returns whether it has.
+    pub(super) fn succeed(
+        &mut self,
+        sessions: &mut Sessions,
+        topics: &mut Topics,
+        former: &mut Slot,
+    ) -> bool {
+        let (Some(stream), Some(passed)) = (sessions.stream(self.slot), topics.take_passed())
+        else {
+            return false;
+        };
+        send_passed(stream, passed);
+        topics.follow(std::mem::take(&mut self.interest), self.has_gap);
+        sessions.close(std::mem::replace(former, self.slot));
+        true
+    }
+
+    pub(super) fn close(self, sessions: &mut Sessions) {
+        sessions.close(self.slot);
+    }
+}

@@ -1,0 +1,188 @@
+//! The topics of an edge, at the node that holds the uplink.
+
+use std::rc::Rc;
+
+use zmesh_zmtp::frames::WIDEST;
+
+use super::rules::EdgeRules;
+use super::sessions::{Sessions, Slot};
+use super::successor::Successor;
+use crate::core::Core;
+use crate::edges::carriers::Carriers;
+use crate::edges::context::{Context, Owner};
+use crate::edges::topics::{Filter, Topics};
+use crate::edges::{Broken, UPLINK_ELECTION};
+use crate::mesh::ClientId;
+use crate::names::Prefixes;
+use crate::wire::edges::{Carrier, Epoch, Kind};
+
+/// Invariant: each session has a higher epoch than all that this node knows of. The subscribers at
+/// the edge learn of its end, unless the next one follows at once.
+#[derive(Debug, Default)]
+pub(super) struct HeldTopics {
+    slot: Slot,
+    epoch: Option<Epoch>,
+    successor: Option<Successor>,
+    topics: Option<Topics>,
+    carriers: Carriers,
+    wanted: Rc<Prefixes>,
+    is_open: bool,
+    /// After a pause, another node may have carried the messages that wait here.
+    is_in_doubt: bool,
+}
+
+impl HeldTopics {
+    pub(super) fn set_wanted(&mut self, wanted: Rc<Prefixes>) {
+        self.wanted = wanted;
+    }
+
+    pub(super) fn carriers(&mut self) -> &mut Carriers {
+        &mut self.carriers
+    }
+
+    pub(super) fn handle_carriers(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        carriers: Vec<Carrier>,
+    ) {
+        let fenced = self.carriers.merge(context, carriers);
+        if self
+            .topics
+            .as_ref()
+            .is_some_and(|it| fenced.contains(&it.client()))
+        {
+            sessions.close(self.slot);
+        }
+    }
+
+    pub(super) fn confirmed(&self) -> Prefixes {
+        let topics = self.topics.as_ref().filter(|_| self.is_open);
+        topics
+            .map(|it| it.interest().confirmed().clone())
+            .unwrap_or_default()
+    }
+
+    /// The subscriber whose messages go to the hub, and their session.
+    pub(super) fn source(&self) -> Option<(ClientId, Slot)> {
+        Some((self.topics.as_ref()?.client(), self.slot))
+    }
+
+    pub(super) fn is_drained(&self, core: &Core) -> bool {
+        self.topics
+            .as_ref()
+            .is_none_or(|it| core.router().client_waiting(it.client()).messages == 0)
+    }
+
+    /// Returns whether the confirmed topics may have changed.
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        rules: &EdgeRules,
+    ) -> bool {
+        let me = context.core.mesh().me();
+        let holds = match self.is_in_doubt || context.core.mesh().was_paused() {
+            _ if sessions.holder().is_some_and(|it| it != me) => Some(false),
+            true => context
+                .core
+                .endpoints(context.now)
+                .may_publish(UPLINK_ELECTION),
+            false => Some(true),
+        };
+        self.is_in_doubt = holds.is_none();
+        let Some(holds) = holds else {
+            return false;
+        };
+        if !holds {
+            self.close(sessions);
+            if let Some(topics) = self.topics.take() {
+                if self.is_open {
+                    context.report_gap(&self.wanted, topics.client());
+                }
+                context.close(topics.client());
+            }
+            return std::mem::take(&mut self.is_open);
+        }
+        let outgoing = sessions.terms().map_or(WIDEST, |it| it.limits());
+        let filter = Filter {
+            rules: rules.hub(),
+            local: rules.local(),
+            incoming: WIDEST,
+            outgoing,
+        };
+        let has_moved = self
+            .move_on(context, sessions, filter)
+            .inspect_err(|_| self.close(sessions));
+        let has_changed = !sessions.is_open(self.slot) && self.reopen(context, sessions);
+        let has_changed = has_changed || matches!(has_moved, Ok(true));
+        if self.successor.is_some() {
+            return has_changed;
+        }
+        let (Some(topics), true, Some(stream)) = (
+            &mut self.topics,
+            sessions.is_flowing(self.slot),
+            sessions.stream(self.slot),
+        ) else {
+            return has_changed;
+        };
+        topics
+            .advance(context, stream, &self.wanted, filter)
+            .inspect_err(|_| sessions.close(self.slot))
+            .unwrap_or(true)
+            || has_changed
+    }
+
+    /// Carries the topics while the hub's node leaves. Returns whether the confirmed ones may have
+    /// changed.
+    fn move_on(
+        &mut self,
+        context: &mut Context<'_>,
+        sessions: &mut Sessions,
+        filter: Filter<'_>,
+    ) -> Result<bool, Broken> {
+        let mut has_changed = false;
+        while let (Some(topics), Some(epoch)) = (&mut self.topics, self.epoch) {
+            let successor = match &mut self.successor {
+                Some(successor) => successor,
+                None if !sessions.is_former(self.slot) => break,
+                none => none.insert(Successor::open(sessions, topics, epoch, context.now)?),
+            };
+            let stream = sessions.stream(self.slot).ok_or(Broken)?;
+            has_changed |= topics.advance(context, stream, successor.wanted(), filter)?;
+            successor.advance(sessions, topics, self.slot)?;
+            if !successor.succeed(sessions, topics, &mut self.slot) {
+                break;
+            }
+            (self.successor, has_changed) = (None, true);
+        }
+        Ok(has_changed)
+    }
+
+    fn close(&mut self, sessions: &mut Sessions) {
+        sessions.close(self.slot);
+        if let Some(successor) = self.successor.take() {
+            successor.close(sessions);
+        }
+    }
+
+    /// Returns whether a session has ended or begun.
+    fn reopen(&mut self, context: &mut Context<'_>, sessions: &mut Sessions) -> bool {
+        let epoch = self.carriers.next_epoch(context);
+        let is_open = sessions.open(&mut self.slot, &Kind::Topics(epoch), context.now);
+        let was_open = std::mem::replace(&mut self.is_open, is_open);
+        if is_open {
+            self.epoch = Some(epoch);
+            let topics = Topics::open(context, &Owner::default());
+            context.core.patterns.router.set_uplink(topics.client());
+            self.carriers
+                .announce(context, String::new(), epoch, topics.client());
+            let former = self.topics.replace(topics);
+            former.into_iter().for_each(|it| context.close(it.client()));
+        } else if let Some(topics) = self.topics.take() {
+            context.report_gap(&self.wanted, topics.client());
+            context.close(topics.client());
+        }
+        was_open || is_open
+    }
+}

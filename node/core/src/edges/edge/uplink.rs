@@ -1,0 +1,207 @@
+//! The connection to the hub, at the node that holds it.
+
+use std::collections::BTreeMap;
+
+use super::clock::{HubClock, Probe};
+use crate::edges::Broken;
+use crate::edges::context::Context;
+use crate::edges::pings::Pings;
+use crate::mesh::{ClientId, Instance, Time};
+use crate::output::Output;
+use crate::wire::edges::{Backlog, Notice, Packet, Step, Terms, UPLINK_PROTOCOL};
+
+/// A changed backlog is reported so soon after the last ping.
+const NEWS_AFTER: Time = Time::from_secs(1);
+
+/// Invariant: the terms count only once the hub's clock is known.
+#[derive(Debug, Default)]
+pub(super) struct Uplink {
+    connection: Option<ClientId>,
+    terms: Option<Terms>,
+    round_trip: Option<Time>,
+    /// The round trips so far, while they do not tell the clock.
+    probe: Option<Probe>,
+    heard_at: Time,
+    pings: Pings,
+    /// Unset if a ping is due at once.
+    pinged_at: Option<Time>,
+    reported: Backlog,
+    aliases: Vec<String>,
+    /// The nodes that have sessions on it, each with its highest number.
+    nodes: BTreeMap<Instance, u64>,
+    /// The hub's node has said that it drains.
+    is_leaving: bool,
+    /// Why either side has refused the last connection.
+    refusal: Option<String>,
+}
+
+impl Uplink {
+    pub(super) fn connection(&self) -> Option<ClientId> {
+        self.connection
+    }
+
+    pub(super) fn terms(&self) -> Option<&Terms> {
+        self.round_trip.and(self.terms.as_ref())
+    }
+
+    pub(super) fn is_leaving(&self) -> bool {
+        self.is_leaving && self.terms().is_some()
+    }
+
+    pub(super) fn nodes(&self) -> &BTreeMap<Instance, u64> {
+        &self.nodes
+    }
+
+    pub(super) fn round_trip(&self) -> Option<Time> {
+        self.round_trip
+    }
+
+    pub(super) fn refusal(&self) -> Option<String> {
+        self.refusal.clone()
+    }
+
+    pub(super) fn connect(&mut self, context: &mut Context<'_>, client: ClientId, name: &str) {
+        *self = Self {
+            connection: Some(client),
+            heard_at: context.now,
+            ..Self::default()
+        };
+        let version = context.common.settings.version.clone();
+        context.write(
+            client,
+            &Packet::Hello {
+                protocol: UPLINK_PROTOCOL,
+                name: name.into(),
+                version,
+            },
+        );
+        self.handle_tick(context, Backlog::default());
+    }
+
+    /// Closes a connection that the edge must not use.
+    pub(super) fn refuse(&mut self, context: &mut Context<'_>, client: ClientId, reason: &str) {
+        self.refusal = Some(reason.into());
+        context.output(Output::CloseClient(client));
+    }
+
+    pub(super) fn report_aliases(&mut self, context: &mut Context<'_>, aliases: Vec<String>) {
+        if let Some(connection) = self.terms().and(self.connection)
+            && self.aliases != aliases
+        {
+            context.write(connection, &Packet::Aliases(aliases.clone()));
+            self.aliases = aliases;
+        }
+    }
+
+    pub(super) fn disconnect(&mut self, client: ClientId) {
+        if self.connection == Some(client) {
+            *self = Self {
+                refusal: self.refusal.take(),
+                ..Self::default()
+            };
+        }
+    }
+
+    /// Returns a step for a session of this node.
+    pub(super) fn handle(
+        &mut self,
+        context: &mut Context<'_>,
+        client: ClientId,
+        packet: Packet,
+        clock: &mut HubClock,
+    ) -> Result<Option<(u64, Step)>, Broken> {
+        self.heard_at = context.now;
+        match packet {
+            _ if self.connection != Some(client) => return Err(Broken),
+            Packet::Welcome(terms) => {
+                self.choose_pings(context, client, terms.protocol);
+                if self.terms.replace(terms).is_some() {
+                    self.pinged_at = None;
+                }
+            }
+            Packet::Pong(sent, reading, steady) => {
+                let (sent, now) = (Time::from_nanos(sent), context.now);
+                let probe = Probe::new(sent, now, reading, Time::from_millis(steady));
+                let probe = self.probe.take().map_or(probe, |it| probe.after(it));
+                if clock.is_settled_by(context, &probe) {
+                    self.round_trip = Some(now.saturating_sub(sent));
+                    clock.measure(context, &probe);
+                } else {
+                    (self.probe, self.pinged_at) = (Some(probe), None);
+                }
+            }
+            Packet::Session(node, number, step) if node == context.core.mesh().me().0 => {
+                return Ok(Some((number, step)));
+            }
+            Packet::Session(node, number, step) => {
+                context.common.members.send(
+                    context.core,
+                    Instance(node),
+                    Notice::FromHub(number, step),
+                );
+            }
+            Packet::Leaving => self.is_leaving = true,
+            Packet::Refused(text) => {
+                self.refusal = Some(text);
+                return Err(Broken);
+            }
+            _ => return Err(Broken),
+        }
+        Ok(None)
+    }
+
+    /// A hub of version 1 has a fixed limit of silence.
+    fn choose_pings(&mut self, context: &mut Context<'_>, client: ClientId, hub: u16) {
+        let wanted = context.common.pings;
+        if hub < 2 {
+            self.pings = wanted.at_most_default();
+        } else if std::mem::replace(&mut self.pings, wanted) != wanted {
+            context.write(client, &Packet::Pings(wanted.every()));
+        }
+    }
+
+    /// Sends a step of any node's session.
+    pub(super) fn send(
+        &mut self,
+        context: &mut Context<'_>,
+        node: Instance,
+        number: u64,
+        step: Step,
+    ) {
+        if let Some(connection) = self.terms().and(self.connection) {
+            let highest = self.nodes.entry(node).or_default();
+            *highest = number.max(*highest);
+            context.write(connection, &Packet::Session(node.0, number, step));
+        }
+    }
+
+    pub(super) fn handle_tick(&mut self, context: &mut Context<'_>, backlog: Backlog) {
+        let Some(connection) = self.connection else {
+            return;
+        };
+        if self.heard_at + self.pings.silence() <= context.now {
+            return context.output(Output::CloseClient(connection));
+        }
+        let news = (backlog != self.reported).then_some(backlog);
+        let pause = match news {
+            Some(_) => NEWS_AFTER,
+            // After a step of the hub's clock, writes wait for the next measurement.
+            None if backlog.values > 0 => self.pings.at_most_default().every(),
+            None => self.pings.every(),
+        };
+        if self.pinged_at.is_none_or(|at| at + pause <= context.now) {
+            (self.pinged_at, self.reported) = (Some(context.now), backlog);
+            context.write(
+                connection,
+                &Packet::Ping(context.now.as_nanos() as u64, news),
+            );
+        }
+        self.nodes.retain(|node, _| {
+            let is_live = context.core.mesh().is_live(*node);
+            if !is_live {
+                context.write(connection, &Packet::Gone(node.0));
+            }
+            is_live
+        });
+    }
+}

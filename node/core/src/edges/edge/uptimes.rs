@@ -1,0 +1,76 @@
+//! The monotonic clocks of an edge's other processes, also of those that have ended.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::num::Saturating;
+
+use crate::edges::context::Context;
+use crate::mesh::Instance;
+use crate::wire::edges::clocks::{Nanos, Readings, nanos};
+
+/// How many ended processes a node remembers.
+const MAX_ENDED: usize = 32;
+
+/// The readings of so many seconds count, because clocks drift.
+const SECONDS: usize = 8;
+
+/// A smaller gain does not justify a reading at second hand.
+const JITTER: Nanos = Saturating(10_000_000);
+
+/// The *lead* of each process: by how much its uptime exceeds that of this one.
+///
+/// Invariant: a delay only lowers a reading, so the highest counts. Each second has one entry, so
+/// a burst of late readings displaces no prompt one.
+#[derive(Debug, Default)]
+pub(super) struct Uptimes(BTreeMap<u64, VecDeque<(u64, Nanos)>>);
+
+impl Uptimes {
+    pub(super) fn lead_of(&self, context: &Context<'_>, node: u64) -> Option<Nanos> {
+        match node == context.core.mesh().me().0 {
+            true => Some(Nanos::default()),
+            false => highest(self.0.get(&node)?),
+        }
+    }
+
+    pub(super) fn leads(&self) -> impl Iterator<Item = (u64, Nanos)> {
+        self.0.iter().filter_map(|it| Some((*it.0, highest(it.1)?)))
+    }
+
+    /// Takes the readings of a member. The `needed` processes are not forgotten.
+    pub(super) fn learn(
+        &mut self,
+        context: &Context<'_>,
+        from: Instance,
+        readings: &Readings,
+        needed: &[Option<u64>],
+    ) {
+        let (mesh, lead) = (context.core.mesh(), readings.uptime - nanos(context.now));
+        self.note(context, from.0, lead);
+        for &(node, further) in readings.leads.iter().filter(|it| it.0 != mesh.me().0) {
+            let known = self.lead_of(context, node);
+            let may_improve = known.is_none() || !mesh.is_live(Instance(node));
+            if may_improve && known < Some(lead + further - JITTER) {
+                self.note(context, node, lead + further);
+            }
+        }
+        let is_needed = |node| mesh.is_live(Instance(node)) || needed.contains(&Some(node));
+        let mut ended = Vec::from_iter(self.leads().filter(|it| !is_needed(it.0)));
+        // All nodes forget the same ones, so they do not learn them from each other again.
+        ended.sort_by_key(|it| it.1);
+        for (node, _) in ended.iter().skip(MAX_ENDED) {
+            self.0.remove(node);
+        }
+    }
+
+    fn note(&mut self, context: &Context<'_>, node: u64, lead: Nanos) {
+        let (seconds, second) = (self.0.entry(node).or_default(), context.now.as_secs());
+        match seconds.back_mut() {
+            Some(last) if last.0 == second => last.1 = last.1.max(lead),
+            _ => seconds.push_back((second, lead)),
+        }
+        seconds.drain(..seconds.len().saturating_sub(SECONDS));
+    }
+}
+
+fn highest(seconds: &VecDeque<(u64, Nanos)>) -> Option<Nanos> {
+    seconds.iter().map(|it| it.1).max()
+}

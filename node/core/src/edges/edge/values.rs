@@ -1,0 +1,318 @@
+//! Exchanges last values with the hub, in one session or while the edge is offline.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{Span, WIDEST};
+
+use super::clock::HubClock;
+use super::comparison::Comparison;
+use super::mirror::Mirror;
+use super::rules::EdgeRules;
+use super::write::{self, Stamp};
+use super::writes::Writes;
+use crate::core::{ClientKind, Core};
+use crate::edges::Broken;
+use crate::edges::context::{Context, Owner, spans};
+use crate::edges::interest::{Interest, Subscriber};
+use crate::edges::stream::{PIECE_BYTES, Stream};
+use crate::mesh::{ClientId, Time, mix};
+use crate::names::{Prefixes, VALUES_OUTBOX, name_of};
+use crate::wire::edges::clocks::{Era, Nanos, nanos};
+use crate::wire::edges::comparison::Salt;
+use crate::wire::edges::{Frame, Terms};
+
+/// How often the hub is asked again for what it could not do.
+const RETRY_EVERY: Time = Time::from_secs(2);
+
+/// An offer counts as at least so old. It must lose against a write that is on its way.
+const OFFER_AGE: Time = Time::from_secs(1);
+
+/// Invariant: it takes nothing from the hub before it has read the edge's values and outbox. What
+/// it publishes for the hub does not enter the outbox.
+#[derive(Debug)]
+pub(super) struct Values {
+    /// Sees all values of the edge, also those of the `publisher`.
+    watcher: Subscriber,
+    is_watching: bool,
+    publisher: ClientId,
+    phase: Phase,
+    mirror: Mirror,
+    writes: Writes,
+    interest: Interest,
+    comparison: Comparison,
+    /// The prefixes to ask for once the hub knows which of their values the edge has.
+    compared: Option<Rc<Prefixes>>,
+    /// By then, the hub's clock had made its last step.
+    stepped_by: Option<Nanos>,
+    next_retry: Time,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Reading,
+    /// It has not asked the hub for anything.
+    Read,
+    Running,
+    /// New subscriptions are confirmed once the edge has stored their values.
+    Storing,
+}
+
+impl Values {
+    pub(super) fn open(context: &mut Context<'_>, rules: &EdgeRules) -> Self {
+        let mut watcher = Subscriber::open(context, &Owner::default());
+        let prefixes = rules
+            .hub()
+            .keeping()
+            .clone()
+            .limited(context.core.router().limits().subscriptions / 3);
+        // Without room for them, it misses deletions, and can use no guards.
+        let subscribed = watcher.change(
+            context,
+            &Vec::from_iter(prefixes.iter().cloned()),
+            Vec::new(),
+        );
+        Self {
+            watcher,
+            is_watching: subscribed.is_ok(),
+            publisher: context.open(ClientKind::Publisher, &Owner::default()),
+            phase: Phase::Reading,
+            mirror: Mirror::default(),
+            writes: Writes::default(),
+            interest: Interest::default(),
+            comparison: Comparison::default(),
+            compared: None,
+            stepped_by: None,
+            next_retry: context.now + RETRY_EVERY,
+        }
+    }
+
+    pub(super) fn close(self, context: &mut Context<'_>) {
+        context.close(self.watcher.client());
+        context.close(self.publisher);
+    }
+
+    pub(super) fn writes(&self) -> &Writes {
+        &self.writes
+    }
+
+    pub(super) fn has_stored(&self, core: &Core) -> bool {
+        self.phase == Phase::Storing && core.router().has_published_all(self.publisher)
+    }
+
+    /// The prefixes whose values the edge has just finished storing.
+    pub(super) fn take_confirmed(&mut self, core: &Core) -> Option<&Prefixes> {
+        self.has_stored(core).then(|| self.phase = Phase::Running)?;
+        Some(self.interest.confirmed())
+    }
+
+    /// Whether a merge or an operator has changed the outbox since it was just read.
+    pub(super) fn is_outdated(&self, core: &Core) -> bool {
+        self.writes.is_reordered() || core.queues().waiting_in(VALUES_OUTBOX) != self.writes.len()
+    }
+
+    /// Reads what is new at the edge. Returns the topics that programs have begun to write.
+    pub(super) fn watch(
+        &mut self,
+        context: &mut Context<'_>,
+        rules: &EdgeRules,
+        clock: &HubClock,
+        is_online: bool,
+    ) -> Vec<Bytes> {
+        while let Some(frame) = self.watcher.take(context, PIECE_BYTES) {
+            match frame {
+                Frame::Messages(chunk) => {
+                    let at = (self.phase != Phase::Reading).then_some(context.now);
+                    let all = spans(&chunk, WIDEST).unwrap_or_default();
+                    let shared = all.iter().filter(|it| rules.keep_of(it.topic(&chunk)) > 0);
+                    shared.for_each(|it| self.mirror.note_here(&chunk, it, at));
+                }
+                Frame::Subscribed(_) => self.phase = Phase::Read,
+                _ => {}
+            }
+        }
+        let nodes = context.core.mesh().live().len() + 1;
+        self.mirror.set_guarded(nodes > 1 && self.is_watching);
+        self.mirror
+            .limit(context.core.rules.kept_size().saturating_mul(2 * nodes));
+        self.writes.read(context, rules, clock, is_online)
+    }
+
+    /// Sends the hub the values from before the first contact, as older than all of its own.
+    /// Returns `false` if it has yet to read them.
+    pub(super) fn contribute(&self, context: &mut Context<'_>) -> bool {
+        if self.phase != Phase::Reading {
+            let values = self.mirror.values().filter(|it| !self.writes.has(it.0));
+            values.for_each(|it| write::append(context, it.1, Stamp::Oldest));
+        }
+        self.phase != Phase::Reading
+    }
+
+    pub(super) fn handle_tick(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        wanted: &Rc<Prefixes>,
+        written: &Prefixes,
+        clock: &HubClock,
+    ) {
+        if self.phase != Phase::Running || !context.core.may_read(self.publisher) {
+            return;
+        }
+        self.mirror.settle(
+            &self.writes,
+            self.interest.confirmed(),
+            written,
+            context.now,
+        );
+        self.publish(context, written, clock);
+        if self.next_retry <= context.now {
+            self.next_retry = context.now + RETRY_EVERY;
+            self.writes.retry(context, stream);
+            if self.interest.confirmed() != self.interest.asked() {
+                self.ask(context, stream, wanted);
+            }
+        }
+    }
+
+    /// Asks for a change of the subscriptions, or for their confirmation.
+    fn ask(&mut self, context: &Context<'_>, stream: &mut Stream, wanted: &Rc<Prefixes>) {
+        if self.interest.is_waiting() || self.compared.is_some() {
+            return;
+        }
+        let asked = self.interest.asked();
+        let added = Vec::from_iter(wanted.iter().filter(|it| !asked.covers(it)).cloned());
+        if stream.speaks(2) && !added.is_empty() {
+            let values = self.mirror.values();
+            let values = values.filter(|it| wanted.covers(it.0) && !asked.covers(it.0));
+            let salt = Salt(mix(context.core.mesh().me().0 ^ context.clock()));
+            self.comparison = Comparison::begin(salt, added, values, stream);
+        }
+        self.compared = Some(Rc::clone(wanted));
+        self.ask_if_compared(stream);
+    }
+
+    fn ask_if_compared(&mut self, stream: &mut Stream) {
+        if let Some(wanted) = self.compared.take_if(|_| !self.comparison.is_asking()) {
+            self.interest.ask(&wanted, stream);
+        }
+    }
+
+    pub(super) fn send(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        wanted: &Rc<Prefixes>,
+        terms: &Terms,
+        clock: &HubClock,
+        eras: &[Era],
+    ) {
+        match self.phase {
+            Phase::Reading => return,
+            Phase::Read => {
+                self.ask(context, stream, wanted);
+                self.phase = Phase::Running;
+            }
+            Phase::Running if self.interest.is_behind(wanted) => self.ask(context, stream, wanted),
+            Phase::Running | Phase::Storing => {}
+        }
+        // Writes follow the subscriptions, so that their answers follow the values.
+        if self.knows_time(context, clock) && self.compared.is_none() {
+            self.writes.send(context, stream, terms, clock, eras);
+        }
+    }
+
+    fn knows_time(&self, context: &Context<'_>, clock: &HubClock) -> bool {
+        self.stepped_by.is_some() && self.stepped_by <= clock.measured_at(context)
+    }
+
+    pub(super) fn receive(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        rules: &EdgeRules,
+        clock: &mut HubClock,
+        written: &Prefixes,
+    ) -> Result<(), Broken> {
+        while self.phase == Phase::Running
+            && stream.has_frame()
+            && context.core.may_read(self.publisher)
+            && let Some(frame) = stream.take()?
+        {
+            match frame {
+                Frame::Steady(millis) => {
+                    self.stepped_by = Some(nanos(context.now) - nanos(Time::from_millis(millis)));
+                }
+                Frame::Clock(reading) if self.knows_time(context, clock) => {
+                    clock.observe(context, reading)
+                }
+                // The next measurement must find the whole step.
+                Frame::Clock(_) => {}
+                Frame::Messages(chunk) => self.take_values(&chunk, rules, context.now)?,
+                Frame::Compare(step) => {
+                    if let Some(value) = self.comparison.handle(step, stream)? {
+                        self.take_values(&value, rules, context.now)?;
+                    }
+                    self.ask_if_compared(stream);
+                }
+                Frame::Echo(id) => {
+                    let message = &self.writes.sent(id).ok_or(Broken)?.message;
+                    spans(message, WIDEST)?
+                        .iter()
+                        .for_each(|it| self.mirror.note_there(message, it));
+                }
+                Frame::Written(id, answer) => self.writes.handle_answer(context, id, answer),
+                Frame::Subscribed(is_complete) => {
+                    for value in self.comparison.finish() {
+                        self.take_values(&value, rules, context.now)?;
+                    }
+                    self.interest.handle_answer(is_complete);
+                    self.mirror.handle_subscribed(self.interest.asked());
+                    self.mirror.settle(
+                        &self.writes,
+                        self.interest.confirmed(),
+                        written,
+                        context.now,
+                    );
+                    self.phase = if is_complete {
+                        Phase::Storing
+                    } else {
+                        Phase::Running
+                    };
+                }
+                _ => return Err(Broken),
+            }
+            self.publish(context, written, clock);
+        }
+        Ok(())
+    }
+
+    fn take_values(&mut self, chunk: &[u8], rules: &EdgeRules, now: Time) -> Result<(), Broken> {
+        let name = |span: &Span| name_of(span, chunk);
+        for run in spans(chunk, WIDEST)?.chunk_by(|a, b| name(a) == name(b)) {
+            if let keep @ 1.. = rules.keep_of(run[0].topic(chunk)) {
+                self.writes.note_known(name(&run[0]));
+                let is_written = self.writes.is_moving(name(&run[0]));
+                self.mirror.handle_run(chunk, run, is_written, keep, now);
+            }
+        }
+        Ok(())
+    }
+
+    fn publish(&mut self, context: &mut Context<'_>, written: &Prefixes, clock: &HubClock) {
+        for (name, value) in self.mirror.take_offers() {
+            if written.covers(&name) {
+                let time = time_of(context, &name, &value, clock);
+                write::offer(context, &value, time);
+            }
+        }
+        self.mirror.take_due().publish(context, self.publisher);
+    }
+}
+
+/// When the edge has stored a value, in the hub's time.
+fn time_of(context: &Context<'_>, name: &[u8], value: &[u8], clock: &HubClock) -> Option<u64> {
+    let stamp = context.core.router().stamp_of(name, value)?;
+    let latest = context.clock().saturating_sub(OFFER_AGE.as_nanos() as u64);
+    stamp.min(latest).checked_add_signed(clock.offset(context)?)
+}

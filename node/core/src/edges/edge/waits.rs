@@ -1,0 +1,139 @@
+//! What waits for the uplink, at all nodes of an edge and at its hub.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::Edge;
+use super::outboxes::is_outbox;
+use super::sessions::Slot;
+use crate::core::Core;
+use crate::edges::context::Context;
+use crate::edges::waits::{Lag, Report, merged};
+use crate::mesh::{ClientId, Instance, Time};
+use crate::names::{MESSAGES_OUTBOX, VALUES_OUTBOX};
+use crate::settings::Right;
+use crate::wire::edges::waits::{Item, Reason, Wait};
+use crate::wire::edges::{Notice, Packet};
+
+/// Invariant: `from_hub` and `told_hub` belong to this node's `connection`.
+#[derive(Debug, Default)]
+pub(super) struct Waits {
+    /// The last sample of this node, and what the other members know of it.
+    own: Vec<Wait>,
+    shared: Report,
+    members: BTreeMap<Instance, Report>,
+    connection: Option<ClientId>,
+    from_hub: Report,
+    told_hub: Report,
+    /// Each with the number of its session.
+    lags: BTreeMap<Item, (u64, Lag)>,
+}
+
+impl Waits {
+    pub(super) fn all(&self, now: Time) -> Vec<Wait> {
+        let others = self.members.values().flat_map(|it| it.read(now));
+        merged(others.chain(self.own.iter().copied()))
+    }
+
+    pub(super) fn notice(&self, now: Time) -> Notice {
+        Notice::Waits(self.shared.read(now).collect())
+    }
+
+    pub(super) fn handle_member(&mut self, member: Instance, waits: Vec<Wait>, now: Time) {
+        self.members.insert(member, Report::new(waits, now));
+    }
+
+    pub(super) fn handle_hub(&mut self, connection: ClientId, waits: &[Wait], now: Time) {
+        self.follow(Some(connection));
+        self.from_hub = Report::new(waits.iter().copied().filter(|it| it.is_to_edge), now);
+    }
+
+    fn follow(&mut self, connection: Option<ClientId>) {
+        if std::mem::replace(&mut self.connection, connection) != connection {
+            (self.from_hub, self.told_hub) = Default::default();
+        }
+    }
+}
+
+impl Edge {
+    /// Takes a sample, and tells the members and the hub what has changed.
+    pub(super) fn watch_waits(&mut self, context: &mut Context<'_>) {
+        let (core, now) = (&*context.core, context.now);
+        let queues = core.queues().longest_waits(now);
+        let mut own = Vec::from_iter(queues.filter_map(|it| self.wait_in_queue(core, it)));
+        if let Some((client, slot)) = self.topics.source() {
+            let queued = core.router().client_positions(client);
+            let count = core.router().client_waiting(client).messages;
+            own.extend(self.wait_in_session(Item::Messages, slot, queued, count, now));
+        }
+        let (slot, (count, oldest)) = self.requests.waiting(now);
+        own.extend(self.wait_in_session(Item::Requests, slot, 0..0, 0, now));
+        own.extend(oldest.map(|age| self.wait(Item::Requests, Reason::Line, count, age)));
+        let waits = &mut self.waits;
+        waits.follow(self.uplink.connection());
+        waits.members.retain(|it, _| core.mesh().is_live(*it));
+        waits.own = merged(own.into_iter().chain(waits.from_hub.read(now)));
+        if let Some(news) = waits.shared.update(waits.own.clone(), now) {
+            context.broadcast(&Notice::Waits(news));
+        }
+        let knows_waits = self.uplink.terms().is_some_and(|it| it.protocol >= 2);
+        if let Some(connection) = waits.connection.filter(|_| knows_waits) {
+            let mut all = waits.all(now);
+            all.retain(|it| !it.is_to_edge && it.reason != Reason::Offline);
+            if let Some(news) = waits.told_hub.update(all, now) {
+                context.write(connection, &Packet::Waits(news));
+            }
+        }
+    }
+
+    fn wait_in_queue(&self, core: &Core, (queue, count, age): (&Bytes, u64, Time)) -> Option<Wait> {
+        let (item, slot, is_refused) = match &queue[..] {
+            VALUES_OUTBOX => {
+                let is_held = self.keeper.held().next().is_some();
+                (Item::Values, self.keeper.slot(), is_held)
+            }
+            MESSAGES_OUTBOX => (Item::Messages, self.messages.slot(), false),
+            _ if is_outbox(queue, self.rules.local()) => {
+                let terms = self.sessions.terms();
+                let is_denied = terms.is_some_and(|it| !it.allowed(Right::Push).covers(queue));
+                (Item::Tasks, self.outboxes.slot(), is_denied)
+            }
+            _ => return None,
+        };
+        let reason = match self.sessions.peek(slot) {
+            _ if is_refused => Reason::Refused,
+            _ if !core.queues().may_deliver(queue) => Reason::Paused,
+            Some(stream) if stream.backlog() > 0 => Reason::Line,
+            _ => Reason::Hub,
+        };
+        Some(self.wait(item, reason, count, age))
+    }
+
+    fn wait_in_session(
+        &mut self,
+        item: Item,
+        slot: Slot,
+        queued: std::ops::Range<u64>,
+        count: u64,
+        now: Time,
+    ) -> Option<Wait> {
+        let (number, lag) = self.waits.lags.entry(item).or_default();
+        if std::mem::replace(number, slot.number()) != slot.number() {
+            *lag = Lag::default();
+        }
+        let age = lag.sample(queued, self.sessions.peek(slot)?, now)?;
+        Some(self.wait(item, Reason::Line, count, age))
+    }
+
+    /// The `reason` counts only while the edge is online.
+    fn wait(&self, item: Item, reason: Reason, count: u64, age: Time) -> Wait {
+        Wait {
+            is_to_edge: false,
+            item,
+            reason: self.sessions.terms().map_or(Reason::Offline, |_| reason),
+            count,
+            age,
+        }
+    }
+}

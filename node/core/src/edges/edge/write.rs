@@ -1,0 +1,215 @@
+//! The outbox of last values: a queue whose tasks are the values that programs have written.
+//!
+//! A task has three parts: the mark of an acked message or an empty frame, a stamp, and the
+//! message.
+
+use std::num::Saturating;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use zmesh_zmtp::frames::{WIDEST, frames, put_header};
+
+use super::clock::{HubClock, STEP};
+use super::rules::EdgeRules;
+use crate::edges::context::{Context, spans};
+use crate::edges::terms::HubRules;
+use crate::mesh::Time;
+use crate::names::{VALUES_OUTBOX, groups, name_of};
+use crate::output::Grouped;
+use crate::pubsub::{plain, subject};
+use crate::wire::edges::clocks::{Era, stamp_of};
+use crate::wire::edges::{IF_LOST, OutboxId, encode};
+
+pub(super) const OUTBOX: Bytes = Bytes::from_static(VALUES_OUTBOX);
+
+/// The stamp at the hub of a value from before the first contact.
+const OLDEST: u64 = IF_LOST + 1;
+
+/// When a value was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Stamp {
+    /// Only on older disks: in the hub's time.
+    Measured(u64),
+    /// Only on older disks: the edge's clock, and its last known offset.
+    Estimated(u64, i64),
+    /// Before the first contact.
+    Oldest,
+    /// The hub has had this value, and may have lost it.
+    IfLost,
+    At(Moment),
+}
+
+/// The clocks of a process when it took a write, in nanoseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Moment {
+    pub(super) uptime: u64,
+    pub(super) at_edge: u64,
+    pub(super) at_hub: u64,
+    /// The age of the measurement behind `at_hub`. Without one, that relies on the wall clock.
+    pub(super) measured_ago: Option<u64>,
+}
+
+impl Moment {
+    /// What the hub's clock has shown, given the eras of this process.
+    fn time(&self, mut eras: Vec<&Era>) -> u64 {
+        eras.sort_by_key(|it| it.since - it.start);
+        let uptime = Saturating(i128::from(self.uptime));
+        let mut time = Saturating(self.at_hub.into());
+        if let (None, Some(first)) = (self.measured_ago, eras.first()) {
+            // If the hub has restarted, too, either side may have lost time.
+            let shown = first.start + uptime;
+            time = if shown < first.since {
+                time.max(shown)
+            } else {
+                shown
+            };
+        }
+        let ago = Saturating(self.measured_ago.unwrap_or(u64::MAX).into());
+        for &Era { start, since, .. } in eras {
+            let shown = start + uptime;
+            if since <= shown - ago || (shown - time).abs() <= STEP {
+                continue;
+            }
+            if since <= shown {
+                time = shown;
+            } else if since < time {
+                // It precedes the values of this era. The root keeps the order of such writes.
+                time = since + Saturating((time - since).0.isqrt());
+            }
+        }
+        stamp_of(time).max(OLDEST + 1)
+    }
+}
+
+/// Turns the messages for the group without a name into tasks of the outbox.
+pub(super) fn redirect(
+    context: &mut Context<'_>,
+    messages: &mut Vec<Grouped>,
+    rules: &EdgeRules,
+    clock: &mut HubClock,
+    stored_offset: i64,
+) {
+    // A new node learns the group and the rules of the other members before those of the hub.
+    let merged = (!rules.knows_hub()).then(|| HubRules::of(context.core));
+    let hub = merged.as_ref().unwrap_or(rules.hub());
+    messages.retain_mut(|message| {
+        if !groups::is_nameless(&message.queue) {
+            return true;
+        }
+        let topic = subject(first_frame(&message.body));
+        let crosses = hub.keep_of(topic) > 0 && !rules.local().covers(topic);
+        if crosses {
+            let stamp = Stamp::At(clock.next_moment(context, stored_offset));
+            *message = Grouped {
+                receipt: message.receipt,
+                ..task(&message.body, stamp)
+            };
+        } else if let Some(receipt) = message.receipt {
+            context.core.patterns.router.handle_group_has(receipt, None);
+        }
+        crosses
+    });
+}
+
+/// Adds a value that the edge has stored before.
+pub(super) fn append(context: &mut Context<'_>, message: &Bytes, stamp: impl Serialize) {
+    let (queues, body) = (&mut context.core.patterns.queues, task(message, stamp).body);
+    queues.append_to_outbox(&OUTBOX, body, Time::ZERO, context.now);
+}
+
+/// Adds a value that the hub may have lost. Older nodes ignore the time after its stamp.
+pub(super) fn offer(context: &mut Context<'_>, message: &Bytes, time: Option<u64>) {
+    append(context, message, (Stamp::IfLost, time));
+}
+
+fn task(message: &Bytes, stamp: impl Serialize) -> Grouped {
+    let (topic, mut body) = (first_frame(message), Vec::new());
+    for frame in [
+        &topic[..topic.len() - subject(topic).len()],
+        &encode(&stamp),
+    ] {
+        put_header(&mut body, true, frame.len());
+        body.extend_from_slice(frame);
+    }
+    body.extend_from_slice(&plain(message));
+    Grouped {
+        queue: OUTBOX,
+        body: body.into(),
+        receipt: None,
+    }
+}
+
+pub(super) fn first_frame(message: &[u8]) -> &[u8] {
+    frames(message, 0..message.len())
+        .next()
+        .and_then(|it| message.get(it.1))
+        .unwrap_or_default()
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Write {
+    pub(super) position: u64,
+    pub(super) id: OutboxId,
+    pub(super) stamp: Stamp,
+    /// For an offer: when its value was written, in the hub's time.
+    pub(super) first_written: Option<u64>,
+    pub(super) name: Bytes,
+    pub(super) message: Bytes,
+}
+
+impl Write {
+    pub(super) fn parse(position: u64, id: OutboxId, body: &Bytes) -> Option<Self> {
+        let (_, stamp) = frames(body, 0..body.len()).nth(1)?;
+        let message = body.slice_ref(body.get(stamp.end..)?);
+        let name =
+            Bytes::copy_from_slice(name_of(spans(&message, WIDEST).ok()?.first()?, &message));
+        let (stamp, rest) = postcard::take_from_bytes(&body[stamp]).ok()?;
+        Some(Self {
+            position,
+            id,
+            stamp,
+            first_written: postcard::from_bytes(rest).unwrap_or(None),
+            name,
+            message,
+        })
+    }
+
+    /// Its stamp in the hub's time. That depends only on what is stored, so a resend has the same.
+    pub(super) fn time(&self, eras: &[Era]) -> u64 {
+        match self.stamp {
+            Stamp::At(at) => at.time(eras.iter().filter(|it| it.node == self.id.0).collect()),
+            Stamp::Measured(time) => time,
+            Stamp::Estimated(own, offset) => own.saturating_add_signed(offset),
+            Stamp::Oldest => OLDEST,
+            Stamp::IfLost => IF_LOST,
+        }
+    }
+
+    /// Whether it only fills a gap at the hub.
+    pub(super) fn is_filler(&self) -> bool {
+        matches!(self.stamp, Stamp::Oldest | Stamp::IfLost)
+    }
+
+    /// Whether it was written after another. Positions do not tell that after a merge, and the
+    /// hub's time does not after a step.
+    pub(super) fn follows(&self, other: &Self, context: &Context<'_>, clock: &HubClock) -> bool {
+        let uptime = |node, at: Moment| {
+            Some(Saturating(i128::from(at.uptime)) - clock.uptimes().lead_of(context, node)?)
+        };
+        match (other.stamp, self.stamp) {
+            _ if self.is_filler() => false,
+            _ if other.id.0 == self.id.0 => other.id.1 < self.id.1,
+            (Stamp::At(before), Stamp::At(own)) => {
+                match (uptime(other.id.0, before), uptime(self.id.0, own)) {
+                    (Some(before), Some(own)) => before <= own,
+                    _ => before.at_edge <= own.at_edge,
+                }
+            }
+            // Stamps of different kinds come from different clocks.
+            (_, Stamp::At(_))
+            | (Stamp::Measured(_), Stamp::Estimated(..))
+            | (Stamp::Estimated(..), Stamp::Measured(_)) => true,
+            _ => other.time(&[]) <= self.time(&[]),
+        }
+    }
+}

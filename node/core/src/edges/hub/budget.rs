@@ -1,0 +1,87 @@
+//! Keeps the data of all uplinks within the hub's budget, at the cost of those who use the most.
+
+use std::collections::{BTreeMap, BinaryHeap};
+
+use super::Hub;
+use crate::edges::context::{Context, SessionId};
+use crate::mesh::ClientId;
+use crate::output::Output;
+
+/// The budget is checked whenever this fraction of it has been buffered.
+const CHECKS: usize = 8;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Buffer {
+    Session(SessionId),
+    Unwritten(ClientId),
+}
+
+/// The memory of a rule or a connection, and its parts.
+#[derive(Default)]
+struct Usage<T> {
+    bytes: usize,
+    parts: T,
+}
+
+/// The sessions without a connection count as one.
+type Connections = BTreeMap<Option<ClientId>, Usage<BinaryHeap<(usize, Buffer)>>>;
+
+impl Hub {
+    pub(super) fn check_growth(&mut self, context: &mut Context<'_>) {
+        if context.common.grown > context.common.settings.budget / CHECKS {
+            self.check_budget(context);
+        }
+    }
+
+    pub(super) fn check_budget(&mut self, context: &mut Context<'_>) {
+        context.common.grown = 0;
+        for buffer in self.excess(context) {
+            match buffer {
+                Buffer::Session(id) => self.end(context, id),
+                Buffer::Unwritten(client) => {
+                    self.disconnect(context, client);
+                    context.output(Output::CloseClient(client));
+                }
+            }
+        }
+    }
+
+    /// Each is the largest buffer of the largest connection of the largest rule.
+    fn excess(&self, context: &Context<'_>) -> Vec<Buffer> {
+        let sessions = self.sessions.iter().map(|(id, it)| {
+            (
+                it.memory(),
+                Buffer::Session(*id),
+                it.connection(),
+                &it.owner().rule,
+            )
+        });
+        let all = sessions.chain(self.connections.iter().map(|(id, it)| {
+            let bytes = context.common.unwritten(*id).unwrap_or(0);
+            (bytes, Buffer::Unwritten(*id), Some(*id), &it.rule)
+        }));
+        let (mut total, mut excess) = (all.clone().map(|it| it.0).sum::<usize>(), Vec::new());
+        if total <= context.common.settings.budget {
+            return excess;
+        }
+        let mut rules: BTreeMap<_, Usage<Connections>> = BTreeMap::new();
+        for (bytes, buffer, connection, rule) in all.filter(|it| it.0 > 0) {
+            let rule = rules.entry(rule.as_ref().map(|it| &it.name)).or_default();
+            let connection = rule.parts.entry(connection).or_default();
+            connection.parts.push((bytes, buffer));
+            connection.bytes += bytes;
+            rule.bytes += bytes;
+        }
+        while total > context.common.settings.budget
+            && let Some(rule) = rules.values_mut().max_by_key(|it| it.bytes)
+            && let Some(connection) = rule.parts.values_mut().max_by_key(|it| it.bytes)
+            && let Some((bytes, buffer)) = connection.parts.pop()
+        {
+            connection.bytes -= bytes;
+            rule.bytes -= bytes;
+            total -= bytes;
+            excess.push(buffer);
+        }
+        excess
+    }
+}

@@ -1,0 +1,82 @@
+//! The connection of an edge at the hub.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::leaving::Departure;
+use crate::edges::context::{Context, SessionId};
+use crate::edges::pings::Pings;
+use crate::edges::terms::{HubRules, allowed};
+use crate::mesh::{ClientId, Time};
+use crate::settings::{ClientRule, Right};
+use crate::wire::edges::{KnownEdge, Packet, Terms, UPLINK_PROTOCOL};
+
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) rule: Option<Arc<ClientRule>>,
+    /// Set by its hello.
+    pub(super) edge: Option<KnownEdge>,
+    /// The id in its last epoch, which tells edges with the same name apart.
+    pub(super) edge_id: Option<u64>,
+    /// The version in its hello. It applies to packets, and each session has its own for frames.
+    pub(super) protocol: u16,
+    pub(super) departure: Departure,
+    pub(super) heard_at: Time,
+    pub(super) pings: Pings,
+    /// When it may open its next session for topics.
+    pub(super) next_topics: Time,
+    pub(super) sessions: BTreeSet<SessionId>,
+}
+
+impl Connection {
+    pub(super) fn new(rule: Option<Arc<ClientRule>>, now: Time) -> Self {
+        Self {
+            rule,
+            edge: None,
+            edge_id: None,
+            protocol: 1,
+            departure: Departure::Untold,
+            heard_at: now,
+            pings: Pings::default(),
+            next_topics: Time::ZERO,
+            sessions: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn handle_hello(
+        &mut self,
+        context: &Context<'_>,
+        protocol: u16,
+        name: String,
+        version: String,
+    ) {
+        self.protocol = protocol;
+        self.edge = Some(KnownEdge {
+            name,
+            client: self.rule.iter().map(|it| &*it.name).collect(),
+            version,
+            node: context.common.settings.name.clone(),
+            instance: context.core.mesh().me().0,
+            is_online: true,
+            ..KnownEdge::default()
+        });
+    }
+
+    pub(super) fn is_silent(&self, now: Time) -> bool {
+        self.heard_at + self.pings.silence() <= now
+    }
+
+    pub(super) fn welcome(&self, context: &mut Context<'_>, client: ClientId, rules: &HubRules) {
+        let settings = &context.common.settings;
+        let terms = Terms {
+            protocol: UPLINK_PROTOCOL,
+            node: settings.name.clone(),
+            message_bytes: settings.limits.message_bytes,
+            frames: settings.limits.frames,
+            subscriptions: context.core.router().limits().subscriptions,
+            rights: Right::ALL.map(|it| allowed(self.rule.as_deref(), it)),
+            topics: rules.all().to_vec(),
+        };
+        context.write(client, &Packet::Welcome(terms));
+    }
+}

@@ -1,0 +1,136 @@
+//! Which topics the hub wants from each edge.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+use super::Hub;
+use crate::edges::context::Context;
+use crate::edges::terms::{HubRules, allowed};
+use crate::mesh::ClientId;
+use crate::names::{Prefixes, groups, is_reserved};
+use crate::pubsub::Router;
+use crate::settings::{ClientRule, Right};
+use crate::wire::edges::MAX_GROUPS;
+
+/// An edge learns at most so many prefixes. Otherwise, each edge would learn those of all others.
+const MAX_PREFIXES: usize = 256;
+
+impl Hub {
+    /// Tells the sessions for topics and for stored messages what the hub wants now.
+    pub(super) fn review_demand(&mut self, context: &Context<'_>) {
+        let mut demand = Demand::of(context.core.router(), &self.rules);
+        let mut by_connection = BTreeMap::new();
+        for (id, session) in &mut self.sessions {
+            if let Some(client) = session.subscriber()
+                && session.set_wanted(demand.for_edge(client, session.owner().rule.as_deref()))
+            {
+                self.due.insert(*id);
+            }
+            if let (Some(connection), Some((client, wanted))) =
+                (session.connection(), session.wanted())
+            {
+                by_connection.insert(connection, (client, demand.with_groups(wanted)));
+            }
+        }
+        for (id, session) in self
+            .sessions
+            .iter_mut()
+            .filter(|it| it.1.carries_messages())
+        {
+            let own = session.connection().and_then(|it| by_connection.get(&it));
+            if session.set_demand(own.cloned()) {
+                self.due.insert(*id);
+            }
+        }
+        self.review.finish(demand.work, context.now);
+    }
+}
+
+/// The subscriptions of all members at one moment.
+struct Demand<'a> {
+    router: &'a Router,
+    /// Each prefix, and whether only one client of this node has it.
+    prefixes: BTreeMap<Bytes, bool>,
+    /// The prefix and the name of each group.
+    groups: BTreeSet<(&'a [u8], &'a [u8])>,
+    /// What all edges with one rule get, if that has too many prefixes.
+    shortened: BTreeMap<Option<String>, Rc<Prefixes>>,
+    /// About how many prefixes were looked at.
+    work: usize,
+}
+
+impl<'a> Demand<'a> {
+    fn of(router: &'a Router, rules: &HubRules) -> Self {
+        let (mut prefixes, mut groups) = (BTreeMap::new(), BTreeSet::new());
+        for (name, is_single) in router.all_subscriptions() {
+            groups.extend(groups::parts(name).map(|it| (it.1, name)));
+            let (prefix, is_single) =
+                groups::parts(name).map_or((name, is_single), |it| (it.1, false));
+            if !is_reserved(prefix) && !rules.keeps_all(prefix) {
+                prefixes
+                    .entry(Bytes::copy_from_slice(prefix))
+                    .and_modify(|it| *it = false)
+                    .or_insert(is_single);
+            }
+        }
+        Self {
+            router,
+            work: prefixes.len(),
+            prefixes,
+            groups,
+            shortened: BTreeMap::new(),
+        }
+    }
+
+    /// These prefixes, and the names of the groups that can get their messages.
+    fn with_groups(&mut self, wanted: &Prefixes) -> BTreeSet<Bytes> {
+        let within = wanted.iter().flat_map(|prefix| {
+            let later = self.groups.range((&prefix[..], &b""[..])..);
+            later.take_while(move |it| it.0.starts_with(prefix))
+        });
+        let around = wanted
+            .iter()
+            .flat_map(|it| (0..it.len()).map(|end| &it[..end]));
+        let around = around.flat_map(|prefix| {
+            let later = self.groups.range((prefix, &b""[..])..);
+            later.take_while(move |it| it.0 == prefix)
+        });
+        let groups = within.chain(around).take(MAX_GROUPS);
+        let groups = groups.map(|it| Bytes::copy_from_slice(it.1));
+        let all = BTreeSet::from_iter(groups.chain(wanted.iter().cloned()));
+        self.work += all.len();
+        all
+    }
+
+    /// What others than this client subscribe to, as far as the rule lets its edge publish it.
+    fn for_edge(&mut self, client: ClientId, rule: Option<&ClientRule>) -> Rc<Prefixes> {
+        let name = rule.map(|it| it.name.clone());
+        self.work += 10;
+        if let Some(shortened) = self.shortened.get(&name) {
+            return Rc::clone(shortened);
+        }
+        let (allowed, mut found) = (allowed(rule, Right::Publish), Vec::new());
+        for right in allowed.iter() {
+            found.extend(
+                (0..right.len()).filter_map(|end| self.prefixes.get_key_value(&right[..end])),
+            );
+            found.extend(
+                self.prefixes
+                    .range(right.clone()..)
+                    .take_while(|it| it.0.starts_with(right)),
+            );
+        }
+        self.work += found.len();
+        let is_shared = found.len() > MAX_PREFIXES;
+        found.retain(|(prefix, is_single)| {
+            is_shared || !**is_single || !self.router.subscribes(client, prefix)
+        });
+        let wanted = Prefixes::from_iter(found.into_iter().map(|it| it.0.clone()));
+        let wanted = Rc::new(wanted.limited(MAX_PREFIXES).and(&allowed));
+        self.shortened
+            .extend(is_shared.then(|| (name, Rc::clone(&wanted))));
+        wanted
+    }
+}

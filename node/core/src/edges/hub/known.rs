@@ -1,0 +1,209 @@
+//! Leaves out the values that an edge has already.
+//!
+//! The edge sends only a sum for each bucket of its values. So the hub first reads its own in a
+//! *survey*: where the sums are equal, it has the edge's list. The edge lists the other buckets.
+//! The subscription then reads the values again, and compares each with the list. So whatever
+//! changes in between still crosses.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::{Span, WIDEST};
+
+use crate::edges::Broken;
+use crate::edges::context::{Context, Owner, spans};
+use crate::edges::interest::Subscriber;
+use crate::edges::stream::{PIECE_BYTES, Stream};
+use crate::edges::terms::HubRules;
+use crate::mesh::Time;
+use crate::names::{deletes, name_of};
+use crate::wire::edges::comparison::{Compare, Digest, Key, MAX_VALUES, Salt, bucket_of, sums};
+use crate::wire::edges::{Frame, MAX_ITEMS};
+
+/// The memory of a value in the list.
+const VALUE_BYTES: usize = 24;
+
+/// No line paces what is left out. So the node serves others after so many bytes, which include
+/// these for each message.
+const TURN_BYTES: usize = 8 << 20;
+const MESSAGE_BYTES: usize = 256;
+
+/// Invariant: only a topic's first messages are left out, and the edge learns of that before any
+/// later message of the topic.
+#[derive(Debug, Default)]
+pub(super) struct Known {
+    salt: Salt,
+    values: BTreeMap<Key, (Digest, State)>,
+    survey: Option<Survey>,
+    /// When the last turn was, and its bytes.
+    turn: (Time, usize),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Unseen,
+    LeftOut,
+    Sent,
+}
+
+#[derive(Debug)]
+struct Survey {
+    subscriber: Subscriber,
+    sums: Vec<Digest>,
+    /// With more values than this, hardly any bucket is equal.
+    most: usize,
+}
+
+impl Known {
+    pub(super) fn is_comparing(&self) -> bool {
+        self.survey.is_some() || !self.values.is_empty()
+    }
+
+    pub(super) fn is_surveying(&self) -> bool {
+        self.survey.is_some()
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        VALUE_BYTES * self.values.len()
+    }
+
+    pub(super) fn has_turn(&self, now: Time) -> bool {
+        self.turn.0 != now || self.turn.1 < TURN_BYTES
+    }
+
+    fn read(&mut self, chunk: &[u8], now: Time) -> Result<Vec<Span>, Broken> {
+        let all = spans(chunk, WIDEST)?;
+        let before = if self.turn.0 == now { self.turn.1 } else { 0 };
+        self.turn = (now, before + chunk.len() + MESSAGE_BYTES * all.len());
+        Ok(all)
+    }
+
+    pub(super) fn handle(
+        &mut self,
+        context: &mut Context<'_>,
+        owner: &Owner,
+        step: Compare,
+    ) -> Result<(), Broken> {
+        match step {
+            Compare::Sums {
+                salt,
+                prefixes,
+                count,
+                sums,
+            } if !self.is_comparing() && !sums.is_empty() => {
+                self.salt = salt;
+                let survey = self.survey.insert(Survey {
+                    subscriber: Subscriber::open(context, owner),
+                    sums,
+                    most: 2 * MAX_VALUES.min(count as usize),
+                });
+                survey.subscriber.change(context, &prefixes, Vec::new())
+            }
+            Compare::Known(salt, values)
+                if self.survey.is_none() && self.values.len() + values.len() <= MAX_VALUES =>
+            {
+                self.salt = salt;
+                let values = values.into_iter();
+                self.values
+                    .extend(values.map(|(key, digest)| (key, (digest, State::Unseen))));
+                Ok(())
+            }
+            _ => Err(Broken),
+        }
+    }
+
+    /// Goes on with the survey, and answers it in the end.
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        rules: &HubRules,
+    ) -> Result<(), Broken> {
+        while self.has_turn(context.now)
+            && let Some(survey) = &mut self.survey
+            && let Some(frame) = survey.subscriber.take(context, PIECE_BYTES)
+        {
+            let most = survey.most;
+            if let Frame::Messages(chunk) = &frame {
+                for span in self.read(chunk, context.now)? {
+                    let key = self.salt.hash(name_of(&span, chunk));
+                    if deletes(&span, chunk) {
+                        self.values.remove(&key);
+                    } else if rules.keep_of(span.topic(chunk)) > 0 {
+                        let digest = self.salt.hash(&chunk[span.range()]);
+                        self.values.insert(key, (digest, State::Unseen));
+                    }
+                }
+            }
+            if self.values.len() > most || matches!(frame, Frame::Subscribed(_)) {
+                self.answer(context, stream);
+            }
+        }
+        Ok(())
+    }
+
+    fn answer(&mut self, context: &mut Context<'_>, stream: &mut Stream) {
+        let survey = self.survey.take().expect("it has ended");
+        context.close(survey.subscriber.client());
+        let (theirs, buckets) = (&survey.sums, survey.sums.len());
+        let ours = sums(self.values.iter().map(|(key, it)| (*key, it.0)), buckets);
+        let is_equal = |bucket: usize| ours[bucket] == theirs[bucket];
+        self.values
+            .retain(|key, _| is_equal(bucket_of(*key, buckets)));
+        let differing = (0..buckets).filter(|it| !is_equal(*it));
+        let differing = differing.map(|it| it as u16).collect();
+        stream.send(&Frame::Compare(Compare::Differing(differing)));
+    }
+
+    /// The messages of the subscription that must cross.
+    pub(super) fn filter(
+        &mut self,
+        chunk: &Bytes,
+        stream: &mut Stream,
+        now: Time,
+    ) -> Result<Bytes, Broken> {
+        if self.values.is_empty() || self.survey.is_some() {
+            return Ok(chunk.clone());
+        }
+        let (mut crossing, name) = (Vec::new(), |span: &Span| name_of(span, chunk));
+        for run in self.read(chunk, now)?.chunk_by(|a, b| name(a) == name(b)) {
+            let (key, mut first) = (self.salt.hash(name(&run[0])), 0);
+            match self.values.get_mut(&key) {
+                Some((digest, state @ State::Unseen)) => {
+                    let is_known = |it: &Span| self.salt.hash(&chunk[it.range()]) == *digest;
+                    let known = run.iter().rposition(is_known);
+                    if known == Some(run.len() - 1) {
+                        *state = State::LeftOut;
+                        continue;
+                    }
+                    // By the message that it has, the edge sees where a history goes on.
+                    (*state, first) = (State::Sent, known.unwrap_or(0));
+                }
+                Some((_, State::LeftOut)) => {
+                    self.values.remove(&key);
+                    // The chunk may have had it, too. Only the order within a topic matters.
+                    stream.send(&Frame::Compare(Compare::Unchanged(key)));
+                }
+                Some((_, State::Sent)) | None => {}
+            }
+            let end = run[run.len() - 1].range().end;
+            crossing.extend_from_slice(&chunk[run[first].range().start..end]);
+        }
+        Ok(crossing.into())
+    }
+
+    /// The subscription has read all values.
+    pub(super) fn finish(&mut self, stream: &mut Stream) {
+        let all = std::mem::take(&mut self.values).into_iter();
+        let changed = all.filter(|(_, it)| it.1 != State::LeftOut);
+        for part in Vec::from_iter(changed.map(|it| it.0)).chunks(MAX_ITEMS) {
+            stream.send(&Frame::Compare(Compare::Changed(part.to_vec())));
+        }
+    }
+
+    pub(super) fn close(self, context: &mut Context<'_>) {
+        if let Some(survey) = self.survey {
+            context.close(survey.subscriber.client());
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Tells the edges that this node drains, and waits until they have moved to another one.
+
+use super::session::Session;
+use super::{Connection, Hub};
+use crate::edges::context::Context;
+use crate::mesh::{ClientId, Time};
+use crate::wire::edges::Packet;
+
+/// How long the drain waits for an edge to move. Its line may have just failed.
+const MOVE_TIMEOUT: Time = Time::from_secs(5);
+
+/// How often moving sessions are checked. Acks of other members do not wake them.
+const CHECK_EVERY: Time = Time::from_millis(10);
+
+/// What a leaving node knows about the edge of a connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Departure {
+    #[default]
+    Untold,
+    Told,
+    /// It has another node, which lists it from now on.
+    Moved,
+    /// It has found no other node.
+    Stays,
+}
+
+/// The times of a drain.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Leaving {
+    until: Time,
+    pub(super) check_at: Time,
+}
+
+impl Hub {
+    /// Tells the edges that do not know yet, if they have another node to go to.
+    pub(super) fn tell_leaving(&mut self, context: &mut Context<'_>) {
+        if !context.common.is_leaving || context.core.mesh().live().is_empty() {
+            return;
+        }
+        let is_due = |it: &Connection| it.protocol >= 2 && it.departure == Departure::Untold;
+        for (client, connection) in self.connections.iter_mut().filter(|it| is_due(it.1)) {
+            connection.departure = Departure::Told;
+            context.write(*client, &Packet::Leaving);
+            context.core.patterns.router.expect_moves();
+            self.leaving.get_or_insert(Leaving {
+                until: context.now + MOVE_TIMEOUT,
+                check_at: context.now,
+            });
+        }
+    }
+
+    pub(super) fn check_moves(&mut self, now: Time) {
+        if let Some(leaving) = self.leaving.as_mut().filter(|it| it.check_at <= now) {
+            let moving = self.sessions.iter().filter(|it| it.1.is_moving());
+            self.due.extend(moving.map(|it| *it.0));
+            // Later, the ticks do this.
+            leaving.check_at = match now < leaving.until {
+                true => now + CHECK_EVERY,
+                false => Time::MAX,
+            };
+        }
+    }
+
+    /// Whether the node may stop taking new work from its edges.
+    pub(in crate::edges) fn have_edges_moved(&self, now: Time) -> bool {
+        let mut awaited = self
+            .connections
+            .values()
+            .filter(|it| matches!(it.departure, Departure::Told | Departure::Moved));
+        self.leaving.is_none_or(|it| it.until <= now)
+            || awaited.all(|it| self.sessions_of(it).all(Session::needs_no_more))
+    }
+
+    /// Whether an edge finishes its open work on this connection.
+    pub(in crate::edges) fn is_finishing(&self, client: ClientId) -> bool {
+        let connection = self.connections.get(&client);
+        connection.is_some_and(|it| self.sessions_of(it).any(Session::is_moving))
+    }
+
+    fn sessions_of(&self, connection: &Connection) -> impl Iterator<Item = &Session> {
+        connection
+            .sessions
+            .iter()
+            .filter_map(|it| self.sessions.get(it))
+    }
+}

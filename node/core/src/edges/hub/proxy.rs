@@ -1,0 +1,165 @@
+//! Stands for one client of an edge: a worker, a member of a group, or one that reads values.
+
+use zmesh_zmtp::frames::{Span, WIDEST};
+
+use crate::core::{ClientKind, Core, Input, Segment};
+use crate::edges::Broken;
+use crate::edges::context::{Context, Owner, spans};
+use crate::edges::stream::Stream;
+use crate::edges::terms::BEHIND;
+use crate::mesh::{ClientId, Coverage};
+use crate::wire::edges::{Frame, MAX_ITEMS};
+
+/// Invariant: a task counts as written only when the edge has written it to its client.
+#[derive(Debug)]
+pub(super) struct Proxy {
+    client: ClientId,
+    undelivered: u64,
+    is_retiring: bool,
+    /// Its get has overtaken deferred writes, so it runs only if it ends with an error anyway.
+    lacks_writes: bool,
+    /// It must follow the tasks that wait in lanes.
+    held: Option<Frame>,
+    has_listed_tasks: bool,
+}
+
+impl Proxy {
+    pub(super) fn open(context: &mut Context<'_>, owner: &Owner, kind: ClientKind) -> Self {
+        Self {
+            client: context.open(kind, owner),
+            undelivered: 0,
+            is_retiring: false,
+            lacks_writes: false,
+            held: None,
+            has_listed_tasks: false,
+        }
+    }
+
+    pub(super) fn client(&self) -> ClientId {
+        self.client
+    }
+
+    pub(super) fn is_retiring(&self) -> bool {
+        self.is_retiring
+    }
+
+    pub(super) fn set_online(&self, context: &mut Context<'_>, is_online: bool) {
+        let queues = &mut context.core.patterns.queues;
+        queues.handle_stalled(self.client, !is_online, context.now);
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+    ) -> Result<(), Broken> {
+        let client = self.client;
+        while stream.has_frame()
+            && context.core.may_read(client)
+            && let Some(frame) = stream.take_part()?
+        {
+            match frame {
+                Frame::Gap => self.lacks_writes = true,
+                Frame::Messages(chunk)
+                    if self.lacks_writes && context.core.mesh().coverage() != Coverage::Partial =>
+                {
+                    let services = &mut context.core.patterns.services;
+                    services.fail_get(client, &chunk, BEHIND);
+                }
+                Frame::Messages(chunk) => context.send(
+                    client,
+                    &chunk,
+                    &spans(&chunk, context.common.settings.limits)?,
+                ),
+                Frame::Delivered(bytes) => {
+                    self.undelivered = self.undelivered.checked_sub(bytes).ok_or(Broken)?;
+                    context.input(Input::TasksWritten(client, bytes as usize));
+                }
+                Frame::Retire(queues) => {
+                    for queue in &queues {
+                        context
+                            .core
+                            .patterns
+                            .queues
+                            .handle_retired(client, queue, context.now);
+                    }
+                    self.is_retiring = true;
+                }
+                _ => return Err(Broken),
+            }
+        }
+        while stream.has_room() {
+            let Some(frame) = self.held.take().or_else(|| self.take(context)) else {
+                if self.is_retiring && context.core.is_idle(client) && stream.has_empty_lanes() {
+                    self.is_retiring = false;
+                    stream.send(&Frame::Idle);
+                }
+                if stream.is_moving()
+                    && stream.has_empty_lanes()
+                    && !std::mem::replace(&mut self.has_listed_tasks, true)
+                {
+                    stream.send(&holding(context.core, client));
+                }
+                break;
+            };
+            if self.send_by_queue(context, stream, &frame).is_some() {
+                continue;
+            } else if !stream.has_empty_lanes() {
+                self.held = Some(frame);
+                break;
+            }
+            stream.send(&frame);
+        }
+        Ok(())
+    }
+
+    /// Gives each queue of a worker its lane, if it has several. The tasks of a silent worker keep
+    /// their order, because they are done when so many bytes are delivered.
+    fn send_by_queue(
+        &self,
+        context: &Context<'_>,
+        stream: &mut Stream,
+        frame: &Frame,
+    ) -> Option<()> {
+        let (queues, client) = (context.core.queues(), self.client);
+        let tasks = match frame {
+            Frame::Tasks(tasks) if queues.has_several(client) && !queues.is_silent(client) => tasks,
+            _ => return None,
+        };
+        let find = |it: Span| Some((queues.queue_of(client, it.topic(tasks))?, it.range()));
+        let all = spans(tasks, WIDEST).ok()?.into_iter().map(find);
+        for run in all.collect::<Option<Vec<_>>>()?.chunk_by(|a, b| a.0 == b.0) {
+            let run_bytes = tasks.slice(run[0].1.start..run[run.len() - 1].1.end);
+            stream.send_in(run[0].0, &Frame::Tasks(run_bytes));
+        }
+        Some(())
+    }
+
+    fn take(&mut self, context: &mut Context<'_>) -> Option<Frame> {
+        let first = context.core.take_segment(self.client, context.now)?;
+        let mut bytes = first.bytes().to_vec();
+        // A large body is a segment of its own.
+        while spans(&bytes, WIDEST).is_err() {
+            bytes.extend_from_slice(context.core.take_segment(self.client, context.now)?.bytes());
+        }
+        if !matches!(first, Segment::Tasks(_)) {
+            return Some(Frame::Messages(bytes.into()));
+        }
+        self.undelivered += bytes.len() as u64;
+        Some(Frame::Tasks(bytes.into()))
+    }
+
+    pub(super) fn close(self, context: &mut Context<'_>) {
+        context.close(self.client);
+    }
+}
+
+/// The reports about tasks beyond the limit reach their owners through the next node.
+fn holding(core: &Core, client: ClientId) -> Frame {
+    let tasks = core.queues().tasks_of(client);
+    let mut tasks =
+        Vec::from_iter(tasks.map(|(id, queue)| ((id.origin, id.number), queue.clone())));
+    tasks.sort_unstable();
+    tasks.truncate(MAX_ITEMS);
+    Frame::Holding(tasks)
+}

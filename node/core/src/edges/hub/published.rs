@@ -1,0 +1,122 @@
+//! Remembers which stored messages of edges the hub has published, at all its members.
+//!
+//! Subscribers and groups recognise a resend for two minutes. An edge that has missed an answer can
+//! stay away for much longer.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::edges::context::Context;
+use crate::mesh::{Instance, Time};
+use crate::wire::edges::{Notice, Published as Entry};
+
+/// As long as the hub remembers an edge.
+const REMEMBERED: Time = Time::from_secs(7 * 24 * 3600);
+
+/// Beyond so many processes of edges, the older half is forgotten.
+const MAX_ORIGINS: usize = 100_000;
+
+const PER_NOTICE: usize = 1024;
+const EXPIRE_EVERY: Time = Time::from_secs(3600);
+
+/// The name of an edge's rule, and one of its processes.
+type Origin = (String, u64);
+
+/// Invariant: each number of a range is published, or belongs to no message. So forgetting a range
+/// can repeat a message, but not lose one.
+#[derive(Debug, Default)]
+pub(super) struct Published {
+    all: BTreeMap<Origin, Range>,
+    changed: BTreeSet<Origin>,
+    next_expiry: Time,
+    /// For how long the messages of a process have waited for missing receivers at this node. It
+    /// outlasts sessions, because each contact of a vehicle may be short.
+    waited: BTreeMap<u64, Time>,
+}
+
+/// The numbers above `after`, up to `last`.
+#[derive(Clone, Copy, Debug)]
+struct Range {
+    after: u64,
+    last: u64,
+    until: Time,
+}
+
+impl Published {
+    pub(super) fn has(&self, rule: &str, (origin, number): (u64, u64)) -> bool {
+        let range = self.all.get(&(rule.into(), origin));
+        range.is_some_and(|it| it.after < number && number <= it.last)
+    }
+
+    pub(super) fn note(&mut self, rule: &str, (origin, last): (u64, u64), after: u64, now: Time) {
+        let until = now + REMEMBERED;
+        self.add((rule.into(), origin), Range { after, last, until });
+        self.changed.insert((rule.into(), origin));
+    }
+
+    /// Returns the sum.
+    pub(super) fn add_wait(&mut self, node: u64, time: Time) -> Time {
+        if self.waited.len() > MAX_ORIGINS {
+            self.waited.clear();
+        }
+        let sum = self.waited.entry(node).or_default();
+        *sum += time;
+        *sum
+    }
+
+    pub(super) fn end_wait(&mut self, node: u64) {
+        self.waited.remove(&node);
+    }
+
+    pub(super) fn merge(&mut self, entries: Vec<Entry>, now: Time) {
+        for it in entries {
+            let (after, last, until) = (it.after, it.last, now + it.left.min(REMEMBERED));
+            self.add((it.rule, it.origin), Range { after, last, until });
+        }
+    }
+
+    /// Of two ranges with a gap between them, the later one stays.
+    fn add(&mut self, origin: Origin, new: Range) {
+        let old = self.all.entry(origin).or_insert(new);
+        if new.after <= old.last && old.after <= new.last {
+            (old.after, old.last) = (old.after.min(new.after), old.last.max(new.last));
+            old.until = old.until.max(new.until);
+        } else if old.last < new.last {
+            *old = new;
+        }
+        if self.all.len() > MAX_ORIGINS {
+            let mut ends = Vec::from_iter(self.all.values().map(|it| it.until));
+            let median = *ends.select_nth_unstable(MAX_ORIGINS / 2).1;
+            self.all.retain(|_, it| it.until > median);
+        }
+    }
+
+    pub(super) fn send_all(&self, context: &mut Context<'_>, peer: Instance) {
+        for notice in self.notices(self.all.keys(), context.now) {
+            context.common.members.send(context.core, peer, notice);
+        }
+    }
+
+    pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
+        let changed = std::mem::take(&mut self.changed);
+        for notice in self.notices(changed.iter(), context.now) {
+            context.broadcast(&notice);
+        }
+        if self.next_expiry <= context.now {
+            self.next_expiry = context.now + EXPIRE_EVERY;
+            self.all.retain(|_, it| context.now < it.until);
+        }
+    }
+
+    fn notices<'a>(&self, origins: impl Iterator<Item = &'a Origin>, now: Time) -> Vec<Notice> {
+        let ranges = origins.filter_map(|it| self.all.get_key_value(it));
+        let entries = Vec::from_iter(ranges.map(|((rule, origin), it)| Entry {
+            rule: rule.clone(),
+            origin: *origin,
+            after: it.after,
+            last: it.last,
+            left: it.until.saturating_sub(now),
+        }));
+        let parts = entries.chunks(PER_NOTICE);
+        parts.map(|it| Notice::Published(it.into())).collect()
+    }
+}

@@ -1,0 +1,209 @@
+//! Sends the requests of an edge's node, and is a worker for each of its services.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::command::MAX_NAME_BYTES;
+use crate::core::ClientKind;
+use crate::edges::Broken;
+use crate::edges::context::{Context, Owner, answer_in, fits};
+use crate::edges::requests::{Asked, EXPIRED, Request};
+use crate::edges::stream::Stream;
+use crate::mesh::{ClientId, Time};
+use crate::wire::edges::{Failure, Frame};
+
+/// As many as one client can serve.
+const MAX_SERVICES: usize = 1000;
+
+/// Invariant: a worker is registered only while the edge is connected, and stays open while it has
+/// a credit or a request.
+#[derive(Debug)]
+pub(super) struct Requests {
+    requester: ClientId,
+    workers: BTreeMap<Bytes, (ClientId, u32)>,
+    /// The requests for the edge, each with its worker.
+    given: Asked<ClientId>,
+    /// The session has just moved to another connection.
+    is_resumed: bool,
+}
+
+impl Requests {
+    pub(super) fn open(context: &mut Context<'_>, owner: &Owner) -> Self {
+        Self {
+            requester: context.open(ClientKind::Dealer, owner),
+            workers: BTreeMap::new(),
+            given: Asked::default(),
+            is_resumed: false,
+        }
+    }
+
+    pub(super) fn clients(&self) -> impl Iterator<Item = ClientId> {
+        self.workers.values().map(|it| it.0).chain([self.requester])
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        self.given.memory()
+    }
+
+    pub(super) fn waiting(&self, now: Time) -> (u64, Option<Time>) {
+        self.given.waiting(now)
+    }
+
+    pub(super) fn note_heard(&mut self, now: Time) {
+        self.given.note_heard(now);
+    }
+
+    pub(super) fn note_resumed(&mut self) {
+        self.is_resumed = true;
+    }
+
+    /// Whether going on could run expired requests. An edge of version 1 cannot tell.
+    fn is_stale(&self, context: &Context<'_>, stream: &Stream) -> bool {
+        let is_serving = context.core.services().asks(self.requester);
+        self.given.would_resend_expired(stream, context.now)
+            || !is_serving && self.given.may_get_expired(stream, context.now)
+    }
+
+    pub(super) fn set_online(&mut self, context: &mut Context<'_>, is_online: bool) {
+        for (service, (worker, credit)) in &self.workers {
+            register(
+                context,
+                *worker,
+                service,
+                if is_online { *credit } else { 0 },
+            );
+        }
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        owner: &Owner,
+    ) -> Result<(), Broken> {
+        if std::mem::take(&mut self.is_resumed) && self.is_stale(context, stream) {
+            return Err(Broken);
+        }
+        let limits = context.common.settings.limits;
+        // As with any worker, others wait for its replies, so it is read at its limits.
+        while stream.has_frame()
+            && (!self.given.is_empty() || context.core.may_read(self.requester))
+            && let Some(frame) = stream.take()?
+        {
+            let (frame, deadline) = self.given.receive(frame, context.now);
+            match frame {
+                Frame::Request { id, service, body }
+                    if id.len() <= MAX_NAME_BYTES && fits(&body, limits) =>
+                {
+                    Request { id, service, body }.submit(context, stream, self.requester, deadline);
+                }
+                Frame::Reply(id, reply) if reply.iter().all(|it| fits(it, limits)) => {
+                    self.reply(context, &id, reply)
+                }
+                Frame::Serve(offers) => self.serve(context, owner, offers.into_iter().collect()),
+                _ => return Err(Broken),
+            }
+        }
+        let has_room = stream.has_room();
+        self.send(context, stream);
+        if has_room {
+            self.read_workers(context);
+            self.send(context, stream);
+            context.read(self.requester, |message| {
+                let (id, reply) = answer_in(message);
+                stream.send_by_length(&Frame::Reply(id, reply));
+            });
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, context: &mut Context<'_>, stream: &mut Stream) {
+        for (id, worker) in self.given.send(context, Some(stream)) {
+            let services = &mut context.core.patterns.services;
+            services.handle_lost_at_edge(worker, &id, EXPIRED.into(), context.now);
+        }
+    }
+
+    /// Takes the requests of each service that has none waiting.
+    fn read_workers(&mut self, context: &mut Context<'_>) {
+        self.workers.retain(|service, (worker, credit)| {
+            let mut requests = Vec::new();
+            if !self.given.has_waiting(service) {
+                context.read(*worker, |message| {
+                    requests.extend((message.first() != b"$zmesh.error").then(|| Request {
+                        id: Bytes::copy_from_slice(message.first()),
+                        service: service.clone(),
+                        body: message.from(1),
+                    }));
+                });
+            }
+            for request in requests {
+                let until = context.core.services().deadline_at(*worker, &request.id);
+                self.given.add(request, *worker, until, context.now);
+            }
+            let stays = *credit > 0 || context.core.services().in_flight_of(*worker) > 0;
+            if !stays {
+                self.given.take_sent(|it| it == worker);
+                context.close(*worker);
+            }
+            stays
+        });
+    }
+
+    fn reply(&mut self, context: &mut Context<'_>, id: &[u8], reply: Result<Bytes, Failure>) {
+        let Some(worker) = self.given.answer(id) else {
+            return;
+        };
+        match reply {
+            Ok(body) => context.command(worker, &[id], &body),
+            Err((code, text)) if code == "failed" => {
+                context.command(worker, &[b"$zmesh.fail-request", id, text.as_bytes()], b"")
+            }
+            Err((_, text)) => {
+                let text = format!("at an edge: {}", String::from_iter(text.chars().take(1024)));
+                context
+                    .core
+                    .patterns
+                    .services
+                    .handle_lost_at_edge(worker, id, text, context.now);
+            }
+        }
+    }
+
+    fn serve(&mut self, context: &mut Context<'_>, owner: &Owner, offers: BTreeMap<Bytes, u32>) {
+        for service in offers.keys().filter(|it| it.len() <= MAX_NAME_BYTES) {
+            let count = self.workers.len();
+            if count < MAX_SERVICES && super::has_room(context, count) {
+                self.workers
+                    .entry(service.clone())
+                    .or_insert_with(|| (context.open(ClientKind::Dealer, owner), 0));
+            }
+        }
+        for (service, (worker, credit)) in &mut self.workers {
+            let new = offers.get(service).copied().unwrap_or(0);
+            if std::mem::replace(credit, new) != new {
+                register(context, *worker, service, new);
+            }
+        }
+    }
+
+    pub(super) fn close(self, context: &mut Context<'_>) {
+        context.close(self.requester);
+        self.workers
+            .into_values()
+            .for_each(|it| context.close(it.0));
+    }
+}
+
+fn register(context: &mut Context<'_>, worker: ClientId, service: &[u8], credit: u32) {
+    if credit > 0 {
+        context.command(
+            worker,
+            &[b"$zmesh.serve", service, credit.to_string().as_bytes()],
+            b"",
+        );
+    } else if context.core.services().serves(worker) {
+        context.command(worker, &[b"$zmesh.unserve", service], b"");
+    }
+}

@@ -1,0 +1,223 @@
+//! The edges of the whole hub. Every member knows all of them, so an edge that stays away is still
+//! missed after its node has gone.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Connection;
+use super::presence::Presence;
+use crate::core::Core;
+use crate::edges::context::Context;
+use crate::edges::pings::Pings;
+use crate::mesh::{ClientId, Instance, Time};
+use crate::output::{EdgeChange, Output};
+use crate::wire::edges::{Contact, KnownEdge, Notice};
+
+/// Beyond so many edges, the rule with the most loses the one that has been silent longest.
+const MAX_EDGES: usize = 20_000;
+
+/// An edge is forgotten after this time without contact.
+const REMEMBERED: Time = Time::from_secs(7 * 24 * 3600);
+
+/// The edges whose changes one tick reports. The driver has room for a few hundred events.
+const REPORTS: usize = 128;
+
+/// The names of an edge and of its rule, so that it cannot pose as one with other rights.
+pub(super) type Key = (String, String);
+
+/// Invariant: of two reports about an edge, that with the later contact stays. The outputs about an
+/// edge alternate between online and offline.
+#[derive(Debug, Default)]
+pub(in crate::edges) struct Roster {
+    edges: BTreeMap<Key, Row>,
+    /// Those that the other members have yet to learn.
+    changed: BTreeSet<Key>,
+    presence: Presence,
+}
+
+#[derive(Debug, Default)]
+struct Row {
+    edge: KnownEdge,
+    /// When it is forgotten. Its last contact can precede this process.
+    until: Time,
+    /// What the driver was last told.
+    was_online: bool,
+    was_shared: bool,
+}
+
+impl Roster {
+    pub(in crate::edges) fn list(&self, core: &Core) -> Vec<KnownEdge> {
+        let describe = |(key, row): (&Key, &Row)| KnownEdge {
+            is_online: row.is_heard(core) || self.presence.is_connected(key),
+            ..row.current(core)
+        };
+        self.edges.iter().map(describe).collect()
+    }
+
+    /// The names that several edges use at the same time.
+    pub(in crate::edges) fn shared_names(&self) -> Vec<String> {
+        let shared = self.edges.iter().filter(|it| it.1.was_shared);
+        shared.map(|it| it.1.edge.name.clone()).collect()
+    }
+
+    pub(in crate::edges) fn send_all(&self, context: &mut Context<'_>, peer: Instance) {
+        if !self.edges.is_empty() {
+            let edges = self.edges.values().map(|it| it.current(context.core));
+            let contacts = self.presence.own(context.core);
+            for notice in [Notice::Contacts(contacts), Notice::Edges(edges.collect())] {
+                context.common.members.send(context.core, peer, notice);
+            }
+        }
+    }
+
+    pub(super) fn has(&self, key: &Key) -> bool {
+        self.edges.contains_key(key)
+    }
+
+    /// This node has heard from one of its edges, or closed its connection.
+    pub(super) fn note(
+        &mut self,
+        context: &mut Context<'_>,
+        client: ClientId,
+        connection: &Connection,
+        is_online: bool,
+    ) {
+        let Some(edge) = &connection.edge else {
+            return;
+        };
+        // The name comes last, because it can also be among the aliases.
+        for name in edge.aliases.iter().chain([&edge.name]) {
+            let contact = Contact {
+                name: name.clone(),
+                client: edge.client.clone(),
+                is_alias: *name != edge.name,
+                uplink: (edge.instance, client.0),
+                edge: connection.edge_id,
+                namesake: None,
+                lasts: u32::from(is_online) * 2 * connection.pings.silence(),
+            };
+            self.presence.note(contact, context.now);
+        }
+        self.changed
+            .insert((edge.name.clone(), edge.client.clone()));
+        let edge = KnownEdge {
+            is_online,
+            silence: context.now.saturating_sub(connection.heard_at),
+            ..edge.clone()
+        };
+        self.merge(context, edge);
+    }
+
+    pub(super) fn merge_contact(&mut self, contact: Contact, now: Time) {
+        self.presence.merge(contact, now);
+    }
+
+    pub(super) fn merge(&mut self, context: &mut Context<'_>, edge: KnownEdge) {
+        let (key, until) = (
+            (edge.name.clone(), edge.client.clone()),
+            context.now + REMEMBERED.saturating_sub(edge.silence),
+        );
+        // Two reports of one contact differ by their time in transit.
+        let is_newer = |known: &Row| {
+            let is_end = known.edge.instance == edge.instance && !edge.is_online;
+            known.until <= until + Time::from_secs(is_end.into())
+        };
+        if self.edges.get(&key).is_none_or(is_newer) {
+            for alias in edge.aliases.iter().filter(|it| **it != edge.name) {
+                let alias = (alias.clone(), edge.client.clone());
+                if !self.presence.is_connected(&alias) {
+                    self.remove(context, &alias);
+                }
+            }
+            let row = self.edges.entry(key).or_default();
+            (row.edge, row.until) = (edge, until);
+        }
+        if self.edges.len() > MAX_EDGES {
+            let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+            self.edges
+                .keys()
+                .for_each(|it| *counts.entry(&it.1).or_default() += 1);
+            let largest = counts.into_iter().max_by_key(|it| it.1).map(|it| it.0);
+            let its = self.edges.iter().filter(|it| Some(&*it.0.1) == largest);
+            if let Some(oldest) = its.min_by_key(|it| it.1.until).map(|it| it.0.clone()) {
+                self.remove(context, &oldest);
+            }
+        }
+    }
+
+    pub(super) fn forget(&mut self, context: &mut Context<'_>, name: &str) -> usize {
+        let offline = self.edges.iter().filter(|(key, row)| {
+            key.0 == name && !row.is_heard(context.core) && !self.presence.is_connected(key)
+        });
+        let offline = Vec::from_iter(offline.map(|it| it.0.clone()));
+        offline.iter().for_each(|it| self.remove(context, it));
+        offline.len()
+    }
+
+    fn remove(&mut self, context: &mut Context<'_>, key: &Key) {
+        if let Some(row) = self.edges.remove(key).filter(|it| it.was_online) {
+            row.report(context, EdgeChange::Offline);
+        }
+    }
+
+    pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
+        let contacts = self.presence.handle_tick(context.core);
+        if !contacts.is_empty() {
+            context.broadcast(&Notice::Contacts(contacts));
+        }
+        self.report_changes(context);
+        self.edges.retain(|_, it| context.now < it.until);
+        let changed = std::mem::take(&mut self.changed)
+            .into_iter()
+            .filter_map(|it| self.edges.get(&it));
+        let changed = Vec::from_iter(changed.map(|it| it.current(context.core)));
+        if !changed.is_empty() {
+            context.broadcast(&Notice::Edges(changed));
+        }
+    }
+
+    fn report_changes(&mut self, context: &mut Context<'_>) {
+        let mut reported = 0;
+        for (key, row) in &mut self.edges {
+            let is_online = row.is_heard(context.core) || self.presence.is_connected(key);
+            let is_shared = is_online && self.presence.is_shared(key);
+            match (row.was_online, is_online) {
+                (false, true) => row.report(context, EdgeChange::Online),
+                (true, false) => row.report(context, EdgeChange::Offline),
+                _ => {}
+            }
+            if is_shared && !row.was_shared {
+                row.report(context, EdgeChange::Duplicate);
+            }
+            reported += usize::from((row.was_online, row.was_shared) != (is_online, is_shared));
+            (row.was_online, row.was_shared) = (is_online, is_shared);
+            if reported == REPORTS {
+                break;
+            }
+        }
+    }
+}
+
+impl Row {
+    fn silence(&self, core: &Core) -> Time {
+        (core.context.now + REMEMBERED).saturating_sub(self.until)
+    }
+
+    /// Whether the last report shows it online. Contacts know better, but older members send none.
+    fn is_heard(&self, core: &Core) -> bool {
+        self.edge.is_online
+            && core.mesh().is_live(Instance(self.edge.instance))
+            && self.silence(core) < 2 * Pings::default().silence()
+    }
+
+    fn current(&self, core: &Core) -> KnownEdge {
+        KnownEdge {
+            is_online: self.is_heard(core),
+            silence: self.silence(core),
+            ..self.edge.clone()
+        }
+    }
+
+    fn report(&self, context: &mut Context<'_>, change: EdgeChange) {
+        context.output(Output::Edge(change, Box::new(self.edge.clone())));
+    }
+}

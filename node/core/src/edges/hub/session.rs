@@ -1,0 +1,323 @@
+//! One session at the hub.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::WIDEST;
+
+use super::handover::Handover;
+use super::messages::Messages;
+use super::proxy::Proxy;
+use super::published::Published;
+use super::pushes::Pushes;
+use super::requests::Requests;
+use super::values::Values;
+use crate::command::wrong_queue_name;
+use crate::core::{ClientKind, Core};
+use crate::edges::Broken;
+use crate::edges::context::{Context, Owner};
+use crate::edges::stream::Stream;
+use crate::edges::terms::HubRules;
+use crate::edges::topics::{Filter, Topics};
+use crate::edges::waits::Lag;
+use crate::mesh::{ClientId, Time};
+use crate::names::Prefixes;
+use crate::settings::Right;
+use crate::wire::edges::waits::{Item, Reason, Wait};
+use crate::wire::edges::{Kind, Packet, Step};
+
+/// The space in a frame for all but its largest message.
+const MARGIN_BYTES: usize = 4 << 20;
+
+/// Invariant: all its internal clients have the rule of its owner, and end with it.
+#[derive(Debug)]
+pub(super) struct Session {
+    owner: Owner,
+    /// Its connection, or since when it has none.
+    connection: Result<ClientId, Time>,
+    /// The id in its epoch, if it carries topics.
+    edge_id: Option<u64>,
+    stream: Stream,
+    lag: Lag,
+    part: Part,
+}
+
+#[derive(Debug)]
+enum Part {
+    /// It begins when it knows what the hub wants.
+    Topics(Topics, Option<Rc<Prefixes>>, Handover),
+    Values(Values),
+    Requests(Requests),
+    Pushes(Pushes),
+    Proxy(Proxy),
+    Messages(Messages),
+}
+
+impl Session {
+    pub(super) fn open(
+        context: &mut Context<'_>,
+        owner: Owner,
+        kind: Kind,
+        connection: ClientId,
+    ) -> Result<Self, Broken> {
+        let edge_id = match &kind {
+            Kind::Topics(epoch) | Kind::NextTopics(epoch) => Some(epoch.edge),
+            _ => None,
+        };
+        let part = match kind {
+            Kind::Topics(_) => Part::Topics(Topics::open(context, &owner), None, Handover::Running),
+            Kind::NextTopics(_) => {
+                Part::Topics(Topics::open_next(context, &owner), None, Handover::Holding)
+            }
+            Kind::Values => Part::Values(Values::open(context, &owner)),
+            Kind::Requests => Part::Requests(Requests::open(context, &owner)),
+            Kind::Outboxes => Part::Pushes(Pushes::open(context, &owner)),
+            Kind::Messages => Part::Messages(Messages::open(context, &owner)),
+            Kind::Dealer => Part::Proxy(Proxy::open(context, &owner, ClientKind::Dealer)),
+            Kind::Req => Part::Proxy(Proxy::open(context, &owner, ClientKind::Req)),
+            Kind::Puller(queue) => {
+                let is_allowed = owner
+                    .rule
+                    .as_ref()
+                    .is_none_or(|it| it.allows(Right::Work, &queue));
+                if !is_allowed || wrong_queue_name(&queue).is_some() {
+                    return Err(Broken);
+                }
+                Part::Proxy(Proxy::open(context, &owner, ClientKind::Puller(queue)))
+            }
+        };
+        Ok(Self {
+            owner,
+            connection: Ok(connection),
+            edge_id,
+            stream: Stream::default(),
+            lag: Lag::default(),
+            part,
+        })
+    }
+
+    pub(super) fn owner(&self) -> &Owner {
+        &self.owner
+    }
+
+    pub(super) fn connection(&self) -> Option<ClientId> {
+        self.connection.ok()
+    }
+
+    pub(super) fn edge_id(&self) -> Option<u64> {
+        self.edge_id
+    }
+
+    pub(super) fn detached_at(&self) -> Option<Time> {
+        self.connection.err()
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        match &self.part {
+            Part::Values(values) => self.stream.memory() + values.known().memory(),
+            Part::Requests(requests) => self.stream.memory() + requests.memory(),
+            Part::Messages(messages) => self.stream.memory() + messages.memory(),
+            _ => self.stream.memory(),
+        }
+    }
+
+    /// What waits for the edge, if anything.
+    pub(super) fn sample(&mut self, core: &Core, now: Time) -> Option<Wait> {
+        let (item, subscriber, (count, oldest)) = match &self.part {
+            Part::Topics(topics, ..) => (Item::Messages, Some(topics.client()), (0, None)),
+            Part::Values(values) => (Item::Values, Some(values.subscriber()), (0, None)),
+            Part::Requests(requests) => (Item::Requests, None, requests.waiting(now)),
+            Part::Proxy(_) => (Item::Tasks, None, (0, None)),
+            _ => return None,
+        };
+        let queued = subscriber.map_or(0..0, |it| core.router().client_positions(it));
+        let age = self.lag.sample(queued, &self.stream, now).max(oldest)?;
+        Some(Wait {
+            is_to_edge: true,
+            item,
+            reason: Reason::Line,
+            count: subscriber.map_or(count, |it| core.router().client_waiting(it).messages),
+            age,
+        })
+    }
+
+    /// Whether it waits for something that may not wake it.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.stream.has_frame()
+            || self.is_moving()
+            || match &self.part {
+                Part::Topics(topics, ..) => topics.has_gap(),
+                Part::Values(values) => values.known().is_comparing(),
+                Part::Requests(requests) => requests.memory() > 0,
+                Part::Proxy(proxy) => proxy.is_retiring(),
+                Part::Messages(messages) => messages.is_waiting(),
+                _ => false,
+            }
+    }
+
+    /// Whether another node gets its new work.
+    pub(super) fn is_moving(&self) -> bool {
+        self.stream.is_moving()
+    }
+
+    /// Whether a leaving node may refuse its new work. An older node of the edge does not move.
+    pub(super) fn needs_no_more(&self) -> bool {
+        match &self.part {
+            _ if !self.stream.speaks(2) => true,
+            Part::Topics(.., handover) => handover.is_shut(),
+            _ => self.is_moving(),
+        }
+    }
+
+    /// Whether it has moved, and the edge has all its answers. The edge ends that of its topics.
+    pub(super) fn is_over(&self, core: &Core) -> bool {
+        let is_quiet = self.stream.backlog() == 0 && !self.stream.has_frame();
+        self.is_moving()
+            && is_quiet
+            && match &self.part {
+                Part::Requests(requests) => requests.clients().all(|it| core.is_idle(it)),
+                Part::Proxy(proxy) => core.is_idle(proxy.client()),
+                _ => false,
+            }
+    }
+
+    /// Its internal client, if it carries topics.
+    pub(super) fn subscriber(&self) -> Option<ClientId> {
+        match &self.part {
+            Part::Topics(topics, ..) => Some(topics.client()),
+            _ => None,
+        }
+    }
+
+    /// Sets the topics that the edge must send. Returns whether they have changed.
+    pub(super) fn set_wanted(&mut self, new: Rc<Prefixes>) -> bool {
+        match &mut self.part {
+            Part::Topics(_, wanted, _) if wanted.as_ref() != Some(&new) => *wanted = Some(new),
+            _ => return false,
+        }
+        true
+    }
+
+    /// Its internal client and the topics that the edge must send, if it carries topics alone.
+    pub(super) fn wanted(&self) -> Option<(ClientId, &Prefixes)> {
+        match &self.part {
+            // The former node would send the edge its own messages.
+            Part::Topics(.., Handover::Holding) => None,
+            Part::Topics(topics, wanted, _) => Some((topics.client(), wanted.as_deref()?)),
+            _ => None,
+        }
+    }
+
+    pub(super) fn carries_messages(&self) -> bool {
+        matches!(self.part, Part::Messages(_))
+    }
+
+    /// See [`Messages::set_demand`].
+    pub(super) fn set_demand(&mut self, demand: Option<(ClientId, BTreeSet<Bytes>)>) -> bool {
+        match &mut self.part {
+            Part::Messages(messages) => messages.set_demand(demand),
+            _ => false,
+        }
+    }
+
+    pub(super) fn attach(&mut self, context: &mut Context<'_>, connection: ClientId) {
+        if self.connection != Ok(connection) {
+            self.write(context, Step::Moved);
+            if let Part::Requests(requests) = &mut self.part {
+                requests.note_resumed();
+            }
+        }
+        self.connection = Ok(connection);
+        self.stream.rewind();
+        self.write(context, Step::Resume);
+        self.set_online(context, true);
+    }
+
+    pub(super) fn detach(&mut self, context: &mut Context<'_>) {
+        self.write(context, Step::Moved);
+        self.connection = Err(context.now);
+        self.set_online(context, false);
+    }
+
+    /// Offline, its workers keep what they have, and get nothing new.
+    fn set_online(&mut self, context: &mut Context<'_>, is_online: bool) {
+        match &mut self.part {
+            Part::Requests(requests) => requests.set_online(context, is_online),
+            Part::Proxy(proxy) => proxy.set_online(context, is_online),
+            _ => {}
+        }
+    }
+
+    /// Its connection has brought a ping.
+    pub(super) fn note_heard(&mut self, now: Time) {
+        if let Part::Requests(requests) = &mut self.part {
+            requests.note_heard(now);
+        }
+    }
+
+    pub(super) fn handle(&mut self, step: Step, now: Time) -> Result<(), Broken> {
+        self.stream.handle(step, now)
+    }
+
+    /// Returns whether subscriptions have changed.
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context<'_>,
+        rules: &HubRules,
+        published: &mut Published,
+    ) -> Result<bool, Broken> {
+        let (stream, limits, mut has_changed) =
+            (&mut self.stream, context.common.settings.limits, false);
+        match &mut self.part {
+            Part::Messages(messages) if self.connection.is_err() => {
+                messages.settle(context, published);
+                return Ok(false);
+            }
+            _ if self.connection.is_err() => return Ok(false),
+            _ if stream.next_length() > Some(limits.message_bytes + MARGIN_BYTES) => {
+                return Err(Broken);
+            }
+            Part::Topics(_, None, _) => {}
+            Part::Topics(topics, Some(wanted), handover) => {
+                let filter = Filter {
+                    rules,
+                    local: &Prefixes::default(),
+                    incoming: limits,
+                    outgoing: WIDEST,
+                };
+                has_changed = handover.advance(context, stream, topics, wanted, filter)?;
+            }
+            Part::Values(values) => values.advance(context, stream, &self.owner, rules)?,
+            Part::Requests(requests) => requests.advance(context, stream, &self.owner)?,
+            Part::Pushes(pushes) => pushes.advance(context, stream, &self.owner)?,
+            Part::Proxy(proxy) => proxy.advance(context, stream)?,
+            Part::Messages(messages) => messages.advance(context, stream, rules, published)?,
+        }
+        while let Some(step) = self
+            .stream
+            .poll(context.common.settings.compresses, context.now)
+        {
+            self.write(context, step);
+        }
+        Ok(has_changed)
+    }
+
+    pub(super) fn close(self, context: &mut Context<'_>) {
+        self.write(context, Step::Close);
+        match self.part {
+            Part::Topics(topics, ..) => context.close(topics.client()),
+            Part::Values(values) => values.close(context),
+            Part::Requests(requests) => requests.close(context),
+            Part::Pushes(pushes) => pushes.close(context),
+            Part::Proxy(proxy) => proxy.close(context),
+            Part::Messages(messages) => messages.close(context),
+        }
+    }
+
+    fn write(&self, context: &mut Context<'_>, step: Step) {
+        if let (Ok(connection), (node, number)) = (self.connection, self.owner.session) {
+            context.write(connection, &Packet::Session(node, number, step));
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Publishes the values that an edge has written, and sends it the hub's in their order.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use zmesh_zmtp::address::Address;
+use zmesh_zmtp::frames::WIDEST;
+
+use super::known::Known;
+use crate::core::ClientKind;
+use crate::edges::Broken;
+use crate::edges::context::{Context, Owner, answer_in, spans};
+use crate::edges::interest::Subscriber;
+use crate::edges::stream::Stream;
+use crate::edges::terms::HubRules;
+use crate::mesh::{ClientId, Coverage, Time};
+use crate::names::{is_reserved, name_of};
+use crate::patterns::protection::REFUSAL;
+use crate::settings::Right;
+use crate::wire::edges::guard::GUARDED;
+use crate::wire::edges::offers::dated_key;
+use crate::wire::edges::{DEFERRED, Frame, IF_LOST, OutboxId, URGENT, encode, stamped_key};
+
+/// No further write is taken while so many have no answer.
+const MAX_WRITES: usize = 4096;
+
+/// More than the pages that wait for a new subscriber, so that a topic's messages stay together.
+const FRAME_BYTES: usize = 4 << 20;
+
+type Digest = [u8; 32];
+
+/// Invariant: the answer to a write follows its message, or the one that has beaten it, if the edge
+/// subscribes to the topic.
+#[derive(Debug)]
+pub(super) struct Values {
+    publisher: ClientId,
+    subscriber: Subscriber,
+    known: Known,
+    /// The writes without an answer, and the last one with each message.
+    writes: BTreeMap<OutboxId, Digest>,
+    by_message: BTreeMap<Digest, OutboxId>,
+    /// The last step of the clock that the edge was told of.
+    stepped_at: Option<Time>,
+}
+
+impl Values {
+    pub(super) fn open(context: &mut Context<'_>, owner: &Owner) -> Self {
+        Self {
+            publisher: context.open(ClientKind::Dealer, owner),
+            subscriber: Subscriber::open(context, owner),
+            known: Known::default(),
+            writes: BTreeMap::new(),
+            by_message: BTreeMap::new(),
+            stepped_at: None,
+        }
+    }
+
+    pub(super) fn known(&self) -> &Known {
+        &self.known
+    }
+
+    pub(super) fn subscriber(&self) -> ClientId {
+        self.subscriber.client()
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        owner: &Owner,
+        rules: &HubRules,
+    ) -> Result<(), Broken> {
+        let steady = &context.common.steady;
+        match self.stepped_at.replace(steady.since()) {
+            None => stream.send(&Frame::Steady(steady.millis(context.now))),
+            // The writes on the line have wrong stamps. The next session brings them again.
+            Some(at) if at != steady.since() => return Err(Broken),
+            Some(_) => {}
+        }
+        while stream.has_frame()
+            && self.may_write(context)
+            && let Some(frame) = stream.take()?
+        {
+            match frame {
+                Frame::Subscribe { added, removed } if !self.known.is_surveying() => {
+                    self.subscriber.change(context, &added, removed)?
+                }
+                Frame::Write(id, stamp, message) => {
+                    self.write(context, id, stamp, None, &message)?
+                }
+                Frame::Offer(id, stamp, message) => {
+                    let time = Some(stamp & !URGENT);
+                    self.write(context, id, IF_LOST | stamp & URGENT, time, &message)?
+                }
+                Frame::Compare(step) => self.known.handle(context, owner, step)?,
+                _ => return Err(Broken),
+            }
+        }
+        let is_partial = context.core.mesh().coverage() == Coverage::Partial;
+        context.read(self.publisher, |message| {
+            let (id, mut answer) = answer_in(message);
+            if let Err((code, _)) = &mut answer
+                && is_partial
+                && code == "timeout"
+            {
+                *code = DEFERRED.into();
+            }
+            if let Ok(id) = postcard::from_bytes(&id) {
+                self.subscriber.answer(Frame::Written(id, answer.map(drop)));
+            }
+        });
+        self.known.advance(context, stream, rules)?;
+        self.send(context, stream, rules)
+    }
+
+    fn send(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: &mut Stream,
+        rules: &HubRules,
+    ) -> Result<(), Broken> {
+        while stream.has_room()
+            && (!self.known.is_comparing() || self.known.has_turn(context.now))
+            && let Some(frame) = self.subscriber.take(context, FRAME_BYTES)
+        {
+            match &frame {
+                Frame::Messages(chunk) => {
+                    stream.send(&Frame::Clock(context.clock()));
+                    let chunk = self.known.filter(chunk, stream, context.now)?;
+                    self.send_values(stream, &chunk, rules)?;
+                }
+                Frame::Subscribed(_) => {
+                    self.known.finish(stream);
+                    stream.send(&frame);
+                }
+                Frame::Written(id, _) => {
+                    if let Some(digest) = self.writes.remove(id)
+                        && self.by_message.get(&digest) == Some(id)
+                    {
+                        self.by_message.remove(&digest);
+                    }
+                    stream.send(&frame);
+                }
+                // A subscriber gets the values that it has missed.
+                Frame::Gap => {}
+                _ => stream.send(&frame),
+            }
+        }
+        Ok(())
+    }
+
+    fn may_write(&self, context: &mut Context<'_>) -> bool {
+        self.writes.len() < MAX_WRITES && context.core.may_read(self.publisher)
+    }
+
+    fn write(
+        &mut self,
+        context: &mut Context<'_>,
+        id: OutboxId,
+        stamp: u64,
+        first_written: Option<u64>,
+        message: &[u8],
+    ) -> Result<(), Broken> {
+        let digest = blake3::hash(message).into();
+        let [span] = spans(message, context.common.settings.limits)?[..] else {
+            return Err(Broken);
+        };
+        if self.writes.insert(id, digest).is_some() {
+            return Err(Broken);
+        }
+        if stamp & !URGENT != IF_LOST {
+            self.by_message.insert(digest, id);
+        }
+        let (topic, rest) = (span.topic(message), &message[span.topic_end as usize..]);
+        let (core, rights) = (&mut context.core.context, context.core.clients.rights_mut());
+        let (code, text) =
+            if is_reserved(topic) || !rights.may(core, self.publisher, Right::Publish, topic) {
+                ("denied", Right::Publish.denial(topic))
+            } else if core.protection.refuses(&context.core.patterns, topic, rest) {
+                ("busy", REFUSAL.into())
+            } else {
+                let id = Address::NONE.join(&encode(&id));
+                let stamp = stamp.min(GUARDED - 1);
+                let key = match first_written {
+                    Some(time) => dated_key(time, name_of(&span, message)),
+                    None => rights.message_key(self.publisher, b"", &id),
+                };
+                context.core.patterns.router.handle_acked_publish(
+                    self.publisher,
+                    id,
+                    stamped_key(key, stamp),
+                    (topic, rest),
+                    context.now,
+                );
+                return Ok(());
+            };
+        self.subscriber
+            .answer(Frame::Written(id, Err((code.into(), text))));
+        Ok(())
+    }
+
+    fn send_values(
+        &self,
+        stream: &mut Stream,
+        chunk: &Bytes,
+        rules: &HubRules,
+    ) -> Result<(), Broken> {
+        let mut start = 0;
+        for span in spans(chunk, WIDEST)? {
+            let range = span.range();
+            let digest = (!self.writes.is_empty()).then(|| blake3::hash(&chunk[range.clone()]));
+            let own = digest.and_then(|it| self.by_message.get(it.as_bytes()));
+            if own.is_some() || rules.keep_of(span.topic(chunk)) == 0 {
+                if start < range.start {
+                    stream.send(&Frame::Messages(chunk.slice(start..range.start)));
+                }
+                own.into_iter()
+                    .for_each(|id| stream.send(&Frame::Echo(*id)));
+                start = range.end;
+            }
+        }
+        if start < chunk.len() {
+            stream.send(&Frame::Messages(chunk.slice(start..)));
+        }
+        Ok(())
+    }
+
+    pub(super) fn close(self, context: &mut Context<'_>) {
+        context.close(self.publisher);
+        context.close(self.subscriber.client());
+        self.known.close(context);
+    }
+}

@@ -1,0 +1,197 @@
+//! The four patterns, and the order in which they get inputs and take turns on links.
+
+pub(crate) mod context;
+pub(crate) mod protection;
+
+use std::rc::Rc;
+
+use crate::mesh::{Instance, Time};
+use crate::output::Output;
+use crate::patterns::context::Context;
+use crate::pubsub::Router;
+use crate::queues::Queues;
+use crate::services::Services;
+use crate::settings::{ClientRule, Right, Shares};
+use crate::values::Kept;
+use crate::wire::Carried;
+use crate::{pubsub, queues, services};
+
+/// How many messages about requests, and about work queues, go before the published messages of a
+/// write.
+const AHEAD: usize = 16;
+
+/// The limits of a core.
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Publish/subscribe.
+    pub router: pubsub::Limits,
+    /// Work queues.
+    pub queues: queues::Limits,
+    /// Requests.
+    pub services: services::Limits,
+}
+
+/// The progress of one write. A few requests and tasks go first, because published messages can
+/// fill every write and requests have a deadline.
+#[derive(Debug, Default)]
+pub struct Turn {
+    requests: usize,
+    tasks: usize,
+    values: usize,
+    pub(crate) has_tunnels_first: Option<bool>,
+}
+
+/// The patterns of a node. Each is a state machine that guards its own state, and calls no other.
+#[derive(Debug)]
+pub(crate) struct Patterns {
+    pub(crate) router: Router,
+    pub(crate) services: Services,
+    pub(crate) queues: Queues,
+    pub(crate) kept: Kept,
+}
+
+impl Patterns {
+    pub(crate) fn new(me: Instance, limits: Limits, now: Time) -> Self {
+        Self {
+            router: Router::new(me, limits.router, now),
+            services: Services::new(me, limits.services),
+            queues: Queues::new(me, limits.queues),
+            kept: Kept::new(me),
+        }
+    }
+
+    /// Passes the mesh to all patterns, if it has changed.
+    pub(crate) fn share_mesh(&mut self, context: &mut Context) {
+        if !context.mesh.take_changed() {
+            return;
+        }
+        let (mesh, now) = (&context.mesh, context.now);
+        context
+            .outputs
+            .extend(mesh.due_barriers().map(Output::Link));
+        self.services.handle_mesh(mesh, now);
+        self.router.handle_mesh(mesh);
+        self.queues.handle_mesh(mesh, now);
+        self.kept.handle_mesh(mesh, now);
+    }
+
+    /// The router has begun a session to a live peer. Earlier messages may be lost.
+    pub(crate) fn handle_session(&mut self, peer: Instance, now: Time) {
+        self.services.handle_link_up(peer, now);
+        self.queues.handle_link_up(peer, now);
+        self.kept.handle_session(peer, now);
+    }
+
+    /// Limits the room that the names of restricted clients take at their owners.
+    pub(crate) fn handle_client_rules(&mut self, rules: &[ClientRule]) {
+        let rights = [Right::Push, Right::Work, Right::Subscribe];
+        self.queues.handle_shares(Shares::of(rules, &rights));
+        self.kept
+            .handle_shares(Shares::of(rules, &[Right::Publish]));
+    }
+
+    pub(crate) fn handle_leaving(&mut self, now: Time) {
+        self.services.handle_leaving(now);
+        self.queues.handle_leaving(now);
+    }
+
+    pub(crate) fn handle_withdrawal(&mut self) {
+        self.router.handle_withdrawal();
+        self.services.handle_withdrawal();
+        self.queues.handle_withdrawal();
+    }
+
+    /// Runs the timers that are due, except the router's.
+    pub(crate) fn handle_timeout(&mut self, now: Time) {
+        let is_due = |deadline: Option<Time>| deadline.is_some_and(|at| at <= now);
+        if is_due(self.queues.next_deadline()) {
+            let unacked = self.router.in_transit();
+            self.queues
+                .note_in_transit(unacked.filter_map(|it| match it {
+                    Carried::Queue(message) => Some(message),
+                    _ => None,
+                }));
+            self.queues.handle_timeout(now);
+        }
+        if is_due(self.kept.next_deadline()) {
+            self.kept.handle_timeout(now);
+        }
+        if is_due(self.services.next_deadline()) {
+            self.services.handle_timeout(now);
+        }
+    }
+
+    pub(crate) fn next_deadline(&self) -> Time {
+        let services = self.services.next_deadline().unwrap_or(Time::MAX);
+        let queues = self.queues.next_deadline().unwrap_or(Time::MAX);
+        let kept = self.kept.next_deadline().unwrap_or(Time::MAX);
+        let others = services.min(queues).min(kept);
+        self.router.next_deadline().min(others)
+    }
+
+    pub(crate) fn poll_output(&mut self) -> Option<Output> {
+        let output = self.router.poll_output();
+        let output = output.or_else(|| self.queues.poll_output());
+        let output = output.or_else(|| self.kept.poll_output());
+        output.or_else(|| self.services.poll_output())
+    }
+
+    /// The next new message for a peer, with its number in the session.
+    pub(crate) fn take_message(&mut self, peer: Instance, turn: &mut Turn) -> Option<Rc<Carried>> {
+        let Self {
+            router,
+            services,
+            queues,
+            kept,
+        } = self;
+        let mut request = || services.take_message(peer).map(Carried::Request);
+        let mut task = || queues.take_message(peer).map(Carried::Queue);
+        let mut kept = || kept.take_message(peer).map(Carried::Kept);
+        let first = a_few(&mut turn.requests, &mut request);
+        if let Some(first) = first.or_else(|| a_few(&mut turn.tasks, &mut task)) {
+            return router.number(peer, first);
+        }
+        if let Some(kept) = a_few(&mut turn.values, &mut kept) {
+            return router.number(peer, kept);
+        }
+        if let Some(published) = router.take_message(peer) {
+            return Some(published);
+        }
+        router.number(peer, task().or_else(request).or_else(kept)?)
+    }
+
+    /// Notes which messages wait for the link to a peer now.
+    pub(crate) fn begin_flush(&mut self, peer: Instance) {
+        self.router.begin_flush(peer);
+        self.queues.begin_flush(peer);
+        self.kept.begin_flush(peer);
+    }
+
+    /// Whether the link has taken them.
+    pub(crate) fn is_flushed(&self, peer: Instance) -> bool {
+        self.router.is_flushed(peer) && self.queues.is_flushed(peer) && self.kept.is_flushed(peer)
+    }
+
+    /// Whether there are changes for the disk, and if so, whether someone waits for them.
+    pub(crate) fn unsynced(&self) -> Option<bool> {
+        self.queues.unsynced().max(self.kept.unsynced())
+    }
+
+    pub(crate) fn is_drained(&self) -> bool {
+        let has_handed_off = self.queues.is_drained() && self.kept.is_drained();
+        self.router.is_drained() && self.services.is_drained() && has_handed_off
+    }
+
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.queues.held_bytes() + self.kept.stats().bytes + self.router.held_bytes()
+    }
+}
+
+fn a_few(gone: &mut usize, next: &mut impl FnMut() -> Option<Carried>) -> Option<Carried> {
+    if *gone >= AHEAD {
+        return None;
+    }
+    let message = next();
+    *gone = if message.is_some() { *gone + 1 } else { AHEAD };
+    message
+}

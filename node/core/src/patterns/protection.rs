@@ -1,0 +1,119 @@
+//! Topics with `when-full = refuse`: their values stay, and new ones are refused while a node is
+//! full.
+//!
+//! The prefixes travel with the rules of members, and these announce that they are full. So one
+//! rule protects the values at all nodes, and a message is refused before any subscriber gets it.
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::Span;
+
+use crate::mesh::Mesh;
+use crate::names::{deletes, stem};
+use crate::patterns::Patterns;
+use crate::rules::MeshRules;
+
+const FULL: &str = "values full";
+
+pub(crate) const REFUSAL: &str = "the protected last values fill the kept-size of a node: \
+                                  delete some, raise kept-size, or add nodes";
+
+/// Invariant: this node announces that it is full exactly while `is_full` holds.
+#[derive(Debug, Default)]
+pub(crate) struct Protection {
+    /// Those of all members.
+    prefixes: Vec<Vec<u8>>,
+    /// The versions of the rules and of the announcements that were last followed.
+    rules_version: u64,
+    version: u64,
+    is_full: bool,
+    is_any_full: bool,
+    refused: u64,
+}
+
+impl Protection {
+    pub(crate) fn refused(&self) -> u64 {
+        self.refused
+    }
+
+    pub(crate) fn handle_rules(&mut self, patterns: &mut Patterns, mesh: &Mesh, rules: &MeshRules) {
+        if std::mem::replace(&mut self.rules_version, rules.changes()) == rules.changes() {
+            return;
+        }
+        let prefixes = rules.protected();
+        if prefixes != self.prefixes {
+            patterns.kept.handle_protected(prefixes.clone());
+            self.prefixes = prefixes;
+            self.review(patterns, mesh);
+        }
+    }
+
+    /// Follows the announcements, and this node's values. It is cheap if neither has changed.
+    pub(crate) fn update(&mut self, patterns: &mut Patterns, mesh: &Mesh) {
+        let Patterns { router, kept, .. } = patterns;
+        if self.is_full != kept.is_full() {
+            self.is_full = !self.is_full;
+            match self.is_full {
+                true => router.announce(FULL),
+                false => router.retract(FULL),
+            }
+        }
+        if router
+            .changed_announcements(FULL, &mut self.version)
+            .is_some()
+        {
+            self.review(patterns, mesh);
+        }
+    }
+
+    /// Members may have died or returned.
+    pub(crate) fn review(&mut self, patterns: &Patterns, mesh: &Mesh) {
+        let is_other_full = || {
+            patterns
+                .router
+                .announcers_of(FULL)
+                .any(|it| mesh.is_live(it))
+        };
+        self.is_any_full = !self.prefixes.is_empty() && (self.is_full || is_other_full());
+    }
+
+    /// Whether an acked message is refused. `rest` are its encoded frames after the topic.
+    pub(crate) fn refuses(&mut self, patterns: &Patterns, topic: &[u8], rest: &[u8]) -> bool {
+        // An empty frame has two bytes, the second of which is its length.
+        self.refuses_unless(patterns, topic, || match rest.is_empty() {
+            true => topic.len() <= stem(topic).len() + 1,
+            false => rest.chunks(2).all(|it| matches!(it, [0 | 1, 0])),
+        })
+    }
+
+    /// Removes the refused messages of a publisher. Returns whether there were any.
+    pub(crate) fn filter(
+        &mut self,
+        patterns: &Patterns,
+        chunk: &Bytes,
+        spans: &mut Cow<'_, [Span]>,
+    ) -> bool {
+        let count = spans.len();
+        if self.is_any_full {
+            let stays =
+                |it: &Span| !self.refuses_unless(patterns, it.topic(chunk), || deletes(it, chunk));
+            spans.to_mut().retain(stays);
+        }
+        spans.len() < count
+    }
+
+    fn refuses_unless(
+        &mut self,
+        patterns: &Patterns,
+        topic: &[u8],
+        deletes: impl Fn() -> bool,
+    ) -> bool {
+        let is_refused = self.is_any_full
+            && self.prefixes.iter().any(|it| topic.starts_with(it))
+            && patterns.router.may_keep(topic)
+            && !deletes();
+        self.refused += u64::from(is_refused);
+        is_refused
+    }
+}

@@ -1,0 +1,178 @@
+//! Puts the pages for a new subscription into its client's queue.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use zmesh_partition::Partition;
+
+use super::{ask, has_read_other};
+use crate::memory::extract;
+use crate::mesh::{ClientId, Instance};
+use crate::names::deletes;
+use crate::output::{Inner, Output};
+use crate::pubsub::catch_up::digest::Digest;
+use crate::pubsub::catch_up::missed::{Key, for_each_key};
+use crate::pubsub::catch_up::refresh;
+use crate::pubsub::catch_up::refresh::{PageTopics, Topic};
+use crate::pubsub::context::Context;
+use crate::pubsub::publish::owner::for_each_message;
+use crate::pubsub::subscribers::held::Kept;
+use crate::pubsub::subscribers::queue::Segment;
+use crate::pubsub::subscribers::received::{Heard, Received};
+use crate::pubsub::subscribers::receiver::push;
+use crate::pubsub::system;
+use crate::wire::values::{FIRST_GET, KEPT, Page, SESSION_START};
+use crate::wire::{BadMessage, PartitionSet};
+
+/// Kept messages have arrived.
+pub(crate) fn handle_page(
+    context: &mut Context,
+    received: &mut Received,
+    from: Instance,
+    page: &Page,
+) -> Result<(), BadMessage> {
+    if page.id == SESSION_START {
+        received.note_start(page, context.now);
+        return Ok(());
+    }
+    let mut stale = received.stale_in(page);
+    if page.id >= FIRST_GET {
+        let frames = context.limits.frames;
+        page.batch
+            .for_each_record(|_, chunk, range| for_each_message(chunk, range, frames, |_| {}))?;
+        let page = Output::Inner(Inner::Got(from, Box::new(page.clone()), stale));
+        context.outputs.push_back(page);
+        return Ok(());
+    }
+    let Some((client, prefix)) = context.catching_up.asked.get(&page.id).cloned() else {
+        return Ok(());
+    };
+    let readings = context.catching_up.clients.get_mut(&client);
+    let reading = readings.and_then(|all| all.get_mut(&prefix));
+    let Some(reading) = reading.filter(|it| it.reader.has_asked_for(from, page)) else {
+        return Ok(());
+    };
+    // The page of a former owner may lack a message that was left out.
+    let (heard, mut got) = (Heard::of(page), BTreeSet::new());
+    let left_out = page.partitions.and(&reading.left_out);
+    stale.extend(
+        left_out
+            .iter()
+            .filter(|it| received.is_ahead_of(&heard, *it)),
+    );
+    let reader = &mut reading.reader;
+    let read = reader.take(from, page, &stale, context.now);
+    let is_complete = reader.pending.is_empty();
+    context.clients.matcher.trim();
+    let queued = queued_values(context, client);
+    let mut stamps = page.stamps.iter();
+    page.batch.for_each_record(|header, chunk, range| {
+        let partition = header.partition & !KEPT;
+        let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
+        let topics = topics.stamped(&mut stamps);
+        if read.contains(partition) {
+            for topic in topics.iter() {
+                if topic.value().is_some() {
+                    deliver(context, client, &prefix, &topic, &queued);
+                }
+                refresh::note_first_read(context, client, &prefix, &topic);
+                got.insert(topic.key());
+            }
+        }
+        Ok(())
+    })?;
+    refresh::note_unread(context, client, &prefix, &read, &got);
+    // A former owner may not know yet that another one has newer values.
+    let owner = |it: &u16| Partition::new(*it).and_then(|it| context.ring.owner(it));
+    let moved = read.iter().filter(|it| owner(it) != Some(from));
+    context.refresh.doubt(moved);
+    read.iter().for_each(|it| received.include(&heard, it));
+    cover(context, client, page, &read);
+    match is_complete {
+        true => finish(context, client, &prefix),
+        false => ask(context, client, Some(&prefix)),
+    }
+    Ok(())
+}
+
+/// A named client needs none of the messages that these partitions of a page include.
+fn cover(context: &mut Context, client: ClientId, page: &Page, read: &PartitionSet) {
+    // After the withdrawal, only other nodes have the new messages of other subscriptions.
+    if !context.clients.is_withdrawn()
+        && let Some(progress) = context.clients.progress_mut(client)
+    {
+        let last = page.numbers().filter(|it| read.contains(it.0));
+        let last = last.map(|(partition, origin, last)| ((*origin, partition | KEPT), *last));
+        progress.cover(&Vec::from_iter(last));
+    }
+}
+
+/// A subscription has all kept messages.
+fn finish(context: &mut Context, client: ClientId, prefix: &[u8]) {
+    context.catching_up.end(client, prefix);
+    let Some(state) = context.clients.get_mut(client) else {
+        return;
+    };
+    state.note_read(prefix);
+    if state.subscribed().wants_ready() {
+        context.notify_client(client, system::ready(prefix));
+    }
+}
+
+/// The last message of each topic that waits for a named client. It gets new messages before it has
+/// read the kept ones, if another node has delivered.
+fn queued_values(context: &Context, client: ClientId) -> BTreeMap<Key, Digest> {
+    let mut queued = BTreeMap::new();
+    if let Some(client) = context.clients.get(client)
+        && let Some(progress) = client.progress()
+    {
+        for (_, held) in client
+            .queue()
+            .positions()
+            .filter(|it| !progress.will_skip(it.0))
+        {
+            for_each_key(held, |key, _, last| {
+                _ = queued.insert(key, Digest::of(last))
+            });
+        }
+    }
+    queued
+}
+
+/// Puts the kept messages of a topic into a client's queue, except those that it has already.
+fn deliver(
+    context: &mut Context,
+    client: ClientId,
+    prefix: &[u8],
+    topic: &Topic<'_>,
+    queued: &BTreeMap<Key, Digest>,
+) {
+    let Some(state) = context.clients.get_mut(client) else {
+        return;
+    };
+    let key = topic.key();
+    let has = queued
+        .get(&key)
+        .copied()
+        .or(state.queue().missed.written(key));
+    let first = has.and_then(|it| topic.find(it)).map_or(0, |at| at + 1);
+    // If another node stands by for the client, these messages count as old as the next ones.
+    context.clients.set_record(None);
+    for (at, span) in topic.spans.iter().enumerate().skip(first) {
+        let subject = span.topic(topic.chunk);
+        if !subject.starts_with(prefix)
+            || deletes(span, topic.chunk)
+            || has_read_other(context, client, prefix, topic, at)
+        {
+            continue;
+        }
+        let set = context.clients.matcher.find(subject);
+        let (_, lane) = context.clients.matcher.wanted_by(set);
+        let message = extract(topic.chunk, span.range());
+        let segment = Segment {
+            bytes: context.catching_up.large.share(message),
+            messages: 1,
+        };
+        let kept = Kept::unknown(topic.partition);
+        push(context, &[client.0], lane, Some(kept), segment);
+    }
+}

@@ -1,0 +1,421 @@
+//! The topics whose last value a subscriber has missed. Its queue reports here which kept messages
+//! it takes, drops and passes on, and [`refresh`](super::refresh) sends the missed values again.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::ops::{Range, RangeInclusive};
+use std::rc::Rc;
+
+use zmesh_partition::PARTITIONS;
+use zmesh_zmtp::frames::{Item, WIDEST, item_at};
+
+use super::digest::{Digest, for_each_topic};
+use super::latest::Before;
+use crate::names::deletes;
+use crate::pubsub::subscribers::held::Held;
+use crate::wire::PartitionSet;
+
+/// How many topics are remembered for all subscribers together: about 100 MiB. Beyond that, a
+/// subscriber gets the last value of every topic in the partition, even if it has it.
+const MOST_TOPICS: usize = 1_000_000;
+
+/// A missed deletion counts as one more topic for each such part of its size.
+const TOPIC_BYTES: usize = 100;
+
+/// How many topics one search looks at, so that a slow subscriber does not delay the others.
+const MOST_SEARCHED: usize = 10_000;
+
+/// How many whole partitions are requested at a time. Their size is unknown.
+const WHOLE_AT_ONCE: usize = 64;
+
+/// A partition, and the name of a topic in it.
+pub(crate) type Key = (u16, Digest);
+
+/// The number of topics that are remembered for all subscribers.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Count(Rc<Cell<usize>>);
+
+/// What one subscriber has missed.
+#[derive(Debug, Default)]
+pub(crate) struct Missed {
+    topics: BTreeMap<Key, Gap>,
+    /// The deletions in these gaps. Their owner may lose them before the subscriber reads again.
+    deletions: BTreeMap<Key, Box<[u8]>>,
+    /// Partitions of which it may have missed any topic.
+    whole: PartitionSet,
+    /// The last written message of each topic, while it is being recorded.
+    written: Option<BTreeMap<Key, Digest>>,
+    /// The partition at which the next search begins, so that each gets its turn.
+    next: u16,
+    count: Count,
+}
+
+/// The missed messages of a topic.
+#[derive(Clone, Copy, Debug)]
+struct Gap {
+    start: Start,
+    /// The size of the last one, and its position in the queue.
+    bytes: usize,
+    at: u64,
+    /// Later messages of the topic may wait before this position. If one of them is written, the
+    /// subscriber needs nothing else.
+    until: u64,
+    /// What the subscriber had before it.
+    before: Before,
+}
+
+/// Where a gap begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Start {
+    /// At this message, which the queue has dropped.
+    At(Digest),
+    /// After this value, or no value. The subscriber has it, or it waits in the queue.
+    After(Option<Digest>),
+}
+
+impl Gap {
+    /// A gap after all messages in the queue.
+    fn last(start: Start, bytes: usize, at: u64, before: Before) -> Self {
+        Self {
+            start,
+            bytes,
+            at,
+            until: 0,
+            before,
+        }
+    }
+
+    /// Whether no later message waits in a queue that begins at this position.
+    fn is_open(&self, start: u64) -> bool {
+        self.until <= start
+    }
+}
+
+impl Missed {
+    pub(crate) fn new(count: &Count) -> Self {
+        let mut missed = Self::default();
+        missed.count = count.clone();
+        missed
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.topics.is_empty() && self.whole.is_empty()
+    }
+
+    /// Messages were queued at this position.
+    #[inline]
+    pub(crate) fn note_queued(&mut self, held: &Held, at: u64) {
+        if !self.topics.is_empty() {
+            for_each_key(held, |key, _, _| {
+                if let Some(gap) = self.topics.get_mut(&key) {
+                    gap.until = at + 1;
+                }
+            });
+        }
+    }
+
+    /// Messages were refused at this position, the end of the queue.
+    pub(crate) fn note_refused(&mut self, held: &Held, at: u64) {
+        let mut replaced = held.replaced();
+        for_each_key(held, |key, first, last| {
+            let before = replaced.next().flatten();
+            let known = self.topics.get(&key).filter(|it| it.until == 0);
+            let start = known.map_or_else(|| Start::At(Digest::of(first)), |it| it.start);
+            let before = known.map_or(before, |it| it.before);
+            self.insert(key, Gap::last(start, last.len(), at, before));
+            self.note_message(key, last);
+        });
+    }
+
+    /// The oldest messages were dropped. The queue covers these positions, beginning with theirs.
+    pub(crate) fn note_dropped(&mut self, held: &Held, queue: Range<u64>) {
+        let (at, until) = (queue.start, queue.end);
+        let mut replaced = held.replaced();
+        for_each_key(held, |key, first, last| {
+            let before = replaced.next().flatten();
+            let dropped = || Start::At(Digest::of(first));
+            match self.topics.get_mut(&key) {
+                Some(later) if later.at > at => {
+                    later.before = None;
+                    if let Start::After(_) = later.start {
+                        later.start = dropped();
+                    }
+                }
+                Some(same) if same.at == at => {}
+                earlier => {
+                    let gap = Gap {
+                        before: earlier.as_ref().map_or(before, |it| it.before),
+                        start: earlier.map_or_else(dropped, |it| it.start),
+                        bytes: last.len(),
+                        at,
+                        until,
+                    };
+                    self.insert(key, gap);
+                }
+            }
+            self.note_message(key, last);
+        });
+    }
+
+    /// The messages at this position are written, or another node has delivered them.
+    #[inline]
+    pub(crate) fn note_taken(&mut self, held: &Held, at: u64) {
+        if !self.topics.is_empty() {
+            for_each_key(held, |key, _, last| match self.topics.get_mut(&key) {
+                Some(gap) if gap.at <= at => self.remove(key),
+                // A value that was sent again is never dropped, so it can lie within a gap.
+                Some(gap) if !gap.is_open(at) => {
+                    gap.before = Some((!is_deletion(last)).then(|| Digest::of(last)));
+                }
+                _ => {}
+            });
+        }
+    }
+
+    /// The `current` message of a topic differs from the `value` that was passed to the subscriber.
+    /// Its queue ends at this position.
+    pub(crate) fn add(&mut self, key: Key, value: Option<Digest>, current: &[u8], at: u64) {
+        let (start, before) = match self.topics.get(&key) {
+            None => (Start::After(value), None),
+            Some(known) if known.until == 0 => (known.start, known.before),
+            // It is unknown whether that value waits or was dropped.
+            Some(_) => (Start::At(Digest::of(current)), None),
+        };
+        self.insert(key, Gap::last(start, current.len(), at, before));
+        self.note_message(key, current);
+    }
+
+    /// Keeps a message of a gap if it is a deletion.
+    fn note_message(&mut self, key: Key, message: &[u8]) {
+        if is_deletion(message)
+            && self.topics.contains_key(&key)
+            && !self.deletions.contains_key(&key)
+            && self.count.add(weight(message))
+        {
+            self.deletions.insert(key, message.into());
+        }
+    }
+
+    /// The deletions that the subscriber has missed in a partition. Values may have followed them.
+    pub(crate) fn deletions_in(&self, partition: u16) -> impl Iterator<Item = &[u8]> {
+        self.deletions.range(keys_of(partition)).map(|it| &it.1[..])
+    }
+
+    /// Forgets a gap if a merge has undone it, because the subscriber has the current `value`.
+    /// Returns whether there was one. The queue begins at `start`.
+    pub(crate) fn cancel(&mut self, key: Key, value: Option<Digest>, start: u64) -> bool {
+        let is_it = |it: &Gap| it.before == Some(value) && it.is_open(start);
+        let is_it = self.topics.get(&key).is_some_and(is_it) && !self.lacks_whole(key.0);
+        if is_it {
+            self.remove(key);
+        }
+        is_it
+    }
+
+    /// The subscriber may have missed any value.
+    pub(crate) fn add_all(&mut self) {
+        self.whole = PartitionSet::all();
+    }
+
+    /// The same for these partitions.
+    pub(crate) fn add_whole(&mut self, partitions: Vec<u16>) {
+        self.whole.extend(partitions);
+    }
+
+    pub(crate) fn contains(&self, key: Key) -> bool {
+        self.topics.contains_key(&key)
+    }
+
+    /// Whether the subscriber may have missed any value of this partition.
+    pub(crate) fn lacks_whole(&self, partition: u16) -> bool {
+        self.whole.contains(partition)
+    }
+
+    /// Forgets a topic and returns where its gap begins, unless a later message may wait in the
+    /// queue, which begins at `start`.
+    pub(crate) fn take(&mut self, key: Key, start: u64) -> Option<Start> {
+        let gap = *self.topics.get(&key).filter(|it| it.is_open(start))?;
+        self.remove(key);
+        Some(gap.start)
+    }
+
+    /// The subscriber has got all that the owner has of a partition. Other missed values have
+    /// expired, or it no longer subscribes to them.
+    pub(crate) fn settle(&mut self, partition: u16, start: u64) {
+        self.whole.remove(partition);
+        let topics = self.topics.range(keys_of(partition));
+        let open = topics.filter(|(_, gap)| gap.is_open(start));
+        for key in open.map(|(key, _)| *key).collect::<Vec<Key>>() {
+            self.remove(key);
+        }
+    }
+
+    /// The next partitions to request, with about this many bytes of missed values.
+    pub(crate) fn next_partitions(&mut self, start: u64, most: usize) -> PartitionSet {
+        let from = std::mem::take(&mut self.next);
+        let later = self.topics.range((from, Digest::MIN)..);
+        let topics = later.chain(self.topics.range(..(from, Digest::MIN)));
+        let (mut chosen, mut bytes, mut last) = (PartitionSet::default(), 0, None);
+        for (searched, ((partition, _), gap)) in topics.enumerate() {
+            let is_next = last.replace(*partition) != Some(*partition);
+            if is_next && (bytes >= most || searched >= MOST_SEARCHED) {
+                self.next = *partition;
+                return chosen;
+            }
+            if gap.is_open(start) {
+                chosen.insert(*partition);
+                bytes += gap.bytes;
+            }
+        }
+        let later = self.whole.iter().filter(|it| *it >= from);
+        let whole = later.chain(self.whole.iter().take_while(|it| *it < from));
+        for partition in whole.take(WHOLE_AT_ONCE) {
+            chosen.insert(partition);
+            self.next = (partition + 1) % PARTITIONS;
+        }
+        chosen
+    }
+
+    /// Begins to record the messages that are written.
+    pub(crate) fn record_written(&mut self) {
+        self.written.get_or_insert_default();
+    }
+
+    /// Ends this, and forgets them.
+    pub(crate) fn forget_written(&mut self) {
+        if let Some(written) = self.written.take() {
+            self.count.subtract(written.len());
+        }
+    }
+
+    /// Messages are written to the subscriber's connection.
+    #[inline]
+    pub(crate) fn note_written(&mut self, held: &Held) {
+        if let Some(written) = &mut self.written {
+            for_each_key(held, |key, _, last| {
+                if written.contains_key(&key) || self.count.add(1) {
+                    written.insert(key, Digest::of(last));
+                }
+            });
+        }
+    }
+
+    /// The last recorded message of a topic.
+    pub(crate) fn written(&self, key: Key) -> Option<Digest> {
+        self.written.as_ref()?.get(&key).copied()
+    }
+
+    fn insert(&mut self, key: Key, gap: Gap) {
+        if let Some(known) = self.topics.get_mut(&key) {
+            *known = gap;
+        } else if self.count.add(1) {
+            self.topics.insert(key, gap);
+        } else {
+            self.whole.insert(key.0);
+        }
+    }
+
+    fn remove(&mut self, key: Key) {
+        if self.topics.remove(&key).is_some() {
+            self.count.subtract(1);
+        }
+        if let Some(deletion) = self.deletions.remove(&key) {
+            self.count.subtract(weight(&deletion));
+        }
+    }
+}
+
+impl Drop for Missed {
+    fn drop(&mut self) {
+        self.forget_written();
+        let deletions: usize = self.deletions.values().map(|it| weight(it)).sum();
+        self.count.subtract(self.topics.len() + deletions);
+    }
+}
+
+impl Count {
+    /// Counts more topics, if there is room for them.
+    fn add(&self, topics: usize) -> bool {
+        let has_room = self.0.get() + topics <= MOST_TOPICS;
+        self.0.set(self.0.get() + topics * usize::from(has_room));
+        has_room
+    }
+
+    fn subtract(&self, topics: usize) {
+        self.0.set(self.0.get() - topics);
+    }
+}
+
+fn is_deletion(message: &[u8]) -> bool {
+    matches!(item_at(message, 0, WIDEST), Ok(Item::Message(it)) if deletes(&it, message))
+}
+
+fn weight(deletion: &[u8]) -> usize {
+    deletion.len().div_ceil(TOPIC_BYTES)
+}
+
+fn keys_of(partition: u16) -> RangeInclusive<Key> {
+    (partition, Digest::MIN)..=(partition, Digest::MAX)
+}
+
+/// If these are kept messages, calls `each` for neighbours on one topic, with the first and the
+/// last of them.
+pub(crate) fn for_each_key(held: &Held, mut each: impl FnMut(Key, &[u8], &[u8])) {
+    if let Some(partition) = held.kept() {
+        let bytes = held.segment().bytes;
+        for_each_topic(&bytes, |name, first, last| {
+            let key = (partition, Digest::of(name));
+            each(key, &bytes[first.range()], &bytes[last.range()]);
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zmesh_zmtp::frames::message;
+
+    use super::*;
+    use crate::pubsub::catch_up::latest::Latest;
+    use crate::pubsub::catch_up::stamps::Stamp;
+    use crate::pubsub::subscribers::held::{Kept, Memory};
+    use crate::pubsub::subscribers::queue::Segment;
+
+    #[test]
+    fn a_value_between_two_drops_counts_as_received() {
+        let mut latest = Latest::default();
+        latest.limit = usize::MAX;
+        let [first, refill, last] = [b"1", b"2", b"3"].map(|value| {
+            let bytes = message(&[&b"topic"[..], value]);
+            let replaced = latest.note_published(0, Stamp::default(), &bytes);
+            let segment = Segment {
+                bytes: bytes.into(),
+                messages: 1,
+            };
+            let partition = 0;
+            Held::new(segment, &Memory::default(), false).of(Some(Kept {
+                partition,
+                replaced,
+            }))
+        });
+        let (mut missed, key) = (Missed::default(), (0, Digest::of(b"topic")));
+        missed.note_dropped(&first, 0..3);
+        missed.note_dropped(&last, 2..3);
+        missed.note_taken(&refill, 1);
+        assert!(!missed.cancel(key, None, 3), "it lacks a deletion");
+        assert!(missed.cancel(key, Some(Digest::of(&refill.segment().bytes)), 3));
+    }
+
+    #[test]
+    fn beyond_the_limit_whole_partitions_are_remembered() {
+        let count = Count::default();
+        count.0.set(MOST_TOPICS - 1);
+        let mut missed = Missed::new(&count);
+        for partition in [3, 5] {
+            missed.add((partition, Digest::MIN), None, b"message", 0);
+        }
+        assert_eq!([3, 5].map(|it| missed.lacks_whole(it)), [false, true]);
+        assert_eq!(missed.next_partitions(0, 100), [3, 5].into_iter().collect());
+        drop(missed);
+        assert_eq!(count.0.get(), MOST_TOPICS - 1);
+    }
+}

@@ -1,0 +1,70 @@
+//! Compares the first pages of a new subscription with the values of the other subscribers. If they
+//! are older, the new subscriber has missed these values.
+
+use std::collections::BTreeSet;
+
+use super::compare::{Topic, pass_on};
+use crate::mesh::ClientId;
+use crate::pubsub::catch_up::catching_up;
+use crate::pubsub::catch_up::digest::Digest;
+use crate::pubsub::catch_up::missed::Key;
+use crate::pubsub::context::Context;
+use crate::wire::PartitionSet;
+
+/// A new subscription to a prefix has got the kept messages of a topic.
+pub(crate) fn note_first_read(
+    context: &mut Context,
+    client: ClientId,
+    prefix: &[u8],
+    topic: &Topic<'_>,
+) {
+    let (name, latest) = (topic.name().bytes(), &context.refresh.latest);
+    // A longer prefix matches only some messages of the topic, and maybe not the last one.
+    if of_names(prefix).len() > name.len() && latest.get(name).is_some() {
+        return;
+    }
+    let has_read = catching_up::has_read_other(context, client, prefix, topic, topic.last());
+    if topic.is_later(latest) {
+        pass_on(context, topic, (!has_read).then_some(client));
+    } else if !topic.is_known(latest) && !has_read {
+        note_missed(context, client, topic.key(), topic.value());
+    }
+}
+
+/// A new subscription has read these partitions, and got only these topics.
+pub(crate) fn note_unread(
+    context: &mut Context,
+    client: ClientId,
+    prefix: &[u8],
+    partitions: &PartitionSet,
+    got: &BTreeSet<Key>,
+) {
+    let start = of_names(prefix);
+    let topics = context.refresh.latest.with_prefix(start);
+    let unread = topics.filter_map(|(name, value)| {
+        let key = (value.partition, Digest::of(name));
+        let has_read = || {
+            let subject = [name, b" "].concat();
+            catching_up::has_read_except(context, client, key.0, &subject, Some(prefix))
+        };
+        let is_meant = partitions.contains(key.0) && (name == start || name.starts_with(prefix));
+        (is_meant && !got.contains(&key) && !has_read()).then_some(key)
+    });
+    for key in Vec::from_iter(unread) {
+        note_missed(context, client, key, None);
+    }
+}
+
+fn note_missed(context: &mut Context, id: ClientId, key: Key, value: Option<Digest>) {
+    if let Some(client) = context.clients.get_mut(id) {
+        let end = client.queue().end();
+        client.missed_mut().add(key, value, &[], end);
+    }
+}
+
+/// The prefix of the names that a subscription matches. In a message with one frame, a space
+/// follows the name.
+fn of_names(prefix: &[u8]) -> &[u8] {
+    let name = prefix.strip_suffix(b" ");
+    name.filter(|it| !it.contains(&b' ')).unwrap_or(prefix)
+}

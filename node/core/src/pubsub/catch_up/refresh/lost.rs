@@ -1,0 +1,72 @@
+//! Deletions for the topics that subscribers still have, although their owner does not know them.
+
+use std::collections::BTreeSet;
+
+use zmesh_zmtp::frames::WIDEST;
+
+use super::compare::PageTopics;
+use crate::mesh::Time;
+use crate::pubsub::catch_up::digest::for_each_topic;
+use crate::pubsub::context::Context;
+
+/// Deletions of the values with a prefix that subscribers have got, and that a page lacks: first
+/// the lost ones, then the notices for those that have expired. Also returns the names of
+/// those that subscribers keep.
+///
+/// Only its age shows that a value has expired. A younger one may be at an owner that is cut off.
+pub(super) fn values(
+    context: &mut Context,
+    (partition, is_pruned): (u16, bool),
+    prefix: &[u8],
+    page: &PageTopics,
+) -> ([PageTopics; 2], Vec<Vec<u8>>) {
+    let (latest, present) = (&context.refresh.latest, names_in(page));
+    let clock = Time::from_nanos(context.clock_start) + context.now;
+    let (mut lost, mut expired, mut stamps) = (Vec::new(), Vec::new(), Vec::new());
+    let (names, mut evicted) = (latest.names_in(partition, prefix), Vec::new());
+    for name in names.filter(|it| !present.contains(it)) {
+        let stamp = latest.stamp_of(name).time;
+        match context.orders.notifies_after(name) {
+            Some(time) if stamp > 0 && Time::from_nanos(stamp) + time <= clock => {
+                expired.extend(latest.deletion_of(name));
+                stamps.push(stamp);
+            }
+            // Without `notify-expiry`, subscribers keep what was evicted or has expired.
+            None if is_pruned => evicted.push(name.to_vec()),
+            // After a deletion, the edge would fetch it again, and evict the next one.
+            Some(_) if is_pruned && context.refresh.is_cache => evicted.push(name.to_vec()),
+            _ => lost.extend(latest.deletion_of(name)),
+        }
+    }
+    // A notice has the stamp of its value, so it supersedes no later message.
+    let expired = topics(partition, expired).stamped(stamps.iter());
+    ([topics(partition, lost), expired.into_notices()], evicted)
+}
+
+/// The deletions that waiting subscribers have missed, unless this node or the page knows better.
+pub(super) fn deletions(context: &Context, partition: u16, page: &PageTopics) -> PageTopics {
+    let waiting = context.refresh.waiting.iter();
+    let waiting = waiting.filter(|it| it.1.partitions.contains(partition));
+    let clients = waiting.filter_map(|it| context.clients.get(*it.0));
+    let missed = clients.flat_map(|it| it.queue().missed.deletions_in(partition));
+    let (mut present, mut messages) = (None, Vec::new());
+    for deletion in BTreeSet::from_iter(missed) {
+        let present = present.get_or_insert_with(|| names_in(page));
+        for_each_topic(deletion, |name, _, _| {
+            if !present.contains(name) && context.refresh.latest.get(name).is_none() {
+                messages.extend_from_slice(deletion);
+            }
+        });
+    }
+    topics(partition, messages)
+}
+
+fn names_in(page: &PageTopics) -> BTreeSet<&[u8]> {
+    page.iter().map(|it| it.name().bytes()).collect()
+}
+
+fn topics(partition: u16, messages: Vec<u8>) -> PageTopics {
+    let range = 0..messages.len();
+    PageTopics::new(partition, &messages.into(), range, WIDEST)
+        .expect("deletions are whole messages")
+}

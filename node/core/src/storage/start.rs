@@ -1,0 +1,176 @@
+//! The start of a node with a disk: it waits for the members, sets aside what is stale, and
+//! merges the rest. Only then does it join.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::horizon::Horizon;
+use super::members::Members;
+use crate::disk::{Clocks, Header, KeyRow, MessageIdRow, Rows};
+use crate::mesh::{Absences, Awake, Instance, Mesh, Time};
+use crate::patterns::Patterns;
+
+/// How long a node waits for the members that it remembers.
+pub const START_WAIT: Time = Time::from_secs(10);
+
+/// One step merges about this many tasks or topics, or one larger queue. In between, the node
+/// answers its peers.
+const STEP: usize = 20_000;
+
+/// Invariant: nothing is merged during the wait, because a member may know that the disk is stale.
+#[derive(Debug)]
+pub(super) struct Start {
+    /// What is not merged yet.
+    rows: Rows,
+    message_ids: BTreeMap<Bytes, Vec<MessageIdRow>>,
+    keys: BTreeMap<u16, Vec<KeyRow>>,
+    /// The end of the wait, until it is over.
+    waits_until: Option<Awake>,
+    /// The members that have sent their status, each with whether it is starting, too.
+    heard: BTreeMap<Instance, bool>,
+    /// Whether gossip has named the members.
+    knows_members: bool,
+    /// When to continue, before the end of the wait.
+    check_at: Option<Time>,
+}
+
+/// How the wait has ended.
+pub(super) struct Meeting {
+    /// The whole mesh has restarted since this node was in it.
+    pub(super) is_reboot: bool,
+    /// The remembered members that have not returned, and that no running one knows.
+    pub(super) missing: Vec<String>,
+}
+
+impl Start {
+    pub(super) fn new(mut rows: Rows, now: Awake) -> Self {
+        let (mut message_ids, mut keys) =
+            (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
+        for recent in std::mem::take(&mut rows.recent).into_values() {
+            for (queue, ids) in recent.queues {
+                message_ids.entry(queue).or_default().extend(ids);
+            }
+            for key in recent.values {
+                keys.entry(key.partition).or_default().push(key);
+            }
+        }
+        Self {
+            rows,
+            message_ids,
+            keys,
+            waits_until: Some(now + START_WAIT),
+            heard: BTreeMap::new(),
+            knows_members: false,
+            check_at: None,
+        }
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        self.waits_until.is_some()
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Time> {
+        self.check_at
+    }
+
+    pub(super) fn note_members(&mut self, now: Time) {
+        (self.knows_members, self.check_at) = (true, Some(now));
+    }
+
+    pub(super) fn note_status(&mut self, from: Instance, is_restoring: bool, now: Time) {
+        self.heard.insert(from, is_restoring);
+        self.check_at = Some(now);
+    }
+
+    pub(super) fn forget_member(&mut self, name: &str, now: Time) {
+        self.rows.header.members.remove(name);
+        self.check_at = Some(now);
+    }
+
+    /// The members that have ended their own wait.
+    fn running<'a>(&'a self, mesh: &'a Mesh) -> impl Iterator<Item = Instance> {
+        let live = mesh.live().iter().copied();
+        live.filter(|it| self.heard.get(it) == Some(&false))
+    }
+
+    /// A running member alone does not disprove a restart of the whole mesh: it may be new, or have
+    /// an empty or older disk.
+    fn is_reboot(&self, mesh: &Mesh, absences: &Absences) -> bool {
+        let is_new = self.rows.header == Header::default() && self.rows.loss.is_none();
+        let is_known = is_new || absences.knows_predecessor(mesh);
+        let extension = self.rows.header.extension.as_ref();
+        let is_witness =
+            |node: Instance| extension.is_some_and(|it| it.witnesses.contains(&node.0));
+        let mut running = self.running(mesh);
+        !running.any(|it| is_known || is_witness(it))
+    }
+
+    /// Ends the wait, if the node has met the members or the time is over.
+    pub(super) fn end_wait(
+        &mut self,
+        mesh: &Mesh,
+        members: &Members,
+        absences: &Absences,
+        now: Time,
+    ) -> Option<Meeting> {
+        let until = self.waits_until.filter(|_| self.knows_members)?;
+        let remembered = self.rows.header.members.keys();
+        let is_reboot = self.is_reboot(mesh, absences);
+        let is_running = self.running(mesh).next().is_some();
+        let is_known = |name: &str| members.is_live(name) || is_running && absences.knows(name);
+        let missing = remembered.filter(|it| is_reboot && !is_known(it));
+        let missing = Vec::from_iter(missing.cloned());
+        let is_heard = |it: &Instance| self.heard.contains_key(it);
+        let mut awaited = mesh.live().iter().filter(|it| mesh.is_awaited(**it));
+        let has_met = awaited.all(is_heard) && (is_running || missing.is_empty());
+        if !has_met && mesh.awake_time(now) < until {
+            return None;
+        }
+        self.waits_until = None;
+        Some(Meeting { is_reboot, missing })
+    }
+
+    /// What is not merged yet.
+    pub(super) fn rows(&self) -> &Rows {
+        &self.rows
+    }
+
+    pub(super) fn heard(&self) -> impl Iterator<Item = Instance> {
+        self.heard.keys().copied()
+    }
+
+    /// Takes the rows that must not be merged.
+    pub(super) fn take_stale(&mut self, horizon: &Horizon, now: Time) -> Option<Rows> {
+        horizon.take_stale(&mut self.rows, now)
+    }
+
+    /// Merges the next rows, if the wait is over. Returns whether the start is complete.
+    pub(super) fn merge_some(
+        &mut self,
+        patterns: &mut Patterns,
+        clocks: Clocks,
+        now: Time,
+    ) -> bool {
+        if self.is_waiting() {
+            self.check_at = None;
+            return false;
+        }
+        let mut merged = 0;
+        while merged < STEP {
+            if let Some((queue, rows)) = self.rows.queues.pop_first() {
+                let ids = self.message_ids.remove(&queue).unwrap_or_default();
+                merged += 1 + rows.tasks.len() + ids.len();
+                patterns.queues.restore(&queue, (rows, ids), clocks, now);
+            } else if let Some((partition, rows)) = self.rows.partitions.pop_first() {
+                let keys = self.keys.remove(&partition).unwrap_or_default();
+                merged += 1 + rows.topics.len() + keys.len();
+                patterns.kept.restore(partition, (rows, keys), clocks, now);
+            } else {
+                break;
+            }
+        }
+        self.check_at = Some(now);
+        self.rows.queues.is_empty() && self.rows.partitions.is_empty()
+    }
+}

@@ -1,0 +1,413 @@
+//! Decides when the disk gets a batch, and builds it.
+
+use zmesh_gossip::Standby;
+
+use super::batch::Batch;
+use super::clock::{Clock, was_set, witnesses};
+use super::groups::Groups;
+use super::horizon::Horizon;
+use super::members::Members;
+use super::recent::Recent;
+use super::shortage::{Shortage, has_grown};
+use super::start::{Meeting, Start};
+use crate::disk::{Clocks, Extension, Header, RecentIds, Rows};
+use crate::mesh::{Absences, Instance, Mesh, Time, Topology};
+use crate::output::Output;
+use crate::patterns::Patterns;
+use crate::patterns::context::Context;
+use crate::rules::MeshRules;
+use crate::wire::pubsub::DiskNews;
+
+/// How often changes are written that nobody waits for.
+const LAZY_EVERY: Time = Time::from_millis(100);
+
+/// How often the clocks are written while nothing else changes.
+const HEADER_EVERY: Time = Time::from_secs(60);
+
+/// A write that takes this long no longer delays a drain.
+const STUCK_AFTER: Time = Time::from_secs(3);
+
+/// How often a node that lacks room looks at its disk, and asks the members for their sizes.
+const SHORTAGE_EVERY: Time = Time::from_secs(2);
+
+/// The state of a node with a disk.
+///
+/// Invariant: the driver has at most one batch at a time, and none until the stored rows are merged
+/// or set aside.
+#[derive(Debug)]
+pub(super) struct Storage {
+    clock: Clock,
+    /// The clocks of the last batch.
+    written: Clocks,
+    /// See [`Header::sequence`].
+    sequence: u64,
+    phase: Phase,
+    members: Members,
+    groups: Groups,
+    recent: Recent,
+    /// See [`Extension::rules`].
+    rules: Vec<u8>,
+    /// Their [`MeshRules::changes`], and when the ages in them are renewed.
+    rules_version: u64,
+    rules_at: Time,
+    /// The rows that the first batch sets aside.
+    stale: Option<Rows>,
+    shortage: Option<Shortage>,
+    /// The room in a shortage that an earlier process has not seen end.
+    was_full_at_bytes: Option<u64>,
+    is_leaving: bool,
+    lazy_at: Time,
+    header_at: Time,
+}
+
+#[derive(Debug)]
+enum Phase {
+    /// The stored rows are not merged yet.
+    Starting(Box<Start>),
+    Idle,
+    /// The driver knows that a batch is due.
+    Notified,
+    /// It has taken the batch at this time.
+    Writing(Time),
+}
+
+impl Storage {
+    pub(super) fn new(rows: Rows, mesh: &Mesh, wall: Time, now: Time) -> Self {
+        let clock = Clock::new(rows.header.clocks, wall, now);
+        let clocks = clock.read(wall, now);
+        Self {
+            clock,
+            written: clocks,
+            sequence: rows.header.sequence,
+            members: Members::new(&rows.header, clocks),
+            groups: Groups::new(rows.groups.clone().unwrap_or_default()),
+            recent: Recent::of(&rows),
+            was_full_at_bytes: (rows.header.extension.as_ref()).and_then(|it| it.full_at_bytes),
+            phase: Phase::Starting(Box::new(Start::new(rows, mesh.awake_time(now)))),
+            rules: Vec::new(),
+            rules_version: 0,
+            rules_at: Time::ZERO,
+            stale: None,
+            shortage: None,
+            is_leaving: false,
+            lazy_at: Time::ZERO,
+            header_at: Time::ZERO,
+        }
+    }
+
+    pub(super) fn is_restoring(&self) -> bool {
+        matches!(self.phase, Phase::Starting(_))
+    }
+
+    pub(super) fn failing_since(&self) -> Option<Time> {
+        match (&self.shortage, &self.phase) {
+            (Some(shortage), _) => Some(shortage.since()),
+            (None, Phase::Writing(since)) => Some(*since),
+            _ => None,
+        }
+    }
+
+    pub(super) fn lacks_room(&self) -> bool {
+        self.shortage.is_some()
+    }
+
+    pub(super) fn stays_full(&self) -> bool {
+        self.shortage.as_ref().is_some_and(Shortage::is_confirmed)
+    }
+
+    pub(super) fn is_full_again(&self) -> bool {
+        self.lacks_room() && self.was_full_at_bytes.is_some()
+    }
+
+    pub(super) fn is_clock_behind(&self, wall: Time, now: Time) -> bool {
+        self.clock.is_behind(wall, now)
+    }
+
+    pub(super) fn is_drained(&self, context: &Context, patterns: &Patterns) -> bool {
+        match &self.phase {
+            Phase::Starting(start) => start.is_waiting(),
+            Phase::Idle | Phase::Notified => {
+                !self.groups.is_changed() && patterns.unsynced().is_none()
+            }
+            Phase::Writing(since) => {
+                let is_stuck = context.now >= *since + STUCK_AFTER;
+                is_stuck && !context.mesh.stops_on_disk()
+            }
+        }
+    }
+
+    /// When the next batch is due, or the next step of the start.
+    pub(super) fn next_deadline(&self, patterns: &Patterns, now: Time) -> Option<Time> {
+        match &self.phase {
+            Phase::Starting(start) if self.is_leaving && start.is_waiting() => None,
+            Phase::Starting(start) => start.next_deadline(),
+            Phase::Idle => Some(self.next_batch_at(patterns, now)),
+            Phase::Notified | Phase::Writing(_) => None,
+        }
+    }
+
+    fn next_batch_at(&self, patterns: &Patterns, now: Time) -> Time {
+        match patterns.unsynced() {
+            Some(true) => now,
+            Some(false) => self.lazy_at.max(now),
+            None if self.groups.is_changed() => now,
+            None => self.header_at.max(now),
+        }
+    }
+
+    /// [`Output::Disk`], if a batch is due.
+    pub(super) fn poll_output(&mut self, patterns: &Patterns, now: Time) -> Option<Output> {
+        if !matches!(self.phase, Phase::Idle) || now < self.next_batch_at(patterns, now) {
+            return None;
+        }
+        self.phase = Phase::Notified;
+        Some(Output::Disk)
+    }
+
+    pub(super) fn take_batch(
+        &mut self,
+        context: &Context,
+        patterns: &mut Patterns,
+        horizon: &mut Horizon,
+    ) -> Option<Batch> {
+        if !matches!(self.phase, Phase::Notified) {
+            return None;
+        }
+        let (batch, now) = (self.take_changes(context, patterns, horizon), context.now);
+        self.members.note_batch();
+        patterns.queues.note_batch();
+        patterns.kept.note_batch();
+        self.phase = Phase::Writing(now);
+        (self.lazy_at, self.header_at) = (now + LAZY_EVERY, now + HEADER_EVERY);
+        Some(batch)
+    }
+
+    /// The acks for the returned changes wait for the next batch.
+    pub(super) fn handle_full(
+        &mut self,
+        context: &Context,
+        patterns: &mut Patterns,
+        horizon: &mut Horizon,
+        room_bytes: u64,
+    ) -> Option<Batch> {
+        let Phase::Writing(since) = self.phase else {
+            return None;
+        };
+        self.shortage
+            .get_or_insert_with(|| Shortage::new(since, room_bytes, context.now))
+            .note_refusal(context.now);
+        Some(self.take_changes(context, patterns, horizon))
+    }
+
+    pub(super) fn handle_room(&mut self, bytes: u64) {
+        self.was_full_at_bytes.take_if(|it| has_grown(*it, bytes));
+        if let Some(shortage) = &mut self.shortage {
+            shortage.note_room(bytes);
+        }
+    }
+
+    fn take_changes(
+        &mut self,
+        context: &Context,
+        patterns: &mut Patterns,
+        horizon: &mut Horizon,
+    ) -> Batch {
+        let (mesh, now) = (&context.mesh, context.now);
+        let (mut rows, mut recent) = (Rows::default(), RecentIds::default());
+        let clocks = self.clock.read(patterns.kept.wall(now), now);
+        self.written = clocks;
+        let (mesh_ms, forgotten_ms) = horizon.times(now);
+        let full_at_bytes = self.shortage.as_ref().map(Shortage::full_at_bytes);
+        rows.header = Header {
+            clocks,
+            mesh_ms,
+            forgotten_ms,
+            sequence: self.sequence,
+            members: self.members.for_header(clocks),
+            extension: Some(Extension {
+                floor_ms: horizon.floor_ms(),
+                witnesses: witnesses(mesh),
+                full_at_bytes: full_at_bytes.or(self.was_full_at_bytes),
+                rules: self.rules.clone(),
+                paused_ms: horizon.clock(now).paused_ms,
+                disks: self.members.disks(),
+            }),
+        };
+        rows.horizons = horizon.take_rows();
+        patterns.queues.take_changes(&mut rows, &mut recent, now);
+        patterns.kept.take_changes(&mut rows, &mut recent, now);
+        self.recent
+            .add(&mut rows, recent, patterns.kept.holds_keys());
+        rows.groups = self.groups.take_changed();
+        self.sequence = rows.header.sequence;
+        let stale = self.stale.take();
+        if let Some(stale) = &stale {
+            let changes = std::mem::replace(&mut rows, stale.erasure());
+            rows.absorb(changes);
+        }
+        let is_replicated = match mesh.live().iter().any(|it| mesh.has_disk(*it)) {
+            true => Some(true),
+            false if rows.header.members.is_empty() || rows.has_new_data() => Some(false),
+            false => None,
+        };
+        Batch {
+            rows,
+            stale,
+            is_replicated,
+            replaced: patterns.queues.take_replaced(),
+        }
+    }
+
+    pub(super) fn handle_synced(&mut self, mesh: &Mesh, patterns: &mut Patterns, now: Time) {
+        if matches!(self.phase, Phase::Writing(_)) {
+            self.phase = Phase::Idle;
+            let has_withdrawn = mesh.own_standby() == Some(Standby::DiskFailing);
+            let ended = self.shortage.take_if(|it| !has_withdrawn || it.is_over());
+            self.was_full_at_bytes
+                .take_if(|_| has_withdrawn && ended.is_some());
+            if self.lacks_room() {
+                self.header_at = self.header_at.min(now + SHORTAGE_EVERY);
+            }
+            self.members.handle_synced();
+            patterns.queues.handle_synced(now);
+            patterns.kept.handle_synced(now);
+        }
+    }
+
+    pub(super) fn handle_topology(&mut self, topology: &Topology, wall: Time, now: Time) {
+        if self.members.set_live(topology, self.clock.read(wall, now)) {
+            self.header_at = now;
+        }
+        if let Phase::Starting(start) = &mut self.phase {
+            start.note_members(now);
+        }
+    }
+
+    pub(super) fn members(&self) -> &Members {
+        &self.members
+    }
+
+    pub(super) fn forget_member(&mut self, name: &str, now: Time) {
+        if self.members.forget(name) {
+            self.header_at = now;
+            if let Phase::Starting(start) = &mut self.phase {
+                start.forget_member(name, now);
+            }
+        }
+    }
+
+    pub(super) fn note_rules(&mut self, rules: &MeshRules, now: Time) {
+        if rules.changes() == self.rules_version && now < self.rules_at {
+            return;
+        }
+        (self.rules_version, self.rules_at) = (rules.changes(), now + HEADER_EVERY);
+        if std::mem::replace(&mut self.rules, rules.to_stored(now)) != self.rules {
+            self.header_at = now;
+        }
+    }
+
+    pub(super) fn note_news(&mut self, mesh: &Mesh, from: Instance, news: &DiskNews, now: Time) {
+        if let Some(wall_ms) = news.wall_ms {
+            self.clock.note_wall(mesh, from, wall_ms, now);
+        }
+        if let Some(shortage) = &mut self.shortage {
+            shortage.note_held(mesh, from, news.held_bytes);
+        }
+    }
+
+    pub(super) fn note_status(
+        &mut self,
+        from: Instance,
+        is_restoring: bool,
+        wall: Time,
+        now: Time,
+    ) {
+        if !is_restoring {
+            self.clock.confirm(from, wall, now);
+        }
+        if let Phase::Starting(start) = &mut self.phase {
+            start.note_status(from, is_restoring, now);
+        }
+    }
+
+    pub(super) fn handle_leaving(&mut self) {
+        self.is_leaving = true;
+    }
+
+    pub(super) fn note_pause(&mut self, length: Time) {
+        self.clock.note_pause(length);
+    }
+
+    /// Takes the next step of the start, or looks for changed groups.
+    pub(super) fn handle_timeout(
+        &mut self,
+        context: &mut Context,
+        patterns: &mut Patterns,
+        horizon: &Horizon,
+        absences: &mut Absences,
+    ) {
+        if !self.is_leaving {
+            self.end_wait(context, patterns, horizon, absences);
+        }
+        let clocks = self
+            .clock
+            .read(patterns.kept.wall(context.now), context.now);
+        if let Phase::Starting(start) = &mut self.phase {
+            if self.is_leaving && start.is_waiting() {
+                // It will merge nothing, so no claim must wait for its copies.
+                patterns.kept.note_restored();
+            }
+            if !start.merge_some(patterns, clocks, context.now) {
+                return;
+            }
+            patterns.kept.note_restored();
+            self.phase = Phase::Idle;
+        }
+        let (members, mesh) = (&mut self.members, &context.mesh);
+        if members.note_disks(mesh) | members.forget_retired(mesh, self.is_leaving, clocks)
+            || was_set(self.written, clocks)
+        {
+            self.header_at = context.now;
+        }
+        self.groups.update(&patterns.router, self.is_leaving);
+    }
+
+    /// Ends the wait for the members if it is over, and decides what time it is and what is stale.
+    fn end_wait(
+        &mut self,
+        context: &mut Context,
+        patterns: &mut Patterns,
+        horizon: &Horizon,
+        absences: &mut Absences,
+    ) {
+        let (Phase::Starting(start), now) = (&mut self.phase, context.now) else {
+            return;
+        };
+        let Some(meeting) = start.end_wait(&context.mesh, &self.members, absences, now) else {
+            return;
+        };
+        let (time, wall) = (horizon.clock(now), patterns.kept.wall(now));
+        self.clock
+            .resume(&start.rows().header, start.heard(), time, wall, now);
+        self.stale = start.take_stale(horizon, now);
+        let rows = start.rows();
+        let (tasks, topics) = (rows.tasks(), rows.topics());
+        let Meeting { is_reboot, missing } = meeting;
+        absences.note_remembered(&rows.members(), now);
+        if is_reboot {
+            absences.note_restart((&rows.members(), &rows.member_disks()), &missing, now);
+            patterns
+                .router
+                .keep_groups(self.groups.names().to_vec(), now);
+        }
+        // A running member may have started empty, so it does not prove that groups are abandoned.
+        if is_reboot || rows.has_group_messages() {
+            patterns.queues.keep_groups(Time::MAX, now);
+        }
+        context.outputs.push_back(Output::Restoring {
+            tasks,
+            topics,
+            missing,
+        });
+    }
+}

@@ -1,0 +1,280 @@
+//! Tunnels: whole connections of programs, carried byte for byte in the sessions between nodes.
+//!
+//! A session loses nothing while it lasts, also if its link breaks or moves to a relay. When a
+//! session in either direction ends, its connections close. So no program ever sees a gap.
+
+mod connection;
+mod offers;
+mod outbox;
+mod window;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use self::connection::Connection;
+pub use self::connection::TunnelStatus;
+use self::offers::{Offers, group_of};
+use self::outbox::Outbox;
+use crate::mesh::{Instance, Mesh};
+use crate::output::{Output, TunnelId};
+use crate::patterns::context::Context;
+use crate::pubsub::Router;
+use crate::wire::Carried;
+use crate::wire::tunnels::Message;
+
+/// The credit that the connections of a node share, and its largest part of the memory limit.
+const SHARED_CREDIT_BYTES: usize = 64 << 20;
+const MEMORY_DIVISOR: usize = 64;
+
+const MOVED: &str = "another node serves this tunnel now";
+const LOST: &str = "the node at the other end has stopped, or was silent for too long";
+
+/// Invariant: the peer of each connection that is not closed has an outbox, or is this node.
+#[derive(Debug, Default)]
+pub(crate) struct State {
+    connections: BTreeMap<TunnelId, Connection>,
+    outboxes: BTreeMap<Instance, Outbox>,
+    offers: Offers,
+    last_number: u64,
+    memory: Option<usize>,
+    is_withdrawn: bool,
+}
+
+/// The inputs and questions of this node's tunnels.
+pub struct Tunnels<'a> {
+    state: &'a mut State,
+    router: &'a mut Router,
+    context: &'a mut Context,
+}
+
+impl<'a> Tunnels<'a> {
+    pub(crate) fn new(
+        state: &'a mut State,
+        router: &'a mut Router,
+        context: &'a mut Context,
+    ) -> Self {
+        Self {
+            state,
+            router,
+            context,
+        }
+    }
+
+    /// This node can connect to the program of this name.
+    pub fn offer(&mut self, name: &str) {
+        self.state.offers.add(self.router, name);
+    }
+
+    /// Takes an offer back.
+    pub fn retract(&mut self, name: &str) {
+        self.state.offers.remove(self.router, name);
+    }
+
+    /// The node that serves a name now.
+    pub fn server_of(&self, name: &str) -> Option<Instance> {
+        let mesh = &self.context.mesh;
+        self.state.offers.server_of(self.router, mesh, name)
+    }
+
+    /// A program has connected to this node. Returns `None` if no node serves the name.
+    pub fn open(&mut self, name: &str, fingerprint: String) -> Option<TunnelId> {
+        let peer = self.server_of(name).filter(|it| self.check_sessions(*it))?;
+        self.state.last_number += 2;
+        let id = TunnelId(peer, self.state.last_number);
+        let connection = Connection::new(name.into(), peer);
+        self.state.connections.insert(id, connection);
+        self.post(id, |to| Message::Open(to, name.into(), fingerprint));
+        Some(id)
+    }
+
+    /// The outcome of [`Output::DialTunnel`]. A node that cannot connect gives way to the next one,
+    /// unless the program still has other connections.
+    pub fn handle_dialed(&mut self, id: TunnelId, is_connected: bool) {
+        let Some(connection) = self.state.connections.get_mut(&id) else {
+            return;
+        };
+        connection.set_dialed(is_connected);
+        let group = group_of(connection.name()).to_string();
+        if self.server_of(&group) != Some(self.context.mesh.me()) {
+            return;
+        }
+        let mut all = self.state.connections.values();
+        if is_connected {
+            self.state.offers.move_to_front(self.router, &group);
+        } else if !all.any(|it| it.proves_server() && group_of(it.name()) == group) {
+            self.state.offers.move_to_back(self.router, &group);
+        }
+    }
+
+    /// What the driver can do for a connection. [`Output::Tunnel`] follows when this changes.
+    pub fn status(&mut self, id: TunnelId) -> Option<TunnelStatus> {
+        let outbox = self.state.outboxes.get(&id.0);
+        let is_waiting = outbox.is_some_and(|it| it.has_data_of(id.1 ^ 1));
+        Some(self.state.connections.get_mut(&id)?.status(is_waiting))
+    }
+
+    /// The bytes of credit that all connections share. The driver may read as many ahead.
+    pub fn budget(&self) -> usize {
+        SHARED_CREDIT_BYTES.min(self.state.memory.unwrap_or(usize::MAX) / MEMORY_DIVISOR)
+    }
+
+    /// The program has sent bytes, at most [`TunnelStatus::room`].
+    pub fn handle_read(&mut self, id: TunnelId, bytes: Bytes) {
+        let connection = self.state.connections.get_mut(&id);
+        if let Some(body) = connection.and_then(|it| it.spend(bytes)) {
+            self.post(id, |to| Message::Data(to, body.into()));
+        }
+    }
+
+    /// The program sends no more.
+    pub fn handle_end(&mut self, id: TunnelId) {
+        if let Some(connection) = self.state.connections.get_mut(&id) {
+            connection.set_dialed(false);
+            self.post(id, Message::End);
+        }
+    }
+
+    /// This many bytes of [`TunnelStatus::unwritten`] were written to the program.
+    pub fn handle_written(&mut self, id: TunnelId, bytes: usize) {
+        let share = self.budget() / self.state.connections.len().max(1);
+        let connection = self.state.connections.get_mut(&id);
+        if let Some(credit) = connection.and_then(|it| it.handle_written(bytes, share)) {
+            self.post(id, |to| Message::Credit(to, credit));
+        }
+    }
+
+    /// Closes a connection at both nodes. Each still writes what it has received.
+    pub fn close(&mut self, id: TunnelId, error: Option<&str>) {
+        let connection = self.state.connections.get_mut(&id);
+        if connection.is_some_and(|it| it.close(error)) {
+            self.context.outputs.push_back(Output::Tunnel(id));
+            self.post(id, |to| Message::Close(to, error.map(String::from)));
+        }
+    }
+
+    /// The driver is done with a connection. Returns why it has failed, if it has.
+    pub fn remove(&mut self, id: TunnelId) -> Option<String> {
+        self.close(id, None);
+        self.state.connections.remove(&id)?.into_error()
+    }
+
+    pub(crate) fn handle_message(&mut self, peer: Instance, message: Message) {
+        let id = TunnelId(peer, message.number());
+        if !self.check_sessions(peer) {
+            return;
+        }
+        match (self.state.connections.get_mut(&id), message) {
+            (Some(connection), message) => match connection.receive(message) {
+                Ok(()) => self.context.outputs.push_back(Output::Tunnel(id)),
+                Err(error) => self.close(id, Some(error)),
+            },
+            (None, Message::Open(number, name, fingerprint)) if number % 2 == 1 => {
+                self.accept(id, name, fingerprint);
+            }
+            (None, _) => {}
+        }
+    }
+
+    /// A peer has acked messages of its session.
+    pub(crate) fn handle_ack(&mut self, peer: Instance) {
+        let outbox = self.state.outboxes.get_mut(&peer);
+        if outbox.is_some_and(|it| it.handle_ack(self.router.unacked_by(peer), self.context.now)) {
+            self.context.outputs.push_back(Output::Link(peer));
+        }
+    }
+
+    /// Closes the connections whose sessions have ended, or whose server was replaced.
+    pub(crate) fn handle_tick(&mut self) {
+        self.state.offers.observe(self.router);
+        for peer in Vec::from_iter(self.state.outboxes.keys().copied()) {
+            self.check_sessions(peer);
+        }
+        let mut servers = BTreeMap::new();
+        let moved = self.state.connections.iter().filter(|&(_, it)| {
+            let server = servers.entry(it.name());
+            let server = server.or_insert_with(|| self.server_of(it.name()));
+            server.is_some_and(|server| server != it.server())
+        });
+        for id in Vec::from_iter(moved.map(|(id, _)| *id)) {
+            self.close(id, Some(MOVED));
+        }
+    }
+
+    fn accept(&mut self, id: TunnelId, name: String, fingerprint: String) {
+        let me = self.context.mesh.me();
+        if self.server_of(&name) != Some(me) {
+            return self.post(id, |to| Message::Close(to, Some(MOVED.into())));
+        }
+        let connection = Connection::new(name.clone(), me);
+        self.state.connections.insert(id, connection);
+        self.context
+            .outputs
+            .push_back(Output::DialTunnel(id, name, fingerprint));
+    }
+
+    /// Closes the connections with a peer if a session has ended since the last call. Returns
+    /// whether there is a session now.
+    fn check_sessions(&mut self, peer: Instance) -> bool {
+        if peer == self.context.mesh.me() {
+            return true;
+        }
+        let (epochs, outboxes) = (self.router.epochs_of(peer), &mut self.state.outboxes);
+        let has_ended = match epochs {
+            Some(epochs) => outboxes.entry(peer).or_default().change_epochs(epochs),
+            None => outboxes.remove(&peer).is_some(),
+        };
+        if has_ended {
+            let ids = TunnelId(peer, 0)..=TunnelId(peer, u64::MAX);
+            for id in Vec::from_iter(self.state.connections.range(ids).map(|(id, _)| *id)) {
+                self.close(id, Some(LOST));
+            }
+        }
+        epochs.is_some()
+    }
+
+    fn post(&mut self, TunnelId(peer, number): TunnelId, message: impl FnOnce(u64) -> Message) {
+        let message = message(number ^ 1);
+        if peer == self.context.mesh.me() {
+            self.handle_message(peer, message);
+        } else if let Some(outbox) = self.state.outboxes.get_mut(&peer) {
+            outbox.push(message);
+            self.context.outputs.push_back(Output::Link(peer));
+        }
+    }
+}
+
+impl State {
+    pub(crate) fn handle_memory(&mut self, limit: Option<usize>) {
+        self.memory = limit;
+    }
+
+    pub(crate) fn handle_withdrawal(&mut self) {
+        self.is_withdrawn = true;
+    }
+
+    /// A write to a peer begins. Returns whether tunnels go first in it.
+    pub(crate) fn begin_turn(&mut self, peer: Instance) -> bool {
+        self.outboxes.get_mut(&peer).is_some_and(Outbox::begin_turn)
+    }
+
+    pub(crate) fn take_message(
+        &mut self,
+        context: &mut Context,
+        peer: Instance,
+    ) -> Option<Carried> {
+        let outbox = self.outboxes.get_mut(&peer)?;
+        let message = outbox.take(context.now)?;
+        if message.body().is_some() && !outbox.has_data_of(message.number()) {
+            let id = TunnelId(peer, message.number() ^ 1);
+            context.outputs.push_back(Output::Tunnel(id));
+        }
+        Some(Carried::Tunnel(message))
+    }
+
+    /// Only the last step of a drain waits for tunnels, so that they delay no hand-off.
+    pub(crate) fn is_drained(&self, mesh: &Mesh) -> bool {
+        let mut awaited = self.outboxes.iter().filter(|it| mesh.is_awaited(*it.0));
+        !self.is_withdrawn || self.connections.is_empty() && awaited.all(|it| it.1.is_empty())
+    }
+}

@@ -1,0 +1,79 @@
+//! Deletes last values for an operator. The node publishes the deletions itself, with acks, so they
+//! reach subscribers and replicas like any others.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use zmesh_zmtp::frames::last_frame;
+
+use crate::mesh::{Instance, Time};
+use crate::pubsub::{NOBODY, Router, message_key};
+
+/// How many deletions are remembered. The oldest one then counts as failed.
+const MAX_DELETIONS: usize = 64;
+
+/// A topic whose value is to be deleted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeletedTopic {
+    /// Its name.
+    pub name: Vec<u8>,
+    /// Whether its messages have one frame. Subscribers expect the same form of the deletion.
+    pub has_one_frame: bool,
+}
+
+/// The deletions that are under way, by number, each with its unacked topics. A failed one is
+/// removed.
+///
+/// Invariant: there are at most [`MAX_DELETIONS`], and no number is used twice.
+#[derive(Debug, Default)]
+pub(crate) struct Deletions {
+    unacked: BTreeMap<u64, usize>,
+    last: u64,
+}
+
+impl Deletions {
+    /// Deletes the values of these topics.
+    pub(crate) fn start(
+        &mut self,
+        router: &mut Router,
+        me: Instance,
+        topics: &[DeletedTopic],
+        now: Time,
+    ) -> Deletion {
+        self.last += 1;
+        let number = self.last;
+        self.unacked.insert(number, topics.len());
+        if self.unacked.len() > MAX_DELETIONS {
+            self.unacked.pop_first();
+        }
+        let publisher = me.0.to_le_bytes();
+        for (index, topic) in (0_u64..).zip(topics) {
+            let id = Bytes::from([number, index].map(u64::to_le_bytes).concat());
+            let (first, rest) = match topic.has_one_frame {
+                true => ([&topic.name[..], b" "].concat(), Bytes::new()),
+                false => (topic.name.clone(), last_frame(b"")),
+            };
+            let key = message_key(&publisher, &id);
+            router.handle_acked_publish(NOBODY, id, key, (&first, &rest), now);
+        }
+        Deletion(number)
+    }
+
+    /// How many topics are not deleted yet; `None` if one has failed.
+    pub(crate) fn unacked(&self, deletion: Deletion) -> Option<usize> {
+        self.unacked.get(&deletion.0).copied()
+    }
+
+    /// A message with this id is acked, or has failed.
+    pub(crate) fn handle_answer(&mut self, id: &[u8], is_acked: bool) {
+        let number = id.first_chunk().copied().map_or(0, u64::from_le_bytes);
+        match self.unacked.get_mut(&number) {
+            Some(unacked) if is_acked => *unacked -= 1,
+            _ => drop(self.unacked.remove(&number)),
+        }
+    }
+}
+
+/// The deletion of some last values.
+#[derive(Clone, Copy, Debug)]
+pub struct Deletion(u64);
