@@ -1,41 +1,14 @@
 //! The control thread: serves HTTP, computes the ring from the membership, and stops the node.
 
-mod absent;
 mod api;
-mod backup;
-mod certificate;
-mod connection;
-mod connections;
 mod console;
-mod cross_origin;
-mod drain;
-mod edges;
-mod elsewhere;
-mod explain;
 mod findings;
-mod foreign;
-mod forget;
-mod half_close;
-mod http;
 mod link_totals;
-mod mesh;
-mod missing;
 mod moved;
-mod operations;
-mod queues;
-mod reach;
-mod requests;
 mod runbook;
 mod scrape;
-mod search;
-mod services;
-mod socket;
-mod summary;
-mod token;
-mod trace;
-mod values;
+mod server;
 mod web;
-mod work;
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
@@ -44,10 +17,10 @@ use tokio::sync::watch;
 use zmesh_core::mesh::Time;
 use zmesh_gossip::NodeId;
 
-pub(crate) use self::http::serve;
+pub(crate) use self::api::mesh::MeshCache;
 pub(crate) use self::link_totals::LinkTotals;
-pub(crate) use self::mesh::MeshCache;
 use self::moved::report_view_change;
+pub(crate) use self::server::serve;
 pub(crate) use self::web::Web;
 use crate::auth::Guard;
 use crate::drain::Drain;

@@ -1,6 +1,27 @@
 //! The HTTP API: JSON answers, whose types are in [`crate::report`]. Most requests only read; the
 //! others use POST or DELETE.
 
+mod absent;
+mod backup;
+mod connections;
+mod drain;
+pub(super) mod edges;
+mod elsewhere;
+mod explain;
+mod forget;
+pub(super) mod mesh;
+mod missing;
+mod operations;
+pub(super) mod queues;
+mod reach;
+mod requests;
+mod search;
+mod services;
+mod summary;
+mod trace;
+mod values;
+mod work;
+
 use std::sync::Arc;
 
 use axum::extract::{DefaultBodyLimit, Query, State};
@@ -15,25 +36,24 @@ use zmesh_core::text;
 use zmesh_gossip::{Member, Standby};
 use zmesh_partition::{PARTITIONS, Partition};
 
-use super::connections::{connections, disconnect, endpoints};
-use super::drain::{begin_drain, drain};
-use super::edges;
-use super::elsewhere::pass_on;
-use super::explain::{explain, explain_here};
-use super::foreign::refuse_foreign;
-use super::mesh::{events, mesh, overview, stream, topics};
-use super::operations::{delete, discard, operate_here, pause, purge, resume, retry_one};
-use super::queues::{dead, queues, queues_here, retry, retry_here, tasks};
-use super::reach::reach;
-use super::requests::{request, request_here};
+use self::connections::{connections, disconnect, endpoints};
+use self::drain::{begin_drain, drain};
+use self::elsewhere::pass_on;
+use self::explain::{explain, explain_here};
+use self::mesh::{events, mesh, overview, stream, topics};
+use self::operations::{delete, discard, operate_here, pause, purge, resume, retry_one};
+use self::queues::{dead, queues, queues_here, retry, retry_here, tasks};
+use self::reach::reach;
+use self::requests::{request, request_here};
+use self::search::search;
+use self::services::{services, services_here};
+use self::summary::summary;
+use self::trace::{hops, trace};
+use self::values::{delete_values, values, values_here};
 use super::scrape::metrics;
-use super::search::search;
-use super::services::{services, services_here};
-use super::summary::summary;
-use super::token::require_password;
-use super::trace::{hops, trace};
-use super::values::{delete_values, values, values_here};
-use super::{Shared, backup, console, findings, forget, missing, runbook, web};
+use super::server::foreign::refuse_foreign;
+use super::server::token::require_password;
+use super::{Shared, console, findings, runbook, web};
 use crate::driver::Phase;
 use crate::gossip::view::View;
 use crate::report::current as report;

@@ -13,7 +13,7 @@ use zmesh_core::text;
 
 use super::Shared;
 use super::api::list_members;
-use super::queues::describe;
+use super::api::queues::describe;
 use crate::driver::Hub;
 use crate::findings::catalogue::KINDS;
 use crate::findings::{self, Entry, Facts, Finding, Local, Refusal, Signal, Source};

@@ -18,9 +18,9 @@ use zmesh_core::{queues, services, text, values, wire};
 
 use self::members::{copy_gossip, copy_view};
 use super::Shared;
+use super::api::mesh::own_overview;
 use super::api::{Answer, Asked, Stopping, list_members};
-use super::mesh::own_overview;
-use super::token::Unauthenticated;
+use super::server::token::Unauthenticated;
 use crate::driver::{Hub, Phase};
 use crate::gossip::view::View;
 use crate::metrics as catalogue;
@@ -122,7 +122,11 @@ pub(super) async fn metrics(
     copy_links(&shared, &snapshot, &view);
     copy_topics(metrics, &snapshot);
     copy_named(metrics, &snapshot);
-    super::edges::copy_metrics(metrics, &snapshot.edges, &list_members(&shared, &view));
+    crate::control::api::edges::copy_metrics(
+        metrics,
+        &snapshot.edges,
+        &list_members(&shared, &view),
+    );
     Ok(match metrics.text() {
         Ok(mut text) => {
             if stranger.is_some() {

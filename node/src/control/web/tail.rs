@@ -20,7 +20,7 @@ use super::{Caller, Failure, Session, parameters};
 use crate::auth::Credential;
 use crate::control::Shared;
 use crate::control::api::Asked;
-use crate::control::connection::Connection;
+use crate::control::server::connection::Connection;
 use crate::driver::web::{STREAM_TOPICS, WebProtocol, WebSocketType};
 use crate::report::Frame;
 use crate::zmtp::frames::put_command;

@@ -10,7 +10,7 @@ use serde_json::json;
 use zmesh_core::text;
 use zmesh_core::wire::PartitionSet;
 
-use crate::control::missing::Missing;
+use crate::control::api::missing::Missing;
 use crate::control::web::json::Encoder;
 use crate::report::current as report;
 use crate::zmtp::frames::{frames, message};

@@ -16,10 +16,10 @@ use zmesh_core::output::Hop;
 use zmesh_core::text;
 use zmesh_partition::Partition;
 
-use super::Shared;
-use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::ask_all;
 use super::explain::TopicQuery;
+use super::{Answer, Asked, Stopping};
+use crate::control::Shared;
 use crate::gossip::view::View;
 use crate::report::current as report;
 

@@ -12,10 +12,10 @@ use zmesh_core::names::is_reserved;
 use zmesh_core::text;
 use zmesh_partition::{Partition, candidates};
 
-use super::Shared;
-use super::api::{Answer, Asked, Stopping, hash_text, name_of};
 use super::elsewhere::{ask_all, with_query};
 use super::services::name_in;
+use super::{Answer, Asked, Stopping, hash_text, name_of};
+use crate::control::Shared;
 use crate::gossip::view::View;
 use crate::report::current as report;
 

@@ -7,8 +7,8 @@ use axum::extract::{Query, State};
 use axum::response::IntoResponse;
 use serde::Deserialize;
 
-use super::Shared;
-use super::api::{Answer, Asked, Stopping};
+use super::{Answer, Asked, Stopping};
+use crate::control::Shared;
 
 /// The longest time that an answer may wait for the end of the drain.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);

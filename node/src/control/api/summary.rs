@@ -8,10 +8,10 @@ use axum::response::IntoResponse;
 use axum::{Extension, Json};
 use serde::{Deserialize, Serialize};
 
-use super::api::{Answer, Asked, Stopping};
 use super::mesh::latest;
 use super::search::Listed;
-use super::token::ReadOnly;
+use super::{Answer, Asked, Stopping};
+use crate::control::server::token::ReadOnly;
 use crate::findings::{Finding, Level};
 use crate::report::current as report;
 

@@ -13,10 +13,10 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use super::Shared;
-use super::api::Asked;
 use super::cross_origin::{self, FORWARDED_HOST};
-use super::web::{is_for_messages, is_upgrade};
+use crate::control::Shared;
+use crate::control::api::Asked;
+use crate::control::web::{is_for_messages, is_upgrade};
 
 /// With this header, a browser says whether the request comes from a page of the same site.
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -34,7 +34,11 @@ enum Foreign {
 
 /// Refuses requests of foreign pages. This is the first check, because the target of a forwarded
 /// request only sees this node as its sender.
-pub(super) async fn refuse_foreign(State(shared): Asked, request: Request, next: Next) -> Response {
+pub(in crate::control) async fn refuse_foreign(
+    State(shared): Asked,
+    request: Request,
+    next: Next,
+) -> Response {
     let other = other_origin(request.headers()).cloned();
     let is_listed = |it: &HeaderValue| {
         it.to_str()

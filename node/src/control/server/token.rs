@@ -11,11 +11,11 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use super::Shared;
-use super::api::Asked;
 use super::connection::Connection;
-use super::web::{is_for_messages, parameters};
 use crate::auth::{Credential, Guard, NEEDS_PASSWORD};
+use crate::control::Shared;
+use crate::control::api::Asked;
+use crate::control::web::{is_for_messages, parameters};
 use crate::driver::Hub;
 use crate::findings::Refusal;
 use crate::zmtp::CloseReason;
@@ -26,15 +26,15 @@ const OPEN: [&str; 3] = ["/livez", "/readyz", "/metrics"];
 
 /// Marks requests without the password, on paths that need none.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Unauthenticated;
+pub(in crate::control) struct Unauthenticated;
 
 /// Marks requests with the read-only password.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ReadOnly;
+pub(in crate::control) struct ReadOnly;
 
 /// Refuses requests without the password. It can be a bearer token, or that of a browser's login
 /// dialog, with any user name. For messages and values, the token of a client will do.
-pub(super) async fn require_password(
+pub(in crate::control) async fn require_password(
     State(shared): Asked,
     mut request: Request,
     next: Next,

@@ -13,9 +13,9 @@ use zmesh_core::text;
 use zmesh_core::wire::services::Code;
 use zmesh_partition::Partition;
 
-use super::Shared;
-use super::api::{Answer, Asked, Stopping, name_of};
 use super::elsewhere::ask_all;
+use super::{Answer, Asked, Stopping, name_of};
+use crate::control::Shared;
 use crate::driver::Hub;
 use crate::gossip::view::View;
 use crate::report::current as report;

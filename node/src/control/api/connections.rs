@@ -13,7 +13,7 @@ use zmesh_core::pubsub::{ClientStats, LaneStats};
 use zmesh_core::text;
 use zmesh_core::workers::OutboundStats;
 
-use super::api::{Answer, Asked, Stopping};
+use super::{Answer, Asked, Stopping};
 use crate::driver::{ClientInfo, Hub};
 use crate::report::current as report;
 use crate::zmtp::CloseReason;

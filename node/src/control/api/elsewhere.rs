@@ -18,9 +18,9 @@ use tokio::task::JoinSet;
 use zmesh_core::mesh::Instance;
 use zmesh_gossip::Standby;
 
-use super::Shared;
-use super::api::Asked;
+use super::Asked;
 use super::backup::MAX_BYTES;
+use crate::control::Shared;
 use crate::driver::{DataHandle, Hub};
 use crate::gossip::view::Known;
 use crate::link::relay::{self, Port};

@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use super::api::Asked;
+use super::Asked;
 use super::elsewhere::{ask, travel_time};
 use crate::report::current::{Reach, ReachAttempt};
 use crate::zmtp::handshake::{self, Keys};

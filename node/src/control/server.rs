@@ -1,5 +1,13 @@
 //! Serves HTTP on connections from the client address.
 
+mod certificate;
+pub(super) mod connection;
+pub(super) mod cross_origin;
+pub(super) mod foreign;
+mod half_close;
+pub(super) mod socket;
+pub(super) mod token;
+
 use std::collections::VecDeque;
 use std::io;
 use std::pin::pin;
@@ -23,10 +31,10 @@ use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, mpsc}
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, sleep_until};
 
-use super::connection::{Connection, Responding};
-use super::half_close::HalfClosing;
-use super::socket::{self, Socket};
-use super::{Shared, api, certificate};
+use self::connection::{Connection, Responding};
+use self::half_close::HalfClosing;
+use self::socket::Socket;
+use super::{Shared, api};
 use crate::driver::{HEADER_BYTES, HEADER_TIMEOUT, HTTP_PERMITS, HttpConnection, HttpReceiver};
 use crate::listen::canonical;
 use crate::zmtp::CloseReason;

@@ -15,10 +15,10 @@ use zmesh_core::core::Core;
 use zmesh_core::mesh::Coverage;
 use zmesh_core::pubsub::READ_TICK;
 
-use super::Shared;
-use super::api::{Answer, Asked, Stopping};
 use super::backup::MAX_BYTES;
 use super::elsewhere::ask_all;
+use super::{Answer, Asked, Stopping};
+use crate::control::Shared;
 use crate::driver::Hub;
 use crate::report::current as report;
 

@@ -19,13 +19,13 @@ use zmesh_core::wire::PartitionSet;
 use zmesh_partition::PARTITIONS;
 
 use self::page::{Page, split};
-use super::Shared;
-use super::api::{Answer, Asked, Stopping};
-use super::connection::Connection;
 use super::elsewhere::{TIMEOUT, with_query};
 use super::missing::Missing;
-use super::web::{LARGE_ANSWER_BYTES, deny};
+use super::{Answer, Asked, Stopping};
 use crate::auth::Grant;
+use crate::control::Shared;
+use crate::control::server::connection::Connection;
+use crate::control::web::{LARGE_ANSWER_BYTES, deny};
 use crate::driver::Hub;
 use crate::report::current as report;
 use crate::settings::Right;

@@ -13,9 +13,9 @@ use zmesh_core::queues::Operation;
 use zmesh_core::text;
 use zmesh_core::wire::queues::TaskId;
 
-use super::Shared;
-use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::{ask_all, with_query};
+use super::{Answer, Asked, Stopping};
+use crate::control::Shared;
 use crate::driver::Hub;
 use crate::report::current as report;
 

@@ -10,10 +10,10 @@ use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse;
 use serde::{Deserialize, Serialize};
 
-use super::Shared;
 use super::absent::Absent;
-use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::{ask_all, with_query};
+use super::{Answer, Asked, Stopping};
+use crate::control::Shared;
 use crate::driver::Hub;
 use crate::report::current as report;
 

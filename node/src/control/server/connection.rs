@@ -12,17 +12,17 @@ use crate::driver::HttpPermit;
 use crate::zmtp::local::Writer;
 use crate::zmtp::local::unread::Account;
 
-pub(super) struct Connection {
-    pub(super) peer: SocketAddr,
-    pub(super) is_tls: bool,
-    pub(super) socket: Weak<TcpStream>,
-    pub(super) permit: Arc<HttpPermit>,
-    pub(super) account: Arc<Account>,
+pub(in crate::control) struct Connection {
+    pub(in crate::control) peer: SocketAddr,
+    pub(in crate::control) is_tls: bool,
+    pub(in crate::control) socket: Weak<TcpStream>,
+    pub(in crate::control) permit: Arc<HttpPermit>,
+    pub(in crate::control) account: Arc<Account>,
     held: Mutex<Held>,
 }
 
 /// A response with an end. Its connection is idle when this is dropped.
-pub(super) struct Responding(pub(super) Arc<Connection>);
+pub(in crate::control) struct Responding(pub(in crate::control) Arc<Connection>);
 
 #[derive(Default)]
 struct Held {
@@ -34,7 +34,7 @@ struct Held {
 }
 
 impl Connection {
-    pub(super) fn new(
+    pub(in crate::control) fn new(
         peer: SocketAddr,
         is_tls: bool,
         socket: Weak<TcpStream>,
@@ -52,7 +52,7 @@ impl Connection {
     }
 
     /// Stands for the same client, in a session that outlasts this connection.
-    pub(super) fn detached(&self, account: Arc<Account>) -> Self {
+    pub(in crate::control) fn detached(&self, account: Arc<Account>) -> Self {
         Self {
             peer: self.peer,
             is_tls: self.is_tls,
@@ -67,25 +67,25 @@ impl Connection {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn take_slot(&self, slot: OwnedSemaphorePermit) {
+    pub(in crate::control) fn take_slot(&self, slot: OwnedSemaphorePermit) {
         self.held().slot = Some(slot);
         self.note_use();
     }
 
-    pub(super) fn note_use(&self) {
+    pub(in crate::control) fn note_use(&self) {
         self.permit.set_busy();
         self.held().used_at = Some(Instant::now());
     }
 
     /// When it was last used, if it has a slot.
-    pub(super) fn slot_used_at(&self) -> Option<Instant> {
+    pub(in crate::control) fn slot_used_at(&self) -> Option<Instant> {
         let held = self.held();
         held.used_at.filter(|_| held.slot.is_some())
     }
 
     /// From now on it counts only against `max-connections`, and may stay for ever. Returns
     /// whether that has room for it.
-    pub(super) fn become_client(&self) -> bool {
+    pub(in crate::control) fn become_client(&self) -> bool {
         if !self.permit.is_reserved {
             self.held().slot = None;
         }
@@ -93,7 +93,7 @@ impl Connection {
     }
 
     /// Keeps a session until the whole response is written, so that a drain waits for that.
-    pub(super) fn keep(&self, session: Writer) {
+    pub(in crate::control) fn keep(&self, session: Writer) {
         self.held().session = Some(session);
     }
 }

@@ -6,7 +6,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 /// With this header, a proxy names the address that the browser has used.
-pub(super) const FORWARDED_HOST: &str = "x-forwarded-host";
+pub(in crate::control) const FORWARDED_HOST: &str = "x-forwarded-host";
 
 /// The answer to a preflight request.
 const ALLOWED: [(&str, &str); 3] = [
@@ -17,10 +17,14 @@ const ALLOWED: [(&str, &str); 3] = [
 
 /// The origin of a request that is allowed because that is listed.
 #[derive(Clone, Debug)]
-pub(super) struct Listed(pub(super) String);
+pub(in crate::control) struct Listed(pub(in crate::control) String);
 
 /// Answers a request from a listed origin.
-pub(super) async fn allow(origin: HeaderValue, mut request: Request, next: Next) -> Response {
+pub(in crate::control) async fn allow(
+    origin: HeaderValue,
+    mut request: Request,
+    next: Next,
+) -> Response {
     // A browser adds the operator's password by itself, once the console has asked for it.
     let given = request.headers().get(header::AUTHORIZATION);
     let scheme = given.and_then(|it| it.as_bytes().get(..7));

@@ -12,9 +12,9 @@ use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::services::Step;
 use zmesh_core::wire::services::RequestId;
 
-use super::Shared;
-use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::{ask_all, with_query};
+use super::{Answer, Asked, Stopping};
+use crate::control::Shared;
 use crate::driver::Hub;
 use crate::report::current as report;
 

@@ -1,7 +1,7 @@
 //! `/api/v1/queues` and `/api/v1/dead-tasks`: the work queues, and their dead letters.
 
-pub(super) mod dead;
-pub(super) mod tasks;
+pub(in crate::control) mod dead;
+pub(in crate::control) mod tasks;
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -18,11 +18,11 @@ use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::queues::QueueStats;
 use zmesh_core::text;
 
-use super::Shared;
-use super::api::{Answer, Asked, Stopping};
 use super::elsewhere::{ask_all, with_query};
 use super::search::Filter;
 use super::services::{name_in, staff};
+use super::{Answer, Asked, Stopping};
+use crate::control::Shared;
 use crate::driver::Hub;
 use crate::report::current as report;
 
@@ -34,17 +34,23 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const LISTED: usize = 10_000;
 
 /// Lists the queues that this node owns.
-pub(super) async fn queues_here(State(shared): Asked, Query(filter): Query<Filter>) -> Answer {
+pub(super) async fn queues_here(
+    State(shared): Asked,
+    Query(filter): Query<Filter>,
+) -> Answer {
     Ok(Json(here(&shared, &filter).await.ok_or(Stopping)?).into_response())
 }
 
 /// Lists the queues of all nodes.
-pub(super) async fn queues(State(shared): Asked) -> Answer {
+pub(in crate::control) async fn queues(State(shared): Asked) -> Answer {
     Ok(Json(gather(&shared, &Filter::default()).await?).into_response())
 }
 
 /// Older nodes ignore the filter.
-pub(super) async fn gather(shared: &Shared, filter: &Filter) -> Result<report::Queues, Stopping> {
+pub(in crate::control) async fn gather(
+    shared: &Shared,
+    filter: &Filter,
+) -> Result<report::Queues, Stopping> {
     let path = filter.at("/api/v1/queues-here");
     let others = ask_all(shared.others(), Method::GET, path);
     let (own, others) = tokio::join!(here(shared, filter), others);
@@ -97,7 +103,7 @@ async fn here(shared: &Shared, filter: &Filter) -> Option<report::Queues> {
 }
 
 /// Describes a queue. `names` are those of all nodes.
-pub(super) fn describe(
+pub(in crate::control) fn describe(
     queue: QueueStats,
     owner: &str,
     names: &HashMap<u64, &str>,
@@ -145,17 +151,23 @@ pub(super) fn describe(
 }
 
 #[derive(Deserialize)]
-pub(super) struct QueueQuery {
+pub(in crate::control) struct QueueQuery {
     queue: String,
 }
 
 /// Gives the dead letters of a queue at this node to workers again.
-pub(super) async fn retry_here(State(shared): Asked, Query(query): Query<QueueQuery>) -> Answer {
+pub(in crate::control) async fn retry_here(
+    State(shared): Asked,
+    Query(query): Query<QueueQuery>,
+) -> Answer {
     Ok(Json(retry_at(&shared, query.queue).await.ok_or(Stopping)?).into_response())
 }
 
 /// Gives the dead letters of a queue at all nodes to workers again.
-pub(super) async fn retry(State(shared): Asked, Query(query): Query<QueueQuery>) -> Answer {
+pub(in crate::control) async fn retry(
+    State(shared): Asked,
+    Query(query): Query<QueueQuery>,
+) -> Answer {
     let path = with_query("/api/v1/dead-tasks-here", &[("queue", &query.queue)]);
     let others = ask_all::<report::Retried>(shared.others(), Method::POST, path);
     let (own, others) = tokio::join!(retry_at(&shared, query.queue), others);

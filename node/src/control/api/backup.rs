@@ -17,11 +17,11 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use zmesh_core::disk::{Restored, Rows};
 
-use super::Shared;
 use super::absent::{Absent, is_unreachable};
-use super::api::{Answer, Asked, Stopping, hash_text};
 use super::elsewhere::{ask_all, with_query};
 use super::missing::awaited;
+use super::{Answer, Asked, Stopping, hash_text};
+use crate::control::Shared;
 use crate::driver::Hub;
 use crate::events::wall_clock_ms;
 use crate::report::current as report;

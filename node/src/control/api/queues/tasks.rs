@@ -13,9 +13,9 @@ use zmesh_core::queues::{RunningTask, WaitingTask};
 use zmesh_core::text;
 
 use crate::control::Shared;
+use crate::control::api::elsewhere::{ask_all, with_query};
+use crate::control::api::services::name_in;
 use crate::control::api::{Answer, Asked, Stopping};
-use crate::control::elsewhere::{ask_all, with_query};
-use crate::control::services::name_in;
 use crate::driver::Hub;
 use crate::report::current as report;
 use crate::zmtp::frames::frames;

@@ -17,12 +17,12 @@ use zmesh_core::mesh::Instance;
 use zmesh_core::pubsub::{PeerStats, Router, Stats, TopicStats};
 use zmesh_core::{text, values};
 
-use super::Shared;
-use super::api::{Answer, Asked, Stopping, describe_node, list_members};
 use super::connections::slow_connections;
 use super::elsewhere::ask_all;
-use super::findings::Sources;
 use super::work::{MeshWork, WorkSnapshot, latency};
+use super::{Answer, Asked, Stopping, describe_node, list_members};
+use crate::control::Shared;
+use crate::control::findings::Sources;
 use crate::driver::Hub;
 use crate::events::wall_clock_ms;
 use crate::findings::{self, Finding};
@@ -57,12 +57,12 @@ const SLOW_ROUND_TRIP: Duration = Duration::from_millis(250);
 const SLOW_PENDING_BYTES: usize = 1 << 20;
 
 /// The whole mesh at one moment.
-pub(super) struct Gathered {
+pub(in crate::control) struct Gathered {
     at: Instant,
     json: Bytes,
-    pub(super) mesh: report::Mesh,
+    pub(in crate::control) mesh: report::Mesh,
     /// Those of `mesh`, and the losses of the last seconds.
-    pub(super) findings: Vec<Finding>,
+    pub(in crate::control) findings: Vec<Finding>,
 }
 
 /// The recent answers about the whole mesh, and the permits for streams.
@@ -136,24 +136,24 @@ fn slow_peers(hub: &Hub, peers: &[PeerStats]) -> Vec<Instance> {
     slow.map(|it| it.instance).collect()
 }
 
-pub(super) async fn overview(State(shared): Asked) -> Answer {
+pub(in crate::control) async fn overview(State(shared): Asked) -> Answer {
     Ok(Json(own_overview(&shared).await.ok_or(Stopping)?).into_response())
 }
 
-pub(super) async fn topics(State(shared): Asked) -> Answer {
+pub(in crate::control) async fn topics(State(shared): Asked) -> Answer {
     let ask = |hub: &Hub| hub.read(|core| core.router().topics());
     let topics = shared.data.ask(ask).await.ok_or(Stopping)?;
     let topics = topics.iter().map(describe_topic).collect();
     Ok(Json(report::Topics { topics }).into_response())
 }
 
-pub(super) async fn events(State(shared): Asked) -> Json<report::Events> {
+pub(in crate::control) async fn events(State(shared): Asked) -> Json<report::Events> {
     Json(report::Events {
         events: shared.events.latest(usize::MAX),
     })
 }
 
-pub(super) async fn own_overview(shared: &Shared) -> Option<report::Overview> {
+pub(in crate::control) async fn own_overview(shared: &Shared) -> Option<report::Overview> {
     let snapshot = shared.data.ask(Snapshot::at).await?;
     let view = Arc::clone(&shared.view.borrow());
     let names = view.names();
@@ -225,13 +225,13 @@ fn describe_topic(topic: &TopicStats) -> report::Topic {
     }
 }
 
-pub(super) async fn mesh(State(shared): Asked) -> Answer {
+pub(in crate::control) async fn mesh(State(shared): Asked) -> Answer {
     let json = latest(&shared).await.ok_or(Stopping)?.json.clone();
     Ok(([(header::CONTENT_TYPE, "application/json")], json).into_response())
 }
 
 /// The answer about the whole mesh. Requests that arrive while it is being built wait for it.
-pub(super) async fn latest(shared: &Shared) -> Option<Arc<Gathered>> {
+pub(in crate::control) async fn latest(shared: &Shared) -> Option<Arc<Gathered>> {
     let mut recent = shared.mesh.recent.lock().await;
     if let Some(last) = recent.back().filter(|it| it.at.elapsed() < FRESH) {
         return Some(Arc::clone(last));
@@ -306,7 +306,7 @@ async fn gather(shared: &Shared) -> Option<report::Mesh> {
 }
 
 /// A stream of answers about the whole mesh, as server-sent events (WHATWG HTML, section 9.2).
-pub(super) async fn stream(State(shared): Asked) -> Response {
+pub(in crate::control) async fn stream(State(shared): Asked) -> Response {
     let Ok(permit) = Arc::clone(&shared.mesh.streams).try_acquire_owned() else {
         let text = format!("there are already {STREAMS} streams: close one of them\n");
         return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();

@@ -12,7 +12,7 @@ use zmesh_core::pubsub::READ_TICK;
 use zmesh_core::text;
 use zmesh_core::wire::edges::waits::Reason;
 
-use super::api::{Answer, Asked, Stopping};
+use super::{Answer, Asked, Stopping};
 use crate::driver::Hub;
 use crate::findings::edge_name;
 use crate::metrics::{
@@ -24,17 +24,20 @@ use crate::report::current::{Edges, Member};
 /// How long a request waits for the values of the hub.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(4);
 
-pub(super) async fn list(State(shared): Asked) -> Answer {
+pub(in crate::control) async fn list(State(shared): Asked) -> Answer {
     let report = shared.data.ask(|hub| hub.edges_report(usize::MAX));
     Ok(Json(report.await.ok_or(Stopping)?).into_response())
 }
 
 #[derive(Deserialize)]
-pub(super) struct Named {
+pub(in crate::control) struct Named {
     name: String,
 }
 
-pub(super) async fn forget(State(shared): Asked, Query(Named { name }): Query<Named>) -> Answer {
+pub(in crate::control) async fn forget(
+    State(shared): Asked,
+    Query(Named { name }): Query<Named>,
+) -> Answer {
     let forget = move |hub: &Hub| hub.input(|core, now| core.forget_edge(&name, now));
     if shared.data.ask(forget).await.ok_or(Stopping)? == 0 {
         let text = "no edge of this name is offline: `zmesh edges` lists them\n";
@@ -49,7 +52,11 @@ struct Prefixed {
 }
 
 /// Lets a request about values wait until an edge has them.
-pub(super) async fn fetch_values(State(shared): Asked, request: Request, next: Next) -> Answer {
+pub(in crate::control) async fn fetch_values(
+    State(shared): Asked,
+    request: Request,
+    next: Next,
+) -> Answer {
     let Query(Prefixed { prefix }) = Query::try_from_uri(request.uri()).unwrap_or_default();
     let start = Instant::now();
     while request.uri().path() == "/api/v1/values" {
@@ -78,7 +85,7 @@ pub(super) async fn fetch_values(State(shared): Asked, request: Request, next: N
     Ok(next.run(request).await)
 }
 
-pub(super) fn copy_metrics(metrics: &Metrics, report: &Edges, members: &[Member]) {
+pub(in crate::control) fn copy_metrics(metrics: &Metrics, report: &Edges, members: &[Member]) {
     let Edges {
         online,
         offline,

@@ -9,11 +9,12 @@ use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 
-use super::api::{Answer, Asked, Stopping};
 use super::connections::list_connections;
 use super::elsewhere::{ask_all, with_query};
 use super::mesh::latest;
-use super::{Shared, queues, services};
+use super::{Answer, Asked, Stopping};
+use super::{queues, services};
+use crate::control::Shared;
 use crate::report::current::{self as report, Finding};
 
 /// The default and the maximum number of items on a page.
@@ -22,7 +23,7 @@ const MAX_PAGE_ITEMS: usize = 1000;
 
 /// Which items are wanted. Owners of queues apply it, too, so that they send only those.
 #[derive(Default, Deserialize)]
-pub(super) struct Filter {
+pub(in crate::control) struct Filter {
     /// A part of any text of the item, in any case.
     text: Option<String>,
     pub(super) name: Option<String>,

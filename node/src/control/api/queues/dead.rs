@@ -13,8 +13,8 @@ use zmesh_core::wire::queues::TaskId;
 
 use super::tasks::{ListQuery, Preview, frames_of};
 use crate::control::Shared;
+use crate::control::api::elsewhere::{ask_all, with_query};
 use crate::control::api::{Answer, Asked, Stopping};
-use crate::control::elsewhere::{ask_all, with_query};
 use crate::driver::Hub;
 use crate::report::current as report;
 

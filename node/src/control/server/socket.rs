@@ -13,10 +13,13 @@ use tokio::net::TcpStream;
 
 use crate::zmtp::local::unread::Account;
 
-pub(super) struct Socket(pub(super) Arc<TcpStream>, pub(super) Arc<Account>);
+pub(in crate::control) struct Socket(
+    pub(in crate::control) Arc<TcpStream>,
+    pub(in crate::control) Arc<Account>,
+);
 
 /// Ends all reads and writes of a socket, if it is still open.
-pub(super) fn close(socket: &Weak<TcpStream>) {
+pub(in crate::control) fn close(socket: &Weak<TcpStream>) {
     if let Some(socket) = socket.upgrade() {
         // This fails only if the client has gone.
         let _ = SockRef::from(&*socket).shutdown(Shutdown::Both);
