@@ -57,7 +57,7 @@ pub mod guard {
 #[doc(hidden)]
 pub mod kept {
     pub use zmesh_core::output::Output;
-    pub use zmesh_core::values::{Kept, Stats};
+    pub use zmesh_core::values::{LastValues as Kept, Stats};
     pub use zmesh_core::wire::PartitionSet;
     pub use zmesh_core::wire::values::{Fetch, KEPT, Message, Record};
 

@@ -11,7 +11,7 @@ use zmesh_core::pubsub::DropReason;
 use zmesh_core::stats::Amount;
 
 use self::account::{Remaining, failure_text, log_result, log_waiting, lost_disk_text};
-use crate::driver::{DataHandle, Hub};
+use crate::driver::{DataHandle, Driver};
 use crate::gossip::view::View;
 use crate::report::current as report;
 
@@ -161,9 +161,9 @@ impl Drain {
     pub(crate) async fn run(&self) -> Result<(), String> {
         let dropped = self
             .data
-            .ask(|hub| {
-                hub.leave();
-                hub.read(|core| core.router().stats()).dropped
+            .ask(|driver| {
+                driver.leave();
+                driver.read(|core| core.router().stats()).dropped
             })
             .await;
         let begun = Some((Instant::now(), dropped.unwrap_or_default()));
@@ -173,8 +173,8 @@ impl Drain {
             "draining: disconnecting clients and handing messages over"
         );
         let in_time = tokio::time::timeout(self.timeout(), self.wait()).await;
-        let is_disk_lost = self.data.ask(Hub::update_disk_loss).await == Some(true);
-        let is_alone = |hub: &Hub| hub.read(|core| core.mesh().live().is_empty());
+        let is_disk_lost = self.data.ask(Driver::update_disk_loss).await == Some(true);
+        let is_alone = |driver: &Driver| driver.read(|core| core.mesh().live().is_empty());
         let is_alone = self.data.ask(is_alone).await == Some(true);
         let Some(mut report) = self.report("leaving").await else {
             return Ok(());
@@ -187,7 +187,7 @@ impl Drain {
             && report.clients.is_empty();
         // Without another node, nobody can take tasks and values, however long this one waits.
         let is_stranded = report.tasks > 0 || is_alone && report.topics > 0;
-        let abandoned = |hub: &Hub| hub.read(|core| core.kept().topics_abandoned());
+        let abandoned = |driver: &Driver| driver.read(|core| core.kept().topics_abandoned());
         let abandoned = self.data.ask(abandoned).await.unwrap_or_default();
         report.topics = report.topics.max(abandoned as u64);
         let needed_disk = is_disk_lost && report.tasks + report.topics > 0;
@@ -210,7 +210,7 @@ impl Drain {
 
     /// Waits until the node can stop.
     async fn wait(&self) {
-        let Some(drained) = self.data.ask(|hub| Arc::clone(&hub.drained)).await else {
+        let Some(drained) = self.data.ask(|driver| Arc::clone(&driver.drained)).await else {
             return;
         };
         while tokio::time::timeout(LOG_EVERY, drained.notified())
@@ -219,7 +219,7 @@ impl Drain {
         {
             self.log_progress().await;
         }
-        if let Some(verified) = self.data.ask(Hub::verify_last_disk).await.flatten() {
+        if let Some(verified) = self.data.ask(Driver::verify_last_disk).await.flatten() {
             let _ = verified.await;
         }
     }
@@ -239,7 +239,7 @@ impl Drain {
     }
 
     pub(crate) async fn report(&self, phase: &str) -> Option<report::Drain> {
-        let read = |hub: &Hub| (Remaining::of(hub), hub.drain_waits_for());
+        let read = |driver: &Driver| (Remaining::of(driver), driver.drain_waits_for());
         let (remaining, waits_for) = self.data.ask(read).await?;
         let progress = self.progress.borrow().clone();
         let (since, before) = progress.begun.unzip();

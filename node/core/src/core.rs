@@ -1,5 +1,5 @@
 //! The core of a node: a state machine without sockets and clocks. It combines publish/subscribe
-//! ([`Router`]), work queues ([`Queues`]), requests ([`Services`]) and kept messages ([`Kept`]).
+//! ([`Router`]), work queues ([`Queues`]), requests ([`Services`]) and kept messages ([`LastValues`]).
 //!
 //! A driver passes one [`Input`] at a time, drains [`Core::poll_output`], and returns at
 //! [`Core::next_deadline`]. It takes messages for links and clients when there is room:
@@ -56,7 +56,7 @@ use crate::services::Services;
 use crate::storage::Disk;
 pub use crate::storage::{Batch, START_WAIT};
 pub use crate::tunnels::{TunnelStatus, Tunnels};
-use crate::values::Kept;
+use crate::values::LastValues;
 use crate::values::deleting::Deletions;
 pub use crate::values::deleting::{DeletedTopic, Deletion};
 use crate::{pubsub, tunnels};
@@ -126,7 +126,7 @@ impl Core {
     }
 
     /// The kept messages, read-only.
-    pub fn kept(&self) -> &Kept {
+    pub fn kept(&self) -> &LastValues {
         &self.patterns.kept
     }
 

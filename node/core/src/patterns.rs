@@ -12,7 +12,7 @@ use crate::pubsub::Router;
 use crate::queues::Queues;
 use crate::services::Services;
 use crate::settings::{ClientRule, Right, Shares};
-use crate::values::Kept;
+use crate::values::LastValues;
 use crate::wire::Carried;
 use crate::{pubsub, queues, services};
 
@@ -47,7 +47,7 @@ pub(crate) struct Patterns {
     pub(crate) router: Router,
     pub(crate) services: Services,
     pub(crate) queues: Queues,
-    pub(crate) kept: Kept,
+    pub(crate) kept: LastValues,
 }
 
 impl Patterns {
@@ -56,7 +56,7 @@ impl Patterns {
             router: Router::new(me, limits.router, now),
             services: Services::new(me, limits.services),
             queues: Queues::new(me, limits.queues),
-            kept: Kept::new(me),
+            kept: LastValues::new(me),
         }
     }
 

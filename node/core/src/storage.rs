@@ -23,7 +23,7 @@ use crate::output::Output;
 use crate::patterns::Patterns;
 use crate::patterns::context::Context;
 use crate::rules::MeshRules;
-use crate::values::Kept;
+use crate::values::LastValues;
 use crate::wire::Carried;
 use crate::wire::pubsub::{DiskNews, DiskStatus, Message};
 
@@ -172,7 +172,7 @@ impl Disk {
         }
     }
 
-    pub(crate) fn handle_topology(&mut self, kept: &Kept, topology: &Topology, now: Time) {
+    pub(crate) fn handle_topology(&mut self, kept: &LastValues, topology: &Topology, now: Time) {
         if let Some(storage) = &mut self.storage {
             storage.handle_topology(topology, kept.wall(now), now);
         }

@@ -1,7 +1,7 @@
 //! Kept messages: the last messages of a topic, for new subscribers.
 //!
-//! [`Kept`] is a pure state machine like the router: pass one input (`handle_*`), drain
-//! [`Kept::poll_output`], then wait for the next input or [`Kept::next_deadline`].
+//! [`LastValues`] is a pure state machine like the router: pass one input (`handle_*`), drain
+//! [`LastValues::poll_output`], then wait for the next input or [`LastValues::next_deadline`].
 //!
 //! Origins stamp the messages of these topics (`clock`, `stamping`), and send them to the owner of
 //! their partition (`owner`). It numbers each record in a log (`log`), and sends it to a replica
@@ -70,7 +70,7 @@ const TICK: Time = Time::from_millis(250);
 
 /// The kept messages of one node.
 #[derive(Debug)]
-pub struct Kept {
+pub struct LastValues {
     context: Context,
     copies: Copies,
     claims: Claims,
@@ -103,7 +103,7 @@ pub struct Stats {
     pub evicted: u64,
 }
 
-impl Kept {
+impl LastValues {
     /// Creates a core that knows no other node.
     pub fn new(me: Instance) -> Self {
         Self {
@@ -163,7 +163,7 @@ impl Kept {
         output.or_else(|| self.room.poll_output(&self.copies))
     }
 
-    /// When to call [`Kept::handle_timeout`], if ever.
+    /// When to call [`LastValues::handle_timeout`], if ever.
     pub fn next_deadline(&self) -> Option<Time> {
         self.next_tick
             .into_iter()

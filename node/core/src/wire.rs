@@ -21,7 +21,6 @@ use bincode::{Decode, Encode};
 use bytes::Bytes;
 use zmesh_zmtp::frames::{Span, header_bytes, put_header};
 
-pub(crate) use self::batch::RESENT;
 pub use self::batch::{Batch, DIRECT, Header};
 pub use self::body::{Body, Frame};
 pub use self::partitions::PartitionSet;

@@ -168,7 +168,7 @@ pub struct Me {
 }
 
 /// State of the data thread, shared by the tasks of all its connections.
-pub struct Hub {
+pub struct Driver {
     pub(crate) me: Me,
     pub(crate) limits: Limits,
     pub(crate) metrics: Metrics,
@@ -215,7 +215,7 @@ pub struct Hub {
     /// The deadline that the timer task waits for. `due` wakes it if there is an earlier one.
     alarm: Cell<Time>,
     pub(crate) due: Notify,
-    /// See [`Hub::ring_second`].
+    /// See [`Driver::ring_second`].
     pub(crate) second: Notify,
     /// When each reason for a closed connection was last logged.
     logged_at: RefCell<HashMap<&'static str, Time>>,
@@ -242,7 +242,7 @@ pub struct Handles {
     pub phase: watch::Sender<Phase>,
 }
 
-impl Hub {
+impl Driver {
     pub(crate) fn new(config: &NodeConfig, handles: Handles, storage: Option<Storage>) -> Self {
         let mut core = Core::new(handles.me.instance, settings::limits(config), Time::ZERO);
         core.handle(Input::Clock(crate::clock::wall()), Time::ZERO);

@@ -17,7 +17,7 @@ use zmesh_core::core::ClientKind;
 
 pub(crate) use self::tunnel::dial_tunnels;
 pub(crate) use self::uplink::keep_uplink;
-use crate::driver::{EndpointState, Hub};
+use crate::driver::{Driver, EndpointState};
 use crate::listen::Bound;
 use crate::settings::{Endpoint, EndpointAddress, NodeConfig, Role};
 
@@ -61,7 +61,7 @@ pub fn wanted(config: &NodeConfig) -> Vec<Wanted> {
 
 /// Keeps the endpoints as the settings want them. `bound` has the listeners of the first ones.
 pub(crate) async fn follow(
-    hub: Rc<Hub>,
+    driver: Rc<Driver>,
     mut settings: watch::Receiver<Vec<Wanted>>,
     mut bound: Vec<Option<Bound>>,
 ) {
@@ -75,15 +75,16 @@ pub(crate) async fn follow(
         };
         let staying: Vec<Option<Running>> = wanted.iter().map(&mut stays).collect();
         removed.retain(|(_, ended)| ended.has_changed().is_ok());
-        removed.extend(running.drain(..).map(|it| it.remove(&hub)));
+        removed.extend(running.drain(..).map(|it| it.remove(&driver)));
         let mut listeners = std::mem::take(&mut bound).into_iter();
         for (wanted, staying) in wanted.into_iter().zip(staying) {
             let listener = listeners.next().flatten();
             let former = removed.iter().filter(|it| it.0 == wanted.endpoint.address);
             let former = former.map(|it| it.1.clone()).collect();
-            running.push(staying.unwrap_or_else(|| Running::start(&hub, wanted, listener, former)));
+            running
+                .push(staying.unwrap_or_else(|| Running::start(&driver, wanted, listener, former)));
         }
-        *hub.endpoints.borrow_mut() = running.iter().map(|it| Rc::clone(&it.state)).collect();
+        *driver.endpoints.borrow_mut() = running.iter().map(|it| Rc::clone(&it.state)).collect();
         if settings.changed().await.is_err() {
             return;
         }
@@ -92,14 +93,19 @@ pub(crate) async fn follow(
 
 impl Running {
     /// Starts it when the `former` endpoints with its address have ended.
-    fn start(hub: &Rc<Hub>, wanted: Wanted, listener: Option<Bound>, former: Vec<Ended>) -> Self {
+    fn start(
+        driver: &Rc<Driver>,
+        wanted: Wanted,
+        listener: Option<Bound>,
+        former: Vec<Ended>,
+    ) -> Self {
         let state = Rc::new(EndpointState::new(
             wanted.endpoint,
             wanted.is_short_form,
-            hub.now(),
+            driver.now(),
         ));
         let ((stop, stopped), (end, ended)) = (watch::channel(()), watch::channel(()));
-        let (hub, shared) = (Rc::clone(hub), Rc::clone(&state));
+        let (driver, shared) = (Rc::clone(driver), Rc::clone(&state));
         spawn_local(async move {
             for mut former in former {
                 // Nothing is ever sent.
@@ -108,10 +114,10 @@ impl Running {
             match shared.config.role {
                 _ if shared.is_removed.get() => {}
                 _ if shared.config.tunnel.is_some() => {
-                    tunnel::run(hub, shared, listener, stopped).await
+                    tunnel::run(driver, shared, listener, stopped).await
                 }
-                Role::Bind => bind::run(hub, shared, listener, stopped).await,
-                Role::Connect => connect::run(hub, shared, stopped).await,
+                Role::Bind => bind::run(driver, shared, listener, stopped).await,
+                Role::Connect => connect::run(driver, shared, stopped).await,
             }
             drop(end);
         });
@@ -123,15 +129,15 @@ impl Running {
     }
 
     /// Begins to close it. Its task ends when it no longer binds or connects.
-    fn remove(self, hub: &Rc<Hub>) -> (EndpointAddress, Ended) {
+    fn remove(self, driver: &Rc<Driver>) -> (EndpointAddress, Ended) {
         let Self { state, stop, ended } = self;
         tracing::info!(endpoint = %state.config, "endpoint removed");
-        hub.remove_endpoint(&state);
+        driver.remove_endpoint(&state);
         drop(stop);
-        let (hub, address) = (Rc::clone(hub), state.config.address.clone());
+        let (driver, address) = (Rc::clone(driver), state.config.address.clone());
         spawn_local(async move {
             tokio::time::sleep(REMOVAL_TIMEOUT).await;
-            hub.close_endpoint(&state, |kind| {
+            driver.close_endpoint(&state, |kind| {
                 use ClientKind::{Dealer, Req, Requester, Subscriber};
                 matches!(kind, Subscriber | Requester { .. } | Req | Dealer)
             });
@@ -141,8 +147,8 @@ impl Running {
 }
 
 /// Notes why an endpoint does not work. Each new reason is logged once.
-fn report_error(hub: &Hub, endpoint: &EndpointState, error: String) {
-    match endpoint.note_error(error.clone(), hub.now()) {
+fn report_error(driver: &Driver, endpoint: &EndpointState, error: String) {
+    match endpoint.note_error(error.clone(), driver.now()) {
         true => tracing::warn!(endpoint = %endpoint.config, error, "an endpoint is down"),
         false => tracing::debug!(endpoint = %endpoint.config, error, "an endpoint is down"),
     }

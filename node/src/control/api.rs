@@ -211,7 +211,7 @@ pub(super) fn hash_text(hash: u64) -> String {
 async fn node(State(shared): Asked) -> Answer {
     let asked = shared
         .data
-        .ask(|hub| (hub.stats(), hub.clients.borrow().len()));
+        .ask(|driver| (driver.stats(), driver.clients.borrow().len()));
     let (stats, connections) = asked.await.ok_or(Stopping)?;
     let view = Arc::clone(&shared.view.borrow());
     let node = describe_node(&shared, &view, &stats, connections);
@@ -356,9 +356,9 @@ async fn owner(State(shared): Asked, Query(query): Query<OwnerQuery>) -> Respons
 }
 
 async fn links(State(shared): Asked) -> Answer {
-    let asked = shared.data.ask(|hub| {
-        let peers = hub.read(|core| core.router().peer_stats().collect::<Vec<_>>());
-        (peers, hub.link_rtts(), hub.relayed_links())
+    let asked = shared.data.ask(|driver| {
+        let peers = driver.read(|core| core.router().peer_stats().collect::<Vec<_>>());
+        (peers, driver.link_rtts(), driver.relayed_links())
     });
     let (peers, rtts, relays) = asked.await.ok_or(Stopping)?;
     let view = Arc::clone(&shared.view.borrow());
@@ -388,8 +388,8 @@ async fn links(State(shared): Asked) -> Answer {
 }
 
 async fn subscriptions(State(shared): Asked) -> Answer {
-    let asked = shared.data.ask(|hub| {
-        hub.read(|core| {
+    let asked = shared.data.ask(|driver| {
+        driver.read(|core| {
             let listed = core.router().subscriptions().take(SUBSCRIPTIONS_LISTED);
             let shape = |(prefix, connections, ready): (&[u8], u32, bool)| report::Subscription {
                 prefix: text::of(prefix),

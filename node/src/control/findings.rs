@@ -14,7 +14,7 @@ use zmesh_core::text;
 use super::Shared;
 use super::api::list_members;
 use super::api::queues::describe;
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::findings::catalogue::KINDS;
 use crate::findings::{self, Entry, Facts, Finding, Local, Refusal, Signal, Source};
 use crate::gossip::view::View;
@@ -41,10 +41,10 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    pub(super) fn at(hub: &Hub, peers: &[PeerStats]) -> Self {
-        let (now, edges) = (hub.now(), hub.edges_report(0));
-        let (denials, lossy_seconds) = (hub.lasting_denials(), hub.lossy_seconds());
-        hub.read(|core| Self {
+    pub(super) fn at(driver: &Driver, peers: &[PeerStats]) -> Self {
+        let (now, edges) = (driver.now(), driver.edges_report(0));
+        let (denials, lossy_seconds) = (driver.lasting_denials(), driver.lossy_seconds());
+        driver.read(|core| Self {
             queues: core.queues().list(usize::MAX),
             drops: drops(core.queues(), now),
             failing: core.services().failing(now),

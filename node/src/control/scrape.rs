@@ -21,7 +21,7 @@ use super::Shared;
 use super::api::mesh::own_overview;
 use super::api::{Answer, Asked, Stopping, list_members};
 use super::server::token::Unauthenticated;
-use crate::driver::{Hub, Phase};
+use crate::driver::{Driver, Phase};
 use crate::gossip::view::View;
 use crate::metrics as catalogue;
 use crate::metrics::{Metrics, SOCKET_TYPES};
@@ -61,34 +61,34 @@ struct Snapshot {
 }
 
 impl Snapshot {
-    fn at(hub: &Hub) -> Self {
-        hub.note_key_uses();
+    fn at(driver: &Driver) -> Self {
+        driver.note_key_uses();
         let mut connections: BTreeMap<String, usize> = BTreeMap::new();
-        for client in hub.clients.borrow().values() {
+        for client in driver.clients.borrow().values() {
             *connections.entry(client.socket_type.clone()).or_default() += 1;
         }
-        hub.read(|core| Self {
-            stats: hub.stats(),
+        driver.read(|core| Self {
+            stats: driver.stats(),
             services: core.services().stats(),
             queues: core.queues().stats(),
             kept: core.kept().stats(),
             refused_values: core.refused_values(),
-            disk: hub.disk_report(),
-            asked: core.services().asked(NAMED, hub.now()),
+            disk: driver.disk_report(),
+            asked: core.services().asked(NAMED, driver.now()),
             tasks: core.queues().busiest(NAMED),
             usage: core.queues().fullest(NAMED),
-            ages: core.queues().oldest(NAMED, hub.now()),
+            ages: core.queues().oldest(NAMED, driver.now()),
             peers: core.router().peer_stats().collect(),
             topics: core.router().topics(),
             connections,
-            endpoints: hub.endpoint_reports(),
-            edges: hub.edges_report(usize::MAX),
-            tunnel_connections: hub.tunnels.connections(),
-            tunnel_bytes: hub.tunnels.bytes(),
-            rtts: hub.link_rtts(),
-            relayed: hub.relayed_links(),
-            relaying: hub.relaying.get(),
-            relayed_bytes: hub.relayed_bytes.get(),
+            endpoints: driver.endpoint_reports(),
+            edges: driver.edges_report(usize::MAX),
+            tunnel_connections: driver.tunnels.connections(),
+            tunnel_bytes: driver.tunnels.bytes(),
+            rtts: driver.link_rtts(),
+            relayed: driver.relayed_links(),
+            relaying: driver.relaying.get(),
+            relayed_bytes: driver.relayed_bytes.get(),
         })
     }
 }

@@ -6,7 +6,7 @@ use zmesh_core::core::Core;
 use zmesh_core::pubsub::{DropReason, Left};
 use zmesh_core::stats::Amount;
 
-use crate::driver::{ClientInfo, Hub};
+use crate::driver::{ClientInfo, Driver};
 use crate::gossip::view::View;
 use crate::report::current as report;
 
@@ -32,16 +32,16 @@ pub(super) struct Remaining {
 }
 
 impl Remaining {
-    pub(super) fn of(hub: &Hub) -> Self {
-        let (queued, clients) = waiting_clients(hub);
+    pub(super) fn of(driver: &Driver) -> Self {
+        let (queued, clients) = waiting_clients(driver);
         Self {
-            dropped: hub.read(|core| core.router().stats()).dropped,
-            left: hub.read(|core| core.router().left()),
+            dropped: driver.read(|core| core.router().stats()).dropped,
+            left: driver.read(|core| core.router().left()),
             queued,
-            requests: hub.read(|core| core.services().unfinished()),
-            tasks: hub.read(|core| core.queues().tasks_left()),
-            topics: hub.read(|core| core.kept().topics_left()),
-            is_synced: hub.read(Core::is_disk_drained),
+            requests: driver.read(|core| core.services().unfinished()),
+            tasks: driver.read(|core| core.queues().tasks_left()),
+            topics: driver.read(|core| core.kept().topics_left()),
+            is_synced: driver.read(Core::is_disk_drained),
             clients,
         }
     }
@@ -73,10 +73,10 @@ impl Remaining {
 
 /// Waiting messages for clients: the total, and for each client, sorted by bytes in descending
 /// order. A client whose last data are still in the system's buffer is listed without messages.
-fn waiting_clients(hub: &Hub) -> (Amount, Vec<report::DrainClient>) {
-    let clients = hub.clients.borrow();
+fn waiting_clients(driver: &Driver) -> (Amount, Vec<report::DrainClient>) {
+    let clients = driver.clients.borrow();
     let waiting = clients.iter().filter_map(|(id, info)| {
-        let queue = hub.read(|core| core.router().client_waiting(*id));
+        let queue = driver.read(|core| core.router().client_waiting(*id));
         let amount = Amount::sum(&[queue, info.handle.unwritten.get()]);
         let has_parted = info.handle.half_closed.get().is_some() && !info.kind.only_sends();
         let is_arriving = has_parted && !info.handle.arrived.get();

@@ -129,13 +129,13 @@ async fn take_over(shared: &Shared, config: NodeConfig, changes: String) {
     // This only fails if the data thread has ended, because the node is stopping.
     let _ = shared
         .data
-        .ask(move |hub| {
-            hub.input(|core, now| settings::apply(&config, core, now));
-            hub.compression.set(config.link_compression);
-            hub.edge_warn_after.set(config.edge_warn_after);
-            hub.check_connections();
-            hub.set_uplink_keys(config.uplink);
-            hub.gossip.set_seeds(config.seeds);
+        .ask(move |driver| {
+            driver.input(|core, now| settings::apply(&config, core, now));
+            driver.compression.set(config.link_compression);
+            driver.edge_warn_after.set(config.edge_warn_after);
+            driver.check_connections();
+            driver.set_uplink_keys(config.uplink);
+            driver.gossip.set_seeds(config.seeds);
         })
         .await;
     let text = format!("{} has new settings: {changes}", shared.name);

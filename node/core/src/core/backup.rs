@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::disk::{Clocks, FormatError, Restored, Rows};
 use crate::mesh::Time;
 use crate::queues::{self, Queues};
-use crate::values::Kept;
+use crate::values::LastValues;
 use crate::wire::PartitionSet;
 
 /// A page has about this many bytes, so that it delays messages only for a moment.
@@ -44,7 +44,7 @@ pub struct Added {
 impl BackupPage {
     pub(super) fn read(
         queues: &Queues,
-        kept: &Kept,
+        kept: &LastValues,
         cursor: &[u8],
         wall: Option<Time>,
         now: Time,
@@ -74,7 +74,7 @@ impl Added {
     /// Adds what this node owns of a part.
     pub(super) fn restore(
         queues: &mut Queues,
-        kept: &mut Kept,
+        kept: &mut LastValues,
         part: Rows,
         again: bool,
         now: Time,
@@ -94,7 +94,7 @@ impl Added {
         added
     }
 
-    pub(super) fn is_committed(&self, queues: &Queues, kept: &Kept) -> bool {
+    pub(super) fn is_committed(&self, queues: &Queues, kept: &LastValues) -> bool {
         let mut changes = self.changes.iter();
         changes.all(|(queue, change)| queues.is_replicated(queue, *change))
             && kept.has_synced(&self.partitions)

@@ -223,7 +223,7 @@ impl Absences {
             // A drain does not wait for a node that it takes for dead.
             let was_skipped = state.standing() == Standing::Left && it.is_returning;
             it.record.fate.is_witnessed |= std::mem::take(&mut it.is_current) && !was_skipped;
-            it.record.fate.has_ended |= state.has_ended()
+            it.record.fate.has_ended |= state.is_closed()
                 || state.standing() == Standing::Left
                 || state.standing() == Standing::Unknown && it.was_live;
             if it.shared.is_some() && it.record.fate != fate {

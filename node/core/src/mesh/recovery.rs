@@ -162,7 +162,10 @@ impl Mesh {
         let was_isolated = all(|it| it.state().is_lost() || it.barrier.gap() >= Some(Gap::Cut));
         let has_dissent = live().any(|it| !it.barrier.is_agreed());
         let mut away = before.away.filter(|it| has_dissent && awake < it.until);
-        if is_isolated || before.is_isolated && has_dissent || was_isolated > before.was_isolated {
+        if is_isolated
+            || before.is_isolated && has_dissent
+            || (was_isolated && !before.was_isolated)
+        {
             let (until, is_pause) = (
                 awake + AGREEMENT_TIMEOUT,
                 away.is_some_and(|it| it.is_pause),

@@ -136,7 +136,7 @@ impl PeerState {
     }
 
     /// Whether its address refuses connections, without a sign that it runs all the same.
-    pub(crate) fn has_ended(self) -> bool {
+    pub(crate) fn is_closed(self) -> bool {
         self.is_refused && self.standing != Standing::Unreachable
     }
 
@@ -171,7 +171,7 @@ impl PeerState {
     }
 
     pub(super) fn is_cut_off(self) -> bool {
-        self.standing.is_current() && !self.has_ended() && self.is_lost()
+        self.standing.is_current() && !self.is_closed() && self.is_lost()
     }
 
     /// The answers that patterns react to. A link that is replaced at once changes few of them.

@@ -15,8 +15,7 @@ use super::mix::mix;
 pub struct Peer {
     /// Which process.
     pub instance: Instance,
-    /// Its membership record. The core does not read it, but sends it to nodes that do not know
-    /// this node.
+    /// Its membership record, as gossip encodes it. It is sent to nodes that do not know this node.
     pub record: Bytes,
 }
 

@@ -137,15 +137,15 @@ impl<T, A> Peer<T, A> {
 
     /// Whether its process has probably ended: there is no session, or no link and its address
     /// refuses connections.
-    pub(crate) fn has_gone(&self) -> bool {
-        !self.is_member || self.state.has_ended() && !self.state.is_any_up()
+    pub(crate) fn has_probably_ended(&self) -> bool {
+        !self.is_member || self.state.is_closed() && !self.state.is_any_up()
     }
 
     /// Whether its process has ended. A reported death may be wrong, so it only counts if the
     /// process's address refuses connections.
-    pub(crate) fn is_gone(&self) -> bool {
+    pub(crate) fn has_certainly_ended(&self) -> bool {
         let may_run = self.was_unreachable || self.state.standing() == Standing::Alive;
-        self.has_left || self.state.has_ended() && !may_run
+        self.has_left || self.state.is_closed() && !may_run
     }
 
     /// Whether only gossip has reported its return, and has withdrawn that. The last refutation of

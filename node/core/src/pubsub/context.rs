@@ -19,9 +19,9 @@ use super::publish::flight::Tally;
 use super::publish::orders::Orders;
 use super::publish::owner::for_each_message;
 use super::publish::partitions::Partitions;
-use super::remote::absences::Absences;
 use super::remote::batches::Addition;
 use super::remote::slow_links::SlowLinks;
+use super::remote::unknown_interest::UnknownInterest;
 use super::remote::{Peer, Peers};
 use super::subscribers::client::Asked;
 use super::subscribers::clients::Clients;
@@ -74,7 +74,7 @@ pub(super) struct Context {
     pub(super) refresh: Refresh,
     pub(super) slow_links: SlowLinks,
     pub(super) mesh: Mesh,
-    pub(super) absences: Absences,
+    pub(super) unknown_interest: UnknownInterest,
     /// Peers whose last batch still refers to the buffer that is being processed.
     open_batches: Vec<Slot>,
     pub(super) partitions: Partitions,
@@ -111,7 +111,7 @@ impl Context {
             refresh: Refresh::default(),
             slow_links: SlowLinks::default(),
             mesh,
-            absences: Absences::default(),
+            unknown_interest: UnknownInterest::default(),
             open_batches: Vec::new(),
             partitions: Partitions::default(),
             drops: HashMap::default(),

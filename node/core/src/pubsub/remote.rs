@@ -1,7 +1,6 @@
 //! What publish/subscribe keeps for each peer: its subscriptions, and the published messages that
 //! wait for it.
 
-pub(super) mod absences;
 mod barrier;
 pub(super) mod batches;
 mod due;
@@ -12,6 +11,7 @@ pub(super) mod members;
 pub(super) mod outgoing;
 mod pace;
 pub(super) mod slow_links;
+pub(super) mod unknown_interest;
 
 use std::collections::BTreeSet;
 use std::ops::Range;

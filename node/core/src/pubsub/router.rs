@@ -111,7 +111,9 @@ impl Router {
         let late = now.saturating_sub(context.next_tick);
         let was_paused = context.at(now).has_stood_still();
         let ran_until = if was_paused { context.next_tick } else { now };
-        context.absences.handle_tick(&context.stats, ran_until);
+        context
+            .unknown_interest
+            .handle_tick(&context.stats, ran_until);
         context.next_tick = now + TICK;
         // Publishers that wait because of closed connections are only resumed here.
         context.stats.throttled_time += (TICK + late) * context.publishers.throttled() as u32;

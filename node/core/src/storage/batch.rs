@@ -2,7 +2,7 @@
 
 use crate::disk::{Header, PartitionRows, Rows};
 use crate::queues::Replaced;
-use crate::values::Kept;
+use crate::values::LastValues;
 
 /// A database copies each page that it changes, so erasing needs space, too. One part erases rows
 /// at this many places, and a run of this many tasks counts as one place.
@@ -84,7 +84,8 @@ impl Batch {
 fn needs_room(rows: &PartitionRows) -> bool {
     let entries = rows.topics.values().flat_map(|it| &it.entries);
     let mut messages = entries.filter_map(|it| it.1.message.as_ref());
-    messages.any(|it| !Kept::is_deletion(it)) || rows.new_topics.len() >= rows.topics.len().max(1)
+    messages.any(|it| !LastValues::is_deletion(it))
+        || rows.new_topics.len() >= rows.topics.len().max(1)
 }
 
 struct Parts<'a> {

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 use zmesh_partition::Partition;
 
-use super::store::{Values, topic_entries};
+use super::store::{Store, topic_entries};
 use crate::disk::{Clocks, Outcomes, PartitionRows, Rows};
 use crate::mesh::Time;
 use crate::wire::PartitionSet;
@@ -22,7 +22,7 @@ pub(super) struct Additions {
 
 /// Adds the topics after a name to a page, as far as their partitions are owned.
 pub(super) fn read(
-    values: &Values,
+    values: &Store,
     owned: &PartitionSet,
     after: Option<&[u8]>,
     mut bytes: usize,
@@ -51,7 +51,7 @@ pub(super) fn read(
 
 /// Adds the topics of a backup, as far as their partitions are readable.
 pub(super) fn add(
-    values: &mut Values,
+    values: &mut Store,
     readable: &PartitionSet,
     partitions: impl IntoIterator<Item = (u16, PartitionRows)>,
     clocks: Clocks,

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Kept;
+use super::LastValues;
 use super::context::Context;
 use super::copies::Copies;
 use super::offers::Offers;
@@ -57,7 +57,7 @@ pub(super) struct Claims {
     remind_at: Time,
 }
 
-impl Kept {
+impl LastValues {
     /// The live nodes that have not answered a claim in time, and may still have its values.
     pub(crate) fn overdue(&self) -> BTreeSet<Instance> {
         self.claims.unanswered.keys().map(|it| it.0).collect()
@@ -267,7 +267,7 @@ impl Claims {
         term: u64,
         claimed: &PartitionSet,
     ) {
-        if context.is_answering(from, term) {
+        if context.has_queued_answer(from, term) {
             return;
         }
         self.note_term(term);

@@ -95,7 +95,7 @@ impl Context {
     }
 
     /// Whether a node has been gone for so long that it will not send its messages again.
-    pub(super) fn has_gone(&mut self, node: Instance) -> bool {
+    pub(super) fn is_long_gone(&mut self, node: Instance) -> bool {
         if node == self.me || self.mesh.live().contains(&node) || self.mesh.is_answering(node) {
             return false;
         }
@@ -229,7 +229,7 @@ impl Context {
     }
 
     /// Whether the answer to a node's claim still waits for its link.
-    pub(super) fn is_answering(&self, to: Instance, claim: u64) -> bool {
+    pub(super) fn has_queued_answer(&self, to: Instance, claim: u64) -> bool {
         let mut waiting = self.messages.get(&to).into_iter().flatten();
         waiting.any(|it| matches!(it, Message::Claimed { term, .. } if *term == claim))
     }

@@ -8,13 +8,13 @@ use super::ownership::Ownership;
 use super::pieces::{Splitter, Whole};
 use super::replication::{Change, Replica};
 use super::stamping::Arrival;
-use super::store::{FirstAttempt, Values};
+use super::store::{FirstAttempt, Store};
 use crate::memory::PartitionMap;
 use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Inner;
 use crate::pubsub::MISSED;
+use crate::wire::PartitionSet;
 use crate::wire::values::{End, LastRecord, Message, Stamped};
-use crate::wire::{PartitionSet, RESENT};
 
 /// In one check, this fraction of all partitions is searched for old topics.
 const SLICES: u16 = 64;
@@ -26,7 +26,7 @@ const SLICES: u16 = 64;
 /// its replica is incomplete.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
-    values: Values,
+    values: Store,
     logs: PartitionMap<Log>,
     ownership: Ownership,
     /// Partitions with unfinished records, or whose replica does not know yet that they are
@@ -38,12 +38,12 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    pub(super) fn values(&self) -> &Values {
+    pub(super) fn values(&self) -> &Store {
         &self.values
     }
 
     /// For rules, reads and disks. Records reach the values only through their log.
-    pub(super) fn values_mut(&mut self) -> &mut Values {
+    pub(super) fn values_mut(&mut self) -> &mut Store {
         &mut self.values
     }
 
@@ -208,7 +208,7 @@ impl Copies {
                     continue;
                 }
                 Some(FirstAttempt::Current(first)) => {
-                    header.publisher |= RESENT;
+                    header.set_resent(true);
                     stamp = first;
                 }
                 None => {}
@@ -405,9 +405,9 @@ impl Copies {
         for partition in searched.collect::<Vec<u16>>() {
             self.values.expire(partition, now);
             self.values
-                .forget_origins(partition, |it| context.has_gone(it), now);
+                .forget_origins(partition, |it| context.is_long_gone(it), now);
             if let Some(log) = self.logs.get_mut(&partition) {
-                log.forget_origins(|origin| context.has_gone(origin));
+                log.forget_origins(|origin| context.is_long_gone(origin));
             }
         }
     }

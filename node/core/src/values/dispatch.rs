@@ -1,13 +1,13 @@
-//! Passes the messages of other nodes to the parts of [`Kept`].
+//! Passes the messages of other nodes to the parts of [`LastValues`].
 
 use super::offers::GRACE;
-use super::{Kept, parked};
+use super::{LastValues, parked};
 use crate::mesh::{Instance, Time};
 use crate::output::Inner;
 use crate::wire::PartitionSet;
 use crate::wire::values::{KEPT, Message, Part};
 
-impl Kept {
+impl LastValues {
     /// A message has arrived over the link from a node.
     pub fn handle_message(&mut self, from: Instance, message: Message, now: Time) {
         self.context.now = now;

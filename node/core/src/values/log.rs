@@ -263,8 +263,8 @@ impl Log {
     }
 
     /// Forgets the numbers of origins that have gone.
-    pub(super) fn forget_origins(&mut self, mut has_gone: impl FnMut(Instance) -> bool) {
-        self.last_records.retain(|it| !has_gone(it.origin));
+    pub(super) fn forget_origins(&mut self, mut is_long_gone: impl FnMut(Instance) -> bool) {
+        self.last_records.retain(|it| !is_long_gone(it.origin));
     }
 
     /// The next records to publish, up to this number.

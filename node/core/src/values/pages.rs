@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use zmesh_partition::Partition;
 use zmesh_zmtp::intake::freeze_tight;
 
-use super::Kept;
+use super::LastValues;
 use super::context::Context;
 use super::copies::Copies;
 use super::syncs::Syncs;
@@ -165,7 +165,7 @@ fn send_start(context: &mut Context, to: Instance, heard: Vec<(u16, Instance, u6
     }
 }
 
-impl Kept {
+impl LastValues {
     /// See [`crate::core::Core::read_undeleted`].
     pub(crate) fn read_undeleted(
         &mut self,
@@ -179,7 +179,7 @@ impl Kept {
     }
 }
 
-/// See [`Kept::read`]. With `syncs`, it includes the deletions that wait there, and the topics
+/// See [`LastValues::read`]. With `syncs`, it includes the deletions that wait there, and the topics
 /// whose rule was removed.
 pub(super) fn read(
     copies: &mut Copies,
@@ -299,7 +299,7 @@ fn read_partition(
 /// name a lower one, or readers wait for it.
 fn heard_in(context: &mut Context, copies: &Copies, partition: u16) -> BTreeMap<Instance, u64> {
     let mut heard = BTreeMap::from_iter(copies.values().last_seen(partition));
-    for (_, last) in heard.iter_mut().filter(|it| context.has_gone(*it.0)) {
+    for (_, last) in heard.iter_mut().filter(|it| context.is_long_gone(*it.0)) {
         *last = RETIRED;
     }
     heard

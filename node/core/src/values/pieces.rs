@@ -141,7 +141,7 @@ impl Incoming {
     }
 
     pub(super) fn forget_gone(&mut self, context: &mut Context) {
-        self.0.retain(|(node, _), _| !context.has_gone(*node));
+        self.0.retain(|(node, _), _| !context.is_long_gone(*node));
     }
 }
 

@@ -146,8 +146,9 @@ impl Replicas {
     /// Forgets nodes that have gone. An owner may consider this node alive although this node does
     /// not, so its stream can continue.
     pub(super) fn retain_live(&mut self, context: &mut Context) {
-        self.unacked.retain(|node| !context.has_gone(*node));
-        self.receiving.retain(|node, _| !context.has_gone(*node));
+        self.unacked.retain(|node| !context.is_long_gone(*node));
+        self.receiving
+            .retain(|node, _| !context.is_long_gone(*node));
         for (node, receiving) in &self.receiving {
             if !context.mesh.live().contains(node) {
                 receiving.repeat_refusals(context, *node);

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Kept;
+use super::LastValues;
 use super::context::Context;
 use super::copies::Copies;
 use super::pieces::Whole;
@@ -65,7 +65,7 @@ impl Skipped {
     }
 }
 
-impl Kept {
+impl LastValues {
     /// The live nodes with the only copy of values for which this one lacks the memory.
     pub(crate) fn only_sources(&self) -> impl Iterator<Item = Instance> {
         let sources = self.room.skipped.values().filter_map(Skipped::only_source);

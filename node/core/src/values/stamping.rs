@@ -13,12 +13,11 @@ use zmesh_zmtp::frames::WIDEST;
 pub(super) use self::edges::age_of_write;
 use super::context::Context;
 use super::log::Log;
-use super::store::{Values, key_of};
+use super::store::{Store, key_of};
 use crate::copies::Id;
 use crate::mesh::{ClientId, Time};
 use crate::names::name_of;
 use crate::pubsub::for_each_message;
-use crate::wire::RESENT;
 use crate::wire::values::Record;
 
 /// A record that reaches the log within this time has not waited on a link.
@@ -40,8 +39,8 @@ pub(super) struct Arrival {
 
 impl Arrival {
     pub(super) fn new(mut record: Record, stamp: Option<u64>) -> Self {
-        let has_waited = record.header.publisher & RESENT != 0;
-        record.header.publisher &= !RESENT;
+        let has_waited = record.header.is_resent();
+        record.header.set_resent(false);
         Self {
             record,
             stamp,
@@ -51,7 +50,7 @@ impl Arrival {
 
     /// Whether a log has had this record, and its acked message is not stored. Its origin has
     /// missed the failure, and must not get an ack instead.
-    pub(super) fn has_failed(&self, values: &mut Values, log: &Log) -> bool {
+    pub(super) fn has_failed(&self, values: &mut Store, log: &Log) -> bool {
         let record = &self.record;
         log.next_of(record.origin) > Some(record.header.last())
             && self.stamp.is_some()
@@ -60,7 +59,7 @@ impl Arrival {
     }
 
     /// The record for the end of a log, and its stamp there.
-    pub(super) fn place(self, context: &Context, values: &mut Values, log: &Log) -> (Record, u64) {
+    pub(super) fn place(self, context: &Context, values: &mut Store, log: &Log) -> (Record, u64) {
         let (record, now) = (self.record, context.now);
         let present = values.clock().read(now);
         let entered = self.stamp.unwrap_or(present);

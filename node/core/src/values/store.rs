@@ -48,7 +48,7 @@ fn clock(now: Time) -> Time {
 
 /// The kept messages of a node.
 #[derive(Debug, Default)]
-pub(super) struct Values {
+pub(super) struct Store {
     rules: Orders,
     /// The memory that messages may take, once the rules are known.
     limit: Option<usize>,
@@ -153,7 +153,7 @@ pub(super) enum FirstAttempt {
     Outdated,
 }
 
-impl Values {
+impl Store {
     pub(super) fn set_wall(&mut self, wall: Time, now: Time) {
         self.wall = (wall, now);
         self.stamps.estimate(nanos(wall), now);

@@ -1,4 +1,4 @@
-//! Passes the inputs about disks and backups to the parts of [`Kept`].
+//! Passes the inputs about disks and backups to the parts of [`LastValues`].
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,12 @@ use bytes::Bytes;
 use zmesh_partition::Partition;
 
 use super::syncs::Ack;
-use super::{Kept, backup};
+use super::{LastValues, backup};
 use crate::disk::{Clocks, KeyRow, Outcomes, PartitionRows, RecentIds, Rows};
 use crate::mesh::Time;
 use crate::wire::PartitionSet;
 
-impl Kept {
+impl LastValues {
     /// The wall clock, as the time since 1970.
     pub(crate) fn wall(&self, now: Time) -> Time {
         Time::from_nanos(self.copies.values().wall(now))

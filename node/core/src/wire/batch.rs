@@ -22,10 +22,8 @@ const BATCH_RECORDS: usize = 4096;
 /// the origin read them.
 pub const DIRECT: u16 = u16::MAX;
 
-/// Set in [`Header::publisher`] by an owner if the record repeats an acked message that is the last
-/// value of its topic, and by an origin if an acked value has waited for its owner. No client has
-/// such a number.
-pub(crate) const RESENT: u32 = 1 << 31;
+/// Holds [`Header::is_resent`] in [`Header::publisher`]. No client has such a number.
+const RESENT: u32 = 1 << 31;
 
 /// Describes a record: neighbouring messages of one publisher and one stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -48,6 +46,21 @@ impl Header {
     /// Sequence number of the last message.
     pub fn last(&self) -> u64 {
         self.first + u64::from(self.count) - 1
+    }
+
+    /// The publisher's connection, without the mark of [`Header::is_resent`].
+    pub(crate) fn connection(&self) -> u32 {
+        self.publisher & !RESENT
+    }
+
+    /// From an owner: the record repeats an acked message that is the last value of its topic.
+    /// From an origin: an acked value has waited for its owner.
+    pub(crate) fn is_resent(&self) -> bool {
+        self.publisher & RESENT != 0
+    }
+
+    pub(crate) fn set_resent(&mut self, is_resent: bool) {
+        self.publisher = self.connection() | if is_resent { RESENT } else { 0 };
     }
 
     /// Whether the numbers are consistent. Another node sent them, so they can be anything.

@@ -7,7 +7,7 @@
 //!   A [`Core`] resends them until its session ends. While it considers the peer alive, this takes
 //!   20 s of silence, which is longer than the deadlines of requests and the faults of a run.
 //!   Any earlier end needs a new view, so it cannot test a loss that only a new link reports.
-//! - The tests of [`Kept`] choose the origins and numbers of records, leave them unfinished, and
+//! - The tests of [`LastValues`] choose the origins and numbers of records, leave them unfinished, and
 //!   check what each owner publishes again. A [`Core`] numbers, finishes and deduplicates records
 //!   itself, and does not show this to its driver.
 //!
@@ -17,7 +17,7 @@
 //! a delay over links that can break ([`Mesh::move_links`]).
 //!
 //! [`Core`]: zmesh_core::core::Core
-//! [`Kept`]: zmesh_core::values::Kept
+//! [`LastValues`]: zmesh_core::values::Kept
 //! [`Services`]: zmesh_core::services::Services
 //! [`Queues`]: zmesh_core::queues::Queues
 

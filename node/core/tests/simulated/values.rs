@@ -15,7 +15,7 @@ use bytes::Bytes;
 use zmesh_core::mesh::{Instance, Ring, Time};
 use zmesh_core::output::{Inner, Output};
 use zmesh_core::settings::TopicRule;
-use zmesh_core::values::Kept;
+use zmesh_core::values::LastValues;
 use zmesh_core::wire::values::{Fetch, KEPT, Message, Page, Record};
 use zmesh_core::wire::{Header, PartitionSet};
 use zmesh_partition::Partition;
@@ -29,7 +29,7 @@ const SECOND: Time = Time::from_secs(1);
 const ORIGIN: Instance = Instance(100);
 
 /// Nodes that only keep messages.
-type Owners = Mesh<Driven<Kept>>;
+type Owners = Mesh<Driven<LastValues>>;
 
 fn ring(members: &[u64]) -> Arc<Ring> {
     support::ring(&members.iter().copied().collect())
@@ -41,7 +41,7 @@ impl Owners {
         Self::of(count, Self::keep)
     }
 
-    fn keep(kept: &mut Kept) {
+    fn keep(kept: &mut LastValues) {
         let rule = TopicRule {
             keep: 2,
             ..TopicRule::new("")
@@ -49,9 +49,9 @@ impl Owners {
         kept.handle_rules(&[rule], 1 << 20, NOW);
     }
 
-    fn of(count: u64, prepare: fn(&mut Kept)) -> Self {
+    fn of(count: u64, prepare: fn(&mut LastValues)) -> Self {
         let mut mesh = Self::apart(count, NOW, move |me| {
-            let mut kept = Kept::new(me);
+            let mut kept = LastValues::new(me);
             prepare(&mut kept);
             Driven::new(me, kept)
         });
@@ -288,7 +288,7 @@ fn a_restarted_owner_that_was_alone_first_asks_the_others() {
 
 #[test]
 fn a_page_of_large_values_ends_early() {
-    let mut kept = Driven::new(Instance(1), Kept::new(Instance(1)));
+    let mut kept = Driven::new(Instance(1), LastValues::new(Instance(1)));
     let rule = TopicRule {
         keep: 1,
         ..TopicRule::new("")

@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::error::TrySendError;
 
-use crate::driver::{HEADER_BYTES, HEADER_TIMEOUT, HttpConnection, HttpPermit, Hub};
+use crate::driver::{Driver, HEADER_BYTES, HEADER_TIMEOUT, HttpConnection, HttpPermit};
 use crate::zmtp::CloseReason;
 
 /// The longest pause between two looks at an incomplete header. A socket with unread bytes stays
@@ -68,21 +68,21 @@ fn is_probe(target: &[u8]) -> bool {
 
 /// Hands a connection over. Without a permit, it gets one of those that are reserved for HTTP.
 pub(super) fn hand_over(
-    hub: &Hub,
+    driver: &Driver,
     stream: TcpStream,
     purpose: Purpose,
     permit: Option<OwnedSemaphorePermit>,
 ) -> Result<(), CloseReason> {
     let stream = stream.into_std()?;
     if purpose == Purpose::Probe {
-        return hub.http.probes.try_send(stream).map_err(refusal);
+        return driver.http.probes.try_send(stream).map_err(refusal);
     }
     let connection = HttpConnection {
         stream,
-        permit: HttpPermit::new(hub, permit).ok_or(CloseReason::TooManyConnections)?,
+        permit: HttpPermit::new(driver, permit).ok_or(CloseReason::TooManyConnections)?,
         is_tls: purpose == Purpose::Tls,
     };
-    hub.http.others.try_send(connection).map_err(refusal)
+    driver.http.others.try_send(connection).map_err(refusal)
 }
 
 fn refusal<T>(error: TrySendError<T>) -> CloseReason {

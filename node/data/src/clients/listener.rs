@@ -16,7 +16,7 @@ use super::sniff::{Protocol, SNIFF_BYTES, is_tls, sniff};
 use super::socket_types::admit;
 use super::{http, session};
 use crate::driver::web::WebInfo;
-use crate::driver::{Crossing, EndpointState, Hub, Phase, frame_limits};
+use crate::driver::{Crossing, Driver, EndpointState, Phase, frame_limits};
 use crate::keys::PublicKey;
 use crate::listen::Listener;
 use crate::metrics::DENIED;
@@ -63,47 +63,51 @@ pub(crate) struct Shaken {
 }
 
 /// Accepts clients for ever, on the client port or at an endpoint.
-pub(crate) async fn listen(hub: Rc<Hub>, listener: Listener, endpoint: Option<Rc<EndpointState>>) {
+pub(crate) async fn listen(
+    driver: Rc<Driver>,
+    listener: Listener,
+    endpoint: Option<Rc<EndpointState>>,
+) {
     let is_for_workers = endpoint.as_ref().is_some_and(|it| it.is_short_form);
     let port = if is_for_workers { "workers" } else { "clients" };
     loop {
-        let (stream, peer) = listener.accept(port, &hub.metrics).await;
-        let permit = hub.permit();
-        let (hub, endpoint) = (Rc::clone(&hub), endpoint.clone());
+        let (stream, peer) = listener.accept(port, &driver.metrics).await;
+        let permit = driver.permit();
+        let (driver, endpoint) = (Rc::clone(&driver), endpoint.clone());
         drop(spawn_local(async move {
-            if let Err(reason) = serve(&hub, stream, peer, permit, endpoint.as_ref()).await {
-                closed(&hub, peer, reason);
+            if let Err(reason) = serve(&driver, stream, peer, permit, endpoint.as_ref()).await {
+                closed(&driver, peer, reason);
             }
         }));
     }
 }
 
 /// Serves a program that an endpoint has connected to. Returns why the connection has ended.
-pub(crate) async fn serve_dialed(hub: &Hub, shaken: Shaken) -> CloseReason {
-    let reason = session::run(hub, shaken).await;
-    hub.metrics.connection_closed(reason);
+pub(crate) async fn serve_dialed(driver: &Driver, shaken: Shaken) -> CloseReason {
+    let reason = session::run(driver, shaken).await;
+    driver.metrics.connection_closed(reason);
     reason
 }
 
 /// Serves a connection. Without a permit, it can only be HTTP.
 async fn serve(
-    hub: &Hub,
+    driver: &Driver,
     stream: Stream,
     peer: Peer,
     permit: Option<OwnedSemaphorePermit>,
     endpoint: Option<&Rc<EndpointState>>,
 ) -> Result<(), CloseReason> {
     let pending = match permit {
-        Some(_) => &hub.pending,
-        None => &hub.excess,
+        Some(_) => &driver.pending,
+        None => &driver.excess,
     };
     // Neither a client rule nor the endpoint's key applies to HTTP.
     let config = endpoint.map(|it| &it.config);
     let serves_http =
         config.is_none_or(|it| it.socket.is_none() && it.client.is_none() && it.key.is_none());
     let stream = match stream {
-        Stream::Tcp(stream) => match pending.within(detect(hub, &stream, serves_http)).await? {
-            Some(purpose) => return http::hand_over(hub, stream, purpose, permit),
+        Stream::Tcp(stream) => match pending.within(detect(driver, &stream, serves_http)).await? {
+            Some(purpose) => return http::hand_over(driver, stream, purpose, permit),
             None => Stream::Tcp(stream),
         },
         #[cfg(unix)]
@@ -112,33 +116,35 @@ async fn serve(
     let _permit = permit.ok_or(CloseReason::TooManyConnections)?;
     // The connection is closed without an error message, because libzmq does not reconnect to an
     // address that sent one.
-    await_ready(hub).await?;
-    let shaken = hub.pending.within(shake_hands(hub, stream, peer, endpoint));
+    await_ready(driver).await?;
+    let shaken = driver
+        .pending
+        .within(shake_hands(driver, stream, peer, endpoint));
     let shaken = shaken.await?;
     let (remote, key) = (&shaken.remote, shaken.remote.key.as_ref());
     // The settings may have changed during the handshake.
     if endpoint.is_some_and(|it| it.is_removed.get()) {
         return Err(CloseReason::Leaving);
     }
-    let rule = hub.guards.borrow().rule_at(key, config);
-    let refusal = hub.refusal(peer.ip(), key, remote.server_key.as_ref());
-    if let Some(reason) = refusal.or_else(|| hub.over_share(rule.as_deref())) {
+    let rule = driver.guards.borrow().rule_at(key, config);
+    let refusal = driver.refusal(peer.ip(), key, remote.server_key.as_ref());
+    if let Some(reason) = refusal.or_else(|| driver.over_share(rule.as_deref())) {
         return Err(reason);
     }
-    if let Some((right, name)) = denied_work(hub, key, endpoint, &shaken.kind) {
-        note_refusal(hub, endpoint, peer, right.denial(name));
-        note_denied_work(hub, peer, rule.as_deref(), right, name);
+    if let Some((right, name)) = denied_work(driver, key, endpoint, &shaken.kind) {
+        note_refusal(driver, endpoint, peer, right.denial(name));
+        note_denied_work(driver, peer, rule.as_deref(), right, name);
         // It reconnects at once.
         tokio::time::sleep(REFUSED_PAUSE).await;
         return Err(CloseReason::Denied);
     }
-    let _crossing = shaken.told.as_ref().map(|it| Crossing::mirror(hub, it));
-    Err(session::run(hub, shaken).await)
+    let _crossing = shaken.told.as_ref().map(|it| Crossing::mirror(driver, it));
+    Err(session::run(driver, shaken).await)
 }
 
 /// Waits until the node has joined. Fails if it stops.
-pub(super) async fn await_ready(hub: &Hub) -> Result<(), CloseReason> {
-    let mut phase = hub.phase.clone();
+pub(super) async fn await_ready(driver: &Driver) -> Result<(), CloseReason> {
+    let mut phase = driver.phase.clone();
     match phase.wait_for(|phase| *phase != Phase::Joining).await {
         Ok(phase) if *phase == Phase::Ready => Ok(()),
         Ok(_) => Err(CloseReason::Leaving),
@@ -146,25 +152,26 @@ pub(super) async fn await_ready(hub: &Hub) -> Result<(), CloseReason> {
     }
 }
 
-fn count_denial(hub: &Hub, peer: Peer, right: Right, name: &[u8]) {
-    hub.metrics.add(&DENIED, &[right.name()], 1);
+fn count_denial(driver: &Driver, peer: Peer, right: Right, name: &[u8]) {
+    driver.metrics.add(&DENIED, &[right.name()], 1);
     let refusal = Refusal::denied(right, &zmesh_core::text::of(name), peer);
-    hub.events
+    driver
+        .events
         .refusals()
         .note(refusal, std::time::Instant::now());
 }
 
-fn note_refusal(hub: &Hub, endpoint: Option<&Rc<EndpointState>>, peer: Peer, why: String) {
+fn note_refusal(driver: &Driver, endpoint: Option<&Rc<EndpointState>>, peer: Peer, why: String) {
     if let Some(endpoint) = endpoint {
-        endpoint.note_error(format!("{peer} was refused: {why}"), hub.now());
+        endpoint.note_error(format!("{peer} was refused: {why}"), driver.now());
     }
 }
 
-pub(super) fn closed(hub: &Hub, peer: Peer, reason: CloseReason) {
-    hub.metrics.connection_closed(reason);
-    hub.events.refusals().note_closed(reason, peer);
+pub(super) fn closed(driver: &Driver, peer: Peer, reason: CloseReason) {
+    driver.metrics.connection_closed(reason);
+    driver.events.refusals().note_closed(reason, peer);
     let (name, remedy) = (reason.name(), reason.remedy());
-    let is_news = || hub.should_log_refusal(peer.ip(), reason) | hub.should_log(name);
+    let is_news = || driver.should_log_refusal(peer.ip(), reason) | driver.should_log(name);
     if reason.is_ordinary() || !is_news() {
         tracing::debug!(%peer, reason = name, remedy, "connection closed");
     } else if reason == CloseReason::WrongPort {
@@ -176,7 +183,7 @@ pub(super) fn closed(hub: &Hub, peer: Peer, reason: CloseReason) {
 
 /// Waits for the first bytes. Returns what an HTTP connection asks for, or `None` for ZMTP.
 async fn detect(
-    hub: &Hub,
+    driver: &Driver,
     stream: &TcpStream,
     serves_http: bool,
 ) -> Result<Option<Purpose>, CloseReason> {
@@ -186,10 +193,10 @@ async fn detect(
         .with_interval(KEEPALIVE);
     SockRef::from(stream).set_tcp_keepalive(&keepalive)?;
     let mut first = [0; SNIFF_BYTES];
-    let peeked = tokio::time::timeout(hub.limits.handshake_timeout, stream.peek(&mut first));
+    let peeked = tokio::time::timeout(driver.limits.handshake_timeout, stream.peek(&mut first));
     let count = peeked.await.map_err(|_| CloseReason::HandshakeTimeout)??;
     if serves_http && is_tls(&first[..count]) {
-        let has_certificate = hub.guards.borrow().tls().is_some();
+        let has_certificate = driver.guards.borrow().tls().is_some();
         return has_certificate
             .then_some(Some(Purpose::Tls))
             .ok_or(CloseReason::Tls);
@@ -201,12 +208,12 @@ async fn detect(
 }
 
 async fn shake_hands(
-    hub: &Hub,
+    driver: &Driver,
     mut stream: Stream,
     peer: Peer,
     endpoint: Option<&Rc<EndpointState>>,
 ) -> Result<Shaken, CloseReason> {
-    let guard = Arc::clone(&hub.guards.borrow());
+    let guard = Arc::clone(&driver.guards.borrow());
     let accepts = |key: &PublicKey| guard.accepts_client(key);
     let mut policy = guard.for_clients(peer.ip(), &accepts);
     let own_key = endpoint.and_then(|it| it.config.key.as_ref());
@@ -217,7 +224,7 @@ async fn shake_hands(
         let pending = Pending::receive(&mut stream, &policy).await?;
         let rule = guard.rule_at(pending.key(), endpoint.map(|it| &it.config));
         if let Some((right, name)) = rule.and_then(|rule| denied(&rule, &pending)) {
-            count_denial(hub, peer, right, &name);
+            count_denial(driver, peer, right, &name);
             let reason = right.denial(&name);
             pending.refuse(&mut stream, &reason).await?;
             return Err(HandshakeError::Denied(reason));
@@ -225,7 +232,7 @@ async fn shake_hands(
         // `zmesh pub` names its topic. It waits for the node, like an XPUB socket.
         let waits = pending.property(TOPIC).is_some();
         let told = pending.property(ENDPOINT);
-        let (mut remote, cipher, kind) = answer(hub, pending, &mut stream, endpoint).await?;
+        let (mut remote, cipher, kind) = answer(driver, pending, &mut stream, endpoint).await?;
         if kind == ClientKind::Uplink {
             // It has pings of its own, whose rate the edge chooses.
             let _ = stream.socket().set_keepalive(false);
@@ -246,17 +253,17 @@ async fn shake_hands(
             successor: None,
         })
     };
-    let error = match tokio::time::timeout(hub.limits.handshake_timeout, shaken).await {
+    let error = match tokio::time::timeout(driver.limits.handshake_timeout, shaken).await {
         Ok(Ok(shaken)) => return Ok(shaken),
         Ok(Err(error)) => error,
         Err(_) => return Err(CloseReason::HandshakeTimeout),
     };
-    Err(refuse(hub, peer, endpoint, error).await)
+    Err(refuse(driver, peer, endpoint, error).await)
 }
 
 /// Reports a failed handshake.
 async fn refuse(
-    hub: &Hub,
+    driver: &Driver,
     peer: Peer,
     endpoint: Option<&Rc<EndpointState>>,
     error: HandshakeError,
@@ -267,13 +274,13 @@ async fn refuse(
         CloseReason::Encryption | CloseReason::ServerKey if has_own_key => OWN_KEY,
         _ => reason.remedy(),
     };
-    log_refused(hub, peer, &error, remedy);
+    log_refused(driver, peer, &error, remedy);
     match reason {
         reason if reason.is_ordinary() => {}
         CloseReason::Encryption => {
-            note_refusal(hub, endpoint, peer, format!("{error}: {remedy}"));
+            note_refusal(driver, endpoint, peer, format!("{error}: {remedy}"));
         }
-        _ => note_refusal(hub, endpoint, peer, error.to_string()),
+        _ => note_refusal(driver, endpoint, peer, error.to_string()),
     }
     if error.is_about_keys() {
         // libzmq reconnects at once and without end, so the client gets in as soon as its key has
@@ -285,14 +292,14 @@ async fn refuse(
 
 /// Accepts or refuses a client by its socket type.
 async fn answer(
-    hub: &Hub,
+    driver: &Driver,
     pending: Pending,
     stream: &mut Stream,
     endpoint: Option<&Rc<EndpointState>>,
 ) -> Result<(Remote, Option<Cipher>, ClientKind), HandshakeError> {
-    let instance = hub.me.instance.0.to_string();
+    let instance = driver.me.instance.0.to_string();
     let identity = [
-        (CLUSTER, hub.me.cluster.as_bytes()),
+        (CLUSTER, driver.me.cluster.as_bytes()),
         (INSTANCE, instance.as_bytes()),
     ];
     let identity = match pending.property(ENDPOINT) {
@@ -317,13 +324,13 @@ async fn answer(
         let (own, admitted) = admit(endpoint.map(Rc::as_ref), socket_type, username)?;
         kind = Some(match admitted {
             _ if !is_uplink => admitted,
-            _ if hub.is_own_uplink(&ClientKind::Uplink) => return Err(NO_HUB.into()),
+            _ if driver.is_own_uplink(&ClientKind::Uplink) => return Err(NO_HUB.into()),
             ClientKind::Dealer => ClientKind::Uplink,
             _ => return Err("an uplink connects to the client port".into()),
         });
         Ok(own)
     };
-    let limits = Some(frame_limits(&hub.limits));
+    let limits = Some(frame_limits(&driver.limits));
     let (remote, cipher) = pending.accept(stream, limits, identity, decide).await?;
     Ok((remote, cipher, kind.expect("it was admitted")))
 }
@@ -341,16 +348,16 @@ fn denied(rule: &ClientRule, pending: &Pending) -> Option<(Right, Vec<u8>)> {
 }
 
 /// Logs why a client was refused, once in a while for each address and reason.
-fn log_refused(hub: &Hub, peer: Peer, error: &HandshakeError, remedy: &str) {
+fn log_refused(driver: &Driver, peer: Peer, error: &HandshakeError, remedy: &str) {
     let reason = CloseReason::from(error);
     // One host can have sockets of several wrong types.
     let is_other_type = match error {
         HandshakeError::SocketType(socket_type, _) => ["PULL", "REP", "ROUTER", "PAIR"]
             .into_iter()
-            .any(|it| it == socket_type && hub.should_log(it)),
+            .any(|it| it == socket_type && driver.should_log(it)),
         _ => false,
     };
-    if !reason.is_ordinary() && (hub.should_log_refusal(peer.ip(), reason) || is_other_type) {
+    if !reason.is_ordinary() && (driver.should_log_refusal(peer.ip(), reason) || is_other_type) {
         tracing::warn!(%peer, reason = reason.name(), %error, remedy, "client refused");
     } else {
         tracing::debug!(%peer, %error, "client refused");
@@ -359,13 +366,13 @@ fn log_refused(hub: &Hub, peer: Peer, error: &HandshakeError, remedy: &str) {
 
 /// The service or queue of a REP, ROUTER or PULL socket, if it has no permission for it.
 pub(crate) fn denied_work<'a>(
-    hub: &Hub,
+    driver: &Driver,
     key: Option<&PublicKey>,
     endpoint: Option<&Rc<EndpointState>>,
     kind: &'a ClientKind,
 ) -> Option<(Right, &'a Bytes)> {
     let (right, name) = work_of(kind)?;
-    let rule = hub
+    let rule = driver
         .guards
         .borrow()
         .rule_at(key, endpoint.map(|it| &it.config))?;
@@ -385,15 +392,15 @@ pub(super) fn work_of(kind: &ClientKind) -> Option<(Right, &Bytes)> {
 
 /// Counts and logs the refusal of such a socket, which cannot receive an error.
 pub(super) fn note_denied_work(
-    hub: &Hub,
+    driver: &Driver,
     peer: Peer,
     rule: Option<&ClientRule>,
     right: Right,
     name: &Bytes,
 ) {
     let reason = CloseReason::Denied;
-    count_denial(hub, peer, right, name);
-    if hub.should_log_refusal(peer.ip(), reason) {
+    count_denial(driver, peer, right, name);
+    if driver.should_log_refusal(peer.ip(), reason) {
         let (why, reason, remedy) = (right.denial(name), reason.name(), reason.remedy());
         let client = rule.map(|it| &it.name);
         tracing::warn!(%peer, client, reason, why, remedy, "a worker may not do this");

@@ -28,7 +28,7 @@ use super::adapter::{Export, Import};
 use super::listener::Shaken;
 use crate::driver::frame_limits;
 use crate::driver::web::WebProtocol;
-use crate::driver::{ClientInfo, EndpointState, Handle, Hold, Hub, Taken};
+use crate::driver::{ClientInfo, Driver, EndpointState, Handle, Hold, Taken};
 use crate::settings::Endpoint;
 use crate::zmtp::frames::FrameLimits;
 use crate::zmtp::intake::Scanned;
@@ -47,7 +47,7 @@ const POST_THROTTLE: Duration = Duration::from_secs(30);
 const WRITES_PER_TURN: usize = 16;
 
 struct Session<'a> {
-    hub: &'a Hub,
+    driver: &'a Driver,
     id: ClientId,
     peer: Peer,
     endpoint: Option<Rc<EndpointState>>,
@@ -106,11 +106,11 @@ struct Session<'a> {
 }
 
 /// Serves a client until its connection ends. Returns the reason.
-pub(super) async fn run(hub: &Hub, shaken: Shaken) -> CloseReason {
+pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
     let (remote, peer, endpoint) = (shaken.remote, shaken.peer, shaken.endpoint);
     let config = endpoint.as_ref().map(|it| &it.config);
     tracing::debug!(%peer, socket_type = remote.socket_type, "client connected");
-    hub.metrics.connection_opened(&remote.socket_type);
+    driver.metrics.connection_opened(&remote.socket_type);
     let (web, rule) = shaken.web.unzip();
     let info = ClientInfo {
         handle: Rc::default(),
@@ -119,23 +119,23 @@ pub(super) async fn run(hub: &Hub, shaken: Shaken) -> CloseReason {
         kind: shaken.kind,
         socket_type: remote.socket_type,
         zmtp_minor: remote.minor,
-        since: hub.now(),
+        since: driver.now(),
         web,
-        rule: rule.unwrap_or_else(|| hub.guards.borrow().rule_at(remote.key.as_ref(), config)),
+        rule: rule.unwrap_or_else(|| driver.guards.borrow().rule_at(remote.key.as_ref(), config)),
         key: remote.key,
         server_key: remote.server_key,
         denied: BTreeMap::new(),
     };
-    let pipe = Pipe::lenient(shaken.stream, shaken.cipher, limits_of(hub, &info.kind));
-    let mut session = Session::new(hub, &info, pipe, remote.answers_pings);
+    let pipe = Pipe::lenient(shaken.stream, shaken.cipher, limits_of(driver, &info.kind));
+    let mut session = Session::new(driver, &info, pipe, remote.answers_pings);
     session.successor = shaken.successor;
     if !remote.identity.is_empty() {
         session.identity = remote.identity;
     }
-    hub.clients.borrow_mut().insert(session.id, info);
+    driver.clients.borrow_mut().insert(session.id, info);
     session.enter();
     if shaken.is_lossy {
-        hub.handle(Input::ClientLossy(session.id));
+        driver.handle(Input::ClientLossy(session.id));
     }
     if session.kind == ClientKind::Publisher {
         for prefix in config.map_or(vec![""], Endpoint::program_prefixes) {
@@ -151,26 +151,26 @@ pub(super) async fn run(hub: &Hub, shaken: Shaken) -> CloseReason {
     };
     connections.inspect(|it| it.set(it.get() - 1));
     session.give_up_unwritten();
-    if reason == CloseReason::Leaving && hub.read(|core| core.services().asks(session.id)) {
+    if reason == CloseReason::Leaving && driver.read(|core| core.services().asks(session.id)) {
         session.report_unanswered();
     }
     // The id has changed if a stopped worker was replaced.
     let id = session.id;
-    hub.clients.borrow_mut().remove(&id);
-    hub.handle(Input::ClientClosed(id));
-    report_disconnected(hub, peer, reason);
+    driver.clients.borrow_mut().remove(&id);
+    driver.handle(Input::ClientClosed(id));
+    report_disconnected(driver, peer, reason);
     reason
 }
 
 impl<'a> Session<'a> {
-    fn new(hub: &'a Hub, info: &ClientInfo, pipe: Pipe, answers_pings: bool) -> Self {
-        let (id, endpoint) = (hub.next_client(), info.endpoint.as_ref());
+    fn new(driver: &'a Driver, info: &ClientInfo, pipe: Pipe, answers_pings: bool) -> Self {
+        let (id, endpoint) = (driver.next_client(), info.endpoint.as_ref());
         let is_post = info
             .web
             .as_ref()
             .is_some_and(|it| it.protocol == WebProtocol::Post);
         Self {
-            hub,
+            driver,
             id,
             peer: info.peer,
             endpoint: endpoint.cloned(),
@@ -178,14 +178,14 @@ impl<'a> Session<'a> {
             export: endpoint.and_then(|it| Export::of(&it.config)),
             handle: Rc::clone(&info.handle),
             pipe,
-            limits: limits_of(hub, &info.kind),
+            limits: limits_of(driver, &info.kind),
             scanned: Scanned::default(),
             kind: info.kind.clone(),
             answers_pings,
             sends_pings: false,
             answered_at: None,
-            ahead: Ahead::new(hub, answers_pings),
-            hold: Hold::new(&hub.incomplete, info.rule.is_some()),
+            ahead: Ahead::new(driver, answers_pings),
+            hold: Hold::new(&driver.incomplete, info.rule.is_some()),
             idle_since: (0, Instant::now()),
             pulse: heartbeat::Pulse::default(),
             written_by_tick: 0,
@@ -194,13 +194,13 @@ impl<'a> Session<'a> {
             replies_before: None,
             contested: endpoint
                 .filter(|_| info.kind == ClientKind::Publisher)
-                .and_then(|it| it.config.contested(&hub.me.host)),
+                .and_then(|it| it.config.contested(&driver.me.host)),
             drained: true,
             is_scattered: false,
             unwritten: VecDeque::new(),
             receipts: Receipts::default(),
             has_subscribed: info.kind != ClientKind::Subscriber,
-            identity: format!("{:016x} {}", hub.me.instance.0, id.0).into_bytes(),
+            identity: format!("{:016x} {}", driver.me.instance.0, id.0).into_bytes(),
             tasks: VecDeque::new(),
             close_at: None,
             last_message: None,
@@ -226,7 +226,7 @@ impl<'a> Session<'a> {
         let mut receipts = interval(receipts::CHECK_EVERY);
         let mut arrival = interval(receipts::ARRIVAL_EVERY);
         let mut progress = interval(PROGRESS_EVERY);
-        let (hub, mut writes) = (self.hub, 0);
+        let (driver, mut writes) = (self.driver, 0);
         loop {
             let is_within_budget = self.may_read();
             self.hold.set_throttled(!is_within_budget);
@@ -263,7 +263,7 @@ impl<'a> Session<'a> {
                     }
                 }
                 () = handle.wake.notified() => {}
-                () = hub.incomplete.freed.notified(), if self.hold.is_waiting() => {}
+                () = driver.incomplete.freed.notified(), if self.hold.is_waiting() => {}
                 _ = progress.tick(), if self.hold.is_large() => self.hold.check(may_read)?,
                 _ = check.tick() => self.keep_alive(may_read)?,
                 _ = held.tick(), if !may_read => self.answer_held()?,
@@ -282,7 +282,7 @@ impl<'a> Session<'a> {
         let need = self.ahead.next_bytes().or(self.hold.need());
         let need = need.filter(|_| self.kind == ClientKind::Publisher);
         self.has_turn()
-            && self.hub.ask(|core| {
+            && self.driver.ask(|core| {
                 core.may_read(self.id) && need.is_none_or(|it| core.router().has_room_for(it))
             })
     }
@@ -297,7 +297,7 @@ impl<'a> Session<'a> {
             self.unwritten.pop_front();
             left.messages -= u64::from(messages);
             left.bytes -= bytes as u64;
-            self.receipts.push(self.pipe.sent(), || self.hub.now());
+            self.receipts.push(self.pipe.sent(), || self.driver.now());
         }
         self.handle.unwritten.set(left);
         self.end_written_tasks();
@@ -319,7 +319,7 @@ impl<'a> Session<'a> {
             self.tasks.pop_front();
         }
         if written > 0 {
-            self.hub.handle(Input::TasksWritten(self.id, written));
+            self.driver.handle(Input::TasksWritten(self.id, written));
         }
     }
 
@@ -327,7 +327,7 @@ impl<'a> Session<'a> {
     fn give_up_unwritten(&mut self) {
         let Amount { messages, bytes } = self.handle.unwritten.take();
         let bytes = bytes as usize;
-        self.hub.handle(Input::Unwritten { messages, bytes });
+        self.driver.handle(Input::Unwritten { messages, bytes });
     }
 
     /// Moves messages from the core to the socket's queue.
@@ -338,14 +338,14 @@ impl<'a> Session<'a> {
             return taken;
         }
         let Self {
-            hub,
+            driver,
             id,
             pipe,
             export,
             ..
         } = self;
-        let woken = hub.woken_clients.get();
-        hub.input(|core, now| {
+        let woken = driver.woken_clients.get();
+        driver.input(|core, now| {
             // Tasks in the pipe cannot be recalled from a silent worker.
             while pipe.has_room() && (self.tasks.is_empty() || !core.queues().is_silent(*id)) {
                 let segment = core.take_segment(*id, now);
@@ -371,7 +371,7 @@ impl<'a> Session<'a> {
             }
         });
         // The outputs can have queued more, which a half-close must not cut off.
-        taken.is_all &= self.hub.woken_clients.get() == woken;
+        taken.is_all &= self.driver.woken_clients.get() == woken;
         if taken.is_any && matches!(self.kind, ClientKind::DialedRouter { .. }) {
             self.replies_before = Some(self.handle.received_messages.get());
             self.ask_for_successor();
@@ -380,10 +380,10 @@ impl<'a> Session<'a> {
     }
 }
 
-fn limits_of(hub: &Hub, kind: &ClientKind) -> FrameLimits {
+fn limits_of(driver: &Driver, kind: &ClientKind) -> FrameLimits {
     match kind {
         ClientKind::Uplink => UPLINK_LIMITS,
-        _ => frame_limits(&hub.limits),
+        _ => frame_limits(&driver.limits),
     }
 }
 

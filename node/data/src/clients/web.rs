@@ -12,7 +12,7 @@ use super::session;
 use super::socket_types::admit;
 use crate::auth::Grant;
 use crate::clock;
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::driver::web::{Admitted, Refusal, WebClient};
 use crate::zmtp::CloseReason;
 use crate::zmtp::handshake::Remote;
@@ -20,19 +20,19 @@ use crate::zmtp::stream::Peer;
 use crate::zmtp::transport::Transport;
 
 /// Serves the clients that the control thread passes on.
-pub(crate) async fn serve_web(hub: Rc<Hub>, mut clients: mpsc::Receiver<WebClient>) {
+pub(crate) async fn serve_web(driver: Rc<Driver>, mut clients: mpsc::Receiver<WebClient>) {
     while let Some(client) = clients.recv().await {
-        let hub = Rc::clone(&hub);
+        let driver = Rc::clone(&driver);
         drop(spawn_local(async move {
             let (peer, _permit) = (Peer::Tcp(client.peer), Arc::clone(&client.permit));
-            closed(&hub, peer, serve(&hub, client).await);
+            closed(&driver, peer, serve(&driver, client).await);
         }));
     }
 }
 
-async fn serve(hub: &Hub, client: WebClient) -> CloseReason {
+async fn serve(driver: &Driver, client: WebClient) -> CloseReason {
     let closer = client.local.closer();
-    let (counterpart, kind, grant) = match check(hub, &client).await {
+    let (counterpart, kind, grant) = match check(driver, &client).await {
         Ok(admitted) => admitted,
         Err(refusal) => {
             let reason = refusal.reason;
@@ -82,28 +82,28 @@ async fn serve(hub: &Hub, client: WebClient) -> CloseReason {
     closer.close(tokio::select! {
         biased;
         never = expiry => never,
-        reason = session::run(hub, shaken) => reason,
+        reason = session::run(driver, shaken) => reason,
     })
 }
 
 /// Applies the rules for all clients.
 async fn check(
-    hub: &Hub,
+    driver: &Driver,
     client: &WebClient,
 ) -> Result<(&'static str, ClientKind, Grant), Refusal> {
-    await_ready(hub).await?;
+    await_ready(driver).await?;
     let refusal = |reason| move |text| Refusal { reason, text };
-    let grant = client.info.grant(&hub.guards.borrow(), client.peer.ip());
+    let grant = client.info.grant(&driver.guards.borrow(), client.peer.ip());
     let grant = grant.map_err(refusal(CloseReason::Denied))?;
     let admitted = admit(None, &client.socket.name, client.socket.username.as_deref());
     let (counterpart, kind) = admitted.map_err(refusal(CloseReason::UnsupportedSocketType))?;
-    if let Some(reason) = hub.over_share(grant.rule.as_deref()) {
+    if let Some(reason) = driver.over_share(grant.rule.as_deref()) {
         return Err(reason.into());
     }
     if let Some((rule, (right, name))) = grant.rule.as_ref().zip(work_of(&kind))
         && !rule.allows(right, name)
     {
-        note_denied_work(hub, Peer::Tcp(client.peer), Some(rule), right, name);
+        note_denied_work(driver, Peer::Tcp(client.peer), Some(rule), right, name);
         return Err(refusal(CloseReason::Denied)(right.denial(name)));
     }
     Ok((counterpart, kind, grant))

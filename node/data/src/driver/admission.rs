@@ -7,7 +7,7 @@ use std::sync::Arc;
 use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::mesh::Time;
 
-use super::{EndpointState, Hub};
+use super::{Driver, EndpointState};
 use crate::keys::PublicKey;
 use crate::settings::ClientRule;
 use crate::zmtp::CloseReason;
@@ -19,7 +19,7 @@ static NO_RULE: ClientRule = ClientRule::ANY;
 const REFUSED_AGAIN: Time = Time::from_secs(60);
 const MOST_REFUSED: usize = 100;
 
-impl Hub {
+impl Driver {
     /// Why a client with this key, or without one, is refused now; `None` if it is accepted.
     /// `server_key` is the key of the mesh that it has connected with.
     pub(crate) fn refusal(

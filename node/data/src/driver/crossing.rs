@@ -1,6 +1,6 @@
 //! Announces to all members which topics a connection carries to or from another mesh.
 
-use super::Hub;
+use super::Driver;
 use crate::settings::{Endpoint, MAX_RULES, SocketType};
 
 /// The most that an endpoint tells another mesh about itself. Further prefixes are left out.
@@ -15,7 +15,7 @@ pub(crate) enum Direction {
 
 /// The announced topics of a connection. They are retracted when this is dropped.
 pub(crate) struct Crossing<'a> {
-    hub: &'a Hub,
+    driver: &'a Driver,
     announced: Vec<String>,
 }
 
@@ -51,7 +51,7 @@ impl Direction {
 
 impl<'a> Crossing<'a> {
     pub(crate) fn new(
-        hub: &'a Hub,
+        driver: &'a Driver,
         direction: Direction,
         cluster: &str,
         prefixes: &[&str],
@@ -61,9 +61,9 @@ impl<'a> Crossing<'a> {
             .map(|it| direction.text(cluster, it))
             .collect();
         for text in &announced {
-            hub.input(|core, now| core.endpoints(now).announce(text));
+            driver.input(|core, now| core.endpoints(now).announce(text));
         }
-        Self { hub, announced }
+        Self { driver, announced }
     }
 
     /// What an endpoint tells the other side, which may be a node: the direction from there, this
@@ -82,7 +82,7 @@ impl<'a> Crossing<'a> {
     }
 
     /// Announces what the endpoint of another mesh has told, see [`Crossing::told_by`].
-    pub(crate) fn mirror(hub: &'a Hub, told: &[u8]) -> Option<Self> {
+    pub(crate) fn mirror(driver: &'a Driver, told: &[u8]) -> Option<Self> {
         let told = str::from_utf8(told)
             .ok()
             .filter(|it| it.len() <= MOST_TOLD_BYTES)?;
@@ -92,13 +92,13 @@ impl<'a> Crossing<'a> {
         };
         let mut both = [Direction::Import, Direction::Export].into_iter();
         let direction = both.find(|it| it.name() == *direction)?;
-        (cluster.len() <= 64).then(|| Self::new(hub, direction, cluster, prefixes))
+        (cluster.len() <= 64).then(|| Self::new(driver, direction, cluster, prefixes))
     }
 
     /// Whether all members know it.
     pub(crate) fn is_known(&self) -> bool {
         let mut all = self.announced.iter();
-        self.hub
+        self.driver
             .input(|core, now| all.all(|text| core.endpoints(now).is_known(text)))
     }
 }
@@ -106,7 +106,7 @@ impl<'a> Crossing<'a> {
 impl Drop for Crossing<'_> {
     fn drop(&mut self) {
         for text in &self.announced {
-            self.hub
+            self.driver
                 .input(|core, now| core.endpoints(now).retract(text));
         }
     }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use zmesh_core::dialing::{Dialing, Output};
 use zmesh_core::mesh::{Instance, Time};
 
-use super::{Hub, Side};
+use super::{Driver, Side};
 use crate::gossip::view::View;
 use crate::zmtp::handshake::Keys;
 
@@ -17,7 +17,7 @@ pub struct Access {
     pub keys: Option<Keys>,
 }
 
-impl Hub {
+impl Driver {
     /// Passes an input, and wakes the task that acts on the outputs.
     pub(crate) fn dial(&self, input: impl FnOnce(&mut Dialing, Time)) {
         input(&mut self.dialing.borrow_mut(), self.now());

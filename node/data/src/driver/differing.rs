@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use zmesh_core::rules::Difference;
 
-use super::Hub;
+use super::Driver;
 use crate::events::Events;
 use crate::report::EventKind;
 
@@ -13,32 +13,32 @@ use crate::report::EventKind;
 const SPREADING: Duration = Duration::from_secs(3);
 
 /// Reports changes for as long as the node runs.
-pub(crate) async fn report(hub: Rc<Hub>) {
+pub(crate) async fn report(driver: Rc<Driver>) {
     let (mut reported, mut seen) = (Vec::new(), 0);
     loop {
         // Nodes that reload at the same time rarely differ for this long.
-        hub.second.notified().await;
-        let changes = hub.read(|core| core.rules().changes());
+        driver.second.notified().await;
+        let changes = driver.read(|core| core.rules().changes());
         if std::mem::replace(&mut seen, changes) == changes {
             continue;
         }
-        if hub.uplink.borrow().settings.is_edge() {
+        if driver.uplink.borrow().settings.is_edge() {
             tokio::time::sleep(SPREADING).await;
-            if hub.read(|core| core.rules().changes()) != changes {
+            if driver.read(|core| core.rules().changes()) != changes {
                 continue;
             }
         }
-        let differences = hub.read(|core| core.rules().differences(hub.now()));
+        let differences = driver.read(|core| core.rules().differences(driver.now()));
         let is_reported = |new: &Difference| {
             let is_same =
                 |old: &Difference| subject(old) == subject(new) && old.values == new.values;
             reported.iter().any(is_same)
         };
         let new = differences.iter().filter(|it| !is_reported(it));
-        new.for_each(|it| report_difference(&hub.events, it));
+        new.for_each(|it| report_difference(&driver.events, it));
         if differences.is_empty() && !reported.is_empty() {
             let text = "the members' settings no longer differ";
-            hub.events.emit(EventKind::SettingsAgree, "", text, &[]);
+            driver.events.emit(EventKind::SettingsAgree, "", text, &[]);
         }
         reported = differences;
     }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use tokio::sync::{Notify, oneshot};
 use zmesh_core::disk::Rows;
 
-use super::Hub;
+use super::Driver;
 use crate::disk::Writer;
 use crate::report;
 
@@ -23,7 +23,7 @@ impl Storage {
     }
 }
 
-impl Hub {
+impl Driver {
     /// Passes the stored rows to the core. It must not have met other nodes yet.
     pub(crate) fn open_disk(&self, rows: Rows) {
         self.input(|core, now| core.open_disk(rows, now));
@@ -48,30 +48,33 @@ impl Hub {
 }
 
 /// Serves the disk for as long as the node runs.
-pub(crate) async fn store(hub: Rc<Hub>) {
-    let Some(Storage { writer, due }) = &hub.storage else {
+pub(crate) async fn store(driver: Rc<Driver>) {
+    let Some(Storage { writer, due }) = &driver.storage else {
         return;
     };
-    tokio::join!(write_batches(&hub, writer, due), follow_loss(&hub, writer));
+    tokio::join!(
+        write_batches(&driver, writer, due),
+        follow_loss(&driver, writer)
+    );
 }
 
-async fn follow_loss(hub: &Hub, writer: &Writer) {
+async fn follow_loss(driver: &Driver, writer: &Writer) {
     let mut loss = writer.loss();
     while loss.changed().await.is_ok() {
-        hub.update_disk_loss();
+        driver.update_disk_loss();
     }
 }
 
 /// Changes accumulate while a batch is being written.
-async fn write_batches(hub: &Hub, writer: &Writer, due: &Notify) {
+async fn write_batches(driver: &Driver, writer: &Writer, due: &Notify) {
     loop {
         due.notified().await;
-        let mut next = hub.input(|core, now| core.take_batch(now));
+        let mut next = driver.input(|core, now| core.take_batch(now));
         while let Some(batch) = next {
             let Some(written) = writer.write(batch).await else {
                 return tracing::error!("the disk thread has ended: this is a bug");
             };
-            next = hub.input(|core, now| {
+            next = driver.input(|core, now| {
                 if written.is_full {
                     return core.handle_full(written.room_bytes, now);
                 }

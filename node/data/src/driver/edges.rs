@@ -9,7 +9,7 @@ use zmesh_core::text;
 use zmesh_core::wire::edges::waits::Wait;
 use zmesh_core::wire::edges::{Backlog, KnownEdge};
 
-use super::Hub;
+use super::Driver;
 use crate::report::EventKind;
 use crate::text::printable;
 use crate::zmtp::CloseReason;
@@ -23,7 +23,7 @@ pub(crate) struct UplinkState {
     pub(crate) joined: Rc<Notify>,
 }
 
-impl Hub {
+impl Driver {
     /// Whether a client of this kind is the connection that this node has dialed to its hub.
     pub(crate) fn is_own_uplink(&self, kind: &ClientKind) -> bool {
         *kind == ClientKind::Uplink && self.uplink.borrow().settings.is_edge()

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::mesh::{ClientId, Time};
 
-use super::{Handle, Hub};
+use super::{Driver, Handle};
 use crate::report;
 use crate::settings::{Endpoint, Role, SocketType};
 use crate::zmtp::CloseReason;
@@ -100,7 +100,7 @@ impl EndpointState {
     }
 }
 
-impl Hub {
+impl Driver {
     /// All endpoints, in the order of the settings.
     pub fn endpoint_reports(&self) -> Vec<report::Endpoint> {
         let (endpoints, now) = (self.endpoints.borrow(), self.now());

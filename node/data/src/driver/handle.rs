@@ -2,9 +2,9 @@
 
 use tokio::sync::{mpsc, oneshot};
 
-use super::Hub;
+use super::Driver;
 
-pub(crate) type Query = Box<dyn FnOnce(&Hub) + Send>;
+pub(crate) type Query = Box<dyn FnOnce(&Driver) + Send>;
 
 /// A handle to the data thread.
 #[derive(Clone)]
@@ -16,12 +16,12 @@ impl DataHandle {
     /// Runs a function on the data thread. Returns `None` if the thread has ended.
     pub async fn ask<T: Send + 'static>(
         &self,
-        query: impl FnOnce(&Hub) -> T + Send + 'static,
+        query: impl FnOnce(&Driver) -> T + Send + 'static,
     ) -> Option<T> {
         let (answer, answered) = oneshot::channel();
-        let query = Box::new(move |hub: &Hub| {
+        let query = Box::new(move |driver: &Driver| {
             // Nobody waits for the answer if the requester's connection has ended.
-            let _ = answer.send(query(hub));
+            let _ = answer.send(query(driver));
         });
         self.queries.send(query).await.ok()?;
         answered.await.ok()

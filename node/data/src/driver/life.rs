@@ -4,7 +4,7 @@ use zmesh_core::life::{Act, Connections, Event};
 use zmesh_core::mesh::{Time, Topology};
 use zmesh_gossip::{Role, Standby};
 
-use super::{DrainPhase, Handle, Hub, Phase};
+use super::{DrainPhase, Driver, Handle, Phase};
 use crate::report::EventKind;
 
 /// How long to wait for a client to close after it was sent everything. Its host must have all data
@@ -12,7 +12,7 @@ use crate::report::EventKind;
 /// has not delivered.
 const CLOSE_TIMEOUT: Time = Time::from_secs(2);
 
-impl Hub {
+impl Driver {
     pub(crate) fn handle_topology(&self, topology: Topology) {
         self.input(|core, now| self.life.borrow_mut().handle_topology(core, topology, now));
         self.poll_life();

@@ -5,10 +5,10 @@ use std::rc::Rc;
 
 use zmesh_core::mesh::{Instance, Time};
 
-use super::{Handle, Hub, Side};
+use super::{Driver, Handle, Side};
 use crate::keys::PublicKey;
 
-impl Hub {
+impl Driver {
     /// Starts all work that is due every second. With a timer for each link and task, an idle node
     /// and its peers would wake up for each.
     pub(crate) fn ring_second(&self) {

@@ -11,7 +11,7 @@ use zmesh_core::text;
 use zmesh_core::wire::services::{Code, RequestId};
 use zmesh_gossip::Member;
 
-use super::{Hub, Side, disk};
+use super::{Driver, Side, disk};
 use crate::auth::Credential;
 use crate::metrics::{DENIED, SUBSCRIPTION_READY};
 use crate::refusals::Refusal;
@@ -27,7 +27,7 @@ const NOTE_DENIAL_EVERY: Time = Time::from_secs(1);
 const EVICTING: &str = "the last values exceed kept-size, so new ones evict the topics that have \
                         been silent longest: raise kept-size, or set keep-for or when-full";
 
-impl Hub {
+impl Driver {
     pub(super) fn act_on(&self, output: Output) {
         match output {
             Output::Client(id) => self.wake_client(id, false),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::Hub;
+use super::Driver;
 
 /// Before this time, the next request is likely, and would cross the close.
 const LEAST_IDLE: Duration = Duration::from_millis(500);
@@ -39,7 +39,7 @@ enum State {
     Idle(IdleKey),
 }
 
-impl Hub {
+impl Driver {
     /// A permit for a new connection.
     pub(crate) fn permit(&self) -> Option<OwnedSemaphorePermit> {
         let free = Arc::clone(&self.permits).try_acquire_owned().ok();
@@ -71,12 +71,12 @@ impl std::fmt::Debug for IdleConnections {
 
 impl HttpPermit {
     /// An ordinary permit if there is one, or else a reserved one.
-    pub(crate) fn new(hub: &Hub, ordinary: Option<OwnedSemaphorePermit>) -> Option<Self> {
-        let reserved = || Arc::clone(&hub.http_permits).try_acquire_owned().ok();
+    pub(crate) fn new(driver: &Driver, ordinary: Option<OwnedSemaphorePermit>) -> Option<Self> {
+        let reserved = || Arc::clone(&driver.http_permits).try_acquire_owned().ok();
         Some(Self {
             is_reserved: ordinary.is_none(),
             state: Mutex::new(Some(State::Busy(ordinary.or_else(reserved)?))),
-            idle: Arc::clone(&hub.idle_connections),
+            idle: Arc::clone(&driver.idle_connections),
         })
     }
 

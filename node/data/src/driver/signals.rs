@@ -6,10 +6,10 @@ use zmesh_core::core::ClientKind;
 use zmesh_core::mesh::Instance;
 use zmesh_core::settings::Right;
 
-use super::Hub;
+use super::Driver;
 use crate::refusals::Refusal;
 
-impl Hub {
+impl Driver {
     /// The seconds with lost packets, of both connections to each peer.
     pub fn lossy_seconds(&self) -> HashMap<Instance, u32> {
         let mut lossy = HashMap::new();

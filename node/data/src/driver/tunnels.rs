@@ -9,7 +9,7 @@ use zmesh_core::core::Tunnels;
 use zmesh_core::mesh::Time;
 use zmesh_core::output::TunnelId;
 
-use super::Hub;
+use super::Driver;
 
 /// Invariant: each connection of the core is in `dials`, or has a task that removes it in the end.
 #[derive(Debug, Default)]
@@ -88,7 +88,7 @@ impl TunnelTasks {
     }
 }
 
-impl Hub {
+impl Driver {
     /// Gives the core's tunnels inputs.
     pub(crate) fn tunnel<T>(&self, input: impl FnOnce(&mut Tunnels<'_>) -> T) -> T {
         self.input(|core, now| input(&mut core.tunnels(now)))

@@ -4,7 +4,7 @@ use std::task::Poll;
 
 use zmesh_core::mesh::Time;
 
-use super::Hub;
+use super::Driver;
 
 /// The number of reads in a turn. More would only let messages wait longer in the queues.
 const READS: usize = 4;
@@ -44,14 +44,14 @@ struct Totals {
 }
 
 impl ReadTurn {
-    pub(crate) fn begin(hub: &Hub) -> Self {
-        let start = Totals::of(hub);
+    pub(crate) fn begin(driver: &Driver) -> Self {
+        let start = Totals::of(driver);
         Self { start, reads: 0 }
     }
 
     /// Counts a read that left more data. Returns whether the connection may be read again.
-    pub(crate) fn continues(&mut self, hub: &Hub) -> bool {
-        self.count_read(Totals::of(hub))
+    pub(crate) fn continues(&mut self, driver: &Driver) -> bool {
+        self.count_read(Totals::of(driver))
     }
 
     fn count_read(&mut self, now: Totals) -> bool {
@@ -65,11 +65,11 @@ impl ReadTurn {
 }
 
 impl Totals {
-    fn of(hub: &Hub) -> Self {
+    fn of(driver: &Driver) -> Self {
         Self {
-            time: hub.now(),
-            woken_clients: hub.woken_clients.get(),
-            matched_bytes: hub.read(|core| core.router().matched_bytes()),
+            time: driver.now(),
+            woken_clients: driver.woken_clients.get(),
+            matched_bytes: driver.read(|core| core.router().matched_bytes()),
         }
     }
 }

@@ -7,21 +7,21 @@ use tokio::task::spawn_blocking;
 
 use super::{FIRST_PAUSE, LAST_PAUSE, report_error};
 use crate::clients;
-use crate::driver::{EndpointState, Hub, State};
+use crate::driver::{Driver, EndpointState, State};
 use crate::listen::{Bound, Listener};
 use crate::settings::{EndpointAddress, SocketType};
 
 /// Accepts programs until the endpoint is removed. `bound` is its listener, if it has one already.
 pub(super) async fn run(
-    hub: Rc<Hub>,
+    driver: Rc<Driver>,
     endpoint: Rc<EndpointState>,
     bound: Option<Bound>,
     mut stopped: watch::Receiver<()>,
 ) {
     let serve = async {
-        let listener = bind(&hub, &endpoint, bound).await;
-        endpoint.enter(State::Listening, hub.now());
-        clients::listen(Rc::clone(&hub), listener, Some(Rc::clone(&endpoint))).await;
+        let listener = bind(&driver, &endpoint, bound).await;
+        endpoint.enter(State::Listening, driver.now());
+        clients::listen(Rc::clone(&driver), listener, Some(Rc::clone(&endpoint))).await;
     };
     tokio::select! {
         () = serve => {}
@@ -31,7 +31,7 @@ pub(super) async fn run(
 
 /// Tries until it works: after a reload, another process may free the address later.
 pub(super) async fn bind(
-    hub: &Hub,
+    driver: &Driver,
     endpoint: &EndpointState,
     mut bound: Option<Bound>,
 ) -> Listener {
@@ -45,7 +45,7 @@ pub(super) async fn bind(
         let attempt = attempt.unwrap_or_else(|error| Err(error.to_string()));
         match attempt.and_then(|bound| register(endpoint, bound)) {
             Ok(listener) => return listener,
-            Err(error) => report_error(hub, endpoint, error),
+            Err(error) => report_error(driver, endpoint, error),
         }
         tokio::time::sleep(pause).await;
         pause = LAST_PAUSE.min(2 * pause);

@@ -14,7 +14,7 @@ use zmesh_core::text;
 use super::dial::{Hosts, dial};
 use super::{FIRST_PAUSE, LAST_PAUSE, loops, report_error};
 use crate::clients::{self, Shaken};
-use crate::driver::{Crossing, EndpointState, Hub, Phase, State};
+use crate::driver::{Crossing, Driver, EndpointState, Phase, State};
 use crate::keys::KeyPair;
 use crate::settings::SocketType;
 use crate::zmtp::CloseReason;
@@ -54,7 +54,7 @@ impl From<String> for Failure {
 
 /// Opens one connection after the other.
 struct Dialer {
-    hub: Rc<Hub>,
+    driver: Rc<Driver>,
     endpoint: Rc<EndpointState>,
     keys: Option<Keys>,
     hosts: Hosts,
@@ -66,7 +66,7 @@ struct Dialer {
 
 /// Keeps the endpoint connected until it is removed, or the node drains.
 pub(super) async fn run(
-    hub: Rc<Hub>,
+    driver: Rc<Driver>,
     endpoint: Rc<EndpointState>,
     mut stopped: watch::Receiver<()>,
 ) {
@@ -75,10 +75,10 @@ pub(super) async fn run(
         own: config.key.clone().unwrap_or_else(KeyPair::generate),
         server,
     });
-    let worker = hub.next_client();
+    let worker = driver.next_client();
     let start = |_| {
         let dialer = Dialer {
-            hub: Rc::clone(&hub),
+            driver: Rc::clone(&driver),
             endpoint: Rc::clone(&endpoint),
             keys: keys.clone(),
             hosts: Hosts::default(),
@@ -89,13 +89,13 @@ pub(super) async fn run(
     };
     let count = config.credit.unwrap_or(1).min(MAX_UNUSED);
     let dialers: Vec<JoinHandle<()>> = (0..count).map(start).collect();
-    let address = config.contested(&hub.me.host);
+    let address = config.contested(&driver.me.host);
     if let Some(address) = &address {
-        hub.input(|core, now| core.endpoints(now).stand(address));
+        driver.input(|core, now| core.endpoints(now).stand(address));
     }
-    let mut phase = hub.phase.clone();
+    let mut phase = driver.phase.clone();
     tokio::select! {
-        () = direct(&hub, &endpoint, address.as_deref(), &duty) => {}
+        () = direct(&driver, &endpoint, address.as_deref(), &duty) => {}
         _ = phase.wait_for(|it| *it == Phase::Leaving) => {}
         _ = stopped.changed() => {}
     }
@@ -106,25 +106,29 @@ pub(super) async fn run(
     }
     // This comes last, so that the next node does not connect beside this one.
     if let Some(address) = &address {
-        hub.input(|core, now| core.endpoints(now).resign(address));
+        driver.input(|core, now| core.endpoints(now).resign(address));
     }
 }
 
 /// Tells the connections when to connect. With `failover`, `address` is what nodes compete for.
 async fn direct(
-    hub: &Hub,
+    driver: &Driver,
     endpoint: &Rc<EndpointState>,
     address: Option<&str>,
     duty: &watch::Sender<Duty>,
 ) {
     // An error means that the node ends.
-    let _ = hub.phase.clone().wait_for(|it| *it == Phase::Ready).await;
+    let _ = driver
+        .phase
+        .clone()
+        .wait_for(|it| *it == Phase::Ready)
+        .await;
     let Some(address) = address else {
         duty.send_replace(Duty::Connect);
         return std::future::pending().await;
     };
     loop {
-        let (holds, is_unreached) = hub.input(|core, now| {
+        let (holds, is_unreached) = driver.input(|core, now| {
             let mut endpoints = core.endpoints(now);
             if endpoint.connections.get() > 0 {
                 endpoints.note_connected(address);
@@ -137,12 +141,12 @@ async fn direct(
         let next = if holds { Duty::Connect } else { Duty::StandBy };
         let is_new = duty.send_if_modified(|it| std::mem::replace(it, next) != next);
         if !holds && endpoint.connections.get() > 0 {
-            hub.close_endpoint(endpoint, |_| true);
+            driver.close_endpoint(endpoint, |_| true);
         }
         // While the nodes try in turn, all are down, so that alerts see one long outage.
         if holds && is_new || !holds && is_unreached {
-            endpoint.enter(State::Down, hub.now());
-        } else if !holds && endpoint.enter(State::Standby, hub.now()) {
+            endpoint.enter(State::Down, driver.now());
+        } else if !holds && endpoint.enter(State::Standby, driver.now()) {
             tracing::info!(endpoint = %endpoint.config, "an endpoint is passive");
         }
         sleep(ELECTION_EVERY).await;
@@ -151,7 +155,7 @@ async fn direct(
 
 impl Dialer {
     async fn run(mut self, mut duty: watch::Receiver<Duty>) {
-        let (hub, mut pause) = (Rc::clone(&self.hub), FIRST_PAUSE);
+        let (driver, mut pause) = (Rc::clone(&self.driver), FIRST_PAUSE);
         while duty
             .wait_for(|it| *it != Duty::StandBy)
             .await
@@ -160,7 +164,7 @@ impl Dialer {
             let opened = tokio::select! {
                 biased;
                 _ = duty.wait_for(|it| *it != Duty::Connect) => continue,
-                opened = self.open(&hub) => opened,
+                opened = self.open(&driver) => opened,
             };
             let failure = match opened {
                 Ok((shaken, _crossing)) => self.serve(shaken).await,
@@ -188,28 +192,28 @@ impl Dialer {
     }
 
     fn report(&self, error: String) {
-        let (hub, endpoint) = (&self.hub, &self.endpoint);
-        report_error(hub, endpoint, error);
+        let (driver, endpoint) = (&self.driver, &self.endpoint);
+        report_error(driver, endpoint, error);
         if endpoint.connections.get() == 0
-            && let Some(address) = endpoint.config.contested(&hub.me.host)
+            && let Some(address) = endpoint.config.contested(&driver.me.host)
         {
-            hub.input(|core, now| core.endpoints(now).note_failure(&address));
+            driver.input(|core, now| core.endpoints(now).note_failure(&address));
         }
     }
 
     /// Serves the connection until it ends, or asks for a further one.
     async fn serve(&mut self, mut shaken: Shaken) -> Option<Failure> {
-        let (hub, endpoint) = (Rc::clone(&self.hub), Rc::clone(&self.endpoint));
-        if endpoint.enter(State::Connected, hub.now()) {
+        let (driver, endpoint) = (Rc::clone(&self.driver), Rc::clone(&self.endpoint));
+        if endpoint.enter(State::Connected, driver.now()) {
             let peer = &shaken.peer;
             tracing::info!(endpoint = %endpoint.config, %peer, "an endpoint is connected");
         }
         let (successor, is_wanted) = oneshot::channel();
         shaken.successor = Some(successor);
         let session = spawn_local(async move {
-            let reason = clients::serve_dialed(&hub, shaken).await;
+            let reason = clients::serve_dialed(&driver, shaken).await;
             if endpoint.connections.get() == 0 && endpoint.state() == State::Connected {
-                endpoint.enter(State::Down, hub.now());
+                endpoint.enter(State::Down, driver.now());
             }
             reason
         });
@@ -227,7 +231,10 @@ impl Dialer {
     }
 
     /// Connects, and checks that the program is the expected one.
-    async fn open<'a>(&mut self, hub: &'a Hub) -> Result<(Shaken, Option<Crossing<'a>>), Failure> {
+    async fn open<'a>(
+        &mut self,
+        driver: &'a Driver,
+    ) -> Result<(Shaken, Option<Crossing<'a>>), Failure> {
         let connected = dial(&self.endpoint.config.address, &mut self.hosts).await;
         let (mut stream, peer) = connected.map_err(|error| {
             let text = format!("{error}: {}", remedy(&error));
@@ -237,20 +244,20 @@ impl Dialer {
             }
         })?;
         let endpoint = &self.endpoint;
-        let told = Crossing::told_by(&endpoint.config, &hub.me.cluster);
+        let told = Crossing::told_by(&endpoint.config, &driver.me.cluster);
         let properties = [(ENDPOINT, told.as_bytes())];
         let own = clients::counterpart(endpoint.config.socket.unwrap_or(SocketType::Pub));
         let login = endpoint.config.login();
         let security = login.map_or_else(|| self.keys.clone().into(), Security::Plain);
         let shaken = handshake::connect_with(&mut stream, own, &properties, security);
-        let shaken = timeout(hub.limits.handshake_timeout, shaken).await;
+        let shaken = timeout(driver.limits.handshake_timeout, shaken).await;
         let shaken = shaken.map_err(|_| "no ZeroMQ socket answers at this address".to_string())?;
         let (remote, cipher, metadata) = shaken.map_err(|error| self.explain(&error))?;
         let admitted = clients::admit(Some(endpoint), &remote.socket_type, None);
         let socket_type = text::of(remote.socket_type.as_bytes());
         let (_, mut kind) =
             admitted.map_err(|why| format!("the program has a {socket_type} socket, but {why}"))?;
-        if let Some((right, name)) = clients::denied_work(hub, None, Some(endpoint), &kind) {
+        if let Some((right, name)) = clients::denied_work(driver, None, Some(endpoint), &kind) {
             return Err(right.denial(name).into());
         }
         if let ClientKind::Router { service, credit } = kind {
@@ -264,7 +271,7 @@ impl Dialer {
             // read finds a connection that is already broken.
             let _ = stream.socket().set_linger(Some(Duration::ZERO));
         }
-        let crossing = loops::announce(hub, &endpoint.config, &metadata).await?;
+        let crossing = loops::announce(driver, &endpoint.config, &metadata).await?;
         let shaken = Shaken {
             is_lossy: remote.socket_type == "PUB",
             endpoint: Some(Rc::clone(endpoint)),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use zmesh_core::mesh::Instance;
 
-use crate::driver::{Crossing, Direction, Hub};
+use crate::driver::{Crossing, Direction, Driver};
 use crate::settings::Endpoint;
 use crate::zmtp::greeting::{CLUSTER, INSTANCE, property_of};
 
@@ -24,7 +24,7 @@ const OWN_MESH: &str =
 
 /// Announces the topics of an endpoint, if `metadata` is that of a node. Fails if they make a loop.
 pub(super) async fn announce<'a>(
-    hub: &'a Hub,
+    driver: &'a Driver,
     endpoint: &Endpoint,
     metadata: &[u8],
 ) -> Result<Option<Crossing<'a>>, String> {
@@ -34,12 +34,12 @@ pub(super) async fn announce<'a>(
         return Ok(None);
     };
     let node = property(INSTANCE).and_then(|it| it.parse().ok());
-    if node.is_some_and(|it| hub.read(|core| core.mesh().is_live(Instance(it)))) {
+    if node.is_some_and(|it| driver.read(|core| core.mesh().is_live(Instance(it)))) {
         return Err(OWN_MESH.into());
     }
     let prefixes = endpoint.mesh_prefixes();
-    refuse_loop(hub, direction.opposite(), &cluster, &prefixes)?;
-    let crossing = Crossing::new(hub, direction, &cluster, &prefixes);
+    refuse_loop(driver, direction.opposite(), &cluster, &prefixes)?;
+    let crossing = Crossing::new(driver, direction, &cluster, &prefixes);
     for _ in 0..MOST_POLLS {
         let was_known = crossing.is_known();
         tokio::time::sleep(POLL).await;
@@ -47,19 +47,19 @@ pub(super) async fn announce<'a>(
             break;
         }
     }
-    refuse_loop(hub, direction.opposite(), &cluster, &prefixes)?;
+    refuse_loop(driver, direction.opposite(), &cluster, &prefixes)?;
     Ok(Some(crossing))
 }
 
 /// Fails if some of these prefixes already cross in this direction.
 fn refuse_loop(
-    hub: &Hub,
+    driver: &Driver,
     direction: Direction,
     cluster: &str,
     prefixes: &[&str],
 ) -> Result<(), String> {
     let start = direction.text(cluster, "");
-    let others = hub.input(|core, now| core.endpoints(now).announced(&start));
+    let others = driver.input(|core, now| core.endpoints(now).announced(&start));
     let mut pairs = others
         .iter()
         .flat_map(|a| prefixes.iter().map(move |b| (&a[..], *b)));

@@ -16,7 +16,7 @@ use zmesh_core::output::TunnelId;
 use self::connection::carry;
 use self::loops::{LOOP, fingerprint};
 use super::{REMOVAL_TIMEOUT, bind, connect};
-use crate::driver::{EndpointState, Hub, Phase, State};
+use crate::driver::{Driver, EndpointState, Phase, State};
 use crate::listen::Bound;
 use crate::zmtp::stream::{Peer, Stream};
 
@@ -34,43 +34,43 @@ const NEEDS_KEY: &str =
 
 /// Runs one end until it is removed, or the node drains.
 pub(super) async fn run(
-    hub: Rc<Hub>,
+    driver: Rc<Driver>,
     tunnel: Rc<EndpointState>,
     bound: Option<Bound>,
     mut stopped: watch::Receiver<()>,
 ) {
-    let (name, mut phase) = (name_of(&tunnel), hub.phase.clone());
+    let (name, mut phase) = (name_of(&tunnel), driver.phase.clone());
     // By then the node knows the offers of the others. An error means that it ends.
     let _ = phase.wait_for(|it| *it != Phase::Joining).await;
     if tunnel.connects() {
-        hub.tunnel(|it| it.offer(name));
+        driver.tunnel(|it| it.offer(name));
     }
     tokio::select! {
-        () = listen(&hub, &tunnel, bound), if !tunnel.connects() => {}
-        () = report_offer(&hub, &tunnel), if tunnel.connects() => {}
+        () = listen(&driver, &tunnel, bound), if !tunnel.connects() => {}
+        () = report_offer(&driver, &tunnel), if tunnel.connects() => {}
         _ = phase.wait_for(|it| *it == Phase::Leaving) => {}
         _ = stopped.changed() => {}
     }
     tunnel.is_removed.set(true);
     if tunnel.connects() {
         // The next server would cut the connections that still wait for a pause.
-        let until = hub.now() + REMOVAL_TIMEOUT;
-        while tunnel.connections.get() > 0 && hub.now() < until {
+        let until = driver.now() + REMOVAL_TIMEOUT;
+        while tunnel.connections.get() > 0 && driver.now() < until {
             sleep(REPORT_EVERY).await;
         }
-        hub.tunnel(|it| it.retract(name));
+        driver.tunnel(|it| it.retract(name));
     }
 }
 
 /// Connects to a server whenever the core asks for it.
-pub(crate) async fn dial_tunnels(hub: Rc<Hub>) {
+pub(crate) async fn dial_tunnels(driver: Rc<Driver>) {
     loop {
-        let (id, name, client) = hub.tunnels.next_dial().await;
-        let hub = Rc::clone(&hub);
+        let (id, name, client) = driver.tunnels.next_dial().await;
+        let driver = Rc::clone(&driver);
         spawn_local(async move {
-            if let Err(error) = dial(&hub, id, &name, &client).await {
-                hub.tunnel(|it| {
-                    it.close(id, Some(&format!("at {}: {error}", hub.me.name)));
+            if let Err(error) = dial(&driver, id, &name, &client).await {
+                driver.tunnel(|it| {
+                    it.close(id, Some(&format!("at {}: {error}", driver.me.name)));
                     it.remove(id)
                 });
             }
@@ -78,71 +78,71 @@ pub(crate) async fn dial_tunnels(hub: Rc<Hub>) {
     }
 }
 
-async fn dial(hub: &Hub, id: TunnelId, name: &str, client: &str) -> Result<(), String> {
+async fn dial(driver: &Driver, id: TunnelId, name: &str, client: &str) -> Result<(), String> {
     let is_it =
         |it: &&Rc<EndpointState>| it.connects() && it.config.tunnel.as_deref() == Some(name);
-    let tunnel = hub.endpoints.borrow().iter().find(is_it).cloned();
+    let tunnel = driver.endpoints.borrow().iter().find(is_it).cloned();
     let tunnel = tunnel.ok_or(
         "this node serves the names with the same part before the slash, but lacks this one: \
          add its [[tunnel]] there",
     )?;
     if tunnel.is_removed.get() {
         return Err("the node is stopping".into());
-    } else if hub.tunnels.has_dialed(client) {
-        tunnel.enter(State::Down, hub.now());
-        report(hub, &tunnel, LOOP);
+    } else if driver.tunnels.has_dialed(client) {
+        tunnel.enter(State::Down, driver.now());
+        report(driver, &tunnel, LOOP);
         return Err(LOOP.into());
     }
-    let _permit = permit(hub).inspect_err(|error| report(hub, &tunnel, error))?;
+    let _permit = permit(driver).inspect_err(|error| report(driver, &tunnel, error))?;
     let connected = super::dial::dial(&tunnel.config.address, &mut Default::default()).await;
     let connected = connected.map_err(|it| format!("{it}: {}", connect::remedy(&it)));
-    hub.tunnel(|it| it.handle_dialed(id, connected.is_ok()));
+    driver.tunnel(|it| it.handle_dialed(id, connected.is_ok()));
     let (stream, peer) = connected.inspect_err(|error| {
-        tunnel.enter(State::Down, hub.now());
-        report(hub, &tunnel, error);
+        tunnel.enter(State::Down, driver.now());
+        report(driver, &tunnel, error);
     })?;
-    if let Some(own) = fingerprint(hub, name, &stream, true) {
-        hub.tunnels.note_dialed(id, own);
+    if let Some(own) = fingerprint(driver, name, &stream, true) {
+        driver.tunnels.note_dialed(id, own);
     }
-    tunnel.enter(State::Connected, hub.now());
-    carry(hub, &tunnel, id, stream, peer).await;
+    tunnel.enter(State::Connected, driver.now());
+    carry(driver, &tunnel, id, stream, peer).await;
     Ok(())
 }
 
-async fn report_offer(hub: &Hub, tunnel: &EndpointState) {
+async fn report_offer(driver: &Driver, tunnel: &EndpointState) {
     loop {
         let has_failed = tunnel
             .error_at()
-            .is_some_and(|at| hub.now() < at + DOWN_FOR);
+            .is_some_and(|at| driver.now() < at + DOWN_FOR);
         let state = match (tunnel.state(), tunnel.connections.get()) {
             (State::Down, _) if has_failed => State::Down,
             (_, 0) => State::Standby,
             _ => State::Connected,
         };
-        tunnel.enter(state, hub.now());
+        tunnel.enter(state, driver.now());
         sleep(REPORT_EVERY).await;
     }
 }
 
-async fn listen(hub: &Rc<Hub>, tunnel: &Rc<EndpointState>, bound: Option<Bound>) {
-    let listener = bind::bind(hub, tunnel, bound).await;
+async fn listen(driver: &Rc<Driver>, tunnel: &Rc<EndpointState>, bound: Option<Bound>) {
+    let listener = bind::bind(driver, tunnel, bound).await;
     let mut reports = interval(REPORT_EVERY);
     loop {
         tokio::select! {
-            (stream, peer) = listener.accept("clients", &hub.metrics) => {
-                let (hub, tunnel) = (Rc::clone(hub), Rc::clone(tunnel));
+            (stream, peer) = listener.accept("clients", &driver.metrics) => {
+                let (driver, tunnel) = (Rc::clone(driver), Rc::clone(tunnel));
                 spawn_local(async move {
-                    if let Err(error) = accept(&hub, &tunnel, stream, peer).await {
-                        report(&hub, &tunnel, error);
+                    if let Err(error) = accept(&driver, &tunnel, stream, peer).await {
+                        report(&driver, &tunnel, error);
                     }
                 });
             }
             _ = reports.tick() => {
-                if hub.tunnel(|it| it.server_of(name_of(tunnel))).is_some() {
-                    tunnel.enter(State::Listening, hub.now());
+                if driver.tunnel(|it| it.server_of(name_of(tunnel))).is_some() {
+                    tunnel.enter(State::Listening, driver.now());
                 } else {
-                    tunnel.enter(State::Down, hub.now());
-                    tunnel.note_error(NO_SERVER.into(), hub.now());
+                    tunnel.enter(State::Down, driver.now());
+                    tunnel.note_error(NO_SERVER.into(), driver.now());
                 }
             }
         }
@@ -150,29 +150,30 @@ async fn listen(hub: &Rc<Hub>, tunnel: &Rc<EndpointState>, bound: Option<Bound>)
 }
 
 async fn accept(
-    hub: &Hub,
+    driver: &Driver,
     tunnel: &EndpointState,
     stream: Stream,
     peer: Peer,
 ) -> Result<(), &'static str> {
-    if !admits(hub, tunnel, peer) {
+    if !admits(driver, tunnel, peer) {
         return Err(NEEDS_KEY);
     }
-    let _permit = permit(hub)?;
+    let _permit = permit(driver)?;
     let name = name_of(tunnel);
-    let client = fingerprint(hub, name, &stream, false).unwrap_or_default();
-    let id = hub.tunnel(|it| it.open(name, client)).ok_or(NO_SERVER)?;
-    carry(hub, tunnel, id, stream, peer).await;
+    let client = fingerprint(driver, name, &stream, false).unwrap_or_default();
+    let id = driver.tunnel(|it| it.open(name, client)).ok_or(NO_SERVER)?;
+    carry(driver, tunnel, id, stream, peer).await;
     Ok(())
 }
 
-fn admits(hub: &Hub, tunnel: &EndpointState, peer: Peer) -> bool {
+fn admits(driver: &Driver, tunnel: &EndpointState, peer: Peer) -> bool {
     let is_exposed = !tunnel.connects() && !tunnel.config.address.is_local();
-    !is_exposed || hub.guards.borrow().takes_plain(peer.ip())
+    !is_exposed || driver.guards.borrow().takes_plain(peer.ip())
 }
 
-fn permit(hub: &Hub) -> Result<OwnedSemaphorePermit, &'static str> {
-    hub.permit()
+fn permit(driver: &Driver) -> Result<OwnedSemaphorePermit, &'static str> {
+    driver
+        .permit()
         .ok_or("the node has too many connections: raise max-connections")
 }
 
@@ -181,10 +182,10 @@ fn name_of(tunnel: &EndpointState) -> &str {
 }
 
 /// A ZeroMQ client tries ten times a second, so most failures are only logged at `debug`.
-fn report(hub: &Hub, tunnel: &EndpointState, error: &str) {
-    tunnel.note_error(error.into(), hub.now());
+fn report(driver: &Driver, tunnel: &EndpointState, error: &str) {
+    tunnel.note_error(error.into(), driver.now());
     let name = name_of(tunnel);
-    match hub.should_log("tunnel") {
+    match driver.should_log("tunnel") {
         true => tracing::warn!(name, error, "a connection through a tunnel has failed"),
         false => tracing::debug!(name, error, "a connection through a tunnel has failed"),
     }

@@ -15,7 +15,7 @@ use zmesh_handshake::dial::{Address, Outcome, Round, Start, Target};
 
 use self::open::{Opened, open};
 use crate::clients;
-use crate::driver::{DrainPhase, Hub, Phase};
+use crate::driver::{DrainPhase, Driver, Phase};
 use crate::zmtp::CloseReason;
 
 /// How often a node asks whether it is the one to connect.
@@ -39,49 +39,52 @@ const MOVE_PAUSE: Duration = Duration::from_millis(100);
 const LAST_CHANCE: Duration = Duration::from_secs(2);
 
 /// Runs until the node has drained.
-pub(crate) async fn keep_uplink(hub: Rc<Hub>) {
-    let texts = hub.uplink.borrow().settings.addresses.clone();
+pub(crate) async fn keep_uplink(driver: Rc<Driver>) {
+    let texts = driver.uplink.borrow().settings.addresses.clone();
     if texts.is_empty() {
         return;
     }
-    hub.input(|core, now| core.endpoints(now).stand(CONTESTED));
-    let (joined, mut phase) = (Rc::clone(&hub.uplink.borrow().joined), hub.phase.clone());
+    driver.input(|core, now| core.endpoints(now).stand(CONTESTED));
+    let (joined, mut phase) = (
+        Rc::clone(&driver.uplink.borrow().joined),
+        driver.phase.clone(),
+    );
     tokio::select! {
         () = joined.notified() => {}
         _ = phase.wait_for(|it| *it != Phase::Joining) => {}
     }
-    spawn_local(become_ready(Rc::clone(&hub)));
-    let mut dialer = Dialer::new(Rc::clone(&hub), texts);
-    while hub.drain_phase.get() != DrainPhase::Withdrawn {
-        let pause = match holds(&hub) {
+    spawn_local(become_ready(Rc::clone(&driver)));
+    let mut dialer = Dialer::new(Rc::clone(&driver), texts);
+    while driver.drain_phase.get() != DrainPhase::Withdrawn {
+        let pause = match holds(&driver) {
             true => dialer.connect().await,
             false if *phase.borrow() == Phase::Joining => STARTING_EVERY,
             false => ELECTION_EVERY,
         };
         sleep(pause).await;
     }
-    hub.input(|core, now| core.endpoints(now).resign(CONTESTED));
+    driver.input(|core, now| core.endpoints(now).resign(CONTESTED));
 }
 
 /// Programs that start with the edge would fail their first calls, although the line works.
 /// Their first acked messages would miss the outbox.
-async fn become_ready(hub: Rc<Hub>) {
-    let is_online = || hub.read(|core| core.uplink().is_some_and(|it| it.route.is_some()));
-    let has_failed = || hub.uplink.borrow().last_error.is_some();
+async fn become_ready(driver: Rc<Driver>) {
+    let is_online = || driver.read(|core| core.uplink().is_some_and(|it| it.route.is_some()));
+    let has_failed = || driver.uplink.borrow().last_error.is_some();
     let until = Instant::now() + START_TIMEOUT;
-    let is_ready = || (is_online() || has_failed()) && hub.read(Core::knows_demand);
+    let is_ready = || (is_online() || has_failed()) && driver.read(Core::knows_demand);
     while !is_ready() && Instant::now() < until {
         sleep(STARTING_EVERY).await;
     }
-    hub.become_ready();
+    driver.become_ready();
 }
 
-fn holds(hub: &Hub) -> bool {
-    hub.input(|core, now| core.endpoints(now).may_connect(CONTESTED))
+fn holds(driver: &Driver) -> bool {
+    driver.input(|core, now| core.endpoints(now).may_connect(CONTESTED))
 }
 
 struct Dialer {
-    hub: Rc<Hub>,
+    driver: Rc<Driver>,
     addresses: Vec<Address>,
     start: Start,
     /// Sessions resume only at the node that they were at, and only for a while.
@@ -94,10 +97,10 @@ struct Dialer {
 }
 
 impl Dialer {
-    fn new(hub: Rc<Hub>, texts: Vec<String>) -> Self {
+    fn new(driver: Rc<Driver>, texts: Vec<String>) -> Self {
         let [index, shift] = rand::random::<[u16; 2]>().map(usize::from);
         Self {
-            hub,
+            driver,
             addresses: texts.into_iter().map(Address::new).collect(),
             start: Start {
                 target: Target {
@@ -118,12 +121,16 @@ impl Dialer {
     async fn connect(&mut self) -> Duration {
         self.former.take_if(|it| it.1.elapsed() >= UPLINK_RESUMABLE);
         let (target, opened) = match self.search().await {
-            Ok(_) if !holds(&self.hub) => return Duration::ZERO,
+            Ok(_) if !holds(&self.driver) => return Duration::ZERO,
             Ok(found) => found,
             Err(error) => return self.pause(false, error),
         };
         let address = self.addresses[target.index].text.clone();
-        let served = until_leaving(&self.hub, serve(Rc::clone(&self.hub), opened, address)).await;
+        let served = until_leaving(
+            &self.driver,
+            serve(Rc::clone(&self.driver), opened, address),
+        )
+        .await;
         let was_online = served.as_ref().is_some_and(|it| it.0);
         self.start = Start {
             target,
@@ -143,7 +150,7 @@ impl Dialer {
 
     /// Notes why a connection has ended or failed. Returns the pause until the next round.
     fn pause(&mut self, was_online: bool, error: String) -> Duration {
-        let (hub, is_moving) = (&self.hub, self.hub.read(Core::seeks_uplink));
+        let (driver, is_moving) = (&self.driver, self.driver.read(Core::seeks_uplink));
         if was_online || is_moving {
             self.online_at = Some(Instant::now());
         }
@@ -156,15 +163,15 @@ impl Dialer {
             return MOVE_PAUSE;
         } else if is_moving && self.failures == MOVE_ROUNDS {
             tracing::warn!(error, "no other node of the hub accepts the uplink");
-            hub.input(Core::stay_at_hub_node);
+            driver.input(Core::stay_at_hub_node);
         } else if !is_moving {
             let is_news = !std::mem::replace(&mut self.is_down, true);
-            if is_news && hub.drain_phase.get() == DrainPhase::Running {
+            if is_news && driver.drain_phase.get() == DrainPhase::Running {
                 tracing::warn!(error, "the uplink is down");
             }
-            hub.uplink.borrow_mut().last_error = Some(error);
+            driver.uplink.borrow_mut().last_error = Some(error);
             if !was_online {
-                hub.input(|core, now| core.endpoints(now).note_failure(CONTESTED));
+                driver.input(|core, now| core.endpoints(now).note_failure(CONTESTED));
             }
         }
         let is_recent = self
@@ -178,8 +185,8 @@ impl Dialer {
     /// The first node that accepts the edge, or the error of each address.
     async fn search(&self) -> Result<(Target, Opened), String> {
         let attempt = |target, _| {
-            let settings = self.hub.uplink.borrow().settings.clone();
-            open(target, settings, self.hub.limits.handshake_timeout)
+            let settings = self.driver.uplink.borrow().settings.clone();
+            open(target, settings, self.driver.limits.handshake_timeout)
         };
         let mut round = Round::new(&self.addresses, 0..self.addresses.len(), self.start);
         let mut errors = BTreeMap::new();
@@ -206,13 +213,13 @@ impl Dialer {
 
 /// Returns `None` once the hub's node leaves. The connection then goes on beside the next one.
 async fn until_leaving<T: 'static>(
-    hub: &Hub,
+    driver: &Driver,
     served: impl Future<Output = T> + 'static,
 ) -> Option<T> {
     let mut served = Box::pin(served);
     // The packet that says so wakes the connection.
     let ended = poll_fn(|context| match served.as_mut().poll(context) {
-        Poll::Pending if hub.read(Core::seeks_uplink) => Poll::Ready(None),
+        Poll::Pending if driver.read(Core::seeks_uplink) => Poll::Ready(None),
         other => other.map(Some),
     });
     let ended = ended.await;
@@ -223,25 +230,25 @@ async fn until_leaving<T: 'static>(
 }
 
 /// Returns whether the hub has accepted the connection, and why it has ended.
-async fn serve(hub: Rc<Hub>, opened: Opened, address: String) -> (bool, String) {
-    let hub = &*hub;
-    let mut session = std::pin::pin!(clients::serve_dialed(hub, opened.into_shaken()));
+async fn serve(driver: Rc<Driver>, opened: Opened, address: String) -> (bool, String) {
+    let driver = &*driver;
+    let mut session = std::pin::pin!(clients::serve_dialed(driver, opened.into_shaken()));
     let mut was_online = false;
     let reason = loop {
         if let Ok(reason) = timeout(ELECTION_EVERY, &mut session).await {
             break reason;
         }
-        if !was_online && hub.read(Core::is_last_uplink_up) {
+        if !was_online && driver.read(Core::is_last_uplink_up) {
             was_online = true;
-            hub.uplink.borrow_mut().last_error = None;
+            driver.uplink.borrow_mut().last_error = None;
             tracing::info!(hub = address, "the uplink is up");
         }
-        hub.input(|core, now| core.endpoints(now).note_connected(CONTESTED));
-        if !holds(hub) {
-            hub.close_uplink();
+        driver.input(|core, now| core.endpoints(now).note_connected(CONTESTED));
+        if !holds(driver) {
+            driver.close_uplink();
         }
     };
-    let refusal = hub.read(|core| core.uplink()).and_then(|it| it.refusal);
+    let refusal = driver.read(|core| core.uplink()).and_then(|it| it.refusal);
     let error = refusal.unwrap_or_else(|| match reason {
         CloseReason::PeerClosed => "the hub closed the connection".into(),
         CloseReason::HeartbeatTimeout => "the hub does not answer: check the network".into(),

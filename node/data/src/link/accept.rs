@@ -16,7 +16,7 @@ use super::error::LinkError;
 use super::relay::{self, RELAY};
 use super::session::Link;
 use super::timing::HELLO_TIMEOUT;
-use crate::driver::{HttpConnection, HttpPermit, Hub, Side};
+use crate::driver::{Driver, HttpConnection, HttpPermit, Side};
 use crate::keys::PublicKey;
 use crate::listen;
 use crate::listen::Pending;
@@ -36,17 +36,17 @@ const MAX_UNKNOWN: usize = 1024;
 const TLS_HANDSHAKE: u8 = 0x16;
 
 /// Accepts links until the node stops.
-pub(crate) async fn listen(hub: Rc<Hub>, listener: TcpListener) {
+pub(crate) async fn listen(driver: Rc<Driver>, listener: TcpListener) {
     let (open, unknown) = (Rc::new(()), Rc::new(Pending::new(MAX_UNKNOWN)));
     loop {
-        let (stream, peer) = listen::accept(&listener, "links", &hub.metrics).await;
+        let (stream, peer) = listen::accept(&listener, "links", &driver.metrics).await;
         if Rc::strong_count(&open) > MAX_CONNECTIONS {
-            refuse_excess(&hub, peer);
+            refuse_excess(&driver, peer);
             continue;
         }
-        let (hub, open, unknown) = (Rc::clone(&hub), Rc::clone(&open), Rc::clone(&unknown));
+        let (driver, open, unknown) = (Rc::clone(&driver), Rc::clone(&open), Rc::clone(&unknown));
         spawn_local(async move {
-            serve(&hub, &unknown, stream, peer).await;
+            serve(&driver, &unknown, stream, peer).await;
             drop(open);
         });
     }
@@ -62,45 +62,45 @@ enum Opened<'a> {
     Relay(TcpStream, SocketAddr),
 }
 
-async fn serve(hub: &Hub, unknown: &Pending, stream: TcpStream, peer: SocketAddr) {
-    let opened = tokio::time::timeout(HELLO_TIMEOUT, open(hub, stream));
+async fn serve(driver: &Driver, unknown: &Pending, stream: TcpStream, peer: SocketAddr) {
+    let opened = tokio::time::timeout(HELLO_TIMEOUT, open(driver, stream));
     let opened = match unknown.within(async { Ok(opened.await) }).await {
         Ok(opened) => opened,
-        Err(_) => return refuse_excess(hub, peer),
+        Err(_) => return refuse_excess(driver, peer),
     };
     let (mut link, hello, key) = match opened {
         Ok(Ok(Opened::Link(link, hello, key))) => (link, hello, key),
         Ok(Ok(Opened::Relay(stream, to))) => {
-            if let Err(error) = relay::serve(hub, stream, to).await {
+            if let Err(error) = relay::serve(driver, stream, to).await {
                 tracing::debug!(%peer, %to, %error, "a relayed connection ended");
             }
             return;
         }
         Ok(Ok(Opened::Http(stream, cipher))) => {
-            if let Err(error) = serve_http(hub, stream, *cipher).await {
+            if let Err(error) = serve_http(driver, stream, *cipher).await {
                 tracing::debug!(%peer, %error, "an HTTP request of another node ended early");
             }
             return;
         }
-        Ok(Err(error)) => return refuse(hub, peer, &error, error.reason()),
+        Ok(Err(error)) => return refuse(driver, peer, &error, error.reason()),
         Err(_) => {
             let error = std::io::ErrorKind::TimedOut.into();
             let reason = Some(CloseReason::HandshakeTimeout);
-            return refuse(hub, peer, &LinkError::Io(error), reason);
+            return refuse(driver, peer, &LinkError::Io(error), reason);
         }
     };
     let (instance, name) = (Instance(hello.instance), &hello.name);
-    hub.dial(|it, now| it.handle_accepted(instance, Route::of(&hello), now));
-    let handle = hub.add_link(instance, Side::Accepted, key);
-    hub.handle(Input::LinkAccepted(instance));
+    driver.dial(|it, now| it.handle_accepted(instance, Route::of(&hello), now));
+    let handle = driver.add_link(instance, Side::Accepted, key);
+    driver.handle(Input::LinkAccepted(instance));
     tracing::debug!(peer = name, "link accepted");
     let error = link.run(instance, Side::Accepted, &handle).await;
-    if hub.remove_link(instance, Side::Accepted, &handle) {
-        hub.handle(Input::LinkClosed(instance));
+    if driver.remove_link(instance, Side::Accepted, &handle) {
+        driver.handle(Input::LinkClosed(instance));
     }
     match error.reason().filter(|reason| !reason.is_ordinary()) {
         Some(reason) => {
-            hub.metrics.link_refused(reason);
+            driver.metrics.link_refused(reason);
             let (address, reason) = (peer, reason.name());
             tracing::info!(peer = name, %address, reason, %error, "incoming link failed");
         }
@@ -108,22 +108,22 @@ async fn serve(hub: &Hub, unknown: &Pending, stream: TcpStream, peer: SocketAddr
     }
 }
 
-fn refuse_excess(hub: &Hub, peer: SocketAddr) {
+fn refuse_excess(driver: &Driver, peer: SocketAddr) {
     let reason = CloseReason::TooManyConnections;
-    hub.metrics.link_refused(reason);
-    if hub.should_log_refusal(peer.ip(), reason) {
+    driver.metrics.link_refused(reason);
+    if driver.should_log_refusal(peer.ip(), reason) {
         tracing::info!(%peer, reason = reason.name(), "link refused");
     }
 }
 
 /// Counts and logs a connection that has not become a link.
-fn refuse(hub: &Hub, peer: SocketAddr, error: &LinkError, reason: Option<CloseReason>) {
+fn refuse(driver: &Driver, peer: SocketAddr, error: &LinkError, reason: Option<CloseReason>) {
     let Some(reason) = reason else { return };
     let name = reason.name();
     // A peer that disconnects by itself was not refused: `zmesh doctor` only checks whether a node
     // is here.
     if !reason.is_ordinary() {
-        hub.metrics.link_refused(reason);
+        driver.metrics.link_refused(reason);
     }
     match error {
         // An operator should see if two meshes meet.
@@ -141,11 +141,11 @@ fn refuse(hub: &Hub, peer: SocketAddr, error: &LinkError, reason: Option<CloseRe
 }
 
 /// Passes the connection to the HTTP server, like one on the client address.
-async fn serve_http(hub: &Hub, stream: TcpStream, cipher: Cipher) -> io::Result<()> {
-    let permit = HttpPermit::new(hub, Arc::clone(&hub.permits).try_acquire_owned().ok());
+async fn serve_http(driver: &Driver, stream: TcpStream, cipher: Cipher) -> io::Result<()> {
+    let permit = HttpPermit::new(driver, Arc::clone(&driver.permits).try_acquire_owned().ok());
     let permit = permit.ok_or_else(|| io::Error::other("too many connections"))?;
     let (own, other) = tunnel::pair()?;
-    let handed = hub.http.others.try_send(HttpConnection {
+    let handed = driver.http.others.try_send(HttpConnection {
         stream: other,
         permit,
         is_tls: false,
@@ -154,9 +154,9 @@ async fn serve_http(hub: &Hub, stream: TcpStream, cipher: Cipher) -> io::Result<
     tunnel::carry_bytes(own, stream, cipher).await
 }
 
-async fn open(hub: &Hub, mut stream: TcpStream) -> Result<Opened<'_>, LinkError> {
+async fn open(driver: &Driver, mut stream: TcpStream) -> Result<Opened<'_>, LinkError> {
     stream.set_nodelay(true)?;
-    let guard = Arc::clone(&hub.guards.borrow());
+    let guard = Arc::clone(&driver.guards.borrow());
     handshake::send_signature(&mut stream).await?;
     let mut first = [0];
     stream.peek(&mut first).await?;
@@ -167,7 +167,7 @@ async fn open(hub: &Hub, mut stream: TcpStream) -> Result<Opened<'_>, LinkError>
         let secured = tls.accept(stream).await.map_err(LinkError::of_tls)?;
         let key = Some(secured.key);
         guard.note_use(key.as_ref());
-        return greet(Link::over_tls(hub, secured), key).await;
+        return greet(Link::over_tls(driver, secured), key).await;
     }
     let accepts = |key: &PublicKey| guard.accepts_node(key);
     let answer = |socket_type: &str, _: Option<&[u8]>| match socket_type {
@@ -179,7 +179,7 @@ async fn open(hub: &Hub, mut stream: TcpStream) -> Result<Opened<'_>, LinkError>
     let terms = guard.for_nodes(&accepts);
     let pending = handshake::Pending::receive_after_signature(&mut stream, &terms).await?;
     let is_relay = pending.property("Socket-Type").as_deref() == Some(RELAY.as_bytes());
-    let destination = is_relay.then(|| relay::destination(hub, &pending));
+    let destination = is_relay.then(|| relay::destination(driver, &pending));
     if let Some(Err(why)) = destination {
         pending.refuse(&mut stream, why).await?;
         return Err(LinkError::Declined(why.into()));
@@ -193,7 +193,7 @@ async fn open(hub: &Hub, mut stream: TcpStream) -> Result<Opened<'_>, LinkError>
         let cipher = cipher.ok_or(HandshakeError::Encryption)?;
         return Ok(Opened::Http(stream, Box::new(cipher)));
     }
-    greet(Link::new(hub, stream, cipher), remote.key).await
+    greet(Link::new(driver, stream, cipher), remote.key).await
 }
 
 /// Answers the hello of a peer that has proved this key.

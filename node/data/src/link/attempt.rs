@@ -18,7 +18,7 @@ use super::error::LinkError;
 use super::relay::{self, Port};
 use super::session::Link;
 use super::timing::{CONNECT_TIMEOUT, OPEN_TIMEOUT, open_timeout, within};
-use crate::driver::{Handle, Hub, Side};
+use crate::driver::{Driver, Handle, Side};
 use crate::keys::PublicKey;
 use crate::metrics::shortage;
 use crate::report::EventKind;
@@ -68,21 +68,21 @@ impl Peer {
 }
 
 /// Runs an attempt, and reports the outcome of each step.
-pub(super) async fn run(hub: Rc<Hub>, attempt: Attempt, peer: Rc<Peer>, signal: Rc<Signal>) {
+pub(super) async fn run(driver: Rc<Driver>, attempt: Attempt, peer: Rc<Peer>, signal: Rc<Signal>) {
     let is_direct = attempt.route() == Route::Direct;
-    let error = match open(&hub, attempt, &peer, &signal).await {
-        Ok((link, handle)) => carry(&hub, attempt, &peer.target, link, &handle).await,
+    let error = match open(&driver, attempt, &peer, &signal).await {
+        Ok((link, handle)) => carry(&driver, attempt, &peer.target, link, &handle).await,
         Err(error) => {
             peer.is_doubted.set(peer.is_doubted.get() || is_direct);
             error
         }
     };
-    hub.dial(|it, now| it.handle_failed(attempt, error.failure(), now));
+    driver.dial(|it, now| it.handle_failed(attempt, error.failure(), now));
     let Target { name, address, .. } = &peer.target;
     if let LinkError::Io(error) = &error
         && shortage::is_shortage(error)
     {
-        shortage::report(&hub.metrics, "dial", error);
+        shortage::report(&driver.metrics, "dial", error);
     } else if !is_direct {
         tracing::debug!(peer = name, %error, "no link through a relay");
     } else if !peer.is_logged.replace(true) {
@@ -91,7 +91,7 @@ pub(super) async fn run(hub: Rc<Hub>, attempt: Attempt, peer: Rc<Peer>, signal: 
 }
 
 async fn open<'a>(
-    hub: &'a Hub,
+    driver: &'a Driver,
     attempt: Attempt,
     peer: &Peer,
     signal: &Signal,
@@ -102,15 +102,21 @@ async fn open<'a>(
         false => Vec::new(),
     };
     let start = Instant::now();
-    let stream = within(CONNECT_TIMEOUT, reach(hub, attempt, &addresses)).await?;
+    let stream = within(CONNECT_TIMEOUT, reach(driver, attempt, &addresses)).await?;
     let limit = open_timeout(start.elapsed());
     let address = stream.peer_addr().ok().filter(|_| is_direct);
-    hub.dial(|it, now| it.handle_reached(attempt, now));
+    driver.dial(|it, now| it.handle_reached(attempt, now));
     signal.next_step.notified().await;
 
-    let opened = shake_hands(hub, attempt, &peer.target, stream, signal.tries_plain.get());
+    let opened = shake_hands(
+        driver,
+        attempt,
+        &peer.target,
+        stream,
+        signal.tries_plain.get(),
+    );
     let (link, key) = within(limit, opened).await?;
-    hub.dial(|it, now| it.handle_opened(attempt, now));
+    driver.dial(|it, now| it.handle_opened(attempt, now));
     signal.next_step.notified().await;
 
     if is_direct {
@@ -118,17 +124,21 @@ async fn open<'a>(
         peer.is_doubted.set(false);
         peer.is_logged.set(false);
     }
-    let handle = hub.add_link(attempt.peer(), Side::Dialed, key);
+    let handle = driver.add_link(attempt.peer(), Side::Dialed, key);
     handle.address.set(address);
     Ok((link, handle))
 }
 
 /// A node speaks first, so this tests the whole way to it, also through a proxy or a relay.
-async fn reach(hub: &Hub, attempt: Attempt, direct: &[SocketAddr]) -> Result<TcpStream, LinkError> {
+async fn reach(
+    driver: &Driver,
+    attempt: Attempt,
+    direct: &[SocketAddr],
+) -> Result<TcpStream, LinkError> {
     let stream = match attempt.route() {
         Route::Direct => TcpStream::connect(direct).await?,
         Route::Through(relay) => {
-            let relay = hub.access(relay).ok_or(LinkError::Closed)?;
+            let relay = driver.access(relay).ok_or(LinkError::Closed)?;
             let connected = relay::connect(relay, attempt.peer(), Port::Link).await;
             connected.map_err(|error| match error {
                 HandshakeError::Refused(why) => LinkError::Declined(why),
@@ -145,24 +155,24 @@ async fn reach(hub: &Hub, attempt: Attempt, direct: &[SocketAddr]) -> Result<Tcp
 }
 
 async fn shake_hands<'a>(
-    hub: &'a Hub,
+    driver: &'a Driver,
     attempt: Attempt,
     target: &Target,
     mut stream: TcpStream,
     tries_plain: bool,
 ) -> Result<(Link<'a>, Option<PublicKey>), LinkError> {
-    let guard = Arc::clone(&hub.guards.borrow());
+    let guard = Arc::clone(&driver.guards.borrow());
     let keys = guard.next_keys(&mut (tries_plain && guard.takes_plain_nodes()));
     let (mut link, key) = match guard.link_tls().filter(|_| keys.is_some()) {
         Some(tls) => {
             handshake::read_signature(&mut stream, &mut [0; SIGNATURE_BYTES]).await?;
             let secured = tls.connect(stream).await.map_err(explain_tls)?;
             let key = Some(secured.key);
-            (Link::over_tls(hub, secured), key)
+            (Link::over_tls(driver, secured), key)
         }
         None => {
             let (_, cipher) = handshake::connect(&mut stream, "DEALER", keys).await?;
-            (Link::new(hub, stream, cipher), None)
+            (Link::new(driver, stream, cipher), None)
         }
     };
     // The peer's hello may arrive together with further messages.
@@ -194,22 +204,23 @@ fn explain_tls(error: io::Error) -> LinkError {
 }
 
 async fn carry(
-    hub: &Hub,
+    driver: &Driver,
     attempt: Attempt,
     target: &Target,
     mut link: Link<'_>,
     handle: &Rc<Handle>,
 ) -> LinkError {
     let peer = attempt.peer();
-    hub.handle(Input::LinkUp(peer));
+    driver.handle(Input::LinkUp(peer));
     let mut text = format!("link to {} at {} is up", target.name, target.address);
-    let relay = hub.read_dialing(|it| Some(it.target(attempt.route().relay()?)?.name.clone()));
+    let relay = driver.read_dialing(|it| Some(it.target(attempt.route().relay()?)?.name.clone()));
     text.extend(relay.iter().map(|it| format!(", relayed by {it}")));
     let field = relay.map(|it| ("relay", it));
-    hub.events
+    driver
+        .events
         .emit(EventKind::LinkUp, &target.name, &text, field.as_slice());
     let mut down = Down {
-        hub,
+        driver,
         peer,
         target,
         why: None,
@@ -221,7 +232,7 @@ async fn carry(
 
 /// Reports the end of a link when it is dropped, so that this also happens if its task is aborted.
 struct Down<'a> {
-    hub: &'a Hub,
+    driver: &'a Driver,
     peer: Instance,
     target: &'a Target,
     why: Option<String>,
@@ -229,9 +240,12 @@ struct Down<'a> {
 
 impl Drop for Down<'_> {
     fn drop(&mut self) {
-        self.hub.forget_link(self.peer, Side::Dialed);
-        self.hub.handle(Input::LinkDown(self.peer));
-        let otherwise = match self.hub.read_dialing(|it| it.target(self.peer).is_some()) {
+        self.driver.forget_link(self.peer, Side::Dialed);
+        self.driver.handle(Input::LinkDown(self.peer));
+        let otherwise = match self
+            .driver
+            .read_dialing(|it| it.target(self.peer).is_some())
+        {
             true => "this node has closed it",
             false => "the peer has left or is dead",
         };
@@ -239,7 +253,7 @@ impl Drop for Down<'_> {
         let Target { name, address, .. } = self.target;
         let text = format!("link to {name} at {address} is down: {why}");
         let fields = [("why", why)];
-        let events = &self.hub.events;
+        let events = &self.driver.events;
         events.emit(EventKind::LinkDown, name, &text, &fields);
     }
 }

@@ -7,7 +7,7 @@ use zmesh_core::mesh::{Instance, Time};
 
 use super::bottleneck::Bottleneck;
 use super::pieces::{PIECE_BYTES, Packer};
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::metrics::{COMPRESSION_INPUT, COMPRESSION_OUTPUT};
 use crate::offload::{Lendable, WORTHWHILE_BYTES};
 use crate::settings::LinkCompression;
@@ -62,15 +62,15 @@ impl Compressor {
     /// Queues the next piece. `take` adds messages to the packer, until it has enough for one.
     pub(super) fn fill(
         &mut self,
-        hub: &Hub,
+        driver: &Driver,
         pipe: &mut Pipe,
         take: impl FnOnce(&mut Packer),
     ) -> Filled {
-        let (now, setting) = (hub.now(), hub.compression.get());
-        let is_limited = setting != LinkCompression::Off && self.is_limited(hub, pipe, now);
+        let (now, setting) = (driver.now(), driver.compression.get());
+        let is_limited = setting != LinkCompression::Off && self.is_limited(driver, pipe, now);
         let is_wanted = is_limited || setting == LinkCompression::On;
         self.gathers_until.take_if(|until| *until <= now);
-        if self.queue_packed(hub, pipe, now) {
+        if self.queue_packed(driver, pipe, now) {
             return Filled::Piece;
         }
         let Some(packer) = self.packer.get().filter(|it| it.packed.is_none()) else {
@@ -91,37 +91,38 @@ impl Compressor {
             self.gathers_until = (is_limited && bytes < SMALL_BYTES).then(|| now + GATHER);
             self.packer.run(bytes >= WORTHWHILE_BYTES, Packer::pack);
         }
-        match self.queue_packed(hub, pipe, now) {
+        match self.queue_packed(driver, pipe, now) {
             true => Filled::Piece,
             false => Filled::Nothing,
         }
     }
 
     /// Waits until [`Compressor::fill`] can do more, apart from new messages and room in the pipe.
-    pub(super) async fn ready(&mut self, hub: &Hub) {
+    pub(super) async fn ready(&mut self, driver: &Driver) {
         match (self.packer.peek(), self.gathers_until) {
             (None, _) => poll_fn(|context| self.packer.poll_return(context)).await,
             (Some(packer), _) if packer.packed.is_some() => {}
-            (_, Some(until)) => tokio::time::sleep(until.saturating_sub(hub.now())).await,
+            (_, Some(until)) => tokio::time::sleep(until.saturating_sub(driver.now())).await,
             (_, None) => pending().await,
         }
     }
 
-    fn is_limited(&mut self, hub: &Hub, pipe: &mut Pipe, now: Time) -> bool {
+    fn is_limited(&mut self, driver: &Driver, pipe: &mut Pipe, now: Time) -> bool {
         if let Some(number) = self.bottleneck.next_probe(pipe.written(), now) {
             pipe.queue(heartbeat::numbered_ping(number).into());
         }
-        let is_busy = || hub.read(|core| core.router().is_either_busy(self.peer));
+        let is_busy = || driver.read(|core| core.router().is_either_busy(self.peer));
         self.bottleneck.is_network(pipe.written(), now, is_busy)
     }
 
     /// Returns whether a piece was ready.
-    fn queue_packed(&mut self, hub: &Hub, pipe: &mut Pipe, now: Time) -> bool {
+    fn queue_packed(&mut self, driver: &Driver, pipe: &mut Pipe, now: Time) -> bool {
         let Some((message, length)) = self.packer.get().and_then(|it| it.packed.take()) else {
             return false;
         };
-        hub.metrics.add(&COMPRESSION_INPUT, &[], length as u64);
-        hub.metrics
+        driver.metrics.add(&COMPRESSION_INPUT, &[], length as u64);
+        driver
+            .metrics
             .add(&COMPRESSION_OUTPUT, &[], message.len() as u64);
         self.sample = (self.sample.0 + length, self.sample.1 + message.len());
         if self.sample.0 >= SAMPLE_BYTES {

@@ -10,25 +10,25 @@ use zmesh_core::dialing::{Attempt, Dialing, Output};
 use zmesh_core::mesh::Instance;
 
 use super::attempt::{self, Peer, Signal};
-use crate::driver::Hub;
+use crate::driver::Driver;
 
 /// Timers cannot wait for ever.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
 /// Keeps the links that this node dials, until it stops.
-pub(crate) async fn dial(hub: Rc<Hub>) {
+pub(crate) async fn dial(driver: Rc<Driver>) {
     let mut tasks = Tasks::default();
     loop {
-        hub.read_dialing(|it| tasks.forget_ended(it));
-        while let Some(output) = hub.poll_dialing() {
-            tasks.act_on(&hub, output).await;
+        driver.read_dialing(|it| tasks.forget_ended(it));
+        while let Some(output) = driver.poll_dialing() {
+            tasks.act_on(&driver, output).await;
         }
-        let wait = hub
+        let wait = driver
             .read_dialing(Dialing::next_deadline)
-            .saturating_sub(hub.now());
+            .saturating_sub(driver.now());
         tokio::select! {
             () = tokio::time::sleep(wait.min(LONGEST_WAIT)) => {}
-            () = hub.dialing_due.notified() => {}
+            () = driver.dialing_due.notified() => {}
         }
     }
 }
@@ -40,9 +40,9 @@ struct Tasks {
 }
 
 impl Tasks {
-    async fn act_on(&mut self, hub: &Rc<Hub>, output: Output) {
+    async fn act_on(&mut self, driver: &Rc<Driver>, output: Output) {
         match output {
-            Output::Connect(attempt) => self.start(hub, attempt),
+            Output::Connect(attempt) => self.start(driver, attempt),
             Output::Open {
                 attempt,
                 tries_plain,
@@ -64,14 +64,14 @@ impl Tasks {
                     let _ = task.await;
                 }
             }
-            Output::Gone(peer) => hub.handle(Input::LinkRefused(peer)),
-            Output::Refused(address) => hub.gossip.refused(address),
-            Output::Reset(address) => hub.gossip.reset(address),
+            Output::Gone(peer) => driver.handle(Input::LinkRefused(peer)),
+            Output::Refused(address) => driver.gossip.refused(address),
+            Output::Reset(address) => driver.gossip.reset(address),
         }
     }
 
-    fn start(&mut self, hub: &Rc<Hub>, attempt: Attempt) {
-        let Some(target) = hub.read_dialing(|it| it.target(attempt.peer()).cloned()) else {
+    fn start(&mut self, driver: &Rc<Driver>, attempt: Attempt) {
+        let Some(target) = driver.read_dialing(|it| it.target(attempt.peer()).cloned()) else {
             return;
         };
         let known = self
@@ -81,7 +81,7 @@ impl Tasks {
         let peer = known.unwrap_or_else(|| Rc::new(Peer::new(target)));
         self.peers.insert(attempt.peer(), Rc::clone(&peer));
         let signal = Rc::new(Signal::default());
-        let task = attempt::run(Rc::clone(hub), attempt, peer, Rc::clone(&signal));
+        let task = attempt::run(Rc::clone(driver), attempt, peer, Rc::clone(&signal));
         self.attempts.insert(attempt, (spawn_local(task), signal));
     }
 

@@ -13,7 +13,7 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use zmesh_core::mesh::Instance;
 
 use super::timing::{CONNECT_TIMEOUT, within};
-use crate::driver::{Access, Hub};
+use crate::driver::{Access, Driver};
 use crate::zmtp::handshake::{self, HandshakeError, Pending};
 
 /// The socket type of both sides of the request.
@@ -65,20 +65,20 @@ pub async fn connect(
 
 /// The address for a request, or why it is declined. It is always on a host at which a member has
 /// answered this node's hello.
-pub(super) fn destination(hub: &Hub, request: &Pending) -> Result<SocketAddr, &'static str> {
+pub(super) fn destination(driver: &Driver, request: &Pending) -> Result<SocketAddr, &'static str> {
     const NO_LINK: &str = "the relay has no direct link to this member";
-    if hub.relaying.get() >= MAX_RELAYED {
+    if driver.relaying.get() >= MAX_RELAYED {
         return Err("the relay has too many connections");
     }
     let target = request.property(TARGET).and_then(|it| it.try_into().ok());
     let target = target.map(|it| Instance(u64::from_le_bytes(it)));
-    let target = target.filter(|it| hub.read_dialing(|all| all.relays_to(*it, hub.now())));
+    let target = target.filter(|it| driver.read_dialing(|all| all.relays_to(*it, driver.now())));
     let target = target.ok_or(NO_LINK)?;
-    let mut address = hub.access(target).ok_or(NO_LINK)?.address;
+    let mut address = driver.access(target).ok_or(NO_LINK)?.address;
     let port = request.property(PORT).unwrap_or_default();
-    if port == Port::Client.name() && !hub.guards.borrow().is_closed() {
+    if port == Port::Client.name() && !driver.guards.borrow().is_closed() {
         let port =
-            hub.read_dialing(|it| it.target(target)?.client.rsplit_once(':')?.1.parse().ok());
+            driver.read_dialing(|it| it.target(target)?.client.rsplit_once(':')?.1.parse().ok());
         address.set_port(port.ok_or(NO_LINK)?);
     } else if port != Port::Link.name() {
         return Err("the relay only connects to link ports");
@@ -87,26 +87,34 @@ pub(super) fn destination(hub: &Hub, request: &Pending) -> Result<SocketAddr, &'
 }
 
 /// Copies bytes both ways, until both sides have closed or one fails.
-pub(super) async fn serve(hub: &Hub, mut dialer: TcpStream, to: SocketAddr) -> io::Result<()> {
-    hub.relaying.set(hub.relaying.get() + 1);
+pub(super) async fn serve(
+    driver: &Driver,
+    mut dialer: TcpStream,
+    to: SocketAddr,
+) -> io::Result<()> {
+    driver.relaying.set(driver.relaying.get() + 1);
     let copied = async {
         let mut target = within(CONNECT_TIMEOUT, TcpStream::connect(to)).await?;
         super::socket::configure(&target)?;
         let (dialer, target) = (dialer.split(), target.split());
-        tokio::try_join!(copy(hub, dialer.0, target.1), copy(hub, target.0, dialer.1))
+        tokio::try_join!(
+            copy(driver, dialer.0, target.1),
+            copy(driver, target.0, dialer.1)
+        )
     };
     let copied = copied.await;
-    hub.relaying.set(hub.relaying.get() - 1);
+    driver.relaying.set(driver.relaying.get() - 1);
     copied.map(drop)
 }
 
-async fn copy(hub: &Hub, mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
+async fn copy(driver: &Driver, mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
     while within(IDLE_TIMEOUT, from.peek(&mut [0])).await? > 0 {
         let mut buffer = Vec::with_capacity(BUFFER_BYTES);
         let count = from.read_buf(&mut buffer).await?;
         within(IDLE_TIMEOUT, to.write_all(&buffer)).await?;
-        hub.relayed_bytes
-            .set(hub.relayed_bytes.get() + count as u64);
+        driver
+            .relayed_bytes
+            .set(driver.relayed_bytes.get() + count as u64);
         if count == BUFFER_BYTES {
             // The relay's own clients get their turn.
             tokio::task::yield_now().await;

@@ -19,7 +19,7 @@ use super::pieces::{PIECE_BYTES, Packer, Unpacker, block_of};
 use super::pings::Pings;
 use super::timing::{PING_EVERY, REPLY_DELAY, SILENCE};
 use crate::auth::Secured;
-use crate::driver::{Handle, Hub, ReadTurn, Side, Taken, after_woken_tasks};
+use crate::driver::{Driver, Handle, ReadTurn, Side, Taken, after_woken_tasks};
 use crate::zmtp::curve::cipher::Cipher;
 use crate::zmtp::frames::{FrameError, FrameLimits, Span, WIDEST, command_parts};
 use crate::zmtp::heartbeat;
@@ -41,7 +41,7 @@ const HELLO_LIMITS: FrameLimits = FrameLimits {
 
 /// A link between this node and a peer.
 pub(super) struct Link<'a> {
-    hub: &'a Hub,
+    driver: &'a Driver,
     pipe: Pipe,
     limits: FrameLimits,
     scanned: Scanned,
@@ -56,18 +56,18 @@ pub(super) struct Link<'a> {
 }
 
 impl<'a> Link<'a> {
-    pub(super) fn new(hub: &'a Hub, stream: TcpStream, cipher: Option<Cipher>) -> Self {
-        Self::with(hub, Pipe::new(stream, cipher, HELLO_LIMITS))
+    pub(super) fn new(driver: &'a Driver, stream: TcpStream, cipher: Option<Cipher>) -> Self {
+        Self::with(driver, Pipe::new(stream, cipher, HELLO_LIMITS))
     }
 
-    pub(super) fn over_tls(hub: &'a Hub, secured: Secured<TcpStream>) -> Self {
+    pub(super) fn over_tls(driver: &'a Driver, secured: Secured<TcpStream>) -> Self {
         let records = Records::new(secured.connection);
-        Self::with(hub, Pipe::over_tls(secured.stream, records))
+        Self::with(driver, Pipe::over_tls(secured.stream, records))
     }
 
-    fn with(hub: &'a Hub, pipe: Pipe) -> Self {
+    fn with(driver: &'a Driver, pipe: Pipe) -> Self {
         Self {
-            hub,
+            driver,
             pipe,
             limits: HELLO_LIMITS,
             scanned: Scanned::default(),
@@ -86,7 +86,7 @@ impl<'a> Link<'a> {
 
     /// The hello of this node.
     pub(super) fn hello(&self) -> Hello {
-        let me = &self.hub.me;
+        let me = &self.driver.me;
         let (cluster, name) = (me.cluster.clone(), me.name.clone());
         Hello::new(cluster, name, me.id, me.instance)
     }
@@ -106,7 +106,7 @@ impl<'a> Link<'a> {
             // A peer may send a PING before its hello.
             self.pipe.write()?;
             self.pipe.ready(true).await?;
-            let read = self.pipe.read(&mut self.hub.arena.borrow_mut())?;
+            let read = self.pipe.read(&mut self.driver.arena.borrow_mut())?;
             match read {
                 Read::Closed => return Err(LinkError::Closed),
                 Read::Blocked | Read::More => {}
@@ -124,7 +124,7 @@ impl<'a> Link<'a> {
 
     /// Checks a peer's hello. The text of a refusal names both sides' values.
     pub(super) fn check(&self, hello: &Hello) -> Result<Instance, String> {
-        let me = &self.hub.me;
+        let me = &self.driver.me;
         if hello.cluster != me.cluster {
             return Err(format!(
                 "node {} is of cluster {:?}, node {} of cluster {:?}",
@@ -219,7 +219,7 @@ impl<'a> Link<'a> {
                 }
                 () = handle.wake.notified() => {}
                 () = &mut reply, if reply_waits => reply_waits = false,
-                () = compressed(self.compressor.as_mut(), self.hub) => {}
+                () = compressed(self.compressor.as_mut(), self.driver) => {}
             }
             if handle.closing.get() {
                 return Ok(LinkError::Replaced);
@@ -232,7 +232,7 @@ impl<'a> Link<'a> {
         if side == Side::Dialed || self.unreplied >= REPLY_BYTES {
             return Urgency::Now;
         }
-        match self.hub.read(|core| core.router().reply_urgency(peer)) {
+        match self.driver.read(|core| core.router().reply_urgency(peer)) {
             Urgency::Soon if self.replied_at.elapsed() >= REPLY_DELAY => Urgency::Now,
             urgency => urgency,
         }
@@ -243,7 +243,7 @@ impl<'a> Link<'a> {
         let before = self.pipe.written();
         let all = self.pipe.write()?;
         if side == Side::Dialed && self.pipe.written() > before {
-            self.hub.handle(Input::LinkWritten(peer));
+            self.driver.handle(Input::LinkWritten(peer));
         }
         Ok(all)
     }
@@ -253,11 +253,11 @@ impl<'a> Link<'a> {
         if side == Side::Accepted {
             (self.unreplied, self.replied_at) = (0, Instant::now());
         }
-        let Self { hub, pipe, .. } = self;
+        let Self { driver, pipe, .. } = self;
         let filled = self.compressor.as_mut().map(|it| {
-            it.fill(hub, pipe, |packer| {
+            it.fill(driver, pipe, |packer| {
                 let has_room = |it: &Packer| it.waiting_bytes() < PIECE_BYTES;
-                take_messages(hub, (peer, side), packer, has_room, Packer::add);
+                take_messages(driver, (peer, side), packer, has_room, Packer::add);
             })
         });
         match filled.unwrap_or(Filled::Uncompressed) {
@@ -266,15 +266,15 @@ impl<'a> Link<'a> {
                 is_all: false,
             },
             Filled::Uncompressed => {
-                take_messages(hub, (peer, side), pipe, Pipe::has_room, Pipe::queue)
+                take_messages(driver, (peer, side), pipe, Pipe::has_room, Pipe::queue)
             }
         }
     }
 
     async fn read(&mut self, peer: Instance, side: Side, handle: &Handle) -> Result<(), LinkError> {
-        let mut turn = ReadTurn::begin(self.hub);
+        let mut turn = ReadTurn::begin(self.driver);
         loop {
-            let read = self.pipe.read(&mut self.hub.arena.borrow_mut())?;
+            let read = self.pipe.read(&mut self.driver.arena.borrow_mut())?;
             match read {
                 Read::Blocked => return Ok(()),
                 Read::Closed => return Err(LinkError::Closed),
@@ -286,7 +286,7 @@ impl<'a> Link<'a> {
                     self.note_received(handle);
                     self.unreplied += data.len();
                     if self.scan(data)? && side == Side::Dialed {
-                        self.hub.note_answer(peer, handle.received_at.get());
+                        self.driver.note_answer(peer, handle.received_at.get());
                     }
                     handle.rtt.set(self.pings.last());
                     handle.lossy_seconds.set(self.pings.lossy());
@@ -297,7 +297,7 @@ impl<'a> Link<'a> {
                 after_woken_tasks().await;
                 return Ok(());
             }
-            if !turn.continues(self.hub) {
+            if !turn.continues(self.driver) {
                 tokio::task::yield_now().await;
                 return Ok(());
             }
@@ -306,7 +306,7 @@ impl<'a> Link<'a> {
 
     fn note_received(&mut self, handle: &Handle) {
         self.received_at = Instant::now();
-        handle.received_at.set(self.hub.now());
+        handle.received_at.set(self.driver.now());
     }
 
     /// Finds messages, and answers PINGs. Returns whether there was a message or a PONG.
@@ -318,13 +318,13 @@ impl<'a> Link<'a> {
             limits,
             pings,
             compressor,
-            hub,
+            driver,
             ..
         } = self;
         pipe.scan::<FrameError>(data, *limits, scanned, |body| {
             has_pong |= matches!(command_parts(body), Some((b"PONG", _)));
             if let Some((it, number)) = compressor.as_mut().zip(heartbeat::pong_number(body)) {
-                it.bottleneck.handle_pong(number, hub.now());
+                it.bottleneck.handle_pong(number, driver.now());
                 return ControlFlow::Continue(());
             }
             match command_parts(body) {
@@ -347,13 +347,13 @@ impl<'a> Link<'a> {
             Side::Dialed => Input::LinkHeard(peer),
             Side::Accepted => Input::LinkReceived(peer),
         };
-        self.hub.input(|core, now| {
+        self.driver.input(|core, now| {
             core.handle(arrival, now);
             spans.iter().try_for_each(|span| {
                 let Some(block) = block_of(&chunk, span) else {
                     return pass(core, (peer, side), &chunk, span, now);
                 };
-                let arena = &mut self.hub.arena.borrow_mut();
+                let arena = &mut self.driver.arena.borrow_mut();
                 for it in self.unpacker.unpack(block, arena, self.limits)? {
                     for span in &it.spans {
                         pass(core, (peer, side), &it.chunk, span, now)?;
@@ -373,7 +373,7 @@ impl<'a> Link<'a> {
             return Err(LinkError::Silent);
         }
         if side == Side::Dialed && silence <= PING_EVERY {
-            self.hub.handle(Input::LinkAlive(peer));
+            self.driver.handle(Input::LinkAlive(peer));
         }
         if self.pipe.has_room() {
             self.pipe.queue(Bytes::from(heartbeat::ping(SILENCE)));
@@ -386,14 +386,14 @@ impl<'a> Link<'a> {
 
 /// Moves messages from the core to a queue while it has room.
 fn take_messages<Q>(
-    hub: &Hub,
+    driver: &Driver,
     (peer, side): (Instance, Side),
     queue: &mut Q,
     has_room: impl Fn(&Q) -> bool,
     add: impl Fn(&mut Q, Bytes),
 ) -> Taken {
     let (mut taken, mut turn, mut others) = (Taken::default(), Turn::default(), Amount::default());
-    hub.input(|core, now| {
+    driver.input(|core, now| {
         while has_room(queue) {
             let message = match side {
                 Side::Dialed => core.take_message(peer, &mut turn),
@@ -434,9 +434,9 @@ fn pass(
     Ok(())
 }
 
-async fn compressed(compressor: Option<&mut Compressor>, hub: &Hub) {
+async fn compressed(compressor: Option<&mut Compressor>, driver: &Driver) {
     match compressor {
-        Some(compressor) => compressor.ready(hub).await,
+        Some(compressor) => compressor.ready(driver).await,
         None => pending().await,
     }
 }

@@ -18,7 +18,7 @@ use zmesh_gossip::NodeId;
 
 use crate::disk::{Folder, Writer};
 use crate::driver::web::WebClient;
-use crate::driver::{DataHandle, Handles, Hub, Query, Storage};
+use crate::driver::{DataHandle, Driver, Handles, Query, Storage};
 use crate::endpoints::Wanted;
 use crate::gossip::view::View;
 use crate::link::timing::PING_EVERY;
@@ -116,32 +116,32 @@ async fn run(
     let (folder, rows) = settings.disk.unzip();
     let writer = folder.map(|it| Writer::start(it, settings.view.clone(), handles.metrics.clone()));
     let storage = writer.transpose()?.map(Storage::new);
-    let hub = Rc::new(Hub::new(&settings.config, handles, storage));
-    rows.into_iter().for_each(|rows| hub.open_disk(rows));
-    spawn_local(driver::store(Rc::clone(&hub)));
+    let driver = Rc::new(Driver::new(&settings.config, handles, storage));
+    rows.into_iter().for_each(|rows| driver.open_disk(rows));
+    spawn_local(driver::store(Rc::clone(&driver)));
     let clients = Bound::Tcp(settings.clients).register()?;
     let links = TcpListener::from_std(settings.links)?;
-    spawn_local(clients::listen(Rc::clone(&hub), clients, None));
-    spawn_local(clients::serve_web(Rc::clone(&hub), settings.web_clients));
+    spawn_local(clients::listen(Rc::clone(&driver), clients, None));
+    spawn_local(clients::serve_web(Rc::clone(&driver), settings.web_clients));
     spawn_local(endpoints::follow(
-        Rc::clone(&hub),
+        Rc::clone(&driver),
         settings.endpoints,
         settings.bound,
     ));
-    spawn_local(endpoints::dial_tunnels(Rc::clone(&hub)));
-    spawn_local(endpoints::keep_uplink(Rc::clone(&hub)));
-    spawn_local(link::listen(Rc::clone(&hub), links));
-    spawn_local(link::dial(Rc::clone(&hub)));
-    spawn_local(follow_view(Rc::clone(&hub), settings.view));
-    spawn_local(super::trim::trim_after_backlogs(Rc::clone(&hub)));
-    spawn_local(keep_time(Rc::clone(&hub)));
-    spawn_local(pass_events(Rc::clone(&hub), settings.events));
-    spawn_local(driver::report(Rc::clone(&hub)));
+    spawn_local(endpoints::dial_tunnels(Rc::clone(&driver)));
+    spawn_local(endpoints::keep_uplink(Rc::clone(&driver)));
+    spawn_local(link::listen(Rc::clone(&driver), links));
+    spawn_local(link::dial(Rc::clone(&driver)));
+    spawn_local(follow_view(Rc::clone(&driver), settings.view));
+    spawn_local(super::trim::trim_after_backlogs(Rc::clone(&driver)));
+    spawn_local(keep_time(Rc::clone(&driver)));
+    spawn_local(pass_events(Rc::clone(&driver), settings.events));
+    spawn_local(driver::report(Rc::clone(&driver)));
     loop {
         tokio::select! {
             _ = &mut stopped => return Ok(()),
             query = queries.recv() => match query {
-                Some(query) => query(&hub),
+                Some(query) => query(&driver),
                 None => return Ok(()),
             },
         }
@@ -149,26 +149,26 @@ async fn run(
 }
 
 /// Passes each view to the core, and keeps a link to every live member.
-async fn follow_view(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
+async fn follow_view(driver: Rc<Driver>, mut views: watch::Receiver<Arc<View>>) {
     // A link carries this node's record, which would replace a running node with the same name.
     if views.wait_for(|it| it.membership.joined).await.is_err() {
         return;
     }
     loop {
         let view = Arc::clone(&views.borrow_and_update());
-        hub.membership.replace(Arc::clone(&view.membership));
-        let topology = view.topology(NodeId(hub.me.id));
-        hub.input(|core, now| core.handle_silent_seeds(&view.membership.silent_seeds, now));
-        hub.handle_topology(topology);
+        driver.membership.replace(Arc::clone(&view.membership));
+        let topology = view.topology(NodeId(driver.me.id));
+        driver.input(|core, now| core.handle_silent_seeds(&view.membership.silent_seeds, now));
+        driver.handle_topology(topology);
         for name in &view.membership.forgotten {
-            hub.input(|core, now| core.forget_member(name, now));
+            driver.input(|core, now| core.forget_member(name, now));
         }
         for process in view.unreplaced() {
-            if hub.read(|core| core.copies_of(process)) == Copies::Replaced {
-                hub.gossip.mark_replaced(process.0);
+            if driver.read(|core| core.copies_of(process)) == Copies::Replaced {
+                driver.gossip.mark_replaced(process.0);
             }
         }
-        hub.dial_members(&view);
+        driver.dial_members(&view);
         if views.changed().await.is_err() {
             return;
         }
@@ -178,40 +178,40 @@ async fn follow_view(hub: Rc<Hub>, mut views: watch::Receiver<Arc<View>>) {
 /// Triggers the core's timeouts. The delay of this task is the lag of the data thread. Gossip
 /// spreads it, so that other nodes notice a data thread that hangs. Gossip also learns which peers'
 /// links have received data.
-async fn keep_time(hub: Rc<Hub>) {
+async fn keep_time(driver: Rc<Driver>) {
     let runtime = tokio::runtime::Handle::current().metrics();
-    let (mut measured, mut rung_at) = ((Instant::now(), Duration::ZERO), hub.now());
+    let (mut measured, mut rung_at) = ((Instant::now(), Duration::ZERO), driver.now());
     loop {
-        let due = Instant::now() + hub.next_alarm().saturating_sub(hub.now());
+        let due = Instant::now() + driver.next_alarm().saturating_sub(driver.now());
         tokio::select! {
             () = tokio::time::sleep_until(due) => {}
-            () = hub.due.notified() => continue,
+            () = driver.due.notified() => continue,
         }
-        hub.metrics.observe(&DATA_LAG, due.elapsed());
-        hub.gossip.lag(due.elapsed());
+        driver.metrics.observe(&DATA_LAG, due.elapsed());
+        driver.gossip.lag(due.elapsed());
         // This is too expensive for each deadline of a request.
-        if hub.read(|core| core.router().next_deadline()) <= hub.now() {
-            hub.gossip.link_activity(hub.link_activity());
+        if driver.read(|core| core.router().next_deadline()) <= driver.now() {
+            driver.gossip.link_activity(driver.link_activity());
             let now = (Instant::now(), runtime.worker_total_busy_duration(0));
             let (at, busy) = std::mem::replace(&mut measured, now);
-            hub.handle(Input::Busy(now.1 - busy >= (now.0 - at).mul_f64(BUSY)));
-            if hub.now() >= rung_at + PING_EVERY {
-                rung_at = hub.now();
-                hub.ring_second();
+            driver.handle(Input::Busy(now.1 - busy >= (now.0 - at).mul_f64(BUSY)));
+            if driver.now() >= rung_at + PING_EVERY {
+                rung_at = driver.now();
+                driver.ring_second();
             }
         }
-        hub.handle(Input::Clock(crate::clock::wall()));
-        hub.handle(Input::Timeout);
-        hub.poll_life();
+        driver.handle(Input::Clock(crate::clock::wall()));
+        driver.handle(Input::Timeout);
+        driver.poll_life();
     }
 }
 
 /// Passes events to the core, for clients that subscribe to them.
-async fn pass_events(hub: Rc<Hub>, mut events: mpsc::Receiver<Event>) {
+async fn pass_events(driver: Rc<Driver>, mut events: mpsc::Receiver<Event>) {
     while let Some(event) = events.recv().await {
         if let Ok(json) = serde_json::to_vec(&event) {
             let (name, json) = (&event.event, &json);
-            hub.handle(Input::Event { name, json });
+            driver.handle(Input::Event { name, json });
         }
     }
 }

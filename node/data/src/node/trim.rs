@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use zmesh_core::core::Core;
 
-use crate::driver::Hub;
+use crate::driver::Driver;
 
 /// For how many checks, one a second, a backlog must be gone. One that returns at once reuses its
 /// memory.
@@ -35,13 +35,13 @@ impl Peak {
 }
 
 /// Runs as long as the data thread.
-pub(super) async fn trim_after_backlogs(hub: Rc<Hub>) {
+pub(super) async fn trim_after_backlogs(driver: Rc<Driver>) {
     let mut peak = Peak::default();
     loop {
-        hub.second.notified().await;
-        let mut arena = hub.arena.borrow_mut();
-        arena.pool().expire(hub.now());
-        if peak.has_passed(hub.read(Core::held_bytes) + arena.pool().bytes()) {
+        driver.second.notified().await;
+        let mut arena = driver.arena.borrow_mut();
+        arena.pool().expire(driver.now());
+        if peak.has_passed(driver.read(Core::held_bytes) + arena.pool().bytes()) {
             trim();
         }
     }

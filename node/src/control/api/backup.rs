@@ -22,7 +22,7 @@ use super::elsewhere::{ask_all, with_query};
 use super::missing::awaited;
 use super::{Answer, Asked, Stopping, hash_text};
 use crate::control::Shared;
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::events::wall_clock_ms;
 use crate::report::current as report;
 
@@ -121,8 +121,8 @@ async fn own_plan(shared: &Shared, partial: bool) -> Result<Option<report::Backu
     // A member that was found dead in between has a new incarnation.
     let mut live = Vec::from_iter(live.map(|it| (it.nonce, it.incarnation, it.in_view())));
     live.sort_unstable();
-    let ask = move |hub: &Hub| {
-        hub.input(|core, now| {
+    let ask = move |driver: &Driver| {
+        driver.input(|core, now| {
             let absent = Absent::judge(&view, core);
             let mut last = core.absences().disks().clone();
             last.extend(awaited(core).into_iter().chain(absent.with_last_copies));
@@ -171,7 +171,8 @@ pub(super) async fn page(State(shared): Asked, Query(query): Query<PageQuery>) -
         return Ok(malformed("wall_ms must be milliseconds since 1970"));
     }
     let wall = query.wall_ms.map(Duration::from_millis);
-    let read = move |hub: &Hub| hub.input(|core, now| core.read_backup(&cursor, wall, now));
+    let read =
+        move |driver: &Driver| driver.input(|core, now| core.read_backup(&cursor, wall, now));
     let Ok(page) = shared.data.ask(read).await.ok_or(Stopping)? else {
         return Ok(malformed("the cursor must be `next` of the last page"));
     };
@@ -235,12 +236,12 @@ pub(super) async fn restore_here(
 
 /// Adds what this node owns of a part. Returns the counts, if it is committed in time.
 async fn add(shared: &Shared, part: Rows, again: bool) -> Result<Option<Accepted>, Stopping> {
-    let add = move |hub: &Hub| hub.input(|core, now| core.add_backup(part, again, now));
+    let add = move |driver: &Driver| driver.input(|core, now| core.add_backup(part, again, now));
     let added = Arc::new(shared.data.ask(add).await.ok_or(Stopping)?);
     let start = Instant::now();
     while start.elapsed() < TIMEOUT {
         let asked = Arc::clone(&added);
-        let is_committed = move |hub: &Hub| hub.read(|core| core.is_committed(&asked));
+        let is_committed = move |driver: &Driver| driver.read(|core| core.is_committed(&asked));
         if shared.data.ask(is_committed).await.ok_or(Stopping)? {
             let (counts, queues) = (added.restored, added.queues.clone());
             return Ok(Some(Accepted { counts, queues }));

@@ -14,7 +14,7 @@ use zmesh_core::text;
 use zmesh_core::workers::OutboundStats;
 
 use super::{Answer, Asked, Stopping};
-use crate::driver::{ClientInfo, Hub};
+use crate::driver::{ClientInfo, Driver};
 use crate::report::current as report;
 use crate::zmtp::CloseReason;
 
@@ -30,9 +30,9 @@ const NAME_BYTES: usize = 255;
 const LATELY: Time = Time::from_secs(60);
 
 pub(super) async fn connections(State(shared): Asked) -> Answer {
-    let ask = |hub: &Hub| report::Connections {
-        connections: list_connections(hub),
-        endpoints: hub.endpoint_reports(),
+    let ask = |driver: &Driver| report::Connections {
+        connections: list_connections(driver),
+        endpoints: driver.endpoint_reports(),
     };
     Ok(Json(shared.data.ask(ask).await.ok_or(Stopping)?).into_response())
 }
@@ -47,13 +47,13 @@ pub(super) struct ClientQuery {
 /// Closes a client's connection, and returns its last state.
 pub(super) async fn disconnect(State(shared): Asked, Query(query): Query<ClientQuery>) -> Answer {
     let id = ClientId(query.id);
-    let close = move |hub: &Hub| {
-        let stats = hub.read(|core| core.router().client_stats(id))?;
-        let connection = describe(hub, id, hub.clients.borrow().get(&id)?, &stats);
+    let close = move |driver: &Driver| {
+        let stats = driver.read(|core| core.router().client_stats(id))?;
+        let connection = describe(driver, id, driver.clients.borrow().get(&id)?, &stats);
         if query.peer.is_some_and(|it| it != connection.peer) {
             return None;
         }
-        hub.disconnect_client(id, CloseReason::Operator);
+        driver.disconnect_client(id, CloseReason::Operator);
         Some(connection)
     };
     Ok(match shared.data.ask(close).await.ok_or(Stopping)? {
@@ -68,7 +68,7 @@ pub(super) async fn disconnect(State(shared): Asked, Query(query): Query<ClientQ
 pub(super) async fn endpoints(State(shared): Asked) -> Answer {
     let endpoints = shared
         .data
-        .ask(Hub::endpoint_reports)
+        .ask(Driver::endpoint_reports)
         .await
         .ok_or(Stopping)?;
     Ok(Json(report::Endpoints { endpoints }).into_response())
@@ -76,15 +76,15 @@ pub(super) async fn endpoints(State(shared): Asked) -> Answer {
 
 /// Subscribers whose queue is full now, or dropped something lately; those with the most bytes
 /// first.
-pub(super) fn slow_connections(hub: &Hub) -> Vec<report::Connection> {
-    let now = hub.now();
-    let clients = hub.clients.borrow();
+pub(super) fn slow_connections(driver: &Driver) -> Vec<report::Connection> {
+    let now = driver.now();
+    let clients = driver.clients.borrow();
     let lately = |at: &Time| now.saturating_sub(*at) < LATELY;
     let slow = clients.iter().filter_map(|(id, info)| {
-        let stats = hub.read(|core| core.router().client_stats(*id))?;
+        let stats = driver.read(|core| core.router().client_stats(*id))?;
         let drops = stats.lanes.iter().filter_map(|lane| lane.dropped_at);
         let slow = stats.full_since.is_some() || drops.max().as_ref().is_some_and(lately);
-        slow.then(|| describe(hub, *id, info, &stats))
+        slow.then(|| describe(driver, *id, info, &stats))
     });
     let mut slow: Vec<report::Connection> = slow.collect();
     slow.sort_by_key(|connection| std::cmp::Reverse(connection.queue_bytes));
@@ -92,20 +92,20 @@ pub(super) fn slow_connections(hub: &Hub) -> Vec<report::Connection> {
     slow
 }
 
-pub(super) fn list_connections(hub: &Hub) -> Vec<report::Connection> {
-    let clients = hub.clients.borrow();
+pub(super) fn list_connections(driver: &Driver) -> Vec<report::Connection> {
+    let clients = driver.clients.borrow();
     let described = clients.iter().filter_map(|(id, info)| {
-        let stats = hub.read(|core| core.router().client_stats(*id))?;
-        Some(describe(hub, *id, info, &stats))
+        let stats = driver.read(|core| core.router().client_stats(*id))?;
+        Some(describe(driver, *id, info, &stats))
     });
     described.collect()
 }
 
 /// Counts of the replies, requests and tasks that a client was given, and of those that wait for
 /// it.
-fn outbound_stats(hub: &Hub, id: ClientId) -> OutboundStats {
-    let mut outbound = hub.read(|core| core.services().outbound_stats(id));
-    let tasks = hub.read(|core| core.queues().outbound_stats(id));
+fn outbound_stats(driver: &Driver, id: ClientId) -> OutboundStats {
+    let mut outbound = driver.read(|core| core.services().outbound_stats(id));
+    let tasks = driver.read(|core| core.queues().outbound_stats(id));
     outbound.messages += tasks.messages;
     outbound.waiting.messages += tasks.waiting.messages;
     outbound.waiting.bytes += tasks.waiting.bytes;
@@ -128,22 +128,27 @@ impl Names {
     }
 }
 
-fn describe(hub: &Hub, id: ClientId, info: &ClientInfo, stats: &ClientStats) -> report::Connection {
-    let now = hub.now();
+fn describe(
+    driver: &Driver,
+    id: ClientId,
+    info: &ClientInfo,
+    stats: &ClientStats,
+) -> report::Connection {
+    let now = driver.now();
     let ago = |at: Option<Time>| at.map(|at| now.saturating_sub(at).as_secs_f64());
     let lanes = &stats.lanes;
-    let prefixes = hub.read(|core| Names::of(core.router().prefixes_of(id)));
-    let queues = hub.read(|core| Names::of(core.queues().queues_of(id)));
-    let services = hub.read(|core| Names::of(core.services().services_of(id)));
+    let prefixes = driver.read(|core| Names::of(core.router().prefixes_of(id)));
+    let queues = driver.read(|core| Names::of(core.queues().queues_of(id)));
+    let services = driver.read(|core| Names::of(core.services().services_of(id)));
     let unwritten = info.handle.unwritten.get();
     // Requesters, workers and pushers send and receive other messages than publishers and
     // subscribers.
-    let outbound = outbound_stats(hub, id);
+    let outbound = outbound_stats(driver, id);
     let taken = match info.kind {
         ClientKind::Publisher | ClientKind::Subscriber => stats.taken_messages,
         _ => info.handle.received_messages.get(),
     };
-    let (guard, denied) = (hub.guards.borrow(), info.denied.iter());
+    let (guard, denied) = (driver.guards.borrow(), info.denied.iter());
     let web = info.web.as_ref();
     report::Connection {
         id: id.0.into(),

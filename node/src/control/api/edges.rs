@@ -13,7 +13,7 @@ use zmesh_core::text;
 use zmesh_core::wire::edges::waits::Reason;
 
 use super::{Answer, Asked, Stopping};
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::findings::edge_name;
 use crate::metrics::{
     EDGE_BACKLOG, EDGE_INFO, EDGE_SILENCE, EDGES, EDGES_OTHER_VERSION, Metrics, UPLINK_OVERFLOW,
@@ -25,7 +25,7 @@ use crate::report::current::{Edges, Member};
 const FETCH_TIMEOUT: Duration = Duration::from_secs(4);
 
 pub(in crate::control) async fn list(State(shared): Asked) -> Answer {
-    let report = shared.data.ask(|hub| hub.edges_report(usize::MAX));
+    let report = shared.data.ask(|driver| driver.edges_report(usize::MAX));
     Ok(Json(report.await.ok_or(Stopping)?).into_response())
 }
 
@@ -38,7 +38,7 @@ pub(in crate::control) async fn forget(
     State(shared): Asked,
     Query(Named { name }): Query<Named>,
 ) -> Answer {
-    let forget = move |hub: &Hub| hub.input(|core, now| core.forget_edge(&name, now));
+    let forget = move |driver: &Driver| driver.input(|core, now| core.forget_edge(&name, now));
     if shared.data.ask(forget).await.ok_or(Stopping)? == 0 {
         let text = "no edge of this name is offline: `zmesh edges` lists them\n";
         return Ok((StatusCode::NOT_FOUND, text).into_response());
@@ -61,8 +61,8 @@ pub(in crate::control) async fn fetch_values(
     let start = Instant::now();
     while request.uri().path() == "/api/v1/values" {
         let prefix = text::bytes(&prefix).to_vec();
-        let fetch = move |hub: &Hub| {
-            hub.input(|core, now| {
+        let fetch = move |driver: &Driver| {
+            driver.input(|core, now| {
                 (
                     core.fetch_values(&prefix, now),
                     core.uplink().and_then(|it| it.route),

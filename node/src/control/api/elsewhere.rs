@@ -21,7 +21,7 @@ use zmesh_gossip::Standby;
 use super::Asked;
 use super::backup::MAX_BYTES;
 use crate::control::Shared;
-use crate::driver::{DataHandle, Hub};
+use crate::driver::{DataHandle, Driver};
 use crate::gossip::view::Known;
 use crate::link::relay::{self, Port};
 use crate::zmtp::handshake::{self, HandshakeError, Keys};
@@ -153,7 +153,8 @@ impl Other {
     async fn connect(&self) -> Result<TcpStream, Failure> {
         let (address, port) = self.route();
         let peer = self.instance;
-        let relay = move |hub: &Hub| hub.access(hub.read_dialing(|it| it.relay_of(peer))?);
+        let relay =
+            move |driver: &Driver| driver.access(driver.read_dialing(|it| it.relay_of(peer))?);
         let mut stream = match self.data.ask(relay).await.flatten() {
             Some(relay) => relay::connect(relay, peer, port).await?,
             None => TcpStream::connect(address).await?,

@@ -80,9 +80,9 @@ pub(super) async fn explain(State(shared): Asked, Query(query): Query<TopicQuery
 async fn here(shared: &Shared, topic: String) -> Option<report::ExplainNode> {
     let topic = text::bytes(&topic);
     let partition = Partition::of_topic(&topic);
-    let asked = shared.data.ask(move |hub| {
-        let found = hub.input(|core, now| (core.explain(&topic, now), now));
-        let clients = hub.clients.borrow();
+    let asked = shared.data.ask(move |driver| {
+        let found = driver.input(|core, now| (core.explain(&topic, now), now));
+        let clients = driver.clients.borrow();
         let peers = found.0.clients.iter();
         let peers: Vec<String> = peers
             .filter_map(|id| clients.get(id).map(|client| client.peer.to_string()))

@@ -14,7 +14,7 @@ use super::absent::Absent;
 use super::elsewhere::{ask_all, with_query};
 use super::{Answer, Asked, Stopping};
 use crate::control::Shared;
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::report::current as report;
 
 /// How long the nodes may take to find that the copies of a dead member are replaced.
@@ -90,8 +90,8 @@ pub(super) async fn forget_here(State(shared): Asked, Query(query): Query<NameQu
 
 async fn knowledge_at(shared: &Shared, name: &str) -> Result<Knowledge, Stopping> {
     let (view, name) = (Arc::clone(&shared.view.borrow()), name.to_string());
-    let ask = move |hub: &Hub| {
-        hub.read(|core| {
+    let ask = move |driver: &Driver| {
+        driver.read(|core| {
             let members = view.membership.members.iter().map(|it| &it.member);
             let member = members.clone().find(|it| it.name == name);
             let mut gone = core.absences().disks().clone();
@@ -122,9 +122,9 @@ async fn forget_at(shared: &Shared, name: &str) -> Result<bool, Stopping> {
         return Ok(false);
     }
     let member = name.to_string();
-    let forget = move |hub: &Hub| {
-        hub.input(|core, now| core.forget_member(&member, now));
-        hub.gossip.forget(member);
+    let forget = move |driver: &Driver| {
+        driver.input(|core, now| core.forget_member(&member, now));
+        driver.gossip.forget(member);
     };
     shared.data.ask(forget).await.ok_or(Stopping)?;
     tracing::info!(member = name, "an operator has forgotten a member");
@@ -132,7 +132,7 @@ async fn forget_at(shared: &Shared, name: &str) -> Result<bool, Stopping> {
     while start.elapsed() < CONFIRM_TIMEOUT {
         let view = Arc::clone(&shared.view.borrow());
         let is_listed = (view.membership.members.iter()).any(|it| it.member.name == name);
-        let is_syncing = |hub: &Hub| hub.read(|core| core.is_forgetting());
+        let is_syncing = |driver: &Driver| driver.read(|core| core.is_forgetting());
         if !is_listed && !shared.data.ask(is_syncing).await.ok_or(Stopping)? {
             return Ok(true);
         }

@@ -23,7 +23,7 @@ use super::work::{MeshWork, WorkSnapshot, latency};
 use super::{Answer, Asked, Stopping, describe_node, list_members};
 use crate::control::Shared;
 use crate::control::findings::Sources;
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::events::wall_clock_ms;
 use crate::findings::{self, Finding};
 use crate::report::current as report;
@@ -102,33 +102,33 @@ struct Snapshot {
 }
 
 impl Snapshot {
-    fn at(hub: &Hub) -> Self {
+    fn at(driver: &Driver) -> Self {
         let of_router = |it: &Router| (Vec::from_iter(it.peer_stats()), it.topics());
-        let (peers, topics) = hub.read(|core| of_router(core.router()));
+        let (peers, topics) = driver.read(|core| of_router(core.router()));
         Self {
-            stats: hub.stats(),
-            connections: hub.clients.borrow().len(),
-            is_full: hub.is_full(),
-            slow_peers: slow_peers(hub, &peers),
-            sources: Sources::at(hub, &peers),
+            stats: driver.stats(),
+            connections: driver.clients.borrow().len(),
+            is_full: driver.is_full(),
+            slow_peers: slow_peers(driver, &peers),
+            sources: Sources::at(driver, &peers),
             peers,
-            relayed: hub.relayed_links(),
-            slow: slow_connections(hub),
+            relayed: driver.relayed_links(),
+            slow: slow_connections(driver),
             topics,
-            work: WorkSnapshot::at(hub),
-            kept: hub.read(|core| core.kept().stats()),
-            skipped_bytes: hub.read(|core| core.kept().skipped_bytes()),
-            disk: hub.disk_report(),
-            missing: hub.read(super::missing::awaited),
-            absent_disks: hub.read(|core| core.absences().disks().iter().cloned().collect()),
-            endpoints: hub.endpoint_reports(),
-            uplink: hub.edges_report(0).uplink,
+            work: WorkSnapshot::at(driver),
+            kept: driver.read(|core| core.kept().stats()),
+            skipped_bytes: driver.read(|core| core.kept().skipped_bytes()),
+            disk: driver.disk_report(),
+            missing: driver.read(super::missing::awaited),
+            absent_disks: driver.read(|core| core.absences().disks().iter().cloned().collect()),
+            endpoints: driver.endpoint_reports(),
+            uplink: driver.edges_report(0).uplink,
         }
     }
 }
 
-fn slow_peers(hub: &Hub, peers: &[PeerStats]) -> Vec<Instance> {
-    let rtts = hub.link_rtts();
+fn slow_peers(driver: &Driver, peers: &[PeerStats]) -> Vec<Instance> {
+    let rtts = driver.link_rtts();
     let slow = peers.iter().filter(|it| {
         let is_far = rtts.get(&it.instance) >= Some(&SLOW_ROUND_TRIP);
         it.up && (is_far || it.pending_bytes >= SLOW_PENDING_BYTES)
@@ -141,7 +141,7 @@ pub(in crate::control) async fn overview(State(shared): Asked) -> Answer {
 }
 
 pub(in crate::control) async fn topics(State(shared): Asked) -> Answer {
-    let ask = |hub: &Hub| hub.read(|core| core.router().topics());
+    let ask = |driver: &Driver| driver.read(|core| core.router().topics());
     let topics = shared.data.ask(ask).await.ok_or(Stopping)?;
     let topics = topics.iter().map(describe_topic).collect();
     Ok(Json(report::Topics { topics }).into_response())
@@ -283,7 +283,7 @@ async fn gather(shared: &Shared) -> Option<report::Mesh> {
     let surplus = events.len().saturating_sub(MESH_EVENTS);
     events.drain(..surplus);
     let view = Arc::clone(&shared.view.borrow());
-    let ask = |hub: &Hub| hub.read(|core| core.rules().differences(hub.now()));
+    let ask = |driver: &Driver| driver.read(|core| core.rules().differences(driver.now()));
     let differences = shared.data.ask(ask).await?;
     let mut mesh = report::Mesh {
         node: shared.name.clone(),
@@ -295,7 +295,10 @@ async fn gather(shared: &Shared) -> Option<report::Mesh> {
         queues,
         events,
         differences,
-        edges: shared.data.ask(|hub| hub.edges_report(MESH_EDGES)).await?,
+        edges: shared
+            .data
+            .ask(|driver| driver.edges_report(MESH_EDGES))
+            .await?,
         findings: None,
     };
     mesh.findings = Some(findings::of_mesh(&mesh));

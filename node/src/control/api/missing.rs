@@ -19,7 +19,7 @@ use super::backup::MAX_BYTES;
 use super::elsewhere::ask_all;
 use super::{Answer, Asked, Stopping};
 use crate::control::Shared;
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::report::current as report;
 
 /// How long a request waits for the copies of members that have just returned.
@@ -58,7 +58,7 @@ fn lacking(core: &Core) -> Vec<String> {
 /// awaited or unmerged at its start or its end.
 pub(super) async fn mark_partial(State(shared): Asked, request: Request, next: Next) -> Answer {
     let start = Instant::now();
-    let ask = |hub: &Hub| hub.read(|core| (core.mesh().coverage(), lacking(core)));
+    let ask = |driver: &Driver| driver.read(|core| (core.mesh().coverage(), lacking(core)));
     let before = loop {
         let (coverage, names) = shared.data.ask(ask).await.ok_or(Stopping)?;
         if coverage != Coverage::Merging || start.elapsed() >= MERGE_TIMEOUT {
@@ -109,7 +109,7 @@ pub(super) async fn accept_loss_here(State(shared): Asked) -> Answer {
 }
 
 async fn accept_at(shared: &Shared) -> Result<report::AcceptedLoss, Stopping> {
-    let accept = |hub: &Hub| hub.input(|core, now| core.accept_loss(now));
+    let accept = |driver: &Driver| driver.input(|core, now| core.accept_loss(now));
     let (members, silent) = (shared.data.ask(accept).await.ok_or(Stopping)?, Vec::new());
     if !members.is_empty() {
         let members = members.join(", ");

@@ -16,7 +16,7 @@ use zmesh_core::wire::queues::TaskId;
 use super::elsewhere::{ask_all, with_query};
 use super::{Answer, Asked, Stopping};
 use crate::control::Shared;
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::report::current as report;
 
 /// How long an operation is repeated while its queue moves. It is shorter than the timeout of the
@@ -152,11 +152,12 @@ async fn operate_at(shared: &Shared, queue: &str, operation: Operation) -> Optio
     while !result.is_complete && start.elapsed() < NODE_TIME {
         let name = name.clone();
         if let Some(change) = change {
-            let ask = move |hub: &Hub| hub.read(|it| it.queues().is_replicated(&name, change));
+            let ask =
+                move |driver: &Driver| driver.read(|it| it.queues().is_replicated(&name, change));
             result.is_complete = shared.data.ask(ask).await?;
         } else {
-            let ask = move |hub: &Hub| {
-                hub.input(|it, now| (it.operate(&name, operation, now), it.mesh().me()))
+            let ask = move |driver: &Driver| {
+                driver.input(|it, now| (it.operate(&name, operation, now), it.mesh().me()))
             };
             let (operated, me) = shared.data.ask(ask).await?;
             result.tasks += operated.tasks as u64;

@@ -23,7 +23,7 @@ use super::search::Filter;
 use super::services::{name_in, staff};
 use super::{Answer, Asked, Stopping};
 use crate::control::Shared;
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::report::current as report;
 
 /// How long a retry waits for the replica and the disks. The node that has asked waits longer.
@@ -34,10 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const LISTED: usize = 10_000;
 
 /// Lists the queues that this node owns.
-pub(super) async fn queues_here(
-    State(shared): Asked,
-    Query(filter): Query<Filter>,
-) -> Answer {
+pub(super) async fn queues_here(State(shared): Asked, Query(filter): Query<Filter>) -> Answer {
     Ok(Json(here(&shared, &filter).await.ok_or(Stopping)?).into_response())
 }
 
@@ -81,12 +78,12 @@ async fn here(shared: &Shared, filter: &Filter) -> Option<report::Queues> {
     } else {
         usize::MAX
     };
-    let ask = move |hub: &Hub| {
-        let listed = hub.read(|core| match &name {
+    let ask = move |driver: &Driver| {
+        let listed = driver.read(|core| match &name {
             Some(name) => Vec::from_iter(core.queues().queue(name)),
             None => core.queues().list(searched),
         });
-        (listed, hub.now())
+        (listed, driver.now())
     };
     let (listed, now) = shared.data.ask(ask).await?;
     let view = Arc::clone(&shared.view.borrow());
@@ -193,8 +190,8 @@ async fn retry_at(shared: &Shared, queue: String) -> Option<report::Retried> {
     let (mut tasks, mut after) = (0, 0);
     let is_complete = loop {
         let asked = name.clone();
-        let retry = move |hub: &Hub| {
-            hub.input(|core, now| {
+        let retry = move |driver: &Driver| {
+            driver.input(|core, now| {
                 let retried = core.retry_dead(&asked, after, now);
                 (retried, core.queues().last_change(&asked))
             })
@@ -227,7 +224,8 @@ async fn await_commit(
     while Instant::now() < end {
         tokio::time::sleep(POLL_INTERVAL).await;
         let name = queue.clone();
-        let ask = move |hub: &Hub| hub.read(|core| core.queues().is_replicated(&name, change));
+        let ask =
+            move |driver: &Driver| driver.read(|core| core.queues().is_replicated(&name, change));
         if shared.data.ask(ask).await? {
             return Some(true);
         }

@@ -15,7 +15,7 @@ use zmesh_core::wire::services::RequestId;
 use super::elsewhere::{ask_all, with_query};
 use super::{Answer, Asked, Stopping};
 use crate::control::Shared;
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::report::current as report;
 
 #[derive(Deserialize)]
@@ -63,7 +63,12 @@ fn no_id() -> Response {
 }
 
 async fn here(shared: &Shared, id: RequestId) -> Option<report::RequestTrace> {
-    let ask = move |hub: &Hub| (hub.now(), hub.read(|core| core.services().steps_of(id)));
+    let ask = move |driver: &Driver| {
+        (
+            driver.now(),
+            driver.read(|core| core.services().steps_of(id)),
+        )
+    };
     let (now, steps) = shared.data.ask(ask).await?;
     let view = Arc::clone(&shared.view.borrow());
     let names = view.names();

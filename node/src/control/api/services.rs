@@ -16,7 +16,7 @@ use zmesh_partition::Partition;
 use super::elsewhere::ask_all;
 use super::{Answer, Asked, Stopping, name_of};
 use crate::control::Shared;
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::gossip::view::View;
 use crate::report::current as report;
 
@@ -57,10 +57,10 @@ pub(super) async fn gather(shared: &Shared) -> Result<report::Services, Stopping
 }
 
 async fn here(shared: &Shared) -> Option<report::Services> {
-    let ask = |hub: &Hub| {
-        let now = hub.now();
+    let ask = |driver: &Driver| {
+        let now = driver.now();
         let services = |it: &Services| (it.list(LISTED), it.asked(LISTED, now));
-        hub.read(|core| services(core.services()))
+        driver.read(|core| services(core.services()))
     };
     let (listed, asked) = shared.data.ask(ask).await?;
     let view = Arc::clone(&shared.view.borrow());

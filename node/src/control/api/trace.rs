@@ -95,8 +95,8 @@ pub(super) async fn trace(State(shared): Asked, Query(query): Query<TopicQuery>)
 
 /// Sends it, and returns its stages at this node when it is done or the time has run out.
 async fn send(shared: &Shared, id: u64, topic: Vec<u8>) -> Option<Vec<report::Hop>> {
-    let give = move |hub: &crate::driver::Hub| {
-        hub.handle(Input::Trace { id, topic: &topic });
+    let give = move |driver: &crate::driver::Driver| {
+        driver.handle(Input::Trace { id, topic: &topic });
     };
     shared.data.ask(give).await?;
     let until = tokio::time::Instant::now() + TIMEOUT;
@@ -111,7 +111,7 @@ async fn send(shared: &Shared, id: u64, topic: Vec<u8>) -> Option<Vec<report::Ho
 }
 
 async fn hops_here(shared: &Shared, id: u64) -> Option<Vec<report::Hop>> {
-    let hops = shared.data.ask(move |hub| hub.hops(id)).await?;
+    let hops = shared.data.ask(move |driver| driver.hops(id)).await?;
     let view = Arc::clone(&shared.view.borrow());
     let hops = hops.into_iter();
     Some(

@@ -26,7 +26,7 @@ use crate::auth::Grant;
 use crate::control::Shared;
 use crate::control::server::connection::Connection;
 use crate::control::web::{LARGE_ANSWER_BYTES, deny};
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::report::current as report;
 use crate::settings::Right;
 
@@ -131,14 +131,14 @@ pub(super) async fn delete_values(
     let next = listed.next();
     drop(listed);
     let (count, start) = (topics.len() as u64, Instant::now());
-    let delete = move |hub: &Hub| hub.input(|core, now| core.delete_values(&topics, now));
+    let delete = move |driver: &Driver| driver.input(|core, now| core.delete_values(&topics, now));
     let deletion = shared.data.ask(delete).await.ok_or(Stopping)?;
     tracing::info!(
         prefix = query.prefix(),
         topics = count,
         "an operator deletes last values"
     );
-    let unacked = move |hub: &Hub| hub.read(|core| core.undeleted(deletion));
+    let unacked = move |driver: &Driver| driver.read(|core| core.undeleted(deletion));
     while let Some(unacked) = shared.data.ask(unacked).await.ok_or(Stopping)?
         && start.elapsed() < DELETION_TIMEOUT
     {
@@ -164,7 +164,7 @@ async fn read(
         true => Core::may_store,
         false => Core::may_keep,
     };
-    let may_keep = move |hub: &Hub| hub.input(|core, _| has_values(core, &prefix));
+    let may_keep = move |driver: &Driver| driver.input(|core, _| has_values(core, &prefix));
     if !shared.data.ask(may_keep).await.ok_or(Stopping)? {
         return Ok(Err((StatusCode::BAD_REQUEST, format!("{NOT_KEPT}\n"))));
     }
@@ -227,8 +227,8 @@ async fn here(
         true => Core::read_undeleted,
         false => Core::read_values,
     };
-    let ask = move |hub: &Hub| {
-        hub.input(|core, now| {
+    let ask = move |driver: &Driver| {
+        driver.input(|core, now| {
             let read = read(core, &prefix, after.as_deref(), limit, now);
             (read, core.kept().readable())
         })

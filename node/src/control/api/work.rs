@@ -9,7 +9,7 @@ use zmesh_core::stats::Times;
 
 use super::queues::describe as describe_queue;
 use super::services::{by_code, describe as describe_service, describe_asked, join};
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::gossip::view::View;
 use crate::report::current as report;
 
@@ -30,9 +30,9 @@ pub(super) struct WorkSnapshot {
 }
 
 impl WorkSnapshot {
-    pub(super) fn at(hub: &Hub) -> Self {
-        let now = hub.now();
-        hub.read(|core| {
+    pub(super) fn at(driver: &Driver) -> Self {
+        let now = driver.now();
+        driver.read(|core| {
             let (services, queues) = (core.services(), core.queues());
             Self {
                 requests: services.stats(),

@@ -16,7 +16,7 @@ use crate::auth::{Credential, Guard, NEEDS_PASSWORD};
 use crate::control::Shared;
 use crate::control::api::Asked;
 use crate::control::web::{is_for_messages, parameters};
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::findings::Refusal;
 use crate::zmtp::CloseReason;
 
@@ -99,7 +99,7 @@ async fn unauthorized(
         shared.metrics.connection_closed(reason);
         let refusal = Refusal::Password(peer.to_canonical().to_string());
         shared.events.refusals().note(refusal, Instant::now());
-        let is_new = move |hub: &Hub| hub.should_log_refusal(peer, reason);
+        let is_new = move |driver: &Driver| driver.should_log_refusal(peer, reason);
         if shared.data.ask(is_new).await == Some(true) {
             tracing::warn!(%peer, ?credential, why, "HTTP request refused");
         }

@@ -156,7 +156,7 @@ pub(in crate::control) async fn deny(
         .note(refusal, std::time::Instant::now());
     if shared
         .data
-        .ask(|hub| hub.should_log("denied over HTTP"))
+        .ask(|driver| driver.should_log("denied over HTTP"))
         .await
         == Some(true)
     {

@@ -10,7 +10,7 @@ use super::facts::Facts;
 use super::profile;
 use super::rules::EdgeRules;
 use super::sessions::{Sessions, Slot};
-use super::values::Values;
+use super::values::EdgeValues;
 use super::write::OUTBOX;
 use super::writes::Writes;
 use crate::core::Core;
@@ -27,7 +27,7 @@ use crate::wire::edges::{Fact, Kind, Profile, Terms};
 pub(super) struct Keeper {
     profile: Option<Profile>,
     slot: Slot,
-    values: Option<Values>,
+    values: Option<EdgeValues>,
     wanted: Rc<Prefixes>,
     /// What the current session has confirmed.
     confirmed: Prefixes,
@@ -47,7 +47,7 @@ impl Keeper {
     }
 
     pub(super) fn writes(&self) -> Option<&Writes> {
-        self.values.as_ref().map(Values::writes)
+        self.values.as_ref().map(EdgeValues::writes)
     }
 
     /// The topics of the writes that the hub does not take.
@@ -268,7 +268,7 @@ impl Keeper {
         }
         if sessions.open(&mut self.slot, &Kind::Values, context.now) || self.values.is_none() {
             self.values
-                .replace(Values::open(context, rules))
+                .replace(EdgeValues::open(context, rules))
                 .into_iter()
                 .for_each(|it| it.close(context));
             (self.confirmed, has_changed) = (Prefixes::default(), true);

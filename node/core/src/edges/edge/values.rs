@@ -31,7 +31,7 @@ const OFFER_AGE: Time = Time::from_secs(1);
 /// Invariant: it takes nothing from the hub before it has read the edge's values and outbox. What
 /// it publishes for the hub does not enter the outbox.
 #[derive(Debug)]
-pub(super) struct Values {
+pub(super) struct EdgeValues {
     /// Sees all values of the edge, also those of the `publisher`.
     watcher: Subscriber,
     is_watching: bool,
@@ -58,7 +58,7 @@ enum Phase {
     Storing,
 }
 
-impl Values {
+impl EdgeValues {
     pub(super) fn open(context: &mut Context<'_>, rules: &EdgeRules) -> Self {
         let mut watcher = Subscriber::open(context, &Owner::default());
         let prefixes = rules

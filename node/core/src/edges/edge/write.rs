@@ -73,7 +73,8 @@ impl Moment {
             if since <= shown {
                 time = shown;
             } else if since < time {
-                // It precedes the values of this era. The root keeps the order of such writes.
+                // It precedes the values of this era. A square root moves such writes close to the
+                // era's start, and keeps their order.
                 time = since + Saturating((time - since).0.isqrt());
             }
         }

@@ -12,7 +12,7 @@ use super::proxy::Proxy;
 use super::published::Published;
 use super::pushes::Pushes;
 use super::requests::Requests;
-use super::values::Values;
+use super::values::HubValues;
 use crate::command::wrong_queue_name;
 use crate::core::{ClientKind, Core};
 use crate::edges::Broken;
@@ -47,7 +47,7 @@ pub(super) struct Session {
 enum Part {
     /// It begins when it knows what the hub wants.
     Topics(Topics, Option<Rc<Prefixes>>, Handover),
-    Values(Values),
+    Values(HubValues),
     Requests(Requests),
     Pushes(Pushes),
     Proxy(Proxy),
@@ -70,7 +70,7 @@ impl Session {
             Kind::NextTopics(_) => {
                 Part::Topics(Topics::open_next(context, &owner), None, Handover::Holding)
             }
-            Kind::Values => Part::Values(Values::open(context, &owner)),
+            Kind::Values => Part::Values(HubValues::open(context, &owner)),
             Kind::Requests => Part::Requests(Requests::open(context, &owner)),
             Kind::Outboxes => Part::Pushes(Pushes::open(context, &owner)),
             Kind::Messages => Part::Messages(Messages::open(context, &owner)),

@@ -32,7 +32,7 @@ type Digest = [u8; 32];
 /// Invariant: the answer to a write follows its message, or the one that has beaten it, if the edge
 /// subscribes to the topic.
 #[derive(Debug)]
-pub(super) struct Values {
+pub(super) struct HubValues {
     publisher: ClientId,
     subscriber: Subscriber,
     known: Known,
@@ -43,7 +43,7 @@ pub(super) struct Values {
     stepped_at: Option<Time>,
 }
 
-impl Values {
+impl HubValues {
     pub(super) fn open(context: &mut Context<'_>, owner: &Owner) -> Self {
         Self {
             publisher: context.open(ClientKind::Dealer, owner),

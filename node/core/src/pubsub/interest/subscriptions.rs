@@ -330,12 +330,12 @@ impl Subscriptions {
         }
         if level > self.interest.ready() {
             context
-                .absences
+                .unknown_interest
                 .note_ready(&context.peers, level, context.now);
         }
         for ready in self.interest.acked(level) {
             if !is_reserved(&ready.prefix) {
-                context.absences.note_subscriber(level, context.now);
+                context.unknown_interest.note_subscriber(level, context.now);
             }
             let took = context.now.saturating_sub(ready.since);
             context.outputs.push_back(Output::SubscriptionReady(took));

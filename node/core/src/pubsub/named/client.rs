@@ -444,7 +444,7 @@ fn is_out(peer: &Peer) -> bool {
     let (state, liveness) = (peer.state(), peer.liveness());
     let keeps_sending = liveness.received_at() >= liveness.returned_at() + SILENCE;
     let is_one_way = state.is_answering() && !state.is_up() && keeps_sending;
-    peer.has_gone() || !state.is_awaited() && is_one_way
+    peer.has_probably_ended() || !state.is_awaited() && is_one_way
 }
 
 /// Whether a node can take part in a decision.

@@ -37,7 +37,7 @@ use crate::pubsub::subscribers::receiver::Receiver;
 use crate::pubsub::system;
 use crate::settings::TopicOrder;
 use crate::wire::values::{KEPT, Record, is_kept};
-use crate::wire::{Batch, DIRECT, Header, RESENT};
+use crate::wire::{Batch, DIRECT, Header};
 
 /// The origin's state: unfinished messages, topic orders and groups.
 ///
@@ -313,7 +313,7 @@ impl Origin {
         while let Some((target, record)) = self.in_flight.next_due() {
             let mut header = record.header;
             if record.acked_on.is_some() && is_kept(header.partition) {
-                header.publisher |= RESENT;
+                header.set_resent(true);
             }
             let whole = Buffered::whole(context.me, header, &record.body);
             self.give(context, owner, receiver, target, whole, record.stamp);

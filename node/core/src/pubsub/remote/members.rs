@@ -12,9 +12,9 @@ use bytes::Bytes;
 use zmesh_gossip::Member;
 
 use super::Traffic;
-use super::absences::published;
 use super::joining::Joining;
 use super::outgoing::OnAck;
+use super::unknown_interest::published;
 use crate::mesh::{ClientId, Instance, Standing, Time, Topology};
 use crate::output::{Inner, Output};
 use crate::peers::{STALL, Slot};
@@ -73,7 +73,7 @@ impl Members {
         context.ring = Arc::clone(&topology.ring);
         context.peers.set_own_record(topology.record);
         context
-            .absences
+            .unknown_interest
             .handle_topology(&context.mesh, &context.peers);
         for slot in context.peers.slots() {
             Self::continue_without_dead(context, in_flight, slot);
@@ -115,8 +115,10 @@ impl Members {
         peer.traffic.begin();
         let instance = peer.instance();
         peer.traffic.interest.index(slot, &mut context.nodes);
-        context.absences.note_known(instance);
-        context.absences.note_matched(instance, &mut context.stats);
+        context.unknown_interest.note_known(instance);
+        context
+            .unknown_interest
+            .note_matched(instance, &mut context.stats);
         context
             .outputs
             .push_back(Output::Inner(Inner::Began(instance)));
@@ -130,7 +132,7 @@ impl Members {
     /// if the process's address refuses connections.
     pub(crate) fn review(&mut self, context: &mut Context, in_flight: &mut InFlight, slot: Slot) {
         let peer = context.peers.get_mut(slot);
-        if peer.is_gone() && peer.is_member() {
+        if peer.has_certainly_ended() && peer.is_member() {
             self.end_session(context, in_flight, slot);
         }
         self.forget_if_unused(context, slot);
@@ -148,7 +150,7 @@ impl Members {
         let peer = context.peers.get_mut(slot);
         if peer.traffic.interest.is_matched() {
             context
-                .absences
+                .unknown_interest
                 .note_unmatched(peer.instance(), &context.stats);
         }
         let groups = peer.traffic.interest.unindex(slot, &mut context.nodes);
@@ -175,9 +177,10 @@ impl Members {
     /// Ends a session. Messages that the process has not acked are dropped and counted.
     fn end_session(&mut self, context: &mut Context, in_flight: &mut InFlight, slot: Slot) {
         let peer = context.peers.get_mut(slot);
-        let (instance, is_gone, reason) = (peer.instance(), peer.is_gone(), peer.loss());
+        let (instance, has_ended, reason) =
+            (peer.instance(), peer.has_certainly_ended(), peer.loss());
         let lost = peer.end();
-        if is_gone {
+        if has_ended {
             self.unindex(context, slot);
         } else {
             // Its clients may be alive and miss messages, so this is reported.
@@ -305,8 +308,8 @@ impl Members {
                     false => context.peers.list_for(instance, context.awake_time()),
                 },
             }
-        } else if let Some(since) = context.absences.aware_again(instance, acked) {
-            context.absences.note_reported(instance);
+        } else if let Some(since) = context.unknown_interest.aware_again(instance, acked) {
+            context.unknown_interest.note_reported(instance);
             let ago_ms = context.now.saturating_sub(since).as_millis() as u64;
             Message::Missed { ago_ms }
         } else if let Some(records) = due.take_reached() {
@@ -365,7 +368,7 @@ impl Members {
                     .saturating_sub(Time::from_millis(ago_ms) + TRANSIT);
                 let until = traffic.published_before;
                 context
-                    .absences
+                    .unknown_interest
                     .count_missed(since, until, &mut context.stats);
             }
             Message::Barrier { version } => {

@@ -25,7 +25,7 @@ use crate::pubsub::publish::owner::for_each_message;
 use crate::pubsub::system::subject;
 use crate::settings::QueuePolicy;
 use crate::wire::pubsub::{Pace, Policy};
-use crate::wire::{DIRECT, Header, RESENT};
+use crate::wire::{DIRECT, Header};
 
 /// Messages are only dropped if the peer has still sent acks this long after the link became slow.
 /// Until then, it may hang, or not have reported that it is busy.
@@ -223,7 +223,7 @@ pub(crate) fn must_not_wait(
     header: &Header,
     mut sets: impl Iterator<Item = SetId>,
 ) -> bool {
-    let (publisher, peers) = ((origin, header.publisher & !RESENT), &context.peers);
+    let (publisher, peers) = ((origin, header.connection()), &context.peers);
     let lossy = match origin == context.me {
         true => Some(&context.slow_links.lossy),
         false => {

@@ -194,7 +194,11 @@ impl Router {
                     if let Some(peer) = context.peers.by_instance_mut(from) {
                         peer.traffic.answers.handle_acked(version);
                     }
-                    if context.absences.aware_again(from, Some(version)).is_some() {
+                    if context
+                        .unknown_interest
+                        .aware_again(from, Some(version))
+                        .is_some()
+                    {
                         context.outputs.push_back(Output::Link(from));
                     }
                     self.subscriptions.check_ready(context);

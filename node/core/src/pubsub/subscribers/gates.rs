@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use super::queue::Segment;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::wire::edges::Passed;
-use crate::wire::{DIRECT, Header, RESENT};
+use crate::wire::{DIRECT, Header};
 
 /// The bytes that one gate holds, and all together.
 const MAX_HELD: usize = 16 << 20;
@@ -60,7 +60,7 @@ impl Gates {
     pub(super) fn note_record(&mut self, origin: Instance, header: Header) {
         // On a slow link, the messages of one publisher can overtake those of another.
         let publisher = match header.partition {
-            DIRECT => header.publisher & !RESENT,
+            DIRECT => header.connection(),
             _ => 0,
         };
         self.current = ((origin.0, header.partition, publisher), header.last());

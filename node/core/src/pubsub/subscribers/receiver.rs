@@ -28,7 +28,7 @@ use crate::pubsub::publish::owner::{for_each_message, message_at};
 use crate::pubsub::system::{self, Mark, marked};
 use crate::wire::pubsub::Gap;
 use crate::wire::values::{KEPT, Page, is_kept, is_refresh};
-use crate::wire::{BadMessage, Batch, DIRECT, Header, RESENT};
+use crate::wire::{BadMessage, Batch, DIRECT, Header};
 
 /// How often old sequence numbers are cleaned up.
 const EXPIRY: Time = Time::from_secs(30);
@@ -174,7 +174,7 @@ impl Receiver {
             context.stats.duplicate_records += 1;
             return Ok(());
         }
-        let publisher = header.publisher & !RESENT;
+        let publisher = header.connection();
         let muted = match ClientId(publisher).is_internal() {
             // Subscribers must end with the value that its owner has.
             true if place.is_none() && self.fenced.contains(&(origin, publisher)) => {
@@ -198,7 +198,7 @@ impl Receiver {
             context.gates.note_record(origin, header);
         }
         let mut full = Vec::new();
-        let is_resent = header.publisher & RESENT != 0;
+        let is_resent = header.is_resent();
         for range in record.ranges {
             self.deliver_range(context, place, is_resent, chunk, range.clone(), &mut full)?;
         }
@@ -355,7 +355,7 @@ impl Receiver {
 
 impl Routed<'_> {
     fn place(&self) -> Option<Place> {
-        let is_of_uplink = ClientId(self.header.publisher & !RESENT).is_internal();
+        let is_of_uplink = ClientId(self.header.connection()).is_internal();
         let time = self.stamp.unwrap_or(0);
         let origin = (!is_of_uplink).then_some(self.origin);
         is_kept(self.header.partition).then_some(Place {

@@ -11,7 +11,7 @@ use crate::mesh::Time;
 use crate::names::deletes;
 use crate::values::context::Context;
 use crate::values::log::Log;
-use crate::values::store::{Values, key_of, unmarked_body};
+use crate::values::store::{Store, key_of, unmarked_body};
 use crate::wire::edges::offers::date_in;
 use crate::wire::edges::{IF_LOST, URGENT, stamp_in};
 use crate::wire::values::Record;
@@ -27,7 +27,7 @@ pub(super) fn place(
     context: &Context,
     record: &Record,
     entered: u64,
-    values: &mut Values,
+    values: &mut Store,
     log: &Log,
 ) -> Option<(Record, u64)> {
     let (key, name) = key_of(record)?;
@@ -68,7 +68,7 @@ pub(in crate::values) fn age_of_write(stamp: u64, present: u64) -> Time {
 }
 
 /// Whether a write has waited for longer than its topic keeps it. Deletions do not expire.
-fn has_expired(record: &Record, name: &[u8], stamp: u64, values: &mut Values, now: Time) -> bool {
+fn has_expired(record: &Record, name: &[u8], stamp: u64, values: &mut Store, now: Time) -> bool {
     let age = age_of_write(stamp, values.clock().read(now));
     values.keep_for(name).is_some_and(|most| age >= most) && {
         let message = unmarked_body(record);
@@ -78,7 +78,7 @@ fn has_expired(record: &Record, name: &[u8], stamp: u64, values: &mut Values, no
 
 /// Whether a record is a write that can wait. In a topic that keeps several messages, later writes
 /// would overtake it. The key of a guard has the same bit as an urgent write.
-pub(super) fn may_postpone(record: &Record, values: &mut Values) -> bool {
+pub(super) fn may_postpone(record: &Record, values: &mut Store) -> bool {
     key_of(record)
         .is_some_and(|(key, name)| stamp_in(key) & URGENT == 0 && !values.has_history(name))
 }

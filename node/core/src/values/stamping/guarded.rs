@@ -12,7 +12,7 @@ use crate::names::{deletes, name_of};
 use crate::pubsub::{Mark, for_each_message, marked, plain};
 use crate::values::clock::nanos;
 use crate::values::log::Log;
-use crate::values::store::{Values, unmarked_body};
+use crate::values::store::{Store, unmarked_body};
 use crate::wire::edges::guard::Guard;
 use crate::wire::values::Record;
 
@@ -26,7 +26,7 @@ const KNOWN_AFTER: Time = Time::from_secs(5);
 pub(super) fn place(
     record: &Record,
     entered: u64,
-    values: &mut Values,
+    values: &mut Store,
     log: &Log,
     now: Time,
 ) -> Option<(Record, u64)> {

@@ -3,7 +3,7 @@
 use zmesh_partition::Partition;
 
 use super::forgetting::is_kept;
-use super::{Values, has_expired};
+use super::{Store, has_expired};
 use crate::disk::Outcomes;
 use crate::mesh::Time;
 use crate::values::clock::nanos;
@@ -13,7 +13,7 @@ use crate::wire::values::{Contents, TopicEntries};
 /// Stamps and ages come from different clocks, which may differ by this much.
 const TOLERANCE: Time = Time::from_secs(60);
 
-impl Values {
+impl Store {
     /// Adds a topic, and counts the outcome. With `again`, its messages return under new ids if the
     /// topic has none now. Returns whether the copy has changed.
     pub(in crate::values) fn add_topic(

@@ -1,12 +1,12 @@
 //! Finds the values with `notify-expiry` when they expire. Others can wait for the next search of
 //! their partition, because readers skip them.
 
-use super::{PartitionCopy, Values, clock};
+use super::{PartitionCopy, Store, clock};
 use crate::mesh::Time;
 use crate::pubsub::Orders;
 use crate::wire::PartitionSet;
 
-impl Values {
+impl Store {
     pub(in crate::values) fn keep_for(&mut self, name: &[u8]) -> Option<Time> {
         self.rules.rule_of(name)?.keep_for
     }

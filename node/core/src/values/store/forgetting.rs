@@ -9,7 +9,7 @@ use bytes::Bytes;
 use zmesh_partition::Partition;
 use zmesh_zmtp::frames::WIDEST;
 
-use super::{Values, clock, has_expired, keep_of, unmarked_body};
+use super::{Store, clock, has_expired, keep_of, unmarked_body};
 use crate::copies::REMEMBERED;
 use crate::mesh::{Instance, Time};
 use crate::names::name_of;
@@ -38,7 +38,7 @@ pub(super) fn is_kept(rules: &mut Orders, name: &[u8]) -> bool {
     rules.rule_of(name).is_some_and(|rule| rule.keep > 0)
 }
 
-impl Values {
+impl Store {
     /// Replaces the rules, and forgets the topics that have lost theirs.
     pub(crate) fn set_rules(&mut self, rules: &[TopicRule], limit: usize, now: Time) {
         let mut before = Orders::default();
@@ -234,11 +234,11 @@ impl Values {
     pub(crate) fn forget_origins(
         &mut self,
         partition: u16,
-        mut has_gone: impl FnMut(Instance) -> bool,
+        mut is_long_gone: impl FnMut(Instance) -> bool,
         now: Time,
     ) {
         if let Some(numbers) = self.copies.get_mut(&partition).map(|it| &mut it.numbers) {
-            numbers.forget_until_except(clock(now) - NAMED_FOR, |it| !has_gone(it));
+            numbers.forget_until_except(clock(now) - NAMED_FOR, |it| !is_long_gone(it));
             numbers.forget_oldest(numbers.len().saturating_sub(MOST_ORIGINS));
         }
     }

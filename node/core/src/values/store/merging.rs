@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zmesh_partition::Partition;
 
 use super::keys::Attempt;
-use super::{PartitionCopy, Values, clock, has_expired, keep_in};
+use super::{PartitionCopy, Store, clock, has_expired, keep_in};
 use crate::copies::Id;
 use crate::mesh::Time;
 use crate::values::clock::nanos;
@@ -29,7 +29,7 @@ fn since(age_ms: u64, now: Time) -> Time {
     clock(now).saturating_sub(Time::from_millis(age_ms))
 }
 
-impl Values {
+impl Store {
     /// The copy of a partition, for another node.
     pub(crate) fn export(&self, partition: u16, now: Time) -> Contents {
         let Some(copy) = self.copies.get(&partition) else {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use zmesh_partition::Partition;
 
 use super::merging::parts;
-use super::{PartitionCopy, Values, clock};
+use super::{PartitionCopy, Store, clock};
 use crate::disk::{
     Clocks, EntryRow, FinishedRow, KeyRow, PartitionRows, SeenRow, TopicRows, millis,
 };
@@ -56,7 +56,7 @@ impl Changed {
     }
 }
 
-impl Values {
+impl Store {
     /// From now on, changes are noted for a disk.
     pub(in crate::values) fn note_changes(&mut self) {
         self.index.changed = Some(Changed::default());

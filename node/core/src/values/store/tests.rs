@@ -27,8 +27,8 @@ fn rule(keep: u32) -> TopicRule {
     }
 }
 
-fn keeping(keep: u32) -> Values {
-    let mut values = Values::default();
+fn keeping(keep: u32) -> Store {
+    let mut values = Store::default();
     values.set_rules(&[rule(keep)], 1 << 20, NOW);
     values
 }
@@ -53,29 +53,29 @@ fn record(id: (u64, u64), key: Option<u64>, topic: &str, value: &str) -> Record 
 }
 
 /// Stores a message with this id, which its owner stamps at this second.
-fn write(values: &mut Values, id: (u64, u64), topic: &str, value: &str, second: u64) {
+fn write(values: &mut Store, id: (u64, u64), topic: &str, value: &str, second: u64) {
     let record = record(id, None, topic, value);
     let latest = values.latest_stamp(record.partition());
     let stamp = nanos(Time::from_secs(second)).max(latest + 1);
     values.store(&record, stamp, NOW);
 }
 
-fn read_at(values: &mut Values, topic: &str, now: Time) -> Vec<String> {
+fn read_at(values: &mut Store, topic: &str, now: Time) -> Vec<String> {
     let entries = values.entries(topic.as_bytes(), b"", now);
     let messages = entries.filter(|it| !it.is_deletion()).map(|it| &it.message);
     let text = |it: &Bytes| String::from_utf8_lossy(&it[topic.len() + 4..]).into_owned();
     messages.map(text).collect()
 }
 
-fn read(values: &mut Values) -> Vec<String> {
+fn read(values: &mut Store) -> Vec<String> {
     read_at(values, TOPICS[0], NOW)
 }
 
-fn export(values: &Values) -> Contents {
+fn export(values: &Store) -> Contents {
     values.export(partition(), NOW)
 }
 
-fn merged(keep: u32, copies: impl IntoIterator<Item = Contents>) -> Values {
+fn merged(keep: u32, copies: impl IntoIterator<Item = Contents>) -> Store {
     let mut values = keeping(keep);
     for copy in copies {
         values.merge(partition(), copy, NOW);
@@ -153,7 +153,7 @@ fn of_two_messages_of_one_origin_in_different_orders_the_second_stays() {
 }
 
 /// A node that knows that it is apart from others.
-fn apart(keep: u32) -> Values {
+fn apart(keep: u32) -> Store {
     let mut values = keeping(keep);
     values.note_split(NOW);
     values
@@ -292,7 +292,7 @@ fn values_wait_for_their_rule() {
     let mut owner = keeping(2);
     write(&mut owner, (1, 1), TOPICS[0], "1", 1);
     write(&mut owner, (1, 2), TOPICS[0], "2", 2);
-    let mut values = Values::default();
+    let mut values = Store::default();
     values.set_rules(&[], 1 << 20, NOW);
     values.merge(partition(), export(&owner), NOW);
     values.expire(partition(), NOW + Time::from_secs(3000));
@@ -310,7 +310,7 @@ fn a_value_does_not_stay_longer_because_it_moves_to_a_new_node() {
     write(&mut owner, (1, 1), TOPICS[0], "x", 1);
     let copy = owner.export(partition(), NOW + Time::from_secs(50));
     // The node started ten seconds ago.
-    let mut values = Values::default();
+    let mut values = Store::default();
     values.set_rules(&[rule], 1 << 20, Time::ZERO);
     values.merge(partition(), copy, Time::from_secs(10));
     let mut count = |at| read_at(&mut values, TOPICS[0], Time::from_secs(at)).len();
@@ -377,7 +377,7 @@ fn a_returning_disk_brings_back_no_history_that_has_expired() {
     };
     let later = NOW + Time::from_secs(25);
     for last in ["", "expired"] {
-        let [mut owner, mut away] = [(); 2].map(|()| Values::default());
+        let [mut owner, mut away] = [(); 2].map(|()| Store::default());
         for values in [&mut owner, &mut away] {
             values.set_rules(std::slice::from_ref(&rule), 1 << 20, NOW);
             write(values, (1, 1), TOPICS[0], "old", 1);
@@ -394,7 +394,7 @@ fn a_returning_disk_brings_back_no_history_that_has_expired() {
 
 #[test]
 fn a_restore_does_not_repeat_an_expired_history() {
-    let (mut backup, mut values) = (keeping(5), Values::default());
+    let (mut backup, mut values) = (keeping(5), Store::default());
     (1..=2).for_each(|it| write(&mut backup, (1, it), TOPICS[0], &it.to_string(), it));
     let keep_for = Some(Time::from_secs(60));
     values.set_rules(

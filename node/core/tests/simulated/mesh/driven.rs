@@ -159,7 +159,11 @@ macro_rules! machine {
     };
 }
 
-machine!(values::Kept, handle_session, values::Kept::has_handed_off);
+machine!(
+    values::LastValues,
+    handle_session,
+    values::LastValues::has_handed_off
+);
 machine!(services::Services, handle_link_up, |_, _| true);
 machine!(queues::Queues, handle_link_up, |_, _| true);
 

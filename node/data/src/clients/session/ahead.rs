@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use zmesh_core::memory::compact;
 
 use super::Session;
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::zmtp::CloseReason;
 use crate::zmtp::intake::{Read, Scanned};
 
@@ -29,7 +29,7 @@ const CHECK_BYTES: usize = 3 << 20;
 
 /// The data that was read ahead from one client.
 pub(super) struct Ahead<'a> {
-    hub: &'a Hub,
+    driver: &'a Driver,
     waiting: VecDeque<(Scanned, usize)>,
     /// The bytes of an incomplete message after them.
     partial: usize,
@@ -43,9 +43,9 @@ pub(super) struct Ahead<'a> {
 
 impl<'a> Ahead<'a> {
     /// Creates the state for a new client.
-    pub(super) fn new(hub: &'a Hub, worthwhile: bool) -> Self {
+    pub(super) fn new(driver: &'a Driver, worthwhile: bool) -> Self {
         Self {
-            hub,
+            driver,
             waiting: VecDeque::new(),
             partial: 0,
             since: Instant::now(),
@@ -57,7 +57,7 @@ impl<'a> Ahead<'a> {
 
     /// Whether to read from a client although it is paused.
     pub(super) fn is_reading(&self) -> bool {
-        self.left > 0 && !self.over && self.hub.ahead.get() < self.hub.most_ahead
+        self.left > 0 && !self.over && self.driver.ahead.get() < self.driver.most_ahead
     }
 
     /// The size of the data that is processed next.
@@ -66,15 +66,18 @@ impl<'a> Ahead<'a> {
     }
 
     fn set_partial(&mut self, bytes: usize) {
-        let others = self.hub.ahead.get() - std::mem::replace(&mut self.partial, bytes);
-        self.hub.ahead.set(others + bytes);
+        let others = self.driver.ahead.get() - std::mem::replace(&mut self.partial, bytes);
+        self.driver.ahead.set(others + bytes);
     }
 
     /// Starts a check when it is time.
     pub(super) fn tick(&mut self, arrived: usize) {
         if self.since.elapsed() >= self.next_check {
             self.next_check = self.next_check * LATER / 10;
-            let room = self.hub.most_ahead.saturating_sub(self.hub.ahead.get());
+            let room = self
+                .driver
+                .most_ahead
+                .saturating_sub(self.driver.ahead.get());
             self.left = room.min(arrived + CHECK_BYTES);
         }
     }
@@ -86,13 +89,13 @@ impl<'a> Ahead<'a> {
 
     fn push(&mut self, scanned: Scanned, bytes: usize) {
         self.left = self.left.saturating_sub(bytes);
-        self.hub.ahead.set(self.hub.ahead.get() + bytes);
+        self.driver.ahead.set(self.driver.ahead.get() + bytes);
         self.waiting.push_back((scanned, bytes));
     }
 
     fn pop(&mut self) -> Option<Scanned> {
         let (scanned, bytes) = self.waiting.pop_front()?;
-        self.hub.ahead.set(self.hub.ahead.get() - bytes);
+        self.driver.ahead.set(self.driver.ahead.get() - bytes);
         Some(scanned)
     }
 }

@@ -64,7 +64,7 @@ impl Session<'_> {
             return Ok(());
         }
         // A silent worker may be too busy to read the PING. Its host acks it all the same.
-        let is_silent = self.hub.read(|core| core.queues().is_silent(self.id));
+        let is_silent = self.driver.read(|core| core.queues().is_silent(self.id));
         if is_silent && self.pipe.silence().is_none() {
             if self.drained && self.pipe.unwritten() == 0 {
                 self.ping();
@@ -93,7 +93,7 @@ impl Session<'_> {
         let waits = match self.kind {
             ClientKind::Subscriber | ClientKind::Puller(_) => true,
             ClientKind::Publisher | ClientKind::Pusher => false,
-            _ => self.hub.read(|core| {
+            _ => self.driver.read(|core| {
                 let (id, services) = (self.id, core.services());
                 let works = services.serves(id) || core.queues().works(id);
                 works || services.asks(id) || !core.router().has_published_all(id)
@@ -110,7 +110,7 @@ impl Session<'_> {
     /// stopped. The reset then makes libzmq discard the messages behind it. So subscribers and
     /// silent members get a PONG instead, if they show that they are not of an earlier release.
     fn heartbeat(&self) -> Bytes {
-        let needs_no_answer = self.hub.read(|core| {
+        let needs_no_answer = self.driver.read(|core| {
             let is_member = core.queues().is_silent(self.id) && core.has_notices(self.id);
             is_member || core.router().subscribes(self.id, TERM_TOPIC)
         });
@@ -169,7 +169,7 @@ impl Session<'_> {
     fn blocks_in_vain(&self) -> bool {
         self.kind == ClientKind::Subscriber
             && self.pipe.unwritten() > 0
-            && self.hub.read(|core| core.router().holds_back(self.id))
+            && self.driver.read(|core| core.router().holds_back(self.id))
             && self.pipe.silence().is_some_and(|it| it >= HOST_TIMEOUT)
     }
 
@@ -179,7 +179,10 @@ impl Session<'_> {
         let Some(endpoint) = self.endpoint.as_ref().filter(|it| it.connects()) else {
             return true;
         };
-        let has_request = self.hub.read(|core| core.services().in_flight_of(self.id)) > 0;
+        let has_request = self
+            .driver
+            .read(|core| core.services().in_flight_of(self.id))
+            > 0;
         if self
             .pipe
             .silence()
@@ -192,7 +195,7 @@ impl Session<'_> {
         }
         // The host may return. Then it sends the reply, or reads the tasks that count as done.
         if has_request {
-            self.hub.handle(Input::ClientRetired(self.id));
+            self.driver.handle(Input::ClientRetired(self.id));
             self.ask_for_successor();
         }
         has_request || matches!(self.kind, ClientKind::Puller(_))
@@ -200,12 +203,12 @@ impl Session<'_> {
 
     /// Whether others depend on the client, because it is a worker or the node is about to stop.
     fn is_awaited(&self) -> bool {
-        let (hub, id) = (self.hub, self.id);
-        let works = hub.read(|core| {
+        let (driver, id) = (self.driver, self.id);
+        let works = driver.read(|core| {
             core.services().serves(id) || core.queues().works(id) || core.works_for_hub(id)
         });
         self.kind.uses_requests()
-            && (works || self.is_stalled || hub.drain_phase.get() != DrainPhase::Running)
+            && (works || self.is_stalled || driver.drain_phase.get() != DrainPhase::Running)
     }
 
     /// Whether a client may have more to read than its queue can take (1000 messages in libzmq), so
@@ -213,7 +216,7 @@ impl Session<'_> {
     /// knows which requests and tasks a worker has finished.
     fn may_be_behind(&self) -> bool {
         let id = self.id;
-        self.hub.read(|core| {
+        self.driver.read(|core| {
             let (services, queues) = (core.services(), core.queues());
             let work = services.in_flight_of(id) + queues.in_flight_of(id);
             let publishes = !core.router().has_published_all(id);
@@ -224,7 +227,7 @@ impl Session<'_> {
     /// A worker has stopped: its tasks and requests go to others, and it gets no more until it
     /// registers again. Its connection stays, because its program may continue.
     fn give_up_worker(&mut self, is_silent: bool) -> Result<(), CloseReason> {
-        if self.hub.drain_phase.get() != DrainPhase::Running {
+        if self.driver.drain_phase.get() != DrainPhase::Running {
             return Err(CloseReason::HeartbeatTimeout);
         }
         self.pulse.heard();
@@ -237,21 +240,21 @@ impl Session<'_> {
             // them, because the end of its connection would lose the written ones.
             return is_silent.then_some(()).ok_or(CloseReason::HeartbeatTimeout);
         }
-        let has_notices = self.hub.read(|core| core.has_notices(self.id));
-        self.hub.handle(Input::ClientClosed(self.id));
+        let has_notices = self.driver.read(|core| core.has_notices(self.id));
+        self.driver.handle(Input::ClientClosed(self.id));
         // Messages for the old client id must not reach the worker when it registers again.
-        let info = self.hub.clients.borrow_mut().remove(&self.id);
-        self.id = self.hub.next_client();
+        let info = self.driver.clients.borrow_mut().remove(&self.id);
+        self.id = self.driver.next_client();
         if let Some(info) = info {
-            if self.hub.should_log("worker stopped") {
+            if self.driver.should_log("worker stopped") {
                 tracing::warn!(peer = %info.peer, "a worker does not answer PINGs: its work goes \
                  to others");
             }
-            self.hub.clients.borrow_mut().insert(self.id, info);
+            self.driver.clients.borrow_mut().insert(self.id, info);
         }
         self.enter();
         if has_notices {
-            self.hub.input(|core, _| core.continue_notices(self.id));
+            self.driver.input(|core, _| core.continue_notices(self.id));
         }
         Ok(())
     }
@@ -261,9 +264,9 @@ impl Session<'_> {
         if std::mem::replace(&mut self.is_stalled, is_stalled) == is_stalled {
             return;
         }
-        self.hub
+        self.driver
             .input(|core, now| core.handle_stalled(self.id, is_stalled, now));
-        if is_stalled && self.hub.should_log("worker stopped") {
+        if is_stalled && self.driver.should_log("worker stopped") {
             tracing::warn!(peer = %self.peer, "a worker does not answer PINGs: it gets no more \
                 requests until it does");
         }
@@ -271,13 +274,13 @@ impl Session<'_> {
 
     /// Registers the client with the core.
     pub(super) fn enter(&self) {
-        let clients = self.hub.clients.borrow();
+        let clients = self.driver.clients.borrow();
         let rule = clients.get(&self.id).and_then(|it| it.rule.clone());
         drop(clients);
         if rule.is_some() {
-            self.hub.handle(Input::ClientAllowed(self.id, rule));
+            self.driver.handle(Input::ClientAllowed(self.id, rule));
         }
-        self.hub
+        self.driver
             .handle(Input::ClientOpened(self.id, self.kind.clone()));
     }
 }

@@ -40,7 +40,7 @@ impl Session<'_> {
         let phase = if is_removed || self.is_finishing() {
             DrainPhase::Withdrawn
         } else {
-            self.hub.drain_phase.get()
+            self.driver.drain_phase.get()
         };
         let is_publisher = self.kind.only_sends();
         let stays = match phase {
@@ -48,7 +48,7 @@ impl Session<'_> {
             DrainPhase::Leaving => !is_publisher && !self.must_reconnect(),
             DrainPhase::Withdrawn => false,
         };
-        if stays || self.may_move() || !self.hub.read(|core| core.is_idle(self.id)) {
+        if stays || self.may_move() || !self.driver.read(|core| core.is_idle(self.id)) {
             return Ok(());
         }
         if is_publisher && may_read && self.is_within_large_message() {
@@ -57,10 +57,10 @@ impl Session<'_> {
         if self.pipe.unwritten() == 0 && !self.half_closed() {
             if is_removed && !is_publisher {
                 // Unlike a node that drains, this one would give it more work.
-                self.hub.handle(Input::ClientClosed(self.id));
+                self.driver.handle(Input::ClientClosed(self.id));
             }
             self.pipe.end();
-            self.handle.half_closed.set(Some(self.hub.now()));
+            self.handle.half_closed.set(Some(self.driver.now()));
         }
         if !is_publisher {
             return Ok(());

@@ -21,7 +21,7 @@ impl Session<'_> {
                 self.limits.message_bytes
             ),
         };
-        self.hub
+        self.driver
             .handle(Input::ClientExceeded(self.id, excess, text));
     }
 }

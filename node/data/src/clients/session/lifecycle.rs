@@ -4,7 +4,7 @@ use bytes::Bytes;
 use zmesh_core::core::ClientKind;
 
 use super::Session;
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::report::EventKind;
 use crate::zmtp::CloseReason;
 use crate::zmtp::frames::{message, put_command};
@@ -14,7 +14,8 @@ impl Session<'_> {
     /// Reports requests that cannot be answered on a closing connection. A requester at an endpoint
     /// gets no error, so only the log shows them.
     pub(super) fn report_unanswered(&self) {
-        if matches!(self.kind, ClientKind::Requester { .. }) && self.hub.should_log("unanswered") {
+        if matches!(self.kind, ClientKind::Requester { .. }) && self.driver.should_log("unanswered")
+        {
             tracing::warn!(peer = %self.peer, "a request gets no reply, because its endpoint \
                 closes: the program must send it again");
         }
@@ -27,7 +28,7 @@ impl Session<'_> {
             return true;
         };
         let may_publish = self
-            .hub
+            .driver
             .input(|core, now| core.endpoints(now).may_publish(address));
         if may_publish == Some(false) {
             self.handle.refused.set(Some(CloseReason::Leaving));
@@ -49,7 +50,7 @@ impl Session<'_> {
     /// A program that this node has dialed looks for none.
     pub(super) fn must_reconnect(&self) -> bool {
         let is_dialed = self.endpoint.as_ref().is_some_and(|it| it.connects());
-        !is_dialed && self.hub.read(|core| core.must_reconnect(self.id))
+        !is_dialed && self.driver.read(|core| core.must_reconnect(self.id))
     }
 
     /// Lets the endpoint open its next connection while this one stays.
@@ -62,11 +63,12 @@ impl Session<'_> {
 }
 
 /// Reports a subscriber that was disconnected because it did not keep up.
-pub(super) fn report_disconnected(hub: &Hub, peer: Peer, reason: CloseReason) {
+pub(super) fn report_disconnected(driver: &Driver, peer: Peer, reason: CloseReason) {
     if reason == CloseReason::SlowSubscriber {
         let peer = peer.to_string();
         let text = format!("subscriber {peer} was disconnected: its queue was full");
-        hub.events
+        driver
+            .events
             .emit(EventKind::SlowDisconnected, &peer, &text, &[]);
     }
 }

@@ -31,12 +31,12 @@ const NUMBERED_PING_BYTES: usize = 10;
 impl Session<'_> {
     pub(super) async fn read(&mut self) -> Result<(), CloseReason> {
         self.answer_upload();
-        let (hub, mut turn) = (self.hub, ReadTurn::begin(self.hub));
+        let (driver, mut turn) = (self.driver, ReadTurn::begin(self.driver));
         loop {
             if !self.may_read() || !self.hold.may_grow()? {
                 return Ok(());
             }
-            let read = match self.is_scattered && self.hub.incomplete.read_limit().is_none() {
+            let read = match self.is_scattered && self.driver.incomplete.read_limit().is_none() {
                 true => self.read_backlog()?,
                 false => self.read_once()?,
             };
@@ -52,7 +52,7 @@ impl Session<'_> {
                     self.pulse.heard();
                     self.scan(data)?;
                     let scanned = std::mem::take(&mut self.scanned);
-                    let records = || hub.read(|core| core.router().ordered_records());
+                    let records = || driver.read(|core| core.router().ordered_records());
                     let before = records();
                     self.take(scanned)?;
                     self.is_scattered = records() - before >= MANY_RECORDS;
@@ -63,7 +63,7 @@ impl Session<'_> {
                 after_woken_tasks().await;
                 return Ok(());
             }
-            if !turn.continues(self.hub) {
+            if !turn.continues(self.driver) {
                 tokio::task::yield_now().await;
                 return Ok(());
             }
@@ -79,15 +79,15 @@ impl Session<'_> {
     }
 
     fn read_backlog(&mut self) -> io::Result<Read> {
-        let bytes = BACKLOG_BYTES.min(self.hub.read(|core| core.router().wide_read()));
+        let bytes = BACKLOG_BYTES.min(self.driver.read(|core| core.router().wide_read()));
         self.pipe
-            .read_backlog(&mut self.hub.arena.borrow_mut(), bytes)
+            .read_backlog(&mut self.driver.arena.borrow_mut(), bytes)
     }
 
     pub(super) fn read_once(&mut self) -> io::Result<Read> {
-        let limit = self.hub.incomplete.read_limit();
+        let limit = self.driver.incomplete.read_limit();
         let limit = limit.filter(|_| !self.hold.is_large());
-        let arena = &mut self.hub.arena.borrow_mut();
+        let arena = &mut self.driver.arena.borrow_mut();
         self.pipe.read_at_most(arena, limit.unwrap_or(usize::MAX))
     }
 
@@ -144,7 +144,7 @@ impl Session<'_> {
                 chunk: &chunk,
                 spans: &spans,
             };
-            self.hub.handle(Input::ClientSent(self.id, messages));
+            self.driver.handle(Input::ClientSent(self.id, messages));
         }
         for excess in &scanned.excess {
             self.refuse_excess(excess);
@@ -161,7 +161,7 @@ impl Session<'_> {
         if self.kind != ClientKind::Dealer || span.frames > 1 || packet.len() > MAX_PACKET_IN {
             return false;
         }
-        let opened = self.hub.guards.borrow().open(packet);
+        let opened = self.driver.guards.borrow().open(packet);
         let packet = opened.as_ref().map_or(packet, |(opened, _)| opened);
         zmesh_gossip::decode(packet).is_ok()
     }
@@ -170,7 +170,7 @@ impl Session<'_> {
         match request {
             Request::Subscribe(prefix) => match &mut self.export {
                 Some(export) => {
-                    let parts = export.subscribe(&prefix, self.hub.limits.max_subscriptions)?;
+                    let parts = export.subscribe(&prefix, self.driver.limits.max_subscriptions)?;
                     parts.iter().try_for_each(|it| self.subscribe(it))?;
                 }
                 None => self.subscribe(&prefix)?,
@@ -178,7 +178,7 @@ impl Session<'_> {
             Request::Cancel(prefix) => {
                 let parts = self.export.as_mut().map(|it| it.unsubscribe(&prefix));
                 for prefix in parts.unwrap_or_else(|| vec![prefix.to_vec()]) {
-                    self.hub.handle(Input::Unsubscribe(self.id, &prefix));
+                    self.driver.handle(Input::Unsubscribe(self.id, &prefix));
                 }
             }
             Request::Ping(data) => {
@@ -199,11 +199,11 @@ impl Session<'_> {
             self.begin_receipts();
         }
         if let Some(hint) = text::wildcard_hint(prefix)
-            && self.hub.should_log("wildcard")
+            && self.driver.should_log("wildcard")
         {
             tracing::warn!(peer = %self.peer, "a client subscribes to a pattern: {hint}");
         }
-        self.hub
+        self.driver
             .input(|core, now| core.subscribe(self.id, prefix, now))
     }
 }

@@ -110,7 +110,7 @@ impl Session<'_> {
         }
         if self.pipe.acks().is_none() && !self.answers_pings {
             self.pipe.limit_unacked(BUFFER_BYTES);
-            self.hub.handle(Input::ClientAcksLate(self.id));
+            self.driver.handle(Input::ClientAcksLate(self.id));
         }
     }
 
@@ -118,7 +118,7 @@ impl Session<'_> {
     pub(super) fn take_pong(&mut self, number: u64) {
         self.receipts.has_answered = true;
         if let Some(number) = self.receipts.take_while(|it| it.0 <= number) {
-            self.hub.handle(Input::ClientAcked(self.id, number));
+            self.driver.handle(Input::ClientAcked(self.id, number));
         }
     }
 
@@ -155,7 +155,7 @@ impl Session<'_> {
 
     /// Reports to the core which messages the client's host has acked, or that it does not answer.
     pub(super) fn check_receipts(&mut self) {
-        let is_running = self.hub.drain_phase.get() == DrainPhase::Running;
+        let is_running = self.driver.drain_phase.get() == DrainPhase::Running;
         let acks = self.pipe.acks();
         let is_asked =
             self.answers_pings && !self.half_closed() && (self.sends_pings || acks.is_none());
@@ -166,14 +166,14 @@ impl Session<'_> {
             _ if is_asked && (self.receipts.has_answered || acks.is_none()) => None,
             Some(acks) => self.receipts.take_acked(acks, self.pipe.sent()),
             None if self.pipe.silence().is_some() => None,
-            None if is_running => self.receipts.take_estimated(self.hub.now()),
+            None if is_running => self.receipts.take_estimated(self.driver.now()),
             // A drain cannot wait that long.
             None => self.receipts.take_estimated(Time::MAX),
         };
         if let Some(number) = acked {
-            self.hub.handle(Input::ClientAcked(self.id, number));
+            self.driver.handle(Input::ClientAcked(self.id, number));
         } else if self.pipe.silence().is_some_and(|it| it >= HOST_TIMEOUT) {
-            self.hub.handle(Input::ClientSilent(self.id));
+            self.driver.handle(Input::ClientSilent(self.id));
         }
     }
 }

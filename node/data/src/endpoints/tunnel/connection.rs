@@ -14,7 +14,7 @@ use zmesh_core::output::TunnelId;
 use super::ahead::Ahead;
 use super::closing::{CHECK_EVERY, Closing, Tunnel};
 use super::{NEEDS_KEY, admits, report};
-use crate::driver::{EndpointState, Hub, Phase};
+use crate::driver::{Driver, EndpointState, Phase};
 use crate::zmtp::host;
 use crate::zmtp::intake::{ARENA_BYTES, Intake, Read};
 use crate::zmtp::stream::{Peer, Stream};
@@ -52,7 +52,7 @@ enum Writing {
 /// Invariant: it ends only after the program's last byte, unless the other end has closed or
 /// only writes.
 struct Connection<'a> {
-    hub: &'a Hub,
+    driver: &'a Driver,
     id: TunnelId,
     stream: Stream,
     ahead: Ahead<'a>,
@@ -68,7 +68,7 @@ struct Connection<'a> {
 
 /// Serves a connection of the core until it ends, and removes it.
 pub(super) async fn carry(
-    hub: &Hub,
+    driver: &Driver,
     tunnel: &EndpointState,
     id: TunnelId,
     stream: Stream,
@@ -80,33 +80,33 @@ pub(super) async fn carry(
         let _ = stream.socket().set_tcp_keepalive(&KEEPALIVE);
     }
     let connection = Connection {
-        hub,
+        driver,
         id,
         stream,
-        ahead: Ahead::new(hub.tunnels.ahead_bytes()),
+        ahead: Ahead::new(driver.tunnels.ahead_bytes()),
         discarded: 0,
         is_reading: true,
         writing: Writing::Open,
         is_active: true,
-        closing: Closing::new(hub.tunnels.busy_until()),
+        closing: Closing::new(driver.tunnels.busy_until()),
         lingered_for: Duration::ZERO,
     };
     tunnel.connections.set(tunnel.connections.get() + 1);
     connection.run(tunnel, peer).await;
     tunnel.connections.set(tunnel.connections.get() - 1);
-    if let Some(error) = hub.tunnel(|it| it.remove(id)) {
-        report(hub, tunnel, &error);
+    if let Some(error) = driver.tunnel(|it| it.remove(id)) {
+        report(driver, tunnel, &error);
     }
 }
 
 impl Connection<'_> {
     async fn run(mut self, tunnel: &EndpointState, peer: Peer) {
-        let (hub, id, mut turn_bytes) = (self.hub, self.id, 0);
-        let wake = hub.tunnels.register(id);
+        let (driver, id, mut turn_bytes) = (self.driver, self.id, 0);
+        let wake = driver.tunnels.register(id);
         let mut checks = interval_at(Instant::now() + CHECK_EVERY, CHECK_EVERY);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while !self.is_done() {
-            let Some(status) = hub.tunnel(|it| it.status(id)) else {
+            let Some(status) = driver.tunnel(|it| it.status(id)) else {
                 break;
             };
             if status.is_ended && self.writing == Writing::Open {
@@ -144,7 +144,7 @@ impl Connection<'_> {
                 tokio::task::yield_now().await;
             }
         }
-        hub.tunnels.unregister(id);
+        driver.tunnels.unregister(id);
     }
 
     fn is_done(&self) -> bool {
@@ -152,7 +152,7 @@ impl Connection<'_> {
     }
 
     fn receive(&self, room: usize) -> io::Result<Read> {
-        let read = Intake::default().read(&mut self.hub.arena.borrow_mut(), |buffer| {
+        let read = Intake::default().read(&mut self.driver.arena.borrow_mut(), |buffer| {
             self.stream.try_read_buf(&mut buffer.limit(room))
         });
         if matches!(&read, Ok(Read::Data(bytes)) if bytes.len() < room.min(BACKLOG_BYTES)) {
@@ -164,7 +164,7 @@ impl Connection<'_> {
     /// Empties the socket before a write. If the program has ended, the write makes its host
     /// discard all that it has not sent yet.
     async fn read_ahead(&mut self) {
-        let budget = self.hub.tunnel(|it| it.budget());
+        let budget = self.driver.tunnel(|it| it.budget());
         let mut reads = 0;
         // The next read finds an end or a broken connection again.
         while let room @ 1.. = self.ahead.room(budget)
@@ -180,8 +180,8 @@ impl Connection<'_> {
 
     fn pass_on(&mut self, bytes: Bytes, status: &TunnelStatus) -> usize {
         let count = bytes.len();
-        self.hub.tunnel(|it| it.handle_read(self.id, bytes));
-        self.hub.tunnels.count(count, 0);
+        self.driver.tunnel(|it| it.handle_read(self.id, bytes));
+        self.driver.tunnels.count(count, 0);
         self.discarded = if status.is_closed {
             self.discarded + count
         } else {
@@ -197,7 +197,7 @@ impl Connection<'_> {
             Ok(Read::Blocked | Read::More) => {}
             Ok(Read::Closed) => {
                 self.is_reading = false;
-                self.hub.tunnel(|it| it.handle_end(self.id));
+                self.driver.tunnel(|it| it.handle_end(self.id));
             }
             Err(_) => (self.is_reading, self.writing) = (false, Writing::Failed),
         }
@@ -208,7 +208,7 @@ impl Connection<'_> {
         let written = (self.writing == Writing::Open).then(|| self.stream.try_write(bytes));
         let count = match written {
             Some(Ok(count)) => {
-                self.hub.tunnels.count(0, count);
+                self.driver.tunnels.count(0, count);
                 self.discarded = 0;
                 count
             }
@@ -221,7 +221,7 @@ impl Connection<'_> {
                 bytes.len()
             }
         };
-        self.hub.tunnel(|it| it.handle_written(self.id, count));
+        self.driver.tunnel(|it| it.handle_written(self.id, count));
         self.is_active = true;
         count
     }
@@ -229,16 +229,16 @@ impl Connection<'_> {
     fn check_settings(&mut self, tunnel: &EndpointState, peer: Peer, status: &TunnelStatus) {
         let is_blocked = status.room == 0 || !status.unwritten.is_empty();
         let is_busy = std::mem::take(&mut self.is_active) || is_blocked;
-        let state = match (tunnel.is_removed.get(), *self.hub.phase.borrow()) {
+        let state = match (tunnel.is_removed.get(), *self.driver.phase.borrow()) {
             (false, _) => Tunnel::Open,
             (true, Phase::Leaving) => Tunnel::Leaving,
             (true, _) => Tunnel::Removed,
         };
-        if !admits(self.hub, tunnel, peer) {
-            self.hub.tunnel(|it| it.close(self.id, Some(NEEDS_KEY)));
-        } else if self.closing.check(state, is_busy, self.hub.now()) {
+        if !admits(self.driver, tunnel, peer) {
+            self.driver.tunnel(|it| it.close(self.id, Some(NEEDS_KEY)));
+        } else if self.closing.check(state, is_busy, self.driver.now()) {
             let error = is_busy.then_some("a drain or reload has cut a busy connection");
-            self.hub.tunnel(|it| it.close(self.id, error));
+            self.driver.tunnel(|it| it.close(self.id, error));
         }
     }
 

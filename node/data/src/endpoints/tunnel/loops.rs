@@ -6,7 +6,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::zmtp::stream::Stream;
 
 pub(super) const LOOP: &str = "the tunnel connects to its own bound end: on the server's host, \
@@ -14,13 +14,13 @@ pub(super) const LOOP: &str = "the tunnel connects to its own bound end: on the 
 
 /// A text that is the same at both sockets of a connection.
 pub(super) fn fingerprint(
-    hub: &Hub,
+    driver: &Driver,
     name: &str,
     stream: &Stream,
     is_dialed: bool,
 ) -> Option<String> {
     let ends = ends(stream, is_dialed).ok()?;
-    Some(format!("{name} {} {ends}", hub.me.host))
+    Some(format!("{name} {} {ends}", driver.me.host))
 }
 
 /// The client and the server.

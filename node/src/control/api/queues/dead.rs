@@ -15,7 +15,7 @@ use super::tasks::{ListQuery, Preview, frames_of};
 use crate::control::Shared;
 use crate::control::api::elsewhere::{ask_all, with_query};
 use crate::control::api::{Answer, Asked, Stopping};
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::report::current as report;
 
 /// A dead letter is read in parts of this size, so that no node holds a large one twice.
@@ -66,8 +66,8 @@ pub(in crate::control) async fn list(
 async fn list_at(shared: &Shared, query: &ListQuery) -> Option<report::DeadTasks> {
     let name = text::bytes(&query.queue);
     let max = if query.ids { usize::MAX } else { query.limit() };
-    let ask = move |hub: &Hub| {
-        hub.read(|core| {
+    let ask = move |driver: &Driver| {
+        driver.read(|core| {
             let count = core.queues().queue(&name).map_or(0, |it| it.dead);
             (core.queues().dead_tasks(&name, max), count)
         })
@@ -141,7 +141,7 @@ async fn part_at(
         text::bytes(&query.queue),
         TaskId::parse(query.id.as_bytes()),
     );
-    let ask = move |hub: &Hub| hub.read(|core| core.queues().dead_task(&name, id?));
+    let ask = move |driver: &Driver| driver.read(|core| core.queues().dead_task(&name, id?));
     let task = shared.data.ask(ask).await.ok_or(Stopping)?;
     Ok(task.map(|it| part_of(&it, query.offset)))
 }

@@ -16,7 +16,7 @@ use crate::control::Shared;
 use crate::control::api::elsewhere::{ask_all, with_query};
 use crate::control::api::services::name_in;
 use crate::control::api::{Answer, Asked, Stopping};
-use crate::driver::Hub;
+use crate::driver::Driver;
 use crate::report::current as report;
 use crate::zmtp::frames::frames;
 
@@ -86,11 +86,11 @@ pub(in crate::control) async fn waiting(
 async fn waiting_at(shared: &Shared, query: &ListQuery) -> Option<report::WaitingTasks> {
     let (name, limit) = (text::bytes(&query.queue), query.limit());
     let (delayed, without_delayed) = (query.delayed, query.without_delayed);
-    let ask = move |hub: &Hub| {
-        hub.read(|it| match delayed {
-            true => it.queues().delayed_tasks(&name, limit, hub.now()),
-            false if without_delayed => it.queues().ready_tasks(&name, limit, hub.now()),
-            false => it.queues().waiting_tasks(&name, limit, hub.now()),
+    let ask = move |driver: &Driver| {
+        driver.read(|it| match delayed {
+            true => it.queues().delayed_tasks(&name, limit, driver.now()),
+            false if without_delayed => it.queues().ready_tasks(&name, limit, driver.now()),
+            false => it.queues().waiting_tasks(&name, limit, driver.now()),
         })
     };
     let shape = |task: WaitingTask| {
@@ -142,7 +142,9 @@ pub(in crate::control) async fn running(
 
 async fn running_at(shared: &Shared, query: &ListQuery) -> Option<report::RunningTasks> {
     let (name, limit) = (text::bytes(&query.queue), query.limit());
-    let ask = move |hub: &Hub| hub.read(|it| it.queues().running_tasks(&name, limit, hub.now()));
+    let ask = move |driver: &Driver| {
+        driver.read(|it| it.queues().running_tasks(&name, limit, driver.now()))
+    };
     let tasks = shared.data.ask(ask).await?;
     let view = Arc::clone(&shared.view.borrow());
     let names = view.names();

@@ -13,7 +13,7 @@ fn dice(seed: u64) -> impl FnMut(u64) -> u64 {
 }
 
 /// A node that is apart, after it has merged these.
-fn meeting<'a>(keep: u32, others: impl IntoIterator<Item = &'a Values>) -> Values {
+fn meeting<'a>(keep: u32, others: impl IntoIterator<Item = &'a Store>) -> Store {
     let mut values = apart(keep);
     for other in others {
         values.merge(partition(), export(other), NOW);
@@ -34,7 +34,7 @@ struct Faults {
 
 /// The copies of three nodes, which store so many messages and deletions of one topic. A record can
 /// go to several of them, and they merge at random moments.
-fn history(keep: u32, messages: u64, faults: Faults, seed: u64) -> [Values; 3] {
+fn history(keep: u32, messages: u64, faults: Faults, seed: u64) -> [Store; 3] {
     let (mut nodes, mut random) = ([(); 3].map(|()| apart(keep)), dice(seed));
     for step in 1..=messages {
         let is_resend = faults.resends && random(3) == 0;
@@ -72,7 +72,7 @@ fn the_merge_is_commutative_associative_and_idempotent() {
             evictions: false,
         };
         let [a, b, c] = &history(keep, 17, faults, seed);
-        let merge = |one: &Values, other: &Values| meeting(keep, [one, other]);
+        let merge = |one: &Store, other: &Store| meeting(keep, [one, other]);
         let (ab, bc) = (merge(a, b), merge(b, c));
         assert_eq!(export(&ab), export(&merge(b, a)), "seed {seed}");
         assert_eq!(

@@ -18,7 +18,7 @@ const MOST_SAMPLES: usize = 1024;
 /// Invariant: the samples ascend, and a process is remembered only while gossip knows it or it is
 /// a peer.
 #[derive(Debug, Default)]
-pub(crate) struct Absences {
+pub(crate) struct UnknownInterest {
     /// How much had been published here by each time.
     samples: Vec<(Time, Amount)>,
     /// Processes whose subscriptions are no longer matched, and what was published until then.
@@ -40,7 +40,7 @@ pub(super) fn published(stats: &Stats) -> Amount {
     }
 }
 
-impl Absences {
+impl UnknownInterest {
     pub(crate) fn handle_tick(&mut self, stats: &Stats, now: Time) {
         if self.samples.len() >= MOST_SAMPLES {
             self.samples = self.samples.iter().copied().skip(1).step_by(2).collect();
