@@ -1,5 +1,5 @@
 //! The core of a node: a state machine without sockets and clocks. It combines publish/subscribe
-//! ([`Router`]), work queues ([`Queues`]), requests ([`Services`]) and kept messages ([`LastValues`]).
+//! ([`Router`]), work queues ([`Queues`]), requests ([`Services`]) and [`LastValues`].
 //!
 //! A driver passes one [`Input`] at a time, drains [`Core::poll_output`], and returns at
 //! [`Core::next_deadline`]. It takes messages for links and clients when there is room:

@@ -179,8 +179,8 @@ impl LastValues {
     }
 }
 
-/// See [`LastValues::read`]. With `syncs`, it includes the deletions that wait there, and the topics
-/// whose rule was removed.
+/// See [`LastValues::read`]. With `syncs`, it includes the deletions that wait there, and the
+/// topics whose rule was removed.
 pub(super) fn read(
     copies: &mut Copies,
     syncs: Option<&Syncs>,

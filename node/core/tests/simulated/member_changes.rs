@@ -133,6 +133,8 @@ fn expect_values(mesh: &mut Mesh<Core>, node: u64, value: &str, within: Time) {
 fn a_join_costs_in_proportion_to_the_members_and_an_end_little_for_each_pair() {
     let [few, many] = [15, 30].map(|count| {
         let mut mesh = joined(0, count - 1);
+        // The periodic readings of the clock belong to no change.
+        mesh.pass(SECOND);
         let [join, drain] = [costs(&mut mesh, join), costs(&mut mesh, |it| drain(it, 5))];
         // Without gossip, that end looks like a death. A second one now would leave data in doubt.
         mesh.pass(2 * SECOND);

@@ -7,9 +7,9 @@
 //!   A [`Core`] resends them until its session ends. While it considers the peer alive, this takes
 //!   20 s of silence, which is longer than the deadlines of requests and the faults of a run.
 //!   Any earlier end needs a new view, so it cannot test a loss that only a new link reports.
-//! - The tests of [`LastValues`] choose the origins and numbers of records, leave them unfinished, and
-//!   check what each owner publishes again. A [`Core`] numbers, finishes and deduplicates records
-//!   itself, and does not show this to its driver.
+//! - The tests of [`LastValues`] choose the origins and numbers of records, leave them unfinished,
+//!   and check what each owner publishes again. A [`Core`] numbers, finishes and deduplicates
+//!   records itself, and does not show this to its driver.
 //!
 //! Such a part runs in a [`Driven`].
 //!
