@@ -181,8 +181,8 @@ impl Core {
             Input::LinkClosed(peer) => router.handle_accepted_closed(peer),
             Input::LinkAlive(peer) => router.handle_link_alive(peer, now),
             Input::LinkHeard(_) | Input::LinkReceived(_) => {}
-            Input::LinkWritten(peer) => router.handle_progress(peer, now),
-            Input::LinkTook(peer, others) => router.handle_given(peer, others),
+            Input::LinkWritten(peer) => router.sessions().note_progress(peer, now),
+            Input::LinkTook(peer, others) => router.sessions().count_given(peer, others),
             Input::ClientOpened(client, kind) => clients.open(patterns, client, kind, now),
             Input::ClientLossy(client) => router.handle_lossy(client),
             Input::ClientAcksLate(client) => router.handle_late_acks(client),

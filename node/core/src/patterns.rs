@@ -149,15 +149,17 @@ impl Patterns {
         let mut kept = || kept.take_message(peer).map(Carried::Kept);
         let first = a_few(&mut turn.requests, &mut request);
         if let Some(first) = first.or_else(|| a_few(&mut turn.tasks, &mut task)) {
-            return router.number(peer, first);
+            return router.sessions().number(peer, first);
         }
         if let Some(kept) = a_few(&mut turn.values, &mut kept) {
-            return router.number(peer, kept);
+            return router.sessions().number(peer, kept);
         }
         if let Some(published) = router.take_message(peer) {
             return Some(published);
         }
-        router.number(peer, task().or_else(request).or_else(kept)?)
+        router
+            .sessions()
+            .number(peer, task().or_else(request).or_else(kept)?)
     }
 
     /// Notes which messages wait for the link to a peer now.

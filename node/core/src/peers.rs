@@ -12,6 +12,7 @@ mod liveness;
 mod parts;
 mod peer;
 mod session;
+mod sessions;
 
 use std::collections::HashMap;
 
@@ -25,6 +26,7 @@ use self::incoming::Incoming;
 pub(crate) use self::liveness::{RETURN_AFTER, STALL};
 pub(crate) use self::parts::{WHOLE_BYTES, cut};
 pub(crate) use self::peer::Peer;
+pub(crate) use self::sessions::Sessions;
 use crate::mesh::{Awake, Instance, Mesh, Time, mix};
 use crate::wire::pubsub::{KnownMember, Message};
 use crate::wire::{BadMessage, Carried};
@@ -178,7 +180,7 @@ impl<T: Default, A> Peers<T, A> {
 
     /// Whether a process can get messages: it is linked, and has a session.
     pub(crate) fn is_usable(&self, instance: Instance, mesh: &Mesh) -> bool {
-        mesh.is_linked(instance) && self.by_instance(instance).is_some_and(Peer::is_member)
+        mesh.is_linked(instance) && self.has_member(instance)
     }
 
     /// The states of peers may have changed.
@@ -226,7 +228,7 @@ impl<T: Default, A> Peers<T, A> {
     }
 
     /// A message has arrived over the link that a peer dialed.
-    pub(crate) fn receive(&mut self, slot: Slot, message: Carried) -> Result<Arrival, BadMessage> {
+    fn receive(&mut self, slot: Slot, message: Carried) -> Result<Arrival, BadMessage> {
         let instance = self.get_mut(slot).instance();
         let incoming = self.incoming.entry(instance).or_default();
         if let Carried::Core(Message::Begin { epoch, next }) = message {
@@ -257,11 +259,20 @@ impl<T: Default, A> Peers<T, A> {
         self.pool.bytes()
     }
 
-    /// The ack for a peer's session, if there is anything to ack.
-    pub(crate) fn take_ack(&mut self, instance: Instance, now: Time) -> Option<Message> {
-        self.by_instance_mut(instance)?.take_owed_ack(now).then(|| {
-            let (epoch, number) = self.accepted_from(instance);
-            Message::Ack { epoch, number }
-        })
+    /// Whether there is a session to a process.
+    pub(crate) fn has_member(&self, instance: Instance) -> bool {
+        self.by_instance(instance).is_some_and(Peer::is_member)
+    }
+
+    /// The epochs of the sessions to and from a member.
+    pub(crate) fn epochs_of(&self, instance: Instance) -> Option<(u64, u64)> {
+        let member = self.by_instance(instance).filter(|it| it.is_member())?;
+        Some((member.epoch(), self.accepted_from(instance).0))
+    }
+
+    /// The messages that a peer has not acked.
+    pub(crate) fn unacked_by(&self, instance: Instance) -> impl Iterator<Item = &Carried> {
+        let peer = self.by_instance(instance);
+        peer.into_iter().flat_map(Peer::unacked)
     }
 }

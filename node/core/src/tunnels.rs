@@ -179,7 +179,9 @@ impl<'a> Tunnels<'a> {
     /// A peer has acked messages of its session.
     pub(crate) fn handle_ack(&mut self, peer: Instance) {
         let outbox = self.state.outboxes.get_mut(&peer);
-        if outbox.is_some_and(|it| it.handle_ack(self.router.unacked_by(peer), self.context.now)) {
+        if outbox
+            .is_some_and(|it| it.handle_ack(self.router.peers().unacked_by(peer), self.context.now))
+        {
             self.context.outputs.push_back(Output::Link(peer));
         }
     }
@@ -219,7 +221,10 @@ impl<'a> Tunnels<'a> {
         if peer == self.context.mesh.me() {
             return true;
         }
-        let (epochs, outboxes) = (self.router.epochs_of(peer), &mut self.state.outboxes);
+        let (epochs, outboxes) = (
+            self.router.peers().epochs_of(peer),
+            &mut self.state.outboxes,
+        );
         let has_ended = match epochs {
             Some(epochs) => outboxes.entry(peer).or_default().change_epochs(epochs),
             None => outboxes.remove(&peer).is_some(),

@@ -157,6 +157,26 @@ pub enum Carried {
     Edge(Body),
 }
 
+impl Carried {
+    /// Whether it is for publish/subscribe. [`Carried::Core`] also has messages about the mesh.
+    pub(crate) fn is_pubsub(&self) -> bool {
+        let Self::Core(message) = self else {
+            return false;
+        };
+        !matches!(
+            message,
+            Message::Rules(..)
+                | Message::Absent(_)
+                | Message::Partners(_)
+                | Message::CatchUp { .. }
+                | Message::CaughtUp { .. }
+                | Message::Disk(_)
+                | Message::DiskWithPauses { .. }
+                | Message::DiskNews(_)
+        )
+    }
+}
+
 /// Bytes that are not a link message.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {

@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use super::{Core, Turn};
 use crate::mesh::{Coverage, Instance, LinkEvent, Time};
+use crate::peers::Arrival;
 use crate::wire::pubsub::Message;
 use crate::wire::{BadMessage, Carried, values};
 
@@ -14,7 +15,7 @@ impl Core {
         if !self.patterns.router.is_linked(peer) {
             return None;
         }
-        if let Some(again) = self.patterns.router.take_resend(peer) {
+        if let Some(again) = self.patterns.router.sessions().take_resend(peer) {
             return Some(again);
         }
         // The peer must know the rules before it gets anything that they apply to.
@@ -24,13 +25,17 @@ impl Core {
                 .take_status(&self.context, &self.patterns, &self.absences, peer)
         };
         if let Some(first) = rules.or_else(status) {
-            return self.patterns.router.number(peer, first);
+            return self.patterns.router.sessions().number(peer, first);
         }
         if let Some(reading) = self.patterns.kept.take_reading(peer, self.context.now) {
-            return self.patterns.router.number(peer, Carried::Kept(reading));
+            return self
+                .patterns
+                .router
+                .sessions()
+                .number(peer, Carried::Kept(reading));
         }
         if let Some(next) = self.next_notice(peer).or_else(|| self.next_barrier(peer)) {
-            return self.patterns.router.number(peer, next);
+            return self.patterns.router.sessions().number(peer, next);
         }
         let is_first = *turn
             .has_tunnels_first
@@ -46,19 +51,23 @@ impl Core {
             _ => false,
         };
         if is_awaited {
-            self.patterns.router.ask_for_ack(peer);
+            self.patterns.router.sessions().ask_for_ack(peer);
         }
         Some(next)
     }
 
     fn next_of_tunnels(&mut self, peer: Instance) -> Option<Rc<Carried>> {
         let message = self.tunnels.take_message(&mut self.context, peer)?;
-        self.patterns.router.number(peer, message)
+        self.patterns.router.sessions().number(peer, message)
     }
 
     /// The next message for the link that the peer dialed. The router tells how urgent it is.
     pub fn take_reply(&mut self, peer: Instance) -> Option<Carried> {
-        self.patterns.router.take_reply(peer).map(Carried::Core)
+        self.patterns
+            .router
+            .sessions()
+            .take_ack(peer)
+            .map(Carried::Core)
     }
 
     /// A message has arrived over the link that the peer dialed.
@@ -70,11 +79,23 @@ impl Core {
     ) -> Result<(), BadMessage> {
         self.enter(now);
         self.take_link_event(peer, LinkEvent::Accepted);
+        let router = &mut self.patterns.router;
+        let Some(slot) = router.handle_sign_of_life(peer, now) else {
+            return Ok(());
+        };
+        match router.sessions().receive(slot, message)? {
+            Arrival::Whole(other) if !other.is_pubsub() => self.dispatch(peer, other, now),
+            own => router.handle_arrival(peer, slot, own)?,
+        }
+        Ok(())
+    }
+
+    fn dispatch(&mut self, peer: Instance, message: Carried, now: Time) {
         let (context, patterns) = (&mut self.context, &mut self.patterns);
-        match patterns.router.handle_message(peer, message, now)? {
-            Some(Carried::Request(message)) => patterns.services.handle_message(peer, message, now),
-            Some(Carried::Queue(message)) => patterns.queues.handle_message(peer, message, now),
-            Some(Carried::Kept(message)) => {
+        match message {
+            Carried::Request(message) => patterns.services.handle_message(peer, message, now),
+            Carried::Queue(message) => patterns.queues.handle_message(peer, message, now),
+            Carried::Kept(message) => {
                 let yields = matches!(
                     message,
                     values::Message::Claim { .. } | values::Message::Superseded(_)
@@ -84,39 +105,38 @@ impl Core {
                     self.review_barriers();
                 }
             }
-            Some(Carried::Edge(notice)) => self.take_notice(peer, &notice),
-            Some(Carried::Tunnel(message)) => self.tunnels(now).handle_message(peer, message),
-            Some(Carried::Core(Message::CatchUp { number, ring })) => {
+            Carried::Edge(notice) => self.take_notice(peer, &notice),
+            Carried::Tunnel(message) => self.tunnels(now).handle_message(peer, message),
+            Carried::Core(Message::CatchUp { number, ring }) => {
                 self.take_barrier(peer, number, ring);
             }
-            Some(Carried::Core(Message::CaughtUp { number, agrees })) => {
+            Carried::Core(Message::CaughtUp { number, agrees }) => {
                 context.mesh.handle_answer(peer, number, agrees, now);
                 patterns.share_mesh(context);
                 if context.mesh.coverage() != Coverage::Complete {
                     self.review_absences();
                 }
             }
-            Some(Carried::Core(Message::Partners(records))) => {
+            Carried::Core(Message::Partners(records)) => {
                 self.absences
                     .handle_records(&context.mesh, peer, records, now);
                 self.review_absences();
             }
-            Some(Carried::Core(Message::Rules(members, notes))) => {
+            Carried::Core(Message::Rules(members, notes)) => {
                 self.take_member_rules(peer, members, notes)
             }
-            Some(Carried::Core(Message::DiskNews(news))) => {
+            Carried::Core(Message::DiskNews(news)) => {
                 self.absences.handle_news(peer, &news.history);
                 self.disk.handle_news(context, patterns, peer, *news)
             }
-            Some(Carried::Core(Message::Disk(status))) => {
+            Carried::Core(Message::Disk(status)) => {
                 self.disk.handle_status(context, patterns, peer, status, 0)
             }
-            Some(Carried::Core(Message::DiskWithPauses { status, paused_ms })) => self
+            Carried::Core(Message::DiskWithPauses { status, paused_ms }) => self
                 .disk
                 .handle_status(context, patterns, peer, status, paused_ms),
-            _ => {}
+            Carried::Core(_) => {}
         }
-        Ok(())
     }
 
     /// A message has arrived over the link that this node dialed.

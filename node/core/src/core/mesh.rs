@@ -51,12 +51,12 @@ impl Core {
         // Other nodes get these requests and tasks instead. If the nodes are alive after all, they
         // must not get them late.
         for gone in before.difference(live) {
-            for message in patterns.router.unacked_for(*gone) {
+            for message in patterns.router.peers().unacked_by(*gone) {
                 if let Carried::Queue(message) = message {
                     patterns.queues.note_lost(*gone, message);
                 }
             }
-            patterns.router.forget_others(*gone);
+            patterns.router.sessions().forget_others(*gone);
         }
         patterns.router.handle_mesh(&context.mesh);
         patterns.router.handle_topology(topology, context.now);

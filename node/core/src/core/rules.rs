@@ -90,7 +90,7 @@ impl Core {
         let may_lack = |peer| {
             !router.has_member(peer)
                 || self.rules.is_due(peer)
-                || router.unacked_for(peer).any(is_rules)
+                || router.peers().unacked_by(peer).any(is_rules)
         };
         let mut unlinked = members.filter(|it| !mesh.is_linked(*it));
         // An unreachable node counts as dead, so its rules would end after an hour.

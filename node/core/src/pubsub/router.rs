@@ -7,6 +7,7 @@ mod last_values;
 mod links;
 mod moves;
 mod queries;
+mod standalone;
 mod uplinks;
 
 use std::sync::Arc;

@@ -46,9 +46,10 @@ pub(crate) struct Outgoing {
 pub(super) struct Tail(u64, u64);
 
 /// What to update when a message is acked or lost.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) enum OnAck {
     /// Nothing.
+    #[default]
     Other,
     /// The peer then knows this version of this node's subscriptions.
     Interest(u64),

@@ -13,7 +13,6 @@ use crate::names::groups::GROUP;
 use crate::pubsub::interest::absent::Departure;
 use crate::pubsub::remote::members::Members;
 use crate::settings::WorkQueueRule;
-use crate::wire::Carried;
 
 /// Clients' subscriptions to system topics stay at their node, so no client can announce anything.
 pub(super) const ANNOUNCED: &[u8] = b"$zmesh.announced ";
@@ -112,18 +111,6 @@ impl Router {
             those.filter_map(move |it| Some((peer.instance(), rest_after(start, it)?)))
         });
         rests.collect()
-    }
-
-    /// The epochs of the sessions to and from a member.
-    pub(crate) fn epochs_of(&self, peer: Instance) -> Option<(u64, u64)> {
-        let peers = &self.context.peers;
-        let member = peers.by_instance(peer).filter(|it| it.is_member())?;
-        Some((member.epoch(), peers.accepted_from(peer).0))
-    }
-
-    pub(crate) fn unacked_by(&self, peer: Instance) -> impl Iterator<Item = &Carried> {
-        let peer = self.context.peers.by_instance(peer);
-        peer.into_iter().flat_map(|it| it.unacked())
     }
 }
 

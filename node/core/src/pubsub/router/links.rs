@@ -1,20 +1,37 @@
-//! How the core handles links: their beginning and end, and the messages that they carry.
+//! What links mean for publish/subscribe: their beginning and end, and its own messages.
 
 use std::rc::Rc;
 
 use super::Router;
-use crate::mesh::{Instance, Mesh, Standing, Time};
+use crate::mesh::{Instance, Standing, Time};
 use crate::output::Output;
-use crate::peers::{ASKING_PROTOCOL, Arrival, Slot, Urgency};
+use crate::peers::{Arrival, Sessions, Slot, Urgency};
 use crate::pubsub::publish::origin::Waiting;
 use crate::pubsub::remote::members::Members;
 use crate::pubsub::remote::outgoing::OnAck;
+use crate::pubsub::remote::{Peers, Traffic};
 use crate::pubsub::subscribers::receiver::Receiver;
-use crate::stats::Amount;
 use crate::wire::pubsub::Message;
-use crate::wire::{BadMessage, Batch, Carried, DIRECT};
+use crate::wire::{BadMessage, Batch, Carried};
 
 impl Router {
+    /// The sessions, which all patterns use. Their table is stored here, because a session ends
+    /// when its unacked messages exceed the publishers' budgets.
+    pub(crate) fn sessions(&mut self) -> Sessions<'_, Traffic, OnAck> {
+        let context = &mut self.context;
+        Sessions {
+            peers: &mut context.peers,
+            mesh: &context.mesh,
+            outputs: &mut context.outputs,
+            now: context.now,
+        }
+    }
+
+    /// The same table, for queries.
+    pub(crate) fn peers(&self) -> &Peers {
+        &self.context.peers
+    }
+
     /// The link that this node dialed is up.
     pub fn handle_link_up(&mut self, peer: Instance, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
@@ -65,13 +82,6 @@ impl Router {
         }
     }
 
-    /// The link to a peer accepts bytes. So the peer is alive, even if one message takes long.
-    pub fn handle_progress(&mut self, peer: Instance, now: Time) {
-        if let Some(peer) = self.context.peers.by_instance_mut(peer) {
-            peer.note_progress(self.context.mesh.awake_time(now));
-        }
-    }
-
     /// A peer has answered a ping: it reads the link.
     pub fn handle_link_alive(&mut self, peer: Instance, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
@@ -80,41 +90,6 @@ impl Router {
             context.peers.get_mut(slot).note_progress(awake);
             self.members.revive(context, in_flight, slot);
             self.propagate();
-        }
-    }
-
-    /// Requests, replies or tasks were given to the link to a peer.
-    pub fn handle_given(&mut self, peer: Instance, given: Amount) {
-        if let Some(peer) = self.context.peers.by_instance_mut(peer) {
-            peer.count_given(given.messages, given.bytes);
-        }
-    }
-
-    /// The next message that a link has to carry before new ones: what a new link repeats, and
-    /// requests for acks.
-    pub fn take_resend(&mut self, peer: Instance) -> Option<Rc<Carried>> {
-        let peer = self.context.peers.by_instance_mut(peer)?;
-        peer.take_resend(self.context.now)
-    }
-
-    /// Adds a message of the request or queue core to the session to a peer, to be sent now.
-    pub fn number(&mut self, peer: Instance, message: Carried) -> Option<Rc<Carried>> {
-        let is_awaited = self.context.mesh.is_draining();
-        let peer = self.context.peers.by_instance_mut(peer)?;
-        peer.number(message, OnAck::Other, is_awaited, self.context.now)
-    }
-
-    /// Asks for the ack of the message that the link has just taken.
-    pub(crate) fn ask_for_ack(&mut self, peer: Instance) {
-        if let Some(peer) = self.context.peers.by_instance_mut(peer) {
-            peer.hurry();
-        }
-    }
-
-    /// Removes unacked requests and tasks from the session to a peer, because other nodes get them.
-    pub fn forget_others(&mut self, peer: Instance) {
-        if let Some(peer) = self.context.peers.by_instance_mut(peer) {
-            peer.forget_others();
         }
     }
 
@@ -161,12 +136,6 @@ impl Router {
     pub fn reply_urgency(&self, peer: Instance) -> Urgency {
         let peer = self.context.peers.by_instance(peer);
         peer.and_then(|it| it.owed_ack()).unwrap_or_default()
-    }
-
-    /// The ack for a peer's session, if there is anything to ack. It is sent over the link that the
-    /// peer dialed.
-    pub fn take_reply(&mut self, peer: Instance) -> Option<Message> {
-        self.context.peers.take_ack(peer, self.context.now)
     }
 
     /// A peer has acked a part of this node's session.
@@ -221,17 +190,10 @@ impl Router {
         Ok(())
     }
 
-    /// A message arrived over the link that a peer dialed. Returns it if it is for another core.
-    pub fn handle_message(
-        &mut self,
-        from: Instance,
-        message: Carried,
-        now: Time,
-    ) -> Result<Option<Carried>, BadMessage> {
+    /// A message of any pattern is arriving from a peer. Returns its slot, if it is known.
+    pub(crate) fn handle_sign_of_life(&mut self, from: Instance, now: Time) -> Option<Slot> {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
-        let Some(slot) = context.peers.find(from) else {
-            return Ok(None);
-        };
+        let slot = context.peers.find(from)?;
         // A peer that can only dial out would get one session after the other, and ack none.
         if context.peers.get_mut(slot).state().is_up() {
             self.members.revive(context, in_flight, slot);
@@ -240,41 +202,29 @@ impl Router {
         if context.peers.get_mut(slot).note_received(awake) {
             self.named.touch();
         }
-        let arrival = context.peers.receive(slot, message)?;
-        let urgency = urgency_of(&arrival, from, &context.mesh);
-        if context.peers.get_mut(slot).schedule_ack(urgency, now) {
-            context.outputs.push_back(Output::Accepted(from));
-        }
-        let handled = match arrival {
-            Arrival::Began => {
-                self.handle_new_session(from, slot);
-                Ok(())
-            }
-            Arrival::Resumed => return Ok(None),
+        Some(slot)
+    }
+
+    /// A peer's session has begun or resumed, or has brought a message of this pattern.
+    pub(crate) fn handle_arrival(
+        &mut self,
+        from: Instance,
+        slot: Slot,
+        arrival: Arrival,
+    ) -> Result<(), BadMessage> {
+        let mut handled = Ok(());
+        match arrival {
+            Arrival::Resumed => return handled,
             Arrival::Duplicate => {
-                context.stats.duplicate_records += 1;
-                return Ok(None);
+                self.context.stats.duplicate_records += 1;
+                return handled;
             }
-            Arrival::Part => Ok(()),
-            Arrival::Whole(
-                it @ Carried::Core(
-                    Message::Rules(..)
-                    | Message::Absent(_)
-                    | Message::Partners(_)
-                    | Message::CatchUp { .. }
-                    | Message::CaughtUp { .. }
-                    | Message::Disk(_)
-                    | Message::DiskWithPauses { .. }
-                    | Message::DiskNews(_),
-                ),
-            ) => {
-                return Ok(Some(it));
-            }
-            Arrival::Whole(Carried::Core(message)) => self.dispatch(from, slot, message),
-            Arrival::Whole(other) => return Ok(Some(other)),
-        };
+            Arrival::Began => self.handle_new_session(from, slot),
+            Arrival::Whole(Carried::Core(message)) => handled = self.dispatch(from, slot, message),
+            Arrival::Part | Arrival::Whole(_) => {}
+        }
         self.propagate();
-        handled.map(|()| None)
+        handled
     }
 
     fn dispatch(&mut self, from: Instance, slot: Slot, message: Message) -> Result<(), BadMessage> {
@@ -347,20 +297,5 @@ impl Router {
         let receiver = &mut self.receiver;
         self.owner
             .handle_batch(context, receiver, in_flight, &batch, &stamps)
-    }
-}
-
-/// How soon a message must be acked.
-fn urgency_of(arrival: &Arrival, from: Instance, mesh: &Mesh) -> Urgency {
-    match arrival {
-        Arrival::Began | Arrival::Resumed => Urgency::Now,
-        // An owner does not know the budgets that wait for these at their origin.
-        Arrival::Whole(Carried::Core(Message::Deliver(batch, _)))
-            if batch.headers.iter().any(|it| it.partition != DIRECT) =>
-        {
-            Urgency::Soon
-        }
-        _ if mesh.is_draining() || !mesh.supports(from, ASKING_PROTOCOL) => Urgency::Soon,
-        _ => Urgency::Never,
     }
 }

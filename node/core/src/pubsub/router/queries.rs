@@ -145,8 +145,7 @@ impl Router {
 
     /// Whether a process has a session, and so needs a link even if gossip considers it dead.
     pub fn has_member(&self, instance: Instance) -> bool {
-        let peer = self.context.peers.by_instance(instance);
-        peer.is_some_and(|peer| peer.is_member())
+        self.context.peers.has_member(instance)
     }
 
     /// Whether a message of this size may be read. A publisher with nothing in flight is within its
@@ -167,12 +166,6 @@ impl Router {
         let peers = self.context.peers.iter();
         let linked = peers.filter(|it| it.state().is_up() || it.state().is_linked());
         linked.flat_map(|it| it.unacked())
-    }
-
-    /// The unacked messages for one peer.
-    pub(crate) fn unacked_for(&self, peer: Instance) -> impl Iterator<Item = &Carried> {
-        let peer = self.context.peers.by_instance(peer);
-        peer.into_iter().flat_map(|it| it.unacked())
     }
 
     /// Whether there is a link to a peer, and a session.
