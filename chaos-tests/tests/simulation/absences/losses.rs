@@ -43,6 +43,18 @@ fn an_empty_folder_does_not_end_the_wait_after_a_restart() {
     assert_losses(&mesh, 1);
 }
 
+#[test]
+fn the_restart_of_another_node_does_not_hide_a_loss() {
+    let mut mesh = with_values(3, 3);
+    crash(&mut mesh, 0, &[2]);
+    mesh.0.plan.disks.hosts.retain(|it| *it != HostId(2));
+    start(&mut mesh, &[2, 0, 1]);
+    assert_losses(&mesh, 1);
+    crash(&mut mesh, 2, &[]);
+    start(&mut mesh, &[1]);
+    assert_losses(&mesh, 1);
+}
+
 /// Its folder was new at its start, and the others take their restart for that of the whole mesh.
 #[test]
 fn a_node_that_is_paused_while_all_others_restart_has_lost_nothing() {

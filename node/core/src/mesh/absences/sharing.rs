@@ -74,7 +74,17 @@ impl Absences {
         let sender = self.processes.get(&from).map(|it| it.record.name());
         let earlier = sender.and_then(|it| self.roster.first_process(it));
         if earlier.is_some_and(|it| it != from) && !self.knows_predecessor(mesh) {
-            self.succeed(Stored::Intact, true);
+            self.claim_own_record();
+        }
+    }
+
+    /// A new record of this node's name stands for this process, so nothing is missing. One that
+    /// has a successor is of an earlier process.
+    fn claim_own_record(&mut self) {
+        let own = self.own.statement();
+        let is_new = |it: &Record| it.name() == own.name && it.fate.successor.is_none();
+        if self.away().any(is_new) {
+            self.succeed(Stored::Intact, !own.is_merging);
         }
     }
 

@@ -193,8 +193,8 @@ impl Absences {
 
     /// Adds what this process has found to the records of its node's earlier ones.
     pub(super) fn succeed(&mut self, stored: Stored, is_settled: bool) {
-        let all = self.processes.values_mut();
-        for it in all.filter(|it| it.record.name() == self.own.stated.name) {
+        let (all, name) = (self.processes.values_mut(), &self.own.stated.name);
+        for it in all.filter(|it| !name.is_empty() && it.record.name() == name) {
             let before = it.record.fate;
             let is_open = before.successor.is_none_or(|it| it == Stored::NoDisk);
             it.record.fate = before.union(Fate {
