@@ -239,6 +239,11 @@ impl Queues {
         self.context.outbox.is_flushed(peer)
     }
 
+    /// Whether a queue that belongs to a peer is not on its way there yet.
+    pub(crate) fn delays_handoff(&self, peer: Instance) -> bool {
+        self.owner.delays_handoff(&self.context, peer)
+    }
+
     /// Whether a time limit waits for the ack of a message: tasks in transit do not time out, and
     /// an ack that nobody asks for takes a good part of a second.
     pub(crate) fn awaits_ack(&self, message: &Message) -> bool {

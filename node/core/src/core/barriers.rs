@@ -61,7 +61,8 @@ impl Core {
         };
         barrier.agrees = mesh.is_live(peer)
             && mesh.ring().digest() == barrier.ring
-            && patterns.kept.has_handed_off(peer);
+            && patterns.kept.has_handed_off(peer)
+            && !patterns.queues.delays_handoff(peer);
         if is_due || barrier.agrees {
             barrier.is_answered = false;
             patterns.begin_flush(peer);

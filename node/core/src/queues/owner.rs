@@ -64,6 +64,11 @@ impl QueueOwner {
         self.queues.is_drained(context)
     }
 
+    pub(super) fn delays_handoff(&self, context: &Context, to: Instance) -> bool {
+        let mut all = self.queues.all().values();
+        all.any(|it| it.delays_handoff(context, to))
+    }
+
     pub(super) fn has_only_copies(&self) -> bool {
         let mut all = self.queues.all().values();
         all.any(|it| it.store().len() > 0 && !it.feeds().is_complete())

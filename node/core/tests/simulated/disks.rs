@@ -410,3 +410,37 @@ fn a_node_that_drains_before_it_has_merged_its_disk_delays_no_claim() {
     assert!(stored.mesh.nodes[&leaving].is_restoring());
     assert_eq!(stored.state(1).1.len(), 1);
 }
+
+#[test]
+fn a_returning_owner_waits_for_the_ids_that_were_finished_without_it() {
+    let mut stored = Stored::new(2);
+    let queues = Vec::from_iter((0..10).map(|it| format!("q{it}")));
+    for queue in &queues {
+        stored.send(1, &["$zmesh.push", queue, queue, "task"]);
+    }
+    let table = stored.kill(2);
+    for queue in &queues {
+        let task = stored.send(1, &["$zmesh.work", queue, "1"]).remove(0);
+        stored.send(1, &["$zmesh.unwork", queue]);
+        stored.send(1, &["$zmesh.done", task.split(' ').next().unwrap()]);
+    }
+    // It enters the ring while its old copies wait for the other disk.
+    stored.mesh.leaving.insert(3);
+    stored.stalled = Some(1);
+    let node = stored.boot(table);
+    while stored.mesh.nodes[&node].is_restoring() {
+        stored.pass_in_steps(1, Time::from_millis(50));
+    }
+    stored.pass_in_steps(6, Time::from_millis(50));
+    stored.mesh.input(node, Input::Joined);
+    stored.mesh.open(node, CLIENT, ClientKind::Dealer);
+    stored.mesh.leaving.clear();
+    stored.mesh.update_views();
+    for queue in &queues {
+        let frames = ["$zmesh.work", queue, "1"].map(str::as_bytes);
+        stored.mesh.send_frames(node, CLIENT, &frames);
+    }
+    stored.pass_in_steps(30, Time::from_millis(50));
+    stored.stalled = None;
+    assert_eq!(stored.read(node), [""; 0]);
+}

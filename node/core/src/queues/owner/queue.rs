@@ -322,6 +322,13 @@ impl OwnedQueue {
         self.handoff.advance(context, &mut self.copy, &self.arrival);
     }
 
+    /// Whether the queue belongs to a node from which it has just arrived, and still stays here.
+    pub(super) fn delays_handoff(&self, context: &Context, to: Instance) -> bool {
+        self.arrival.has_unacked()
+            && self.handoff.is_staying()
+            && context.owner_of(self.name()) == to
+    }
+
     /// Begins a hand-off to this node again, if one waits for acks.
     pub(super) fn repeat_handoff(&mut self, context: &mut Context, to: Instance) {
         if self.handoff.is_moving_to(to) {
