@@ -24,7 +24,7 @@
 //! - `subscribers/`: the receiver, and the queues of its clients.
 //! - `interest/`: the subscriptions and groups of this node's clients.
 //! - `named/`: clients with connections to several nodes, of which one delivers.
-//! - `last_values/`: brings subscribers of topics with `keep` to the current values.
+//! - `catch_up/`: brings subscribers of topics with `keep` to the current values.
 
 mod catch_up;
 mod context;

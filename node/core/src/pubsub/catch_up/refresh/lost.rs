@@ -22,25 +22,26 @@ pub(super) fn values(
 ) -> ([PageTopics; 2], Vec<Vec<u8>>) {
     let (latest, present) = (&context.refresh.latest, names_in(page));
     let clock = Time::from_nanos(context.clock_start) + context.now;
-    let (mut lost, mut expired, mut stamps) = (Vec::new(), Vec::new(), Vec::new());
+    let [mut lost, mut expired] = [(); 2].map(|()| (Vec::new(), Vec::new()));
     let (names, mut evicted) = (latest.names_in(partition, prefix), Vec::new());
     for name in names.filter(|it| !present.contains(it)) {
         let stamp = latest.stamp_of(name).time;
+        let add = |(messages, stamps): &mut (Vec<u8>, Vec<u64>)| {
+            messages.extend(latest.deletion_of(name));
+            stamps.push(stamp);
+        };
         match context.orders.notifies_after(name) {
-            Some(time) if stamp > 0 && Time::from_nanos(stamp) + time <= clock => {
-                expired.extend(latest.deletion_of(name));
-                stamps.push(stamp);
-            }
+            Some(time) if stamp > 0 && Time::from_nanos(stamp) + time <= clock => add(&mut expired),
             // Without `notify-expiry`, subscribers keep what was evicted or has expired.
             None if is_pruned => evicted.push(name.to_vec()),
             // After a deletion, the edge would fetch it again, and evict the next one.
             Some(_) if is_pruned && context.refresh.is_cache => evicted.push(name.to_vec()),
-            _ => lost.extend(latest.deletion_of(name)),
+            _ => add(&mut lost),
         }
     }
-    // A notice has the stamp of its value, so it supersedes no later message.
-    let expired = topics(partition, expired).stamped(stamps.iter());
-    ([topics(partition, lost), expired.into_notices()], evicted)
+    // A deletion has the stamp of its value, so it supersedes no later message.
+    let [lost, expired] = [lost, expired].map(|it| topics(partition, it.0).stamped(it.1.iter()));
+    ([lost, expired.into_notices()], evicted)
 }
 
 /// The deletions that waiting subscribers have missed, unless this node or the page knows better.
