@@ -295,9 +295,8 @@ impl Redelivery {
             State::Delayed(_) if why == Rejected && attempt > 0 => {}
             _ => return,
         }
-        if let Some(reserved) =
-            reservation(copy.store(), id, why, context.awake_time()).filter(|_| !is_reported)
-        {
+        let reserved = reservation(copy.store(), id, why, context.awake_time());
+        if let Some(reserved) = reserved.filter(|_| !is_reported) {
             return copy.states().set(id, reserved);
         }
         let is_failure = why.is_counted() && why != Rejected;
