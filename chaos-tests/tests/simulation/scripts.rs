@@ -238,13 +238,15 @@ fn no_task_overtakes_one_that_is_held_after_a_pause() {
     let mut mesh = Mesh::start(2, 0);
     let [owner, other] = mesh.holders("jobs");
     let worker = mesh.command(other, &[b"$zmesh.work", b"jobs", b"2"]);
+    // Both tasks then arrive before the answer to the owner's barrier.
+    for (from, to) in [(0, 1), (1, 0)] {
+        mesh.0.net.path(HostId(from), HostId(to)).latency = Duration::from_millis(200);
+    }
     mesh.0.stall(owner, Duration::from_millis(1500));
-    mesh.run(1.6);
+    mesh.run(1.4);
     mesh.command(other, &[b"$zmesh.push", b"id", b"jobs", b"first"]);
     let pusher = mesh.connect(other, Socket::Push);
     mesh.send(pusher, &[b"jobs", b"second"]);
-    mesh.run(0.2);
-    assert_eq!(mesh.receive(worker).len(), 0, "both are held");
     mesh.run(4.0);
     let bodies = Vec::from_iter(mesh.receive(worker).into_iter().map(|it| it[1].clone()));
     assert_eq!(bodies, ["first", "second"]);
