@@ -38,7 +38,7 @@ pub(crate) struct Disk {
     peers: BTreeMap<Instance, Told>,
 }
 
-/// What a peer has got in its session.
+/// What was sent to a peer in its current session.
 #[derive(Debug, Default)]
 struct Told {
     due: Due,
