@@ -55,7 +55,8 @@ const LAYERS: [(&str, &str); 3] = [
     (
         "node/core/src/",
         "text memory mesh stats names settings wire disk output command workers peers copies \
-         pubsub values queues services rules patterns tunnels storage core edges life dialing lib",
+         pubsub values queues services rules patterns clients endpoints tunnels storage core edges \
+         life dialing lib",
     ),
     (
         "node/data/src/",

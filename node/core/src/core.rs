@@ -11,39 +11,31 @@
 //! calls [`Core::take_batch`], writes and syncs the batch, and calls [`Core::handle_synced`].
 
 mod absences;
-mod answers;
-mod backup;
 mod barriers;
-mod cancelling;
 mod clients;
 mod disk;
-mod endpoints;
 mod input;
 mod links;
 mod mesh;
-mod notices;
 mod output;
-mod pushing;
-mod rights;
 mod rules;
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-pub use self::backup::{Added, BackupPage};
 use self::barriers::Barriers;
-use self::clients::Clients;
-pub use self::clients::{ClientKind, Segment};
-use self::endpoints::Candidacies;
-pub use self::endpoints::Endpoints;
-pub use self::input::{ClientMessages, Input, Rules};
+pub use self::input::{Input, Rules};
+use crate::clients::Clients;
+pub use crate::clients::{ClientKind, ClientMessages, Segment};
 use crate::disk::{FormatError, Rows};
 use crate::edges::Edges;
 pub use crate::edges::{
     EdgeSettings, RESUMABLE as UPLINK_RESUMABLE, UPLINK_ELECTION, UPLINK_LIMITS, UPLINK_PING,
     UPLINK_PINGS, UplinkStatus,
 };
+use crate::endpoints::Candidacies;
+pub use crate::endpoints::Endpoints;
 use crate::mesh::{Absences, ClientId, Coverage, Instance, Mesh, Time};
 use crate::patterns::Patterns;
 use crate::patterns::context::Context;
@@ -54,6 +46,7 @@ use crate::queues::{Operated, Operation, Queues, Retried};
 use crate::rules::MeshRules;
 use crate::services::Services;
 use crate::storage::Disk;
+pub use crate::storage::backup::{Added, BackupPage};
 pub use crate::storage::{Batch, START_WAIT};
 pub use crate::tunnels::{TunnelStatus, Tunnels};
 use crate::values::LastValues;

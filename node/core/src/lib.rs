@@ -13,16 +13,19 @@
 //!    `copies`: what the copies of queues and values share.
 //! 4. The patterns: [`pubsub`], [`values`], [`queues`] and [`services`].
 //! 5. [`rules`] merges the settings of all members, and `patterns` holds the four patterns.
-//!    `tunnels` and `storage` build on them, and [`core`] passes each input to its part.
+//!    `clients`, `endpoints`, `tunnels` and `storage` build on them, and [`core`] passes each input
+//!    to its part.
 //! 6. `edges` joins a core to its hub or its edges,
 //!    [`life`] joins and drains a core, and [`dialing`] chooses its links.
 
+mod clients;
 pub mod command;
 mod copies;
 pub mod core;
 pub mod dialing;
 pub mod disk;
 mod edges;
+mod endpoints;
 pub mod life;
 pub mod memory;
 pub mod mesh;

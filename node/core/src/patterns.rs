@@ -1,7 +1,6 @@
 //! The four patterns, and the order in which they get inputs and take turns on links.
 
 pub(crate) mod context;
-pub(crate) mod protection;
 
 use std::rc::Rc;
 

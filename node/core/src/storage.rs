@@ -1,5 +1,6 @@
 //! This node's disk. It is one more copy: it is merged, never believed.
 
+pub(crate) mod backup;
 mod batch;
 mod clock;
 mod groups;

@@ -27,6 +27,7 @@ mod ownership;
 mod pages;
 mod parked;
 mod pieces;
+pub(crate) mod protection;
 mod refusals;
 mod replicas;
 mod replication;

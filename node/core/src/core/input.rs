@@ -3,11 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use zmesh_zmtp::excess::Excess;
-use zmesh_zmtp::frames::Span;
 
-use super::ClientKind;
+use super::{ClientKind, ClientMessages};
 use crate::mesh::{ClientId, Instance, LinkEvent, Topology};
 use crate::settings::{ClientRule, QueueConfig, QueueRule, ServiceRule, TopicRule, WorkQueueRule};
 use crate::stats::Amount;
@@ -123,17 +121,6 @@ impl Input<'_> {
             _ => None,
         }
     }
-}
-
-/// Messages that a client has sent.
-#[derive(Clone, Copy, Debug)]
-pub struct ClientMessages<'a> {
-    /// The routing id of its socket, or a unique one.
-    pub identity: &'a [u8],
-    /// The buffer that was read.
-    pub chunk: &'a Bytes,
-    /// The positions of the messages in it.
-    pub spans: &'a [Span],
 }
 
 /// Settings that can change while a node runs.

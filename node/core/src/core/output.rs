@@ -1,9 +1,9 @@
 //! Polls the parts of the core, and passes outputs from one part to another.
 
 use super::Core;
-use super::answers::{notify_joined, notify_published, notify_unpublished};
-use super::cancelling::notify_cancelled;
-use super::pushing::{notify_identified, notify_pushed};
+use crate::clients::answers::{notify_joined, notify_published, notify_unpublished};
+use crate::clients::cancelling::notify_cancelled;
+use crate::clients::pushing::{notify_identified, notify_pushed};
 use crate::mesh::Mesh;
 use crate::output::{Inner, InquiryError, Output, PublishError, PushError};
 use crate::patterns::Patterns;
@@ -14,7 +14,11 @@ impl Core {
     pub fn poll_output(&mut self) -> Option<Output> {
         loop {
             let context = &mut self.context;
-            context.protection.update(&mut self.patterns, &context.mesh);
+            context.protection.update(
+                &mut self.patterns.router,
+                &self.patterns.kept,
+                &context.mesh,
+            );
             let output = self.context.outputs.pop_front();
             let output = output.or_else(|| self.patterns.poll_output());
             let output = output.or_else(|| self.disk.poll_output(&self.patterns, self.context.now));

@@ -68,7 +68,7 @@ impl Core {
     pub(super) fn review_rules(&mut self) {
         let (mesh, router) = (&self.context.mesh, &self.patterns.router);
         let is_present = |it| mesh.is_live(it) || router.has_member(it);
-        self.context.protection.review(&self.patterns, mesh);
+        self.context.protection.review(router, mesh);
         let has_changed = self.rules.review(is_present, self.context.now);
         self.finish_rules(has_changed);
     }
@@ -112,9 +112,12 @@ impl Core {
         }
         self.disk.note_rules(&self.rules, self.context.now);
         let context = &mut self.context;
-        context
-            .protection
-            .handle_rules(&mut self.patterns, &context.mesh, &self.rules);
+        context.protection.handle_rules(
+            (&self.patterns.router, &mut self.patterns.kept),
+            &context.mesh,
+            self.rules.changes(),
+            || self.rules.protected(),
+        );
         if has_changed {
             let (topics, kept_size) = (self.rules.applied(), self.rules.kept_size());
             self.patterns.router.handle_topic_rules(topics);

@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
-use super::protection::Protection;
 use crate::mesh::{Mesh, Time};
 use crate::output::Output;
+use crate::values::protection::Protection;
 
 #[derive(Debug)]
 pub(crate) struct Context {

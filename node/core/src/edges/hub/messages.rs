@@ -14,8 +14,8 @@ use crate::edges::terms::HubRules;
 use crate::mesh::{ClientId, Time};
 use crate::names::groups::{self, ABSENCE};
 use crate::names::is_reserved;
-use crate::patterns::protection::REFUSAL;
 use crate::settings::Right;
+use crate::values::protection::REFUSAL;
 use crate::wire::edges::guard::GUARDED;
 use crate::wire::edges::{
     Frame, MAX_ITEMS, MESSAGE_WINDOW, OutboxId, cost_of, encode, stamped_key,
@@ -306,6 +306,8 @@ fn refusal(
     if is_reserved(topic) || !rights.may(core, client, Right::Publish, topic) {
         return Some(Right::Publish.denial(topic));
     }
-    let is_refused = core.protection.refuses(&context.core.patterns, topic, rest);
+    let is_refused = core
+        .protection
+        .refuses(&context.core.patterns.router, topic, rest);
     is_refused.then(|| REFUSAL.into())
 }

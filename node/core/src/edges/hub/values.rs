@@ -15,8 +15,8 @@ use crate::edges::stream::Stream;
 use crate::edges::terms::HubRules;
 use crate::mesh::{ClientId, Coverage, Time};
 use crate::names::{is_reserved, name_of};
-use crate::patterns::protection::REFUSAL;
 use crate::settings::Right;
+use crate::values::protection::REFUSAL;
 use crate::wire::edges::guard::GUARDED;
 use crate::wire::edges::offers::dated_key;
 use crate::wire::edges::{DEFERRED, Frame, IF_LOST, OutboxId, URGENT, encode, stamped_key};
@@ -176,7 +176,10 @@ impl HubValues {
         let (code, text) =
             if is_reserved(topic) || !rights.may(core, self.publisher, Right::Publish, topic) {
                 ("denied", Right::Publish.denial(topic))
-            } else if core.protection.refuses(&context.core.patterns, topic, rest) {
+            } else if core
+                .protection
+                .refuses(&context.core.patterns.router, topic, rest)
+            {
                 ("busy", REFUSAL.into())
             } else {
                 let id = Address::NONE.join(&encode(&id));

@@ -3,22 +3,10 @@
 
 mod failover;
 
-pub(super) use self::failover::Candidacies;
-use super::Core;
-use crate::mesh::{ClientId, Mesh, Time};
+pub(crate) use self::failover::Candidacies;
+use crate::mesh::{Mesh, Time};
 use crate::patterns::context::Context;
 use crate::pubsub::Router;
-
-impl Core {
-    /// A REP or ROUTER socket has stopped answering PINGs, or answers again. It gets no requests
-    /// meanwhile, but its replies still count.
-    pub fn handle_stalled(&mut self, client: ClientId, is_stalled: bool, now: Time) {
-        self.enter(now);
-        self.patterns
-            .services
-            .handle_stalled(client, is_stalled, now);
-    }
-}
 
 /// The inputs and questions of this node's endpoints.
 pub struct Endpoints<'a> {
@@ -29,7 +17,7 @@ pub struct Endpoints<'a> {
 }
 
 impl<'a> Endpoints<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         context: &'a Context,
         router: &'a mut Router,
         candidacies: &'a mut Candidacies,

@@ -4,16 +4,15 @@ use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::Span;
 use zmesh_zmtp::parts::Parts;
 
-use super::Clients;
+use super::answers::refuse;
+use super::pushing::{Accepted, Enveloped};
+use super::{ClientMessages, Clients};
 use crate::command::{self, Command, Wrong};
-use crate::core::ClientMessages;
-use crate::core::answers::refuse;
-use crate::core::pushing::{Accepted, Enveloped};
 use crate::mesh::ClientId;
 use crate::patterns::Patterns;
 use crate::patterns::context::Context;
-use crate::patterns::protection::REFUSAL;
 use crate::services::NO_PROXY;
+use crate::values::protection::REFUSAL;
 
 impl Clients {
     /// Handles the messages of a DEALER or REQ socket.
@@ -77,7 +76,7 @@ impl Clients {
         match command {
             Command::Publish {
                 id, topic, rest, ..
-            } if context.protection.refuses(patterns, &topic, &rest) => {
+            } if context.protection.refuses(&patterns.router, &topic, &rest) => {
                 let frames = [&b"$zmesh.error"[..], b"busy", REFUSAL.as_bytes(), &id];
                 patterns.services.send_to_client(client, &address, &frames);
             }
@@ -102,7 +101,7 @@ impl Clients {
         }
     }
 
-    pub(in crate::core) fn begin_notices(&mut self, patterns: &mut Patterns, client: ClientId) {
+    pub(crate) fn begin_notices(&mut self, patterns: &mut Patterns, client: ClientId) {
         self.notices.handle_request(&mut patterns.services, client);
         patterns.queues.handle_refusals_wanted(client);
     }

@@ -43,7 +43,7 @@ impl Rights {
         self.restricted.get(&client)?.scope.clone()
     }
 
-    pub(super) fn handle_closed(&mut self, client: ClientId) {
+    pub(crate) fn handle_closed(&mut self, client: ClientId) {
         self.restricted.remove(&client);
     }
 
@@ -64,13 +64,13 @@ impl Rights {
 
     /// The same for a key that all clients with one rule share for a topic or queue. The prefix is
     /// the routing id of HTTP requests with an `Idempotency-Key`, so both kinds match.
-    pub(super) fn idempotency_key(&self, client: ClientId, name: &[u8], key: &[u8]) -> u128 {
+    pub(crate) fn idempotency_key(&self, client: ClientId, name: &[u8], key: &[u8]) -> u128 {
         self.message_key(client, &[b"$zmesh.http ", name].concat(), key)
     }
 
     /// Replaces the permissions of a client, and adapts its subscriptions. Without a rule,
     /// everything is allowed.
-    pub(super) fn restrict(
+    pub(crate) fn restrict(
         &mut self,
         context: &mut Context,
         patterns: &mut Patterns,
@@ -142,7 +142,7 @@ impl Rights {
     }
 
     /// A client subscribes to a prefix. Only the permitted parts become active.
-    pub(super) fn subscribe(
+    pub(crate) fn subscribe(
         &mut self,
         context: &mut Context,
         router: &mut Router,
@@ -194,7 +194,7 @@ impl Rights {
     }
 
     /// A client unsubscribes from a prefix.
-    pub(super) fn unsubscribe(&mut self, router: &mut Router, client: ClientId, prefix: &[u8]) {
+    pub(crate) fn unsubscribe(&mut self, router: &mut Router, client: ClientId, prefix: &[u8]) {
         let Some(restricted) = self.restricted.get_mut(&client) else {
             return router.handle_unsubscribe(client, prefix);
         };
@@ -210,7 +210,7 @@ impl Rights {
     }
 
     /// The messages of a publisher or pusher that it has permission for.
-    pub(super) fn permitted<'a>(
+    pub(crate) fn permitted<'a>(
         &self,
         context: &mut Context,
         client: ClientId,

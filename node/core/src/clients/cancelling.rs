@@ -7,7 +7,7 @@ use crate::services::Services;
 use crate::wire::queues::Verdict;
 
 /// Tells a client whether its cancellation was in time.
-pub(super) fn notify_cancelled(
+pub(crate) fn notify_cancelled(
     services: &mut Services,
     client: ClientId,
     id: &PushId,

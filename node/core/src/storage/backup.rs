@@ -42,7 +42,7 @@ pub struct Added {
 }
 
 impl BackupPage {
-    pub(super) fn read(
+    pub(crate) fn read(
         queues: &Queues,
         kept: &LastValues,
         cursor: &[u8],
@@ -72,7 +72,7 @@ impl BackupPage {
 
 impl Added {
     /// Adds what this node owns of a part.
-    pub(super) fn restore(
+    pub(crate) fn restore(
         queues: &mut Queues,
         kept: &mut LastValues,
         part: Rows,
@@ -94,7 +94,7 @@ impl Added {
         added
     }
 
-    pub(super) fn is_committed(&self, queues: &Queues, kept: &LastValues) -> bool {
+    pub(crate) fn is_committed(&self, queues: &Queues, kept: &LastValues) -> bool {
         let mut changes = self.changes.iter();
         changes.all(|(queue, change)| queues.is_replicated(queue, *change))
             && kept.has_synced(&self.partitions)

@@ -10,7 +10,6 @@ use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::message;
 
 use super::answers::refuse;
-use super::{Core, Segment};
 use crate::mesh::{ClientId, Mesh};
 use crate::output::Output;
 use crate::services::Services;
@@ -44,7 +43,7 @@ impl State {
 /// Invariant: a client is told `leaving` before any refusal that the drain causes, and `closed`
 /// only when it has the answers to all that the node has executed.
 #[derive(Debug, Default)]
-pub(super) struct Notices {
+pub(crate) struct Notices {
     state: State,
     /// The node refuses all new work of its clients.
     is_withdrawn: bool,
@@ -55,13 +54,13 @@ pub(super) struct Notices {
 }
 
 impl Notices {
-    pub(super) fn handle_request(&mut self, services: &mut Services, client: ClientId) {
+    pub(crate) fn handle_request(&mut self, services: &mut Services, client: ClientId) {
         let told = self.told.entry(client).or_insert(self.state);
         services.send_to_client(client, &Address::NONE, &[NOTICE, told.name()]);
     }
 
     /// Returns the output that makes the driver look for the answer.
-    pub(super) fn handle_sync(
+    pub(crate) fn handle_sync(
         &mut self,
         services: &mut Services,
         client: ClientId,
@@ -77,13 +76,13 @@ impl Notices {
         Output::Client(client)
     }
 
-    pub(super) fn handle_closed(&mut self, client: ClientId) {
+    pub(crate) fn handle_closed(&mut self, client: ClientId) {
         self.told.remove(&client);
         self.barriers.remove(&client);
     }
 
     /// This node's record may have changed.
-    pub(super) fn handle_mesh(&mut self, services: &mut Services, mesh: &Mesh) {
+    pub(crate) fn handle_mesh(&mut self, services: &mut Services, mesh: &Mesh) {
         match (self.state, mesh.own_standby()) {
             (State::Leaving, _) => {}
             (_, Some(Standby::Unreachable)) => self.change(services, State::Unreachable),
@@ -91,11 +90,11 @@ impl Notices {
         }
     }
 
-    pub(super) fn handle_leaving(&mut self, services: &mut Services) {
+    pub(crate) fn handle_leaving(&mut self, services: &mut Services) {
         self.change(services, State::Leaving);
     }
 
-    pub(super) fn handle_withdrawal(&mut self) {
+    pub(crate) fn handle_withdrawal(&mut self) {
         self.is_withdrawn = true;
     }
 
@@ -109,7 +108,11 @@ impl Notices {
         }
     }
 
-    fn take_synced(&mut self, services: &Services, client: ClientId) -> Option<Bytes> {
+    pub(crate) fn has_asked(&self, client: ClientId) -> bool {
+        self.told.contains_key(&client)
+    }
+
+    pub(crate) fn take_synced(&mut self, services: &Services, client: ClientId) -> Option<Bytes> {
         if !self.barriers.contains_key(&client) || services.has_queued(client) {
             return None;
         }
@@ -118,43 +121,12 @@ impl Notices {
         Some(ids.iter().flat_map(answer).collect())
     }
 
-    fn is_closing(&self, client: ClientId) -> bool {
+    pub(crate) fn is_closing(&self, client: ClientId) -> bool {
         self.is_withdrawn && self.told.get(&client) == Some(&State::Leaving)
     }
 
-    fn close(&mut self, client: ClientId) -> Bytes {
+    pub(crate) fn close(&mut self, client: ClientId) -> Bytes {
         self.told.insert(client, State::Closed);
         message(&[NOTICE, State::Closed.name()]).into()
-    }
-}
-
-impl Core {
-    /// Whether a leaving node should disconnect this client as soon as it is idle. It is a worker
-    /// that gets no more work here, and has no other way to learn that.
-    pub fn must_reconnect(&self, client: ClientId) -> bool {
-        let (services, queues) = (self.services(), self.queues());
-        let is_worker = services.serves(client) || queues.works(client) || self.has_proxy(client);
-        is_worker && !self.has_notices(client)
-    }
-
-    /// Whether a client has asked for notices.
-    pub fn has_notices(&self, client: ClientId) -> bool {
-        self.clients.notices().told.contains_key(&client)
-    }
-
-    /// Acts as if a client had asked for notices. Its connection has asked under another id.
-    pub fn continue_notices(&mut self, client: ClientId) {
-        self.clients.begin_notices(&mut self.patterns, client);
-    }
-
-    /// The messages that must follow everything else that waits for a client.
-    pub(super) fn take_last_segment(&mut self, client: ClientId) -> Option<Segment> {
-        let services = &self.patterns.services;
-        let synced = self.clients.notices_mut().take_synced(services, client);
-        let closed = || {
-            let is_over = self.clients.notices().is_closing(client) && self.is_idle(client);
-            is_over.then(|| self.clients.notices_mut().close(client))
-        };
-        synced.or_else(closed).map(Segment::Replies)
     }
 }

@@ -8,7 +8,7 @@ use crate::output::PublishError;
 use crate::services::Services;
 
 /// Notifies a client that every member knows that it has joined a group.
-pub(super) fn notify_joined(services: &mut Services, client: ClientId, name: &[u8]) {
+pub(crate) fn notify_joined(services: &mut Services, client: ClientId, name: &[u8]) {
     if let Some((group, prefix)) = groups::parts(name) {
         let frames = [b"$zmesh.subscribed", prefix, group];
         services.send_to_client(client, &Address::NONE, &frames);
@@ -17,7 +17,7 @@ pub(super) fn notify_joined(services: &mut Services, client: ClientId, name: &[u
 
 /// Notifies a client that its acked message is done. For a socket behind a proxy, `id` begins
 /// with its address.
-pub(super) fn notify_published(
+pub(crate) fn notify_published(
     services: &mut Services,
     client: ClientId,
     id: &[u8],
@@ -29,13 +29,13 @@ pub(super) fn notify_published(
 }
 
 /// The text of `timeout` for tasks and messages, if they may have waited for a replica.
-pub(super) const NO_REPLICA: &str = "this node has `min-copies = 2`, and no other one to store a \
+pub(crate) const NO_REPLICA: &str = "this node has `min-copies = 2`, and no other one to store a \
                                      second copy: send it again with the same id, to another node \
                                      or when one is back";
 
 /// Notifies a client that its acked message was refused, or may not have reached all interested
 /// nodes.
-pub(super) fn notify_unpublished(
+pub(crate) fn notify_unpublished(
     services: &mut Services,
     client: ClientId,
     id: &[u8],
@@ -84,7 +84,7 @@ pub(super) fn notify_unpublished(
 }
 
 /// Sends an error to a client, or to the socket behind it with this address.
-pub(super) fn refuse(
+pub(crate) fn refuse(
     services: &mut Services,
     client: ClientId,
     address: &Address,
@@ -96,7 +96,7 @@ pub(super) fn refuse(
 }
 
 /// The same for a command that is not permitted.
-pub(super) fn deny(
+pub(crate) fn deny(
     services: &mut Services,
     client: ClientId,
     address: &Address,

@@ -9,10 +9,10 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use zmesh_zmtp::frames::Span;
 
+use super::LastValues;
 use crate::mesh::Mesh;
 use crate::names::{deletes, stem};
-use crate::patterns::Patterns;
-use crate::rules::MeshRules;
+use crate::pubsub::Router;
 
 const FULL: &str = "values full";
 
@@ -37,21 +37,27 @@ impl Protection {
         self.refused
     }
 
-    pub(crate) fn handle_rules(&mut self, patterns: &mut Patterns, mesh: &Mesh, rules: &MeshRules) {
-        if std::mem::replace(&mut self.rules_version, rules.changes()) == rules.changes() {
+    /// The merged rules have this version, and protect these prefixes.
+    pub(crate) fn handle_rules(
+        &mut self,
+        (router, kept): (&Router, &mut LastValues),
+        mesh: &Mesh,
+        version: u64,
+        protected: impl FnOnce() -> Vec<Vec<u8>>,
+    ) {
+        if std::mem::replace(&mut self.rules_version, version) == version {
             return;
         }
-        let prefixes = rules.protected();
+        let prefixes = protected();
         if prefixes != self.prefixes {
-            patterns.kept.handle_protected(prefixes.clone());
+            kept.handle_protected(prefixes.clone());
             self.prefixes = prefixes;
-            self.review(patterns, mesh);
+            self.review(router, mesh);
         }
     }
 
     /// Follows the announcements, and this node's values. It is cheap if neither has changed.
-    pub(crate) fn update(&mut self, patterns: &mut Patterns, mesh: &Mesh) {
-        let Patterns { router, kept, .. } = patterns;
+    pub(crate) fn update(&mut self, router: &mut Router, kept: &LastValues, mesh: &Mesh) {
         if self.is_full != kept.is_full() {
             self.is_full = !self.is_full;
             match self.is_full {
@@ -63,25 +69,20 @@ impl Protection {
             .changed_announcements(FULL, &mut self.version)
             .is_some()
         {
-            self.review(patterns, mesh);
+            self.review(router, mesh);
         }
     }
 
     /// Members may have died or returned.
-    pub(crate) fn review(&mut self, patterns: &Patterns, mesh: &Mesh) {
-        let is_other_full = || {
-            patterns
-                .router
-                .announcers_of(FULL)
-                .any(|it| mesh.is_live(it))
-        };
+    pub(crate) fn review(&mut self, router: &Router, mesh: &Mesh) {
+        let is_other_full = || router.announcers_of(FULL).any(|it| mesh.is_live(it));
         self.is_any_full = !self.prefixes.is_empty() && (self.is_full || is_other_full());
     }
 
     /// Whether an acked message is refused. `rest` are its encoded frames after the topic.
-    pub(crate) fn refuses(&mut self, patterns: &Patterns, topic: &[u8], rest: &[u8]) -> bool {
+    pub(crate) fn refuses(&mut self, router: &Router, topic: &[u8], rest: &[u8]) -> bool {
         // An empty frame has two bytes, the second of which is its length.
-        self.refuses_unless(patterns, topic, || match rest.is_empty() {
+        self.refuses_unless(router, topic, || match rest.is_empty() {
             true => topic.len() <= stem(topic).len() + 1,
             false => rest.chunks(2).all(|it| matches!(it, [0 | 1, 0])),
         })
@@ -90,14 +91,14 @@ impl Protection {
     /// Removes the refused messages of a publisher. Returns whether there were any.
     pub(crate) fn filter(
         &mut self,
-        patterns: &Patterns,
+        router: &Router,
         chunk: &Bytes,
         spans: &mut Cow<'_, [Span]>,
     ) -> bool {
         let count = spans.len();
         if self.is_any_full {
             let stays =
-                |it: &Span| !self.refuses_unless(patterns, it.topic(chunk), || deletes(it, chunk));
+                |it: &Span| !self.refuses_unless(router, it.topic(chunk), || deletes(it, chunk));
             spans.to_mut().retain(stays);
         }
         spans.len() < count
@@ -105,13 +106,13 @@ impl Protection {
 
     fn refuses_unless(
         &mut self,
-        patterns: &Patterns,
+        router: &Router,
         topic: &[u8],
         deletes: impl Fn() -> bool,
     ) -> bool {
         let is_refused = self.is_any_full
             && self.prefixes.iter().any(|it| topic.starts_with(it))
-            && patterns.router.may_keep(topic)
+            && router.may_keep(topic)
             && !deletes();
         self.refused += u64::from(is_refused);
         is_refused

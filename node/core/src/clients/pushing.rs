@@ -16,7 +16,7 @@ use crate::settings::Right;
 use crate::wire::queues::Verdict;
 
 /// A message with a push or a cancellation.
-pub(super) struct Enveloped {
+pub(crate) struct Enveloped {
     /// The socket behind a proxy that has sent it.
     address: Address,
     /// The frames before the command, with their headers. The answer begins with them.
@@ -25,14 +25,14 @@ pub(super) struct Enveloped {
 }
 
 /// Such a command that is valid and permitted.
-pub(super) enum Accepted {
+pub(crate) enum Accepted {
     Push(AckedPush),
     Cancel(PushId, Cancel),
 }
 
 impl Enveloped {
     /// Parses a message if it is one. `is_req` says whether the client is a REQ socket.
-    pub(super) fn parse(chunk: &Bytes, span: &Span, is_req: bool) -> Option<Self> {
+    pub(crate) fn parse(chunk: &Bytes, span: &Span, is_req: bool) -> Option<Self> {
         let (address, content) = Address::take(chunk, span);
         let mut all = frames(chunk, content.range());
         let mut next = || all.next().map(|(start, body)| (start, &chunk[body]));
@@ -58,7 +58,7 @@ impl Enveloped {
     }
 
     /// Checks a command. If it is invalid or not permitted, the client gets an error.
-    pub(super) fn accept(
+    pub(crate) fn accept(
         self,
         context: &mut Context,
         services: &mut Services,
@@ -103,7 +103,7 @@ impl Enveloped {
     }
 
     /// A command was over the limits.
-    pub(super) fn refuse_excess(self, services: &mut Services, client: ClientId, text: &str) {
+    pub(crate) fn refuse_excess(self, services: &mut Services, client: ClientId, text: &str) {
         let (id, envelope) = (
             self.command.map_or_else(|it| it.id, |it| it.0),
             self.envelope,
@@ -115,7 +115,7 @@ impl Enveloped {
 
 /// Notifies a client that its task is committed, with its id. That is empty if no owner can name
 /// the task.
-pub(super) fn notify_identified(
+pub(crate) fn notify_identified(
     services: &mut Services,
     client: ClientId,
     id: &PushId,
@@ -135,7 +135,7 @@ pub(super) fn notify_identified(
 }
 
 /// Notifies a client that its task is committed, or why not.
-pub(super) fn notify_pushed(
+pub(crate) fn notify_pushed(
     services: &mut Services,
     client: ClientId,
     id: &PushId,
@@ -174,7 +174,7 @@ pub(super) fn notify_pushed(
     refuse_push(services, client, id, code, text);
 }
 
-pub(super) fn refuse_push(
+pub(crate) fn refuse_push(
     services: &mut Services,
     client: ClientId,
     id: &PushId,
@@ -185,7 +185,7 @@ pub(super) fn refuse_push(
     answer_push(services, client, id, &error);
 }
 
-pub(super) fn answer_push(
+pub(crate) fn answer_push(
     services: &mut Services,
     client: ClientId,
     id: &PushId,

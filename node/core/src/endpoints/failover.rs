@@ -28,7 +28,7 @@ const LONG_PAUSE: Time = Time::from_secs(5);
 
 /// The addresses that this node is a candidate for.
 #[derive(Debug, Default)]
-pub(in crate::core) struct Candidacies(BTreeMap<String, Candidacy>);
+pub(crate) struct Candidacies(BTreeMap<String, Candidacy>);
 
 /// Invariant: the node announces its `place` and each node in `replaced`, and announces itself as
 /// the holder exactly while it may connect.

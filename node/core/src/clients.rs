@@ -1,0 +1,372 @@
+//! The clients of a node: their messages, and messages for them, by the type of their socket.
+
+pub(crate) mod answers;
+pub(crate) mod cancelling;
+mod commands;
+mod notices;
+pub(crate) mod pushing;
+mod rights;
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+use zmesh_zmtp::address::Address;
+use zmesh_zmtp::excess::Excess;
+use zmesh_zmtp::frames::Span;
+use zmesh_zmtp::parts::Parts;
+
+use self::answers::refuse;
+use self::notices::Notices;
+use self::pushing::Enveloped;
+use self::rights::Rights;
+use crate::command::Command;
+use crate::mesh::{ClientId, Time};
+use crate::output::Output;
+use crate::patterns::Patterns;
+use crate::patterns::context::Context;
+use crate::settings::Right;
+use crate::values::protection::REFUSAL;
+use crate::{command, pubsub};
+
+/// The kind of a client. The node's `clients/socket_types.rs` assigns one to each socket type.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ClientKind {
+    /// It publishes: PUB, XPUB.
+    Publisher,
+    /// It subscribes: SUB, XSUB.
+    Subscriber,
+    /// It pushes tasks: PUSH.
+    Pusher,
+    /// It does the tasks of this queue: PULL, at a port for this queue or with its name in
+    /// `ZMQ_PLAIN_USERNAME`.
+    Puller(Bytes),
+    /// It sends commands, so it can use every pattern: DEALER.
+    Dealer,
+    /// It sends requests: REQ.
+    Req,
+    /// It answers requests to this service: REP, at a port for this service or with its name in
+    /// `ZMQ_PLAIN_USERNAME`.
+    Rep(Bytes),
+    /// Each of its messages is a request to this service: REQ or DEALER at an endpoint.
+    Requester {
+        /// The service.
+        service: Bytes,
+        /// Whether its requests have a deadline, and it gets errors.
+        errors: bool,
+    },
+    /// ROUTER at a bound endpoint. With a credit above 1, requests begin with their id.
+    Router {
+        /// The service.
+        service: Bytes,
+        /// How many requests it has at a time.
+        credit: u32,
+    },
+    /// One of the connections to a ROUTER socket that an endpoint dials. When it gets its first
+    /// request, the driver must open another.
+    DialedRouter {
+        /// The service.
+        service: Bytes,
+        /// How many requests all these connections have at a time.
+        credit: u32,
+        /// An id that they share, and that no client has.
+        worker: ClientId,
+    },
+    /// The connection between an edge and its hub, at either end.
+    Uplink,
+}
+
+impl ClientKind {
+    /// Whether such a client sends messages but gets none.
+    pub fn only_sends(&self) -> bool {
+        matches!(self, Self::Publisher | Self::Pusher)
+    }
+
+    /// Whether such a client sends or answers requests.
+    pub fn uses_requests(&self) -> bool {
+        matches!(self, Self::Dealer | Self::Req | Self::Requester { .. }) || self.only_replies()
+    }
+
+    /// Whether it is a REP or ROUTER socket.
+    pub fn only_replies(&self) -> bool {
+        matches!(
+            self,
+            Self::Rep(_) | Self::Router { .. } | Self::DialedRouter { .. }
+        )
+    }
+}
+
+/// Messages that a client has sent.
+#[derive(Clone, Copy, Debug)]
+pub struct ClientMessages<'a> {
+    /// The routing id of its socket, or a unique one.
+    pub identity: &'a [u8],
+    /// The buffer that was read.
+    pub chunk: &'a Bytes,
+    /// The positions of the messages in it.
+    pub spans: &'a [Span],
+}
+
+/// Whole messages for a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Segment {
+    /// Messages that match its subscriptions.
+    Published(pubsub::Segment),
+    /// Requests, replies, acks and errors.
+    Replies(Bytes),
+    /// Tasks. Some count as done once they are written: see [`Input::TasksWritten`].
+    ///
+    /// [`Input::TasksWritten`]: crate::core::Input::TasksWritten
+    Tasks(Bytes),
+}
+
+impl Segment {
+    /// The bytes to write.
+    pub fn bytes(&self) -> &Bytes {
+        match self {
+            Self::Published(segment) => &segment.bytes,
+            Self::Replies(bytes) | Self::Tasks(bytes) => bytes,
+        }
+    }
+}
+
+/// The open clients of a node.
+///
+/// Invariant: a client is open in the router, and in the patterns that its kind uses, for as long
+/// as it is here. What it publishes or pushes reaches them only if its rights allow it.
+#[derive(Debug, Default)]
+pub(crate) struct Clients {
+    kinds: HashMap<ClientId, ClientKind, FixedState>,
+    rights: Rights,
+    notices: Notices,
+}
+
+impl Clients {
+    pub(crate) fn kind_of(&self, client: ClientId) -> Option<&ClientKind> {
+        self.kinds.get(&client)
+    }
+
+    pub(crate) fn rights_mut(&mut self) -> &mut Rights {
+        &mut self.rights
+    }
+
+    pub(crate) fn notices(&self) -> &Notices {
+        &self.notices
+    }
+
+    pub(crate) fn notices_mut(&mut self) -> &mut Notices {
+        &mut self.notices
+    }
+
+    pub(crate) fn may_read(&self, patterns: &mut Patterns, client: ClientId) -> bool {
+        match self.kinds.get(&client) {
+            Some(ClientKind::Publisher) => patterns.router.may_read(client),
+            Some(kind) if kind.uses_requests() => {
+                // A client with a task is always read, because it may report the task as done.
+                let has_tasks = patterns.queues.in_flight_of(client) > 0;
+                // Others wait for the replies of a service's worker.
+                let may_push =
+                    || self.may_push(patterns, client) || patterns.services.serves(client);
+                let has_room = || patterns.services.may_read(client) && may_push();
+                (has_tasks || has_room()) && patterns.router.may_read_dealer(client)
+            }
+            Some(ClientKind::Pusher) => self.may_push(patterns, client),
+            _ => true,
+        }
+    }
+
+    fn may_push(&self, patterns: &Patterns, client: ClientId) -> bool {
+        let is_restricted = self.rights.rule_of(client).is_some();
+        patterns.queues.may_read(client) && (!is_restricted || patterns.queues.has_share(client))
+    }
+
+    pub(crate) fn is_idle(&self, patterns: &Patterns, client: ClientId) -> bool {
+        let is_publisher = self.kinds.get(&client) == Some(&ClientKind::Publisher);
+        let published = is_publisher || patterns.router.has_published_all(client);
+        let is_free = patterns.router.is_free(client) && !patterns.queues.is_awaited_by(client);
+        is_free && published && patterns.services.is_idle(client) && patterns.queues.is_idle(client)
+    }
+
+    pub(crate) fn take_segment(
+        &self,
+        patterns: &mut Patterns,
+        client: ClientId,
+        now: Time,
+    ) -> Option<Segment> {
+        match self.kinds.get(&client)? {
+            ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Pusher => {
+                let segment = patterns.router.take_segment(client, now)?;
+                return Some(Segment::Published(segment));
+            }
+            _ => {}
+        }
+        if let Some(replies) = patterns.services.take_segment(client) {
+            patterns.services.handle_read(client, now);
+            return Some(Segment::Replies(replies));
+        }
+        patterns.queues.take_segment(client).map(Segment::Tasks)
+    }
+
+    pub(crate) fn open(
+        &mut self,
+        patterns: &mut Patterns,
+        client: ClientId,
+        kind: ClientKind,
+        now: Time,
+    ) {
+        let (services, queues) = (&mut patterns.services, &mut patterns.queues);
+        if self.kinds.insert(client, kind.clone()).is_none() {
+            patterns.router.handle_client_opened(client);
+        }
+        match kind {
+            ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Uplink => {}
+            ClientKind::Pusher => queues.handle_pusher_opened(client),
+            ClientKind::Puller(queue) => {
+                queues.handle_puller_opened(client, queue, now);
+            }
+            ClientKind::Dealer => services.handle_client_opened(client),
+            ClientKind::Req => services.handle_req_opened(client),
+            ClientKind::Rep(service) => services.handle_rep_opened(client, service, now),
+            ClientKind::Requester { service, errors } => {
+                services.handle_requester_opened(client, service, errors);
+            }
+            ClientKind::DialedRouter {
+                service,
+                credit,
+                worker,
+            } => services.handle_router_dialed(client, worker, service, credit, now),
+            ClientKind::Router { service, credit } => {
+                services.handle_router_opened(client, service, credit, now);
+            }
+        }
+        let rule = self.rights.rule_of(client).cloned();
+        let name = rule.as_ref().map(|it| it.name.as_str());
+        patterns.router.handle_share(client, name);
+        services.handle_client_rule(client, rule);
+    }
+
+    pub(crate) fn retire(&self, patterns: &mut Patterns, client: ClientId, now: Time) {
+        match self.kinds.get(&client) {
+            Some(kind) if kind.only_replies() => patterns.services.handle_retired(client, now),
+            Some(ClientKind::Puller(queue)) => patterns.queues.handle_retired(client, queue, now),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn close(&mut self, patterns: &mut Patterns, client: ClientId, now: Time) {
+        let Some(kind) = self.kinds.remove(&client) else {
+            return;
+        };
+        patterns.router.handle_client_closed(client, now);
+        self.rights.handle_closed(client);
+        self.notices.handle_closed(client);
+        match kind {
+            ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Uplink => {}
+            ClientKind::Pusher => patterns.queues.handle_pusher_closed(client),
+            ClientKind::Puller(_) => patterns.queues.handle_client_closed(client, now),
+            ClientKind::Dealer
+            | ClientKind::Req
+            | ClientKind::Rep(_)
+            | ClientKind::Requester { .. }
+            | ClientKind::Router { .. }
+            | ClientKind::DialedRouter { .. } => {
+                patterns.services.handle_client_closed(client, now);
+                patterns.queues.handle_pusher_closed(client);
+                patterns.queues.handle_client_closed(client, now);
+            }
+        }
+    }
+
+    pub(crate) fn handle_messages(
+        &mut self,
+        context: &mut Context,
+        patterns: &mut Patterns,
+        client: ClientId,
+        messages: &ClientMessages<'_>,
+    ) {
+        let ClientMessages { chunk, spans, .. } = *messages;
+        let (rights, now) = (&self.rights, context.now);
+        match self.kinds.get(&client) {
+            Some(ClientKind::Publisher) => {
+                let mut spans = rights.permitted(context, client, Right::Publish, chunk, spans);
+                if context
+                    .protection
+                    .filter(&patterns.router, chunk, &mut spans)
+                {
+                    context
+                        .outputs
+                        .push_back(Output::Dropped(client, REFUSAL.into()));
+                }
+                patterns.router.handle_publish(client, chunk, &spans, now);
+            }
+            Some(ClientKind::Pusher) => {
+                let spans = rights.permitted(context, client, Right::Push, chunk, spans);
+                let wrong = patterns.queues.handle_pushes(client, chunk, &spans, now);
+                let dropped = wrong.map(|text| Output::Dropped(client, text));
+                context.outputs.extend(dropped);
+            }
+            Some(kind @ (ClientKind::Dealer | ClientKind::Req)) => {
+                let is_req = *kind == ClientKind::Req;
+                self.handle_commands(context, patterns, (client, is_req), messages);
+            }
+            // These send no commands, whatever their payloads look like.
+            Some(
+                ClientKind::Rep(_)
+                | ClientKind::Requester { .. }
+                | ClientKind::Router { .. }
+                | ClientKind::DialedRouter { .. },
+            ) => {
+                for span in spans {
+                    patterns
+                        .services
+                        .handle_client_message(client, chunk, span, now);
+                }
+            }
+            Some(ClientKind::Subscriber | ClientKind::Puller(_) | ClientKind::Uplink) | None => {}
+        }
+    }
+
+    /// A message over the limits was dropped. REQ and DEALER sockets get an error in the format of
+    /// the reply that they wait for.
+    pub(crate) fn handle_excess(
+        &self,
+        context: &mut Context,
+        patterns: &mut Patterns,
+        client: ClientId,
+        excess: &Excess,
+        text: String,
+    ) {
+        let (services, queues) = (&mut patterns.services, &mut patterns.queues);
+        let (head, now) = (&excess.head, context.now);
+        match self.kinds.get(&client) {
+            Some(
+                ClientKind::Rep(_) | ClientKind::Router { .. } | ClientKind::DialedRouter { .. },
+            ) => {
+                return services.handle_excess(client, excess, text, now);
+            }
+            Some(ClientKind::Requester { .. }) => {
+                services.handle_excess(client, excess, text.clone(), now);
+            }
+            Some(kind @ (ClientKind::Dealer | ClientKind::Req)) => {
+                let is_req = *kind == ClientKind::Req;
+                if let Some(push) = Enveloped::parse(head, &excess.span, is_req) {
+                    return push.refuse_excess(services, client, &text);
+                }
+                let (address, content) = Address::take(head, &excess.span);
+                if command::is_about_requests(content.topic(head)) {
+                    return services.handle_excess(client, excess, text, now);
+                }
+                let id = match Command::parse(&Parts::of(head, &content)) {
+                    Ok(Command::Publish { id, .. }) => id,
+                    Ok(_) => Bytes::new(),
+                    Err(wrong) => wrong.id,
+                };
+                return refuse(services, client, &address, &text, &id);
+            }
+            Some(ClientKind::Publisher) => patterns.router.handle_excess(),
+            Some(ClientKind::Pusher) => queues.handle_excess(),
+            _ => {}
+        }
+        context.outputs.push_back(Output::Dropped(client, text));
+    }
+}
