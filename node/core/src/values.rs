@@ -20,6 +20,7 @@ mod context;
 mod copies;
 pub(crate) mod deleting;
 mod dispatch;
+pub(crate) mod get;
 mod log;
 mod offers;
 mod owner;

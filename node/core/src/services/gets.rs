@@ -1,26 +1,23 @@
-//! `$zmesh.get`: sends clients the kept messages of topics without a subscription.
+//! The replies to `$zmesh.get`, and its limits.
 //!
 //! A DEALER socket gets one message for each, as fast as it reads, and then the end. A REQ socket
 //! gets a single reply, so this is a page, from which it can continue.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use zmesh_partition::Partition;
-use zmesh_zmtp::frames::{WIDEST, frames, last_frame, message};
+use zmesh_zmtp::frames::{frames, last_frame, message};
 
 use super::context::Context;
 use super::reply::{Form, Reply};
 use crate::command::PARTIAL;
-use crate::memory::compact;
-use crate::mesh::{ClientId, Coverage, Instance, Time};
-use crate::names::name_of;
+use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Inner, Output};
-use crate::pubsub::{Orders, READ_TICK, Reader, for_each_message};
+use crate::pubsub::{Orders, READ_TICK, Reader};
 use crate::values::NOT_KEPT;
+use crate::values::get::{Owners, Reading};
 use crate::wire::PartitionSet;
 use crate::wire::services::Code;
-use crate::wire::values::{FIRST_GET, KEPT, Page};
+use crate::wire::values::{FIRST_GET, Page};
 
 /// A get fails if it makes no progress for this long.
 const TIMEOUT: Time = Time::from_secs(5);
@@ -59,7 +56,7 @@ pub(super) struct Get {
 struct Open {
     client: ClientId,
     reply: Reply,
-    reader: Reader,
+    reading: Reading,
     /// When it fails without progress.
     until: Time,
     /// Messages that were found.
@@ -67,10 +64,6 @@ struct Open {
     /// The messages for a REQ socket, and their bytes.
     page: Vec<Bytes>,
     page_bytes: usize,
-    /// Whether values may be missing, so that it must end with an error.
-    is_partial: bool,
-    /// See [`Get::is_exact`].
-    is_exact: bool,
 }
 
 /// All gets of this node's clients.
@@ -80,8 +73,7 @@ pub(super) struct Gets {
     /// How many requests for pages were sent.
     asked: u64,
     next_tick: Option<Time>,
-    /// The partitions of each owner in this node's view, once a get has needed them.
-    owners: BTreeMap<Instance, PartitionSet>,
+    owners: Owners,
     /// The node is disconnecting its clients, and refuses new gets.
     pub(super) is_withdrawn: bool,
     /// The rules that say which topics have kept messages.
@@ -99,48 +91,41 @@ impl Open {
         self.page_bytes >= READ_AHEAD_BYTES
     }
 
-    /// Takes the messages of these partitions from a page.
-    fn take(&mut self, context: &mut Context, page: &Page, read: &PartitionSet) {
-        let taken = page.batch.for_each_record(|header, chunk, range| {
-            if !read.contains(header.partition & !KEPT) {
-                return Ok(());
-            }
-            for_each_message(chunk, range, WIDEST, |span| {
-                if self.is_exact && name_of(&span, chunk) != self.reader.prefix {
-                    return;
-                }
-                let message = compact(&chunk.slice(span.range()));
-                self.count += 1;
-                if self.is_paged() {
-                    self.page_bytes += message.len();
-                    self.page.push(message);
-                } else {
-                    let mut head = self.reply.envelope();
-                    head.push(b"$zmesh.value".into());
-                    context.push(self.client, &head, &message);
-                }
-            })
-        });
-        debug_assert!(taken.is_ok(), "pages contain whole messages");
+    /// Takes the messages of a page, except those of the `doubted` partitions.
+    fn take(&mut self, context: &mut Context, page: (Instance, &Page), doubted: &PartitionSet) {
+        let (mut found, now) = (Vec::new(), context.now);
+        if (self.reading).take(&context.mesh, page, doubted, now, |it| found.push(it)) {
+            self.until = now + TIMEOUT;
+        }
+        self.count += found.len() as u64;
+        if self.is_paged() {
+            self.page_bytes += found.iter().map(Bytes::len).sum::<usize>();
+            return self.page.extend(found);
+        }
+        let mut head = self.reply.envelope();
+        head.push(b"$zmesh.value".into());
+        for message in found {
+            context.push(self.client, &head, &message);
+        }
     }
 
     /// Ends it with the messages that were found.
     fn finish(self, context: &mut Context) {
-        if self.is_partial && self.page.is_empty() {
+        if self.reading.is_partial && self.page.is_empty() {
             return context.write_error(self.client, &self.reply, Code::Timeout, MISSING, "");
         }
         let mut head = self.reply.envelope();
         let count = self.count.to_string();
         if !self.is_paged() {
-            head.extend([b"$zmesh.end", &self.reader.prefix[..]].map(Into::into));
+            head.extend([b"$zmesh.end", &self.reading.reader.prefix[..]].map(Into::into));
             context.push(self.client, &head, &last_frame(count.as_bytes()));
             return;
         }
-        let mut next = match self.reader.pending.is_empty() {
+        let mut next = match self.reading.reader.pending.is_empty() {
             true => Vec::new(),
-            false => self.reader.pending.to_bytes(),
+            false => self.reading.reader.pending.to_bytes(),
         };
-        next.extend(self.is_partial.then_some(PARTIAL));
+        next.extend(self.reading.is_partial.then_some(PARTIAL));
         head.extend([b"$zmesh.values", &next[..]].map(Into::into));
         context.push(self.client, &head, &page_body(&count, &self.page));
     }
@@ -174,13 +159,15 @@ impl Gets {
         self.open.push(Open {
             client,
             reply: get.reply,
-            reader: Reader::new(get.prefix.to_vec(), get.partitions),
+            reading: Reading {
+                reader: Reader::new(get.prefix.to_vec(), get.partitions),
+                is_partial: get.is_partial,
+                is_exact: get.is_exact,
+            },
             until: context.now + TIMEOUT,
             count: 0,
             page: Vec::new(),
             page_bytes: 0,
-            is_partial: get.is_partial,
-            is_exact: get.is_exact,
         });
         self.next_tick.get_or_insert(context.now + READ_TICK);
         self.advance(context, self.open.len() - 1);
@@ -217,7 +204,7 @@ impl Gets {
         }
         let nodes = context.mesh.live().iter().copied().chain([context.me]);
         let mut last_id = FIRST_GET + self.asked;
-        let asked = open.reader.ask(nodes, &mut last_id, context.now);
+        let asked = open.reading.reader.ask(nodes, &mut last_id, context.now);
         self.asked += asked.len() as u64;
         let asked = asked.into_iter();
         let asked = asked.map(|(node, fetch)| Output::Inner(Inner::Fetch(node, fetch)));
@@ -234,46 +221,22 @@ impl Gets {
         stale: &PartitionSet,
     ) {
         let mut open = self.open.iter_mut();
-        let Some(at) = open.position(|it| it.reader.has_asked_for(from, page)) else {
+        let Some(at) = open.position(|it| it.reading.reader.has_asked_for(from, page)) else {
             return;
         };
-        self.open[at].is_partial |=
-            page.is_warning() || context.mesh.coverage() == Coverage::Partial;
+        let open = &mut self.open[at];
         if page.is_warning() {
+            open.reading.is_partial = true;
             return;
         }
-        let mut doubted = self.foreign(context, from, page);
+        let mut doubted = self.owners.foreign(&context.mesh, from, page);
         doubted.extend(stale.iter());
-        let open = &mut self.open[at];
-        let read = open.reader.take(from, page, &doubted, context.now);
-        if !read.is_empty() {
-            open.until = context.now + TIMEOUT;
-        }
-        open.take(context, page, &read);
-        let is_full = open.is_full() && !open.reader.is_waiting();
-        match is_full || open.reader.pending.is_empty() {
+        open.take(context, (from, page), &doubted);
+        let is_full = open.is_full() && !open.reading.reader.is_waiting();
+        match is_full || open.reading.reader.pending.is_empty() {
             true => self.end(context, at).finish(context),
             false => self.advance(context, at),
         }
-    }
-
-    /// The partitions of a page that have another owner in this node's view. A node that has only
-    /// just met the mesh answers for all partitions, without having their values.
-    fn foreign(&mut self, context: &Context, from: Instance, page: &Page) -> PartitionSet {
-        if self.owners.is_empty() {
-            for partition in Partition::all() {
-                let owner = context.mesh.live_owner_of(partition);
-                self.owners
-                    .entry(owner)
-                    .or_default()
-                    .insert(partition.get());
-            }
-        }
-        let mut foreign = page.partitions.clone();
-        if let Some(owned) = self.owners.get(&from) {
-            foreign.subtract(owned);
-        }
-        foreign
     }
 
     fn fail(&mut self, context: &mut Context, at: usize, text: &str) {
@@ -299,7 +262,7 @@ impl Gets {
     /// The members or the ring have changed. Asks the new owners at once for what the former ones
     /// did not send.
     pub(super) fn handle_topology(&mut self, context: &mut Context) {
-        self.owners.clear();
+        self.owners = Owners::default();
         let live = context
             .mesh
             .live()
@@ -308,7 +271,7 @@ impl Gets {
             .chain([context.me])
             .collect();
         for at in 0..self.open.len() {
-            self.open[at].reader.handle_ring(&live);
+            self.open[at].reading.reader.handle_ring(&live);
             self.advance(context, at);
         }
     }

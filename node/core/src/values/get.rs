@@ -1,0 +1,74 @@
+//! A get: reads the values of a prefix once, from the owners of their partitions.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use zmesh_partition::Partition;
+use zmesh_zmtp::frames::WIDEST;
+
+use crate::memory::compact;
+use crate::mesh::{Coverage, Instance, Mesh, Time};
+use crate::names::name_of;
+use crate::pubsub::{Reader, for_each_message};
+use crate::wire::PartitionSet;
+use crate::wire::values::{KEPT, Page};
+
+/// The progress of one get.
+#[derive(Debug)]
+pub(crate) struct Reading {
+    pub(crate) reader: Reader,
+    /// Whether values may be missing, so that it must end with an error.
+    pub(crate) is_partial: bool,
+    /// Whether the prefix is a whole topic.
+    pub(crate) is_exact: bool,
+}
+
+/// The partitions of each owner in this node's view, once a get has needed them.
+#[derive(Debug, Default)]
+pub(crate) struct Owners(BTreeMap<Instance, PartitionSet>);
+
+impl Reading {
+    /// Passes on the messages of a page, except those of the `doubted` partitions. Returns whether
+    /// that is progress.
+    pub(crate) fn take(
+        &mut self,
+        mesh: &Mesh,
+        (from, page): (Instance, &Page),
+        doubted: &PartitionSet,
+        now: Time,
+        mut found: impl FnMut(Bytes),
+    ) -> bool {
+        self.is_partial |= mesh.coverage() == Coverage::Partial;
+        let read = self.reader.take(from, page, doubted, now);
+        let taken = page.batch.for_each_record(|header, chunk, range| {
+            if !read.contains(header.partition & !KEPT) {
+                return Ok(());
+            }
+            for_each_message(chunk, range, WIDEST, |span| {
+                if !self.is_exact || name_of(&span, chunk) == self.reader.prefix {
+                    found(compact(&chunk.slice(span.range())));
+                }
+            })
+        });
+        debug_assert!(taken.is_ok(), "pages contain whole messages");
+        !read.is_empty()
+    }
+}
+
+impl Owners {
+    /// The partitions of a page that have another owner in this node's view. A node that has only
+    /// just met the mesh answers for all partitions, without having their values.
+    pub(crate) fn foreign(&mut self, mesh: &Mesh, from: Instance, page: &Page) -> PartitionSet {
+        if self.0.is_empty() {
+            for partition in Partition::all() {
+                let owned = self.0.entry(mesh.live_owner_of(partition)).or_default();
+                owned.insert(partition.get());
+            }
+        }
+        let mut foreign = page.partitions.clone();
+        if let Some(owned) = self.0.get(&from) {
+            foreign.subtract(owned);
+        }
+        foreign
+    }
+}
