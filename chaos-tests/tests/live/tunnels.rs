@@ -183,6 +183,32 @@ fn a_tunnel_that_connects_to_its_own_bound_end_names_the_remedy() {
 }
 
 #[test]
+fn a_client_waits_with_its_first_bytes_until_a_server_starts() {
+    let network = Network::new(3);
+    let offer = "--tunnel=name=app,connect=tcp://127.0.0.1:6000";
+    let on = |host, it: Options| it.on(network.host(host), [5555, 5556, 5557]);
+    let mesh = Mesh::start_each(3, |host, it| {
+        on(host, it).flags(&[[BIND, offer, offer][host]])
+    });
+    let mut client = connect(&mesh.nodes[0], 0);
+    client.write_all(b"first").unwrap();
+    drop(connect(&mesh.nodes[0], 0));
+    for node in &mesh.nodes[1..] {
+        wait_end(node, 0, Endpoint::is_down);
+    }
+    let bind = || TcpListener::bind("127.0.0.1:6000").unwrap();
+    let listener = mesh.nodes[2].options.inside(bind);
+    listener.set_nonblocking(true).unwrap();
+    let server = wait::until("the first client", || {
+        let server = accept(&listener);
+        (server.peek(&mut [0]).unwrap() > 0).then_some(server)
+    });
+    client.shutdown(Shutdown::Write).unwrap();
+    assert_eq!(rest(&server), b"first");
+    pass(&server, &client);
+}
+
+#[test]
 fn clients_move_on_when_a_server_stops_and_when_its_node_drains() {
     let mut servers = [(); 3].map(|()| Some(server()));
     let [a, b, c] = servers.each_ref().map(|it| &it.as_ref().unwrap().1);

@@ -360,6 +360,13 @@ impl Mesh {
         self.contacts.values().any(|it| it.state().is_cut_off())
     }
 
+    /// Whether it is cut off from more members than are on its side, including itself.
+    pub(crate) fn is_in_minority(&self) -> bool {
+        let cut_off = self.current().filter(|it| self.is_cut_off_from(*it));
+        let near = self.live.iter().filter(|it| !self.is_cut_off_from(**it));
+        self.is_unreachable() || cut_off.count() > near.count() + 1
+    }
+
     /// Whether this node has withdrawn because nobody can link to it, so that it counts as dead.
     pub(crate) fn is_unreachable(&self) -> bool {
         self.own_standby() == Some(Standby::Unreachable)

@@ -27,6 +27,9 @@ use crate::wire::tunnels::Message;
 const SHARED_CREDIT_BYTES: usize = 64 << 20;
 const MEMORY_DIVISOR: usize = 64;
 
+/// The first link version that answers an Open with a Credit.
+const ANSWERING_PROTOCOL: u16 = 14;
+
 const MOVED: &str = "another node serves this tunnel now";
 const LOST: &str = "the node at the other end has stopped, or was silent for too long";
 
@@ -82,7 +85,8 @@ impl<'a> Tunnels<'a> {
         let peer = self.server_of(name).filter(|it| self.check_sessions(*it))?;
         self.state.last_number += 2;
         let id = TunnelId(peer, self.state.last_number);
-        let connection = Connection::new(name.into(), peer);
+        let answers = self.context.mesh.supports(peer, ANSWERING_PROTOCOL);
+        let connection = Connection::new(name.into(), peer, answers);
         self.state.connections.insert(id, connection);
         self.post(id, |to| Message::Open(to, name.into(), fingerprint));
         Some(id)
@@ -96,15 +100,27 @@ impl<'a> Tunnels<'a> {
         };
         connection.set_dialed(is_connected);
         let group = group_of(connection.name()).to_string();
+        if is_connected {
+            self.post(id, |to| Message::Credit(to, 0));
+        }
         if self.server_of(&group) != Some(self.context.mesh.me()) {
             return;
         }
         let mut all = self.state.connections.values();
         if is_connected {
-            self.state.offers.move_to_front(self.router, &group);
+            // A server on the larger side must keep its clients when this node returns.
+            if !self.context.mesh.is_in_minority() {
+                self.state.offers.move_to_front(self.router, &group);
+            }
         } else if !all.any(|it| it.proves_server() && group_of(it.name()) == group) {
             self.state.offers.move_to_back(self.router, &group);
         }
+    }
+
+    /// Answers [`Output::DialTunnel`] with an error for which its client must not wait.
+    pub fn refuse(&mut self, id: TunnelId, error: &str) {
+        self.post(id, |to| Message::Credit(to, 0));
+        self.close(id, Some(error));
     }
 
     /// What the driver can do for a connection. [`Output::Tunnel`] follows when this changes.
@@ -208,7 +224,7 @@ impl<'a> Tunnels<'a> {
         if self.server_of(&name) != Some(me) {
             return self.post(id, |to| Message::Close(to, Some(MOVED.into())));
         }
-        let connection = Connection::new(name.clone(), me);
+        let connection = Connection::new(name.clone(), me, false);
         self.state.connections.insert(id, connection);
         self.context
             .outputs

@@ -30,6 +30,9 @@ pub struct TunnelStatus {
     pub is_ended: bool,
     /// What the program sends is discarded.
     pub is_closed: bool,
+    /// The server's node has neither reached its program nor refused for good. If the connection
+    /// closes now, the client can wait for another attempt.
+    pub is_pending: bool,
 }
 
 /// What the other end still does.
@@ -47,6 +50,7 @@ pub(super) struct Connection {
     server: Instance,
     /// This node has connected to the program, and has not read its end.
     is_dialed: bool,
+    is_pending: bool,
     phase: Phase,
     own_credit: usize,
     peer_credit: usize,
@@ -59,11 +63,12 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(name: String, server: Instance) -> Self {
+    pub(super) fn new(name: String, server: Instance, is_pending: bool) -> Self {
         Self {
             name,
             server,
             is_dialed: false,
+            is_pending,
             phase: Phase::Open,
             own_credit: FIRST_CREDIT_BYTES,
             peer_credit: FIRST_CREDIT_BYTES,
@@ -106,6 +111,7 @@ impl Connection {
             unwritten: self.slices.front().cloned().unwrap_or_default(),
             is_ended: self.phase != Phase::Open && self.unwritten == 0,
             is_closed: self.is_closed(),
+            is_pending: self.is_pending,
         }
     }
 
@@ -136,6 +142,7 @@ impl Connection {
                 }
             }
             (Message::Credit(_, bytes), _) => {
+                self.is_pending = false;
                 self.own_credit = self.own_credit.saturating_add(bytes as usize);
             }
             (Message::End(_), _) => self.phase = Phase::OnlyReads,

@@ -2,7 +2,8 @@
 //!
 //! Each announces a rank, and the live node with the lowest one serves. A new node begins at the
 //! back, and so does one that cannot reach its program. A node that has reached it moves to the
-//! front, so that its predecessor does not take over again when it returns.
+//! front, so that its predecessor does not take over again when it returns. It stays where it is
+//! while it is cut off from most members.
 
 use std::collections::BTreeMap;
 

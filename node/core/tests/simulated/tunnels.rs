@@ -227,6 +227,27 @@ fn one_node_serves_a_group_until_it_dies_and_not_again_when_it_returns() {
 }
 
 #[test]
+fn a_node_that_was_cut_off_takes_no_tunnel_from_a_healthy_one() {
+    let mut world = World::new(0, 3);
+    let ends = world.connect("k/a", true);
+    world.0.pass(SECOND);
+    world.0.view_of(3, &[3], &[3]);
+    world.0.outputs.clear();
+    let own = world.at(3, |it| it.open("k/a", String::new())).unwrap();
+    let dial = world.0.outputs.iter().find_map(|it| match it {
+        (3, Output::DialTunnel(id, ..)) => Some(*id),
+        _ => None,
+    });
+    world.at(3, |it| {
+        it.handle_dialed(dial.expect("it serves itself"), true)
+    });
+    world.0.update_views();
+    world.0.pass(SECOND);
+    assert_eq!(ends.map(|it| world.status(it).is_closed), [false; 2]);
+    assert!(world.status((3, own)).is_closed);
+}
+
+#[test]
 fn nodes_take_turns_until_one_reaches_its_program() {
     let mut world = World::new(0, 4);
     let mut server = |name, is_running| world.connect(name, is_running)[1].0;

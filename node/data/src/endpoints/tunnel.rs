@@ -4,6 +4,7 @@ mod ahead;
 mod closing;
 mod connection;
 mod loops;
+mod waiting;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use tokio::task::spawn_local;
 use tokio::time::{interval, sleep};
 use zmesh_core::output::TunnelId;
 
-use self::connection::carry;
+use self::connection::{carry, configure};
 use self::loops::{LOOP, fingerprint};
 use super::{REMOVAL_TIMEOUT, bind, connect};
 use crate::driver::{Driver, EndpointState, Phase, State};
@@ -62,6 +63,14 @@ pub(super) async fn run(
     }
 }
 
+/// Why a client has no connection to the server.
+enum Undialed {
+    /// The client waits.
+    NoServer(String),
+    /// Only an operator can help.
+    Refused(&'static str),
+}
+
 /// Connects to a server whenever the core asks for it.
 pub(crate) async fn dial_tunnels(driver: Rc<Driver>) {
     loop {
@@ -69,8 +78,12 @@ pub(crate) async fn dial_tunnels(driver: Rc<Driver>) {
         let driver = Rc::clone(&driver);
         spawn_local(async move {
             if let Err(error) = dial(&driver, id, &name, &client).await {
+                let at_node = |text| format!("at {}: {text}", driver.me.name);
                 driver.tunnel(|it| {
-                    it.close(id, Some(&format!("at {}: {error}", driver.me.name)));
+                    match error {
+                        Undialed::NoServer(text) => it.close(id, Some(&at_node(text))),
+                        Undialed::Refused(text) => it.refuse(id, &at_node(text.into())),
+                    }
                     it.remove(id)
                 });
             }
@@ -78,33 +91,36 @@ pub(crate) async fn dial_tunnels(driver: Rc<Driver>) {
     }
 }
 
-async fn dial(driver: &Driver, id: TunnelId, name: &str, client: &str) -> Result<(), String> {
+async fn dial(driver: &Driver, id: TunnelId, name: &str, client: &str) -> Result<(), Undialed> {
     let is_it =
         |it: &&Rc<EndpointState>| it.connects() && it.config.tunnel.as_deref() == Some(name);
     let tunnel = driver.endpoints.borrow().iter().find(is_it).cloned();
-    let tunnel = tunnel.ok_or(
+    let tunnel = tunnel.ok_or(Undialed::Refused(
         "this node serves the names with the same part before the slash, but lacks this one: \
          add its [[tunnel]] there",
-    )?;
+    ))?;
     if tunnel.is_removed.get() {
-        return Err("the node is stopping".into());
+        return Err(Undialed::NoServer("the node is stopping".into()));
     } else if driver.tunnels.has_dialed(client) {
         tunnel.enter(State::Down, driver.now());
         report(driver, &tunnel, LOOP);
-        return Err(LOOP.into());
+        return Err(Undialed::Refused(LOOP));
     }
-    let _permit = permit(driver).inspect_err(|error| report(driver, &tunnel, error))?;
+    let permit = permit(driver).inspect_err(|error| report(driver, &tunnel, error));
+    let _permit = permit.map_err(Undialed::Refused)?;
     let connected = super::dial::dial(&tunnel.config.address, &mut Default::default()).await;
     let connected = connected.map_err(|it| format!("{it}: {}", connect::remedy(&it)));
     driver.tunnel(|it| it.handle_dialed(id, connected.is_ok()));
-    let (stream, peer) = connected.inspect_err(|error| {
+    let (stream, peer) = connected.map_err(|error| {
         tunnel.enter(State::Down, driver.now());
-        report(driver, &tunnel, error);
+        report(driver, &tunnel, &error);
+        Undialed::NoServer(error)
     })?;
     if let Some(own) = fingerprint(driver, name, &stream, true) {
         driver.tunnels.note_dialed(id, own);
     }
     tunnel.enter(State::Connected, driver.now());
+    configure(&stream);
     carry(driver, &tunnel, id, stream, peer).await;
     Ok(())
 }
@@ -159,10 +175,9 @@ async fn accept(
         return Err(NEEDS_KEY);
     }
     let _permit = permit(driver)?;
-    let name = name_of(tunnel);
-    let client = fingerprint(driver, name, &stream, false).unwrap_or_default();
-    let id = driver.tunnel(|it| it.open(name, client)).ok_or(NO_SERVER)?;
-    carry(driver, tunnel, id, stream, peer).await;
+    if let Some(id) = waiting::for_server(driver, tunnel, &stream, peer).await {
+        carry(driver, tunnel, id, stream, peer).await;
+    }
     Ok(())
 }
 

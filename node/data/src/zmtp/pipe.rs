@@ -4,8 +4,6 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::ops::ControlFlow;
-use std::pin::pin;
-use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -118,10 +116,7 @@ impl Pipe {
 
     /// Whether the peer has closed its side, as far as is known. There may still be unread data.
     pub(crate) fn peer_has_ended(&self) -> bool {
-        let ready = pin!(self.stream.ready(Interest::READABLE));
-        let mut context = Context::from_waker(Waker::noop());
-        let ready = ready.poll(&mut context);
-        matches!(ready, Poll::Ready(Ok(ready)) if ready.is_read_closed())
+        super::stream::has_ended(self.stream.ready(Interest::READABLE))
     }
 
     /// How long the remote host has not answered, see [`host::silence`].

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::net::{IpAddr, SocketAddr};
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker};
 
 use bytes::BufMut;
 use socket2::SockRef;
@@ -80,6 +80,13 @@ impl Stream {
         let nothing = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
         let _ = either!(self, it => it.try_io(Interest::READABLE, nothing));
     }
+}
+
+/// Whether a wait for bytes shows at once that the peer has closed its side. There may still be
+/// unread data.
+pub(crate) fn has_ended(readable: impl Future<Output = io::Result<Ready>>) -> bool {
+    let ready = pin!(readable).poll(&mut Context::from_waker(Waker::noop()));
+    matches!(ready, Poll::Ready(Ok(ready)) if ready.is_read_closed())
 }
 
 impl From<TcpStream> for Stream {

@@ -66,6 +66,14 @@ struct Connection<'a> {
     lingered_for: Duration,
 }
 
+pub(super) fn configure(stream: &Stream) {
+    if let Some(tcp) = stream.as_tcp() {
+        // These fail only for a broken connection, which the first read finds.
+        let _ = tcp.set_nodelay(true);
+        let _ = stream.socket().set_tcp_keepalive(&KEEPALIVE);
+    }
+}
+
 /// Serves a connection of the core until it ends, and removes it.
 pub(super) async fn carry(
     driver: &Driver,
@@ -74,11 +82,6 @@ pub(super) async fn carry(
     stream: Stream,
     peer: Peer,
 ) {
-    if let Some(tcp) = stream.as_tcp() {
-        // These fail only for a broken connection, which the first read finds.
-        let _ = tcp.set_nodelay(true);
-        let _ = stream.socket().set_tcp_keepalive(&KEEPALIVE);
-    }
     let connection = Connection {
         driver,
         id,
