@@ -70,6 +70,10 @@ struct Process {
     /// While it is away: since when this node knows that, and for how long it had been away then.
     away: Option<(Time, Time)>,
     was_live: bool,
+    /// It has appeared after this node joined, and has had no link, so it has none of the data.
+    is_stranger: bool,
+    /// Its gossip record says that it has joined.
+    is_member: bool,
     /// This node would have got a later statement.
     is_current: bool,
     /// It has not answered since a cut.
@@ -102,15 +106,19 @@ impl Absences {
     /// Passes a view to the mesh, which forgets the processes that are replaced.
     pub(crate) fn handle_topology(&mut self, mesh: &mut Mesh, topology: &Topology, now: Time) {
         self.observe(mesh, now);
+        let is_stranger =
+            mesh.is_in_ring() || mesh.own_standby().is_some() && !mesh.is_unreachable();
         mesh.handle_topology(topology, now);
         self.own.set_name(name_in(&topology.record, mesh.me));
         for peer in &topology.peers {
-            let process = self.processes.entry(peer.instance);
-            let record = &mut process.or_insert(Process::of(peer.instance)).record;
-            let member = Member::decode(&peer.record).ok();
+            let process = self.processes.entry(peer.instance).or_insert(Process {
+                is_stranger,
+                ..Process::of(peer.instance)
+            });
+            let (member, record) = (Member::decode(&peer.record).ok(), &mut process.record);
             record.statement.name = name_in(&peer.record, peer.instance);
-            if member.as_ref().is_none_or(has_joined) {
-                record.fate.has_joined = true;
+            process.is_member |= member.as_ref().is_none_or(has_joined);
+            if process.is_member && !process.is_stranger {
                 self.roster.note(record.name(), Some(peer.instance), now);
             }
             // An older node states nothing. Its drain hands everything off.
@@ -201,8 +209,11 @@ impl Absences {
     fn observe(&mut self, mesh: &Mesh, now: Time) {
         let mut returned = Vec::new();
         for (id, it) in &mut self.processes {
-            let (state, fate) = (mesh.state_of(*id), it.record.fate);
+            let state = mesh.state_of(*id);
             let is_older = !mesh.supports(*id, BARRIER_PROTOCOL);
+            it.is_stranger &= !state.is_any_up() && it.record.statement.version == 0;
+            it.record.fate.has_joined |= it.is_member && !it.is_stranger;
+            let fate = it.record.fate;
             if mesh.is_live(*id) {
                 if it.away.take().is_some() {
                     (it.record.fate, it.shared) = (fate.reset(), None);
@@ -303,6 +314,8 @@ impl Process {
             record: Record::unknown(process),
             away: None,
             was_live: false,
+            is_stranger: false,
+            is_member: false,
             is_current: false,
             is_returning: false,
             had_last_copies: false,
