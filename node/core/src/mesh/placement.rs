@@ -7,10 +7,10 @@ use bincode::{Decode, Encode};
 use zmesh_gossip::{Member, Standby};
 use zmesh_partition::Partition;
 
-use super::Mesh;
 use super::ids::Instance;
 use super::mix::mix;
 use super::topology::{Ring, Topology};
+use super::{BARRIER_PROTOCOL, Mesh};
 
 impl Mesh {
     /// The node that stores the replica of this node's copy of a partition: one in another zone if
@@ -46,6 +46,11 @@ impl Mesh {
     /// Whether a node knows the messages of a link version. An older one would close its link.
     pub(crate) fn supports(&self, node: Instance, version: u16) -> bool {
         (self.sites.versions.get(&node)).is_none_or(|it| *it >= version)
+    }
+
+    /// Whether a peer is on standby for flapping, and then asks for subscriptions before it acks.
+    pub(crate) fn is_flapping(&self, node: Instance) -> bool {
+        self.sites.standby(node) == Some(Standby::Flapping) && self.supports(node, BARRIER_PROTOCOL)
     }
 
     pub(crate) fn is_in_ring(&self) -> bool {

@@ -131,6 +131,7 @@ impl Router {
             context.refresh.doubt_all();
         }
         members.joining.resume_if_due(now);
+        subscriptions.check_ready(context);
         subscriptions.release_absent(context, now);
         catching_up::retry(context);
         refresh::handle_tick(context);
@@ -181,10 +182,20 @@ impl Router {
         }
         origin.give_due(context, owner, receiver);
         self.send_accumulated();
-        if self.members.joining.take_resumed() {
-            let (owner, receiver) = (&mut self.owner, &mut self.receiver);
-            self.origin.take_backlog(&mut self.context, owner, receiver);
-            self.context.resume_publishers();
+        self.resume();
+    }
+
+    /// Publishes what has waited for the current subscriptions, once they are known.
+    fn resume(&mut self) {
+        let barrier = self.members.joining.barrier;
+        let has_passed = barrier.is_some_and(|it| self.has_passed(it) != Some(false));
+        let joining = &mut self.members.joining;
+        let was_paused = joining.take_resumed();
+        if was_paused || has_passed && !joining.follows_pause() {
+            joining.barrier = None;
+            let (context, origin) = (&mut self.context, &mut self.origin);
+            origin.take_backlog(context, &mut self.owner, &mut self.receiver, was_paused);
+            context.resume_publishers();
         }
     }
 
@@ -201,6 +212,7 @@ impl Router {
     pub fn handle_mesh(&mut self, mesh: &Mesh) {
         self.context.mesh.clone_from(mesh);
         self.context.peers.handle_mesh(mesh);
+        self.members.joining.handle_mesh(mesh);
         if mesh.is_draining() {
             self.context.ask_for_acks();
         }
@@ -391,6 +403,9 @@ impl Router {
             topic: Bytes::copy_from_slice(topic),
             rest: Bytes::copy_from_slice(rest),
         };
+        if self.members.joining.may_be_skipped() && !self.members.joining.is_paused() {
+            self.members.joining.barrier = Some(self.begin_barrier());
+        }
         if self.members.joining.is_paused() {
             return self.origin.hold(Waiting::Acked(client, acked));
         }

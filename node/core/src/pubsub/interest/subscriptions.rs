@@ -315,13 +315,18 @@ impl Subscriptions {
         }
     }
 
-    /// Finds the subscriptions that every living member has acked, and notifies the clients.
+    /// Finds the subscriptions that every living member has acked, and notifies the clients. A
+    /// flapping member is skipped while it stalls: see [`Joining::may_be_skipped`].
+    ///
+    /// [`Joining::may_be_skipped`]: crate::pubsub::remote::joining::Joining::may_be_skipped
     pub(crate) fn check_ready(&mut self, context: &mut Context) {
         if !context.has_joined {
             return;
         }
         let mut level = self.interest.version();
-        let counts = |it: &&Peer| it.state().is_awaited();
+        let is_skipped =
+            |it: &Peer| it.liveness().is_stalled() && context.mesh.is_flapping(it.instance());
+        let counts = |it: &&Peer| it.state().is_awaited() && !is_skipped(it);
         for peer in context.peers.members().filter(counts) {
             match peer.traffic.answers.acked() {
                 Some(acked) => level = level.min(acked),

@@ -1,8 +1,10 @@
 //! Decides when this node may join the mesh and when it reads publishers: once all living members
 //! have answered its greeting, which contains its subscriptions.
 
+use zmesh_gossip::Standby;
+
 use super::Peer;
-use crate::mesh::Time;
+use crate::mesh::{Mesh, Time};
 use crate::output::Output;
 use crate::pubsub::context::Context;
 use crate::pubsub::interest::subscriptions::Subscriptions;
@@ -27,6 +29,9 @@ pub(crate) struct Joining {
     paused_since: Option<Time>,
     /// The current input has allowed reading publishers again.
     is_resumed: bool,
+    may_be_skipped: bool,
+    /// While publishers are not read for an acked message: the barrier that it waits for.
+    pub(crate) barrier: Option<u64>,
 }
 
 impl Joining {
@@ -106,7 +111,26 @@ impl Joining {
 
     /// Whether publishers must not be read.
     pub(crate) fn is_paused(&self) -> bool {
+        self.paused_since.is_some() || self.barrier.is_some()
+    }
+
+    /// Whether publishers are not read because this node did not run.
+    pub(crate) fn follows_pause(&self) -> bool {
         self.paused_since.is_some()
+    }
+
+    /// Whether subscriptions may have become ready without this node, because it flaps. It must
+    /// then pass a barrier before each ack.
+    pub(crate) fn may_be_skipped(&self) -> bool {
+        self.may_be_skipped
+    }
+
+    /// The members know of the end of its standby when they agree on a ring with it.
+    pub(crate) fn handle_mesh(&mut self, mesh: &Mesh) {
+        self.may_be_skipped = match mesh.own_standby() {
+            Some(reason) => reason == Standby::Flapping,
+            None => self.may_be_skipped && !(mesh.is_in_ring() && mesh.is_agreed()),
+        };
     }
 
     /// Whether reading publishers was allowed again since the last call.

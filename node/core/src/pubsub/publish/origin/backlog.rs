@@ -28,9 +28,10 @@ impl Origin {
         context: &mut Context,
         owner: &mut Owner,
         receiver: &mut Receiver,
+        was_paused: bool,
     ) {
         // Another node may have acked a value since. With a new stamp, it would replace later ones.
-        if !context.mesh.live().is_empty() || context.mesh.is_split() {
+        if was_paused && (!context.mesh.live().is_empty() || context.mesh.is_split()) {
             self.stale_until = context.now + TICK;
         }
         for waiting in std::mem::take(&mut self.backlog) {
