@@ -79,6 +79,9 @@ struct Sim {
     /// Simulate a hub with edges instead of one mesh
     #[arg(long, conflicts_with_all = ["trial", "nodes"])]
     edges: bool,
+    /// Let cuts drop only full packets, and firewalls only new connections
+    #[arg(long, conflicts_with_all = ["trial", "edges"])]
+    partial: bool,
     /// Number of nodes at the start [default: depends on the seed]
     #[arg(long)]
     nodes: Option<usize>,
@@ -156,6 +159,10 @@ impl Sim {
         match (self.edges, self.trial) {
             (true, _) => edges::run,
             (_, true) => trial::run,
+            _ if self.partial => |mut plan, tables| {
+                (plan.has_partial_faults, plan.trial) = (true, None);
+                swarm::run(plan, tables)
+            },
             _ => swarm::run,
         }
     }

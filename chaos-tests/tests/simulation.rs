@@ -6,6 +6,8 @@ mod absences;
 mod disks;
 #[path = "simulation/edges.rs"]
 mod edges;
+#[path = "simulation/half_broken.rs"]
+mod half_broken;
 #[path = "simulation/min_copies.rs"]
 mod min_copies;
 #[path = "simulation/resends.rs"]

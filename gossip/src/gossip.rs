@@ -3,6 +3,7 @@
 
 mod address;
 mod admission;
+mod broken;
 mod context;
 mod dissemination;
 mod helpers;
@@ -36,6 +37,7 @@ use core::time::Duration;
 
 use self::address::AddressTrials;
 use self::admission::Admission;
+use self::broken::Broken;
 use self::context::Context;
 use self::dissemination::Dissemination;
 use self::indirect::IndirectProbes;
@@ -136,6 +138,7 @@ pub struct Gossip {
     trials: AddressTrials,
     admission: Admission,
     strangers: Strangers,
+    broken: Broken,
     incompatible: Incompatible,
     conflict: NameConflict,
     probes: Probes,
@@ -171,6 +174,7 @@ impl Gossip {
             trials: AddressTrials::default(),
             admission: Admission::default(),
             strangers: Strangers::default(),
+            broken: Broken::default(),
             incompatible: Incompatible::default(),
             conflict: NameConflict::default(),
             probes: Probes::new(&mut context),
@@ -247,8 +251,9 @@ impl Gossip {
 
     /// Reports how long ago each open link last received data, by the nonce of its peer. Such a
     /// peer is alive, even if its answers to probes are lost.
-    pub fn handle_link_activity(&mut self, ago: BTreeMap<u64, Duration>, now: Duration) {
+    pub fn handle_link_activity(&mut self, mut ago: BTreeMap<u64, Duration>, now: Duration) {
         self.enter(now);
+        ago.retain(|nonce, _| !self.broken.is_ignored(*nonce, self.context.now));
         self.context.links.update(ago, self.context.now);
         self.indirect.links_heard(&mut self.context);
     }

@@ -19,7 +19,7 @@ pub enum Standby {
     Weightless = 2,
     /// Its disk keeps failing.
     DiskFailing = 3,
-    /// All its incoming or outgoing links fail.
+    /// Its links or new connections fail.
     Unreachable = 4,
 }
 

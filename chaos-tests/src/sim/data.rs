@@ -176,13 +176,17 @@ impl Data {
         if let Some(disk) = &mut self.disk {
             disk.end(&mut self.core, now, now, outside.watch);
         }
-        if now >= self.core.router().next_deadline() {
-            let link_activity = self.links.link_activity(now);
-            gossiper.machine.handle_link_activity(link_activity, now);
-        }
+        let is_tick = now >= self.core.router().next_deadline();
         if now >= self.core.next_deadline() {
             self.core.handle(Input::Clock(self.started_at + now), now);
             self.core.handle(Input::Timeout, now);
+        }
+        if is_tick {
+            let machine = &mut gossiper.machine;
+            machine.handle_broken_links(&self.core.mesh().broken_links(now), now);
+            machine.handle_link_activity(self.links.link_activity(now), now);
+            let reach = (self.links).review(machine.unlinked(), &mut self.core, now, outside);
+            self.life.handle_reach(reach);
         }
         self.links.run(&mut self.core, now, outside);
         self.run_uplinks(now, outside);

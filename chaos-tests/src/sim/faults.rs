@@ -117,7 +117,8 @@ impl World {
         match undo {
             Undo::Open(paths) => {
                 for (from, to) in paths {
-                    self.net.path(from, to).open = true;
+                    let path = self.net.path(from, to);
+                    (path.open, path.is_narrow) = (true, false);
                 }
             }
             Undo::RestorePaths(paths) => {

@@ -357,6 +357,12 @@ impl Links {
             return None;
         };
         let peer = Instance(hello.instance);
+        let own = wire::encode_head(&Head::Hello(self.me.clone()), false);
+        if hello.instance == self.me.instance {
+            // The self-test ends with the hellos.
+            outside.write(end, &own.into());
+            return None;
+        }
         if let Some(old) = self.current.insert(peer, end)
             && self.accepted.remove(&old).is_some()
         {
@@ -368,7 +374,6 @@ impl Links {
         carrying.quiet = self.quiet && route == Route::Direct;
         (carrying.heard, carrying.received_at) = (now, now);
         self.dialing.handle_accepted(peer, route, now);
-        let own = wire::encode_head(&Head::Hello(self.me.clone()), false);
         accepted.carrying.stream.queue(own);
         accepted.carrying.stream.flush(outside);
         Some(peer)

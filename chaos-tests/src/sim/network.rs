@@ -324,7 +324,7 @@ impl Network {
             return;
         }
         let ([from, to], service) = (conn.hosts, conn.service);
-        let there = self.carries(conn, 0) && self.carries(conn, 1);
+        let there = self.carries(conn, 0) && self.carries(conn, 1) && self.admits_new(to);
         let is_open = self.filter(conn).is_none();
         let path = self.path(from, to);
         let lost = dice.chance(path.loss);
@@ -410,6 +410,7 @@ impl Network {
             },
             End { conn: id, side },
         );
+        let is_narrow = self.path_between(from, to).is_narrow;
         let is_due = |(due, _): &(Time, Item)| *due <= now;
         while self.end(sender).in_flight.front().is_some_and(is_due) {
             let there = self.end(receiver);
@@ -418,7 +419,8 @@ impl Network {
             if state.retrying {
                 return;
             }
-            if !carried || (gone && !answered) {
+            let is_dropped = is_narrow && state.in_flight[0].1.is_large();
+            if !carried || is_dropped || (gone && !answered) {
                 state.retrying = true;
                 let pause = (RETRY * 2u32.saturating_pow(state.backoff.min(9))).min(LONGEST_RETRY);
                 state.backoff += 1;

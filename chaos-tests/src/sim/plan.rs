@@ -121,6 +121,8 @@ pub struct Plan {
     pub is_traced: bool,
     /// Whether messages about queues and last values are printed, too.
     pub traces_links: bool,
+    /// Whether cuts drop only full packets, and firewalls only new connections.
+    pub has_partial_faults: bool,
 }
 
 /// Small meshes are the most common, and the cheapest.
@@ -217,6 +219,7 @@ impl Plan {
             planted: None,
             is_traced: false,
             traces_links: false,
+            has_partial_faults: false,
         }
         .with_groups()
     }

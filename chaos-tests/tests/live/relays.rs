@@ -205,7 +205,7 @@ fn an_unreachable_member_is_reported_and_delays_no_backup() {
     wait_printed(
         node,
         &["members"],
-        "n3 is on standby: all its incoming or outgoing links fail (open",
+        "n3 is on standby: its links or new connections fail (open",
     );
     let found = wait_printed(node, &["check"], "CRITICAL - n3 is on standby");
     assert!(!found.contains("joining"), "{found}");

@@ -30,7 +30,7 @@ fn a_node_with_a_closed_link_port_owns_nothing_and_delays_nobody() {
     let ports = format!("--advertise={host}:{client},{gossip},{link}");
     let options = mesh.next_options().at(&host, [client, gossip, 0]);
     let closed = Node::start(options.flags(&[KEEP, &ports]));
-    closed.logged("owns no data: all its incoming or outgoing links fail");
+    closed.logged("owns no data: its links or new connections fail");
     wait_for_owners(&[&mesh.nodes[0], &mesh.nodes[1], &closed], 2);
     fill(&mesh.nodes[0]);
     wait_for(&mesh.nodes[1], 10, 10);

@@ -1,7 +1,7 @@
 //! The links between nodes as a second sign of life. If packets are lost, one TCP connection can
 //! hang for seconds while another one between the same nodes does not. Links carry enough data for
 //! TCP to retransmit at once, but gossip's few packets wait for its timer. So a member whose link
-//! delivers data is alive, whatever happens to its gossip packets. A silent link proves nothing.
+//! delivers data is alive, whatever happens to its gossip packets.
 
 use alloc::collections::BTreeMap;
 use core::time::Duration;

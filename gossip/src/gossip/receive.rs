@@ -28,7 +28,8 @@ impl Gossip {
                 let kind = packet.body.kind() as usize;
                 stats.received[kind] += 1;
                 stats.received_bytes_by[kind] += bytes.len() as u64;
-                if !self.conflict.lost && !self.refuse_version(&packet) {
+                let is_lost = self.conflict.lost || self.broken.ignores(&self.context, &packet);
+                if !is_lost && !self.refuse_version(&packet) {
                     self.receive(packet);
                 }
             }

@@ -11,6 +11,7 @@ mod dial;
 mod probation;
 mod refusal;
 mod search;
+mod self_test;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,12 +22,16 @@ pub use self::attempts::{Attempt, Failure, Output, Route};
 use self::dial::Dial;
 pub use self::dial::{FIRST_PAUSE, LAST_PAUSE};
 use self::search::Relays;
-use crate::mesh::{Instance, Mesh, Time};
+use self::self_test::SelfTest;
+use crate::life::Reach;
+use crate::mesh::{Instance, Mesh, Standing, Time};
 use crate::wire::Hello;
 
 /// The optional field of a dialer's hello that makes it larger than an Ethernet packet.
 const PADDING_FIELD: u16 = 2;
-const PADDING_BYTES: usize = 1500;
+
+/// The length of this padding, and of that in a ping.
+pub const PADDING_BYTES: usize = 1500;
 
 /// A process to keep a link to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,8 +45,8 @@ pub struct Target {
     pub client: String,
 }
 
-/// Keeps a link to every live member, and to every process whose session has not ended, because a
-/// reported death may be wrong.
+/// Keeps a link to every live member, and to every process whose session has not ended or whose
+/// gossip still arrives, because a reported death may be wrong.
 ///
 /// Invariant: a relay is only asked, and only agrees, if its own leg is a direct link that works.
 /// So no route has more than one hop.
@@ -51,6 +56,10 @@ pub struct Dialing {
     /// The link address of this node.
     address: String,
     dials: BTreeMap<Instance, Dial>,
+    /// The nonces of the processes whose gossip arrives, although their links are broken.
+    unlinked: BTreeSet<u64>,
+    /// `None` until gossip has a view.
+    test: Option<SelfTest>,
     /// The last relay that has reached any peer.
     proven: Option<Instance>,
     outputs: Outputs,
@@ -64,6 +73,8 @@ impl Dialing {
             me,
             address: String::new(),
             dials: BTreeMap::new(),
+            unlinked: BTreeSet::new(),
+            test: None,
             proven: None,
             outputs: Outputs::default(),
             due_at: Time::MAX,
@@ -81,6 +92,10 @@ impl Dialing {
         if let Some(own) = own.filter(|it| it.link != self.address) {
             // Connections from the old address get no more answers.
             self.address.clone_from(&own.link);
+            let new = SelfTest::new(Instance(own.nonce), Target::of(own));
+            if let Some(mut old) = self.test.replace(new) {
+                old.stop(&mut self.outputs);
+            }
             for dial in self.dials.values_mut() {
                 dial.restart(dial.target().clone(), &mut self.outputs, now);
             }
@@ -88,7 +103,7 @@ impl Dialing {
         let mut listed = BTreeSet::new();
         for member in members.filter(|it| it.id != self.me) {
             let peer = Instance(member.nonce);
-            if !member.is_live() && !has_session(peer) {
+            if !member.is_live() && !has_session(peer) && !self.unlinked.contains(&peer.0) {
                 continue;
             }
             listed.insert(peer);
@@ -116,8 +131,45 @@ impl Dialing {
         }
     }
 
+    /// Tests this node's own connections while a link is missing. Call it several times a second,
+    /// with the processes that gossip reports as `unlinked`.
+    pub fn review(&mut self, mesh: &Mesh, unlinked: BTreeSet<u64>, now: Time) -> Reach {
+        self.unlinked = unlinked;
+        let unlinked = BTreeSet::from_iter(self.unlinked.iter().copied().map(Instance));
+        let is_dead = |it: &Instance| mesh.state_of(*it).standing() == Standing::Dead;
+        let is_alive = |it: u64| mesh.is_live(Instance(it));
+        let lacks_link =
+            unlinked.iter().any(is_dead) || mesh.broken_links(now).into_iter().any(is_alive);
+        let relays = lacks_link.then(|| usable(&self.dials, now));
+        let failing_since = self.test.as_mut().and_then(|test| {
+            match relays {
+                Some(relays) => test.run(relays, &mut self.outputs, now),
+                None => test.stop(&mut self.outputs),
+            }
+            test.failing_since()
+        });
+        Reach {
+            unlinked,
+            failing_since,
+        }
+    }
+
+    /// The `unlinked` processes of the last review.
+    pub fn unlinked(&self) -> &BTreeSet<u64> {
+        &self.unlinked
+    }
+
+    /// Whether dialed links must carry a full packet with each ping. If one path drops these, idle
+    /// links may share the fault, and gossip would take them for a way around it.
+    pub fn doubts_links(&self) -> bool {
+        self.test.as_ref().is_some_and(SelfTest::is_running)
+    }
+
     /// The peer's first bytes have arrived.
     pub fn handle_reached(&mut self, attempt: Attempt, now: Time) {
+        if let Some(test) = self.test.as_mut().filter(|it| it.me == attempt.peer()) {
+            return test.handle_reached(attempt, &mut self.outputs);
+        }
         self.change(attempt.peer(), now, |dial, outputs| {
             dial.handle_reached(attempt, outputs, now);
         });
@@ -125,6 +177,9 @@ impl Dialing {
 
     /// The expected process has answered the hello.
     pub fn handle_opened(&mut self, attempt: Attempt, now: Time) {
+        if let Some(test) = self.test.as_mut().filter(|it| it.me == attempt.peer()) {
+            return test.handle_opened(attempt, &mut self.outputs, now);
+        }
         self.change(attempt.peer(), now, |dial, outputs| {
             dial.handle_opened(attempt, outputs, now);
         });
@@ -142,6 +197,9 @@ impl Dialing {
 
     /// An attempt has ended, in any of its steps.
     pub fn handle_failed(&mut self, attempt: Attempt, failure: Failure, now: Time) {
+        if let Some(test) = self.test.as_mut().filter(|it| it.me == attempt.peer()) {
+            return test.handle_failed(attempt);
+        }
         self.change(attempt.peer(), now, |dial, outputs| {
             dial.handle_failed(attempt, failure, outputs, now);
         });
@@ -192,9 +250,10 @@ impl Dialing {
             .find(|it| !matches!(it, Output::Gone(peer) if mesh.is_answering(*peer)))
     }
 
-    /// A peer that is dialed.
+    /// A peer that is dialed, or this process itself.
     pub fn target(&self, peer: Instance) -> Option<&Target> {
-        self.dials.get(&peer).map(Dial::target)
+        let own = || Some(&self.test.as_ref().filter(|it| it.me == peer)?.target);
+        self.dials.get(&peer).map(Dial::target).or_else(own)
     }
 
     /// All peers that are dialed.
@@ -219,12 +278,8 @@ impl Dialing {
             return;
         };
         change(&mut dial, &mut self.outputs);
-        let usable = || {
-            let usable = self.dials.iter().filter(|(_, it)| it.works_directly(now));
-            usable.map(|(relay, _)| *relay).collect()
-        };
         let relays = Relays {
-            usable: &usable,
+            usable: &|| usable(&self.dials, now),
             proven: self.proven,
             offset: usize::from(self.me.0[0] ^ peer.0 as u8),
         };
@@ -232,6 +287,12 @@ impl Dialing {
         self.due_at = self.due_at.min(dial.deadline());
         self.dials.insert(peer, dial);
     }
+}
+
+/// The members that can be asked to relay.
+fn usable(dials: &BTreeMap<Instance, Dial>, now: Time) -> Vec<Instance> {
+    let usable = dials.iter().filter(|(_, it)| it.works_directly(now));
+    usable.map(|(relay, _)| *relay).collect()
 }
 
 /// Pads a dialer's hello, so that no link opens on a path that drops full packets.

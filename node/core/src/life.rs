@@ -13,6 +13,7 @@ use zmesh_gossip::{Role, Standby};
 pub use self::drain::Connections;
 use self::drain::Drain;
 use self::fitness::Fitness;
+pub use self::fitness::Reach;
 use self::members::Members;
 pub use self::steps::{Act, Facts, Steps};
 use crate::core::{Core, Input};
@@ -101,6 +102,11 @@ impl Life {
         }
         (self.members, self.check_at) = (Some(members), now);
         core.handle(Input::Topology(topology), now);
+    }
+
+    /// Takes the result of [`Dialing::review`](crate::dialing::Dialing::review).
+    pub fn handle_reach(&mut self, reach: Reach) {
+        self.fitness.reach = reach;
     }
 
     /// Begins to drain. The driver must announce that, and disconnect the publishers.

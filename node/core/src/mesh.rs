@@ -17,7 +17,7 @@ mod state;
 mod time;
 mod topology;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use foldhash::HashSet;
@@ -96,7 +96,6 @@ pub struct Mesh {
     record: Option<Arc<Member>>,
     suspected_at: Option<Time>,
     received_at: Time,
-    answered_at: Time,
     coverage: Coverage,
     incomplete_since: Option<Time>,
     has_own_disk: bool,
@@ -124,7 +123,6 @@ impl Mesh {
             record: None,
             suspected_at: None,
             received_at: Time::ZERO,
-            answered_at: Time::ZERO,
             coverage: Coverage::Complete,
             incomplete_since: None,
             has_own_disk: false,
@@ -196,10 +194,8 @@ impl Mesh {
 
     /// The same. Returns whether the state of the peer has changed.
     pub(crate) fn change_link(&mut self, peer: Instance, event: LinkEvent, now: Time) -> bool {
-        match event {
-            LinkEvent::Accepted | LinkEvent::Received => self.received_at = now,
-            LinkEvent::Up | LinkEvent::Heard => self.answered_at = now,
-            LinkEvent::Down | LinkEvent::Refused | LinkEvent::Closed => {}
+        if matches!(event, LinkEvent::Accepted | LinkEvent::Received) {
+            self.received_at = now;
         }
         let awake = self.awake_time(now);
         let contact = self.contacts.entry(peer).or_insert_with(|| {
@@ -329,9 +325,11 @@ impl Mesh {
         self.received_at
     }
 
-    /// When a link that this node dialed has last carried an answer.
-    pub(crate) fn answered_at(&self) -> Time {
-        self.answered_at
+    /// The processes, by nonce, with a link that carries nothing. Gossip must know them.
+    pub fn broken_links(&self, now: Time) -> BTreeSet<u64> {
+        let now = self.awake_time(now);
+        let broken = self.contacts.iter().filter(|it| it.1.lacks_link(now));
+        broken.map(|(peer, _)| peer.0).collect()
     }
 
     /// When this node last had to refute a suspicion.

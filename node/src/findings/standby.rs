@@ -24,7 +24,7 @@ pub fn explain(member: &Member) -> Option<Explanation> {
         "disk_failing" => (Some(&MEMBER_DISK_FAILING), "its disk keeps failing"),
         "unreachable" => (
             Some(&MEMBER_UNREACHABLE),
-            "all its incoming or outgoing links fail",
+            "its links or new connections fail",
         ),
         // The member has a later version, and reports its own finding.
         newer => (None, newer),

@@ -17,6 +17,13 @@ pub fn ping(time_to_live: Duration) -> Vec<u8> {
     out
 }
 
+/// A PING with this many bytes of context, which tests whether a path carries full packets.
+pub fn padded_ping(bytes: usize) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_command(&mut out, "PING", &vec![0; 2 + bytes]);
+    out
+}
+
 /// A PING for a client, whose PONG repeats this number.
 pub fn numbered_ping(number: u64) -> Vec<u8> {
     let mut out = Vec::new();

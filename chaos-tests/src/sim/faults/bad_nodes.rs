@@ -34,7 +34,10 @@ impl World {
                 }
                 let how = self.dice.pick(&[Firewall::Drop, Firewall::Reject])?;
                 self.watch.trace(|| format!("{host:?}: {how:?}"));
-                self.net.close_port(host, how, self.now, &mut self.agenda);
+                match self.plan.has_partial_faults {
+                    true => self.net.drop_new(host, true),
+                    false => self.net.close_port(host, how, self.now, &mut self.agenda),
+                }
                 self.schedule(time, Undo::OpenPort(host));
                 self.watch.fault(Effect::Cut, &[], true);
             }
@@ -99,7 +102,10 @@ impl World {
     /// Interrupts these directions for this time.
     pub fn cut_for(&mut self, paths: Vec<(HostId, HostId)>, time: Time) {
         for (from, to) in &paths {
-            self.net.path(*from, *to).open = false;
+            match self.plan.has_partial_faults {
+                true => self.net.path(*from, *to).is_narrow = true,
+                false => self.net.path(*from, *to).open = false,
+            }
         }
         self.schedule(time, Undo::Open(paths));
         self.record_apart(Effect::Cut, &[]);

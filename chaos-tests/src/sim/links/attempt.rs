@@ -1,6 +1,6 @@
 //! A connection that this process has dialed, until it carries messages.
 
-use zmesh_core::dialing::{Attempt, Failure};
+use zmesh_core::dialing::{Attempt, Failure, pad};
 use zmesh_core::wire::{self, Head, Hello};
 use zmesh_node::keys::PublicKey;
 use zmesh_node::link::timing::{CONNECT_TIMEOUT, open_timeout};
@@ -59,7 +59,7 @@ impl Connecting {
         self.key = keys.as_ref().map(|keys| keys.server);
         let (handshake, first) = keys.and_then(Dialing::begin).unzip();
         first.into_iter().for_each(|it| self.stream.queue(it));
-        let me = Box::new(self.attempt.route().announce(me));
+        let me = Box::new(self.attempt.route().announce(pad(me)));
         self.shake_hands(handshake.unwrap_or(Dialing::Done), me);
         self.stream.flush(outside);
     }

@@ -1,11 +1,15 @@
 //! The links that this process dials, as the core's `Dialing` decides.
 
+use std::collections::BTreeSet;
+
 use zmesh_core::core::{Core, Input};
-use zmesh_core::dialing::{Attempt, Failure, Output, Route};
+use zmesh_core::dialing::{Attempt, Failure, Output, PADDING_BYTES, Route};
+use zmesh_core::life::Reach;
 use zmesh_core::mesh::Instance;
 use zmesh_core::wire;
 use zmesh_node::keys::PublicKey;
 use zmesh_node::link::timing::{PING_EVERY, SILENCE};
+use zmesh_node::zmtp::heartbeat::padded_ping;
 
 use super::attempt::{Connecting, Step};
 use super::carrying::Carrying;
@@ -37,6 +41,19 @@ impl Links {
     /// Whether there is nobody to dial.
     pub fn is_alone(&self) -> bool {
         self.dialing.peers().next().is_none()
+    }
+
+    /// Tests this node's own connections while a link is missing.
+    pub fn review(
+        &mut self,
+        unlinked: BTreeSet<u64>,
+        core: &mut Core,
+        now: Time,
+        outside: &mut Outside<'_>,
+    ) -> Reach {
+        let reach = self.dialing.review(core.mesh(), unlinked, now);
+        self.dial(core, now, outside);
+        reach
     }
 
     /// Acts on all decisions.
@@ -148,6 +165,9 @@ impl Links {
             }
             if silence <= PING_EVERY {
                 core.handle(Input::LinkAlive(peer), now);
+            }
+            if self.dialing.doubts_links() && carrying.stream.has_room() {
+                carrying.stream.queue(padded_ping(PADDING_BYTES));
             }
             carrying.ping(peer, core, now, outside);
             carrying.write(peer, core, now, outside);

@@ -15,6 +15,8 @@ pub enum Firewall {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Interface {
     firewall: Option<Firewall>,
+    /// It keeps its connections, and drops new incoming ones on all ports.
+    drops_new: bool,
     /// How often the address has changed.
     lease: u8,
 }
@@ -57,9 +59,19 @@ impl Network {
         }
     }
 
+    /// Lets a host drop all new incoming connections, or accept them again.
+    pub fn drop_new(&mut self, host: HostId, drops_new: bool) {
+        self.interfaces[usize::from(host.0)].drops_new = drops_new;
+    }
+
+    pub(super) fn admits_new(&self, host: HostId) -> bool {
+        !self.interfaces[usize::from(host.0)].drops_new
+    }
+
     /// Opens the link port of a host.
     pub fn open_port(&mut self, host: HostId) {
         self.interfaces[usize::from(host.0)].firewall = None;
+        self.drop_new(host, false);
     }
 
     pub(super) fn filter(&self, conn: &Conn) -> Option<Firewall> {

@@ -68,6 +68,8 @@ pub enum NetEvent {
 pub struct Path {
     /// Whether packets can pass.
     pub open: bool,
+    /// Whether it drops full packets, as with a wrong MTU. These stop their connection.
+    pub is_narrow: bool,
     /// Share of lost packets, from 0 to 1.
     pub loss: f64,
     /// Minimum latency.
@@ -115,6 +117,13 @@ pub(super) struct Conn {
     pub(super) ends: [EndState; 2],
 }
 
+impl Item {
+    /// Whether it fills an Ethernet packet.
+    pub(super) fn is_large(&self) -> bool {
+        matches!(self, Self::Data(bytes) if bytes.len() >= 1400)
+    }
+}
+
 impl Conn {
     /// The host of this end, and the host of the peer.
     pub(super) fn ways(&self, side: u8) -> (HostId, HostId) {
@@ -132,6 +141,7 @@ impl Path {
     pub fn local() -> Self {
         Self {
             open: true,
+            is_narrow: false,
             loss: 0.0,
             latency: Duration::from_micros(200),
             jitter: Duration::from_micros(300),

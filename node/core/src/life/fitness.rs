@@ -3,17 +3,16 @@
 //! It withdraws only in favour of a member that is strictly fitter. So the fittest members always
 //! own, and no two members yield to each other.
 
+use std::collections::BTreeSet;
+
 use zmesh_gossip::{Role, Standby};
 
 use super::members::Members;
 use crate::core::Core;
-use crate::mesh::{Mesh, Time};
+use crate::mesh::{Instance, Mesh, Time};
 
 /// Each link carries a ping every second, and a relay replaces a broken link within this time.
 const UNREACHABLE_AFTER: Time = Time::from_secs(4);
-
-/// If this node can dial no member, their ports may be closed. They say so within this time.
-const CANNOT_DIAL_AFTER: Time = Time::from_secs(6);
 
 /// A disk that has not synced a batch for this long fails or hangs. One that is merely slow must
 /// not count, because a hand-off adds to the load.
@@ -36,10 +35,20 @@ const MOST_RETURNS: u8 = 4;
 /// A node that has worked for this long forgets its returns.
 const STEADY_AFTER: Time = Time::from_secs(60);
 
+/// What [`Dialing`](crate::dialing::Dialing) has found out about this node's connections.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Reach {
+    /// The processes whose gossip arrives although their links are broken. They may count as dead.
+    pub unlinked: BTreeSet<Instance>,
+    /// Since when a link has been missing, if this node cannot connect to itself through a member.
+    pub failing_since: Option<Time>,
+}
+
 /// Invariant: each failure counts as one return at most.
 #[derive(Debug, Default)]
 pub(super) struct Fitness {
     is_weightless: bool,
+    pub(super) reach: Reach,
     /// Since when some member is alive, and so has had the time to dial.
     in_company_since: Option<Time>,
     /// Since when two members accept links. With only one, either end could be at fault.
@@ -97,11 +106,13 @@ impl Fitness {
     fn failure(&mut self, core: &Core, members: &Members, now: Time) -> Option<Standby> {
         let mesh = core.mesh();
         let company = self.in_company_since.unwrap_or(now);
-        self.in_company_since = members.is_any_alive().then_some(company);
+        let has_company = members.is_any_alive() || !self.reach.unlinked.is_empty();
+        self.in_company_since = has_company.then_some(company);
         let targets = self.has_targets_since.unwrap_or(now);
         let is_proven = self.has_failed && self.has_targets_since.is_some();
         let needed = if is_proven { 1 } else { 2 };
-        self.has_targets_since = (members.linkable() >= needed).then_some(targets);
+        self.has_targets_since =
+            (members.linkable(&self.reach.unlinked) >= needed).then_some(targets);
         let resumed_at = mesh.pause().map_or(Time::ZERO, |it| it.resumed_at);
         // A pause of this node begins no failure, and ends none.
         let excused = if self.has_failed {
@@ -112,8 +123,9 @@ impl Fitness {
         let lasts =
             |since: Option<Time>, time| since.is_some_and(|it| now >= it.max(excused) + time);
         let unlinked_since = self.in_company_since.map(|it| it.max(mesh.received_at()));
-        let dialing_since = self.has_targets_since.map(|it| it.max(mesh.answered_at()));
-        if lasts(unlinked_since, UNREACHABLE_AFTER) || lasts(dialing_since, CANNOT_DIAL_AFTER) {
+        let failing_since = self.has_targets_since.zip(self.reach.failing_since);
+        let failing_since = failing_since.map(|(one, other)| one.max(other));
+        if lasts(unlinked_since, UNREACHABLE_AFTER) || lasts(failing_since, UNREACHABLE_AFTER) {
             Some(Standby::Unreachable)
         } else {
             let limit = match core.disk_stays_full() {

@@ -1,5 +1,7 @@
 //! What the live members have announced about themselves.
 
+use std::collections::BTreeSet;
+
 use zmesh_gossip::{Member, Role, Standby, State};
 
 use crate::mesh::{Instance, Topology};
@@ -35,16 +37,18 @@ impl Members {
         self.others.iter().any(|(_, it)| it.state == State::Alive)
     }
 
-    /// The number of other members that are alive, and report no fault of their links.
-    pub(super) fn linkable(&self) -> usize {
-        let alive = self
-            .others
-            .iter()
-            .filter(|(_, it)| it.state == State::Alive);
-        let reasons = alive.map(|(_, it)| it.role().reason);
-        reasons
-            .filter(|it| *it != Some(Standby::Unreachable))
-            .count()
+    /// The number of other members that are alive or still heard, and report no fault of their
+    /// links.
+    pub(super) fn linkable(&self, heard: &BTreeSet<Instance>) -> usize {
+        let mut all = heard.clone();
+        for (instance, member) in &self.others {
+            if member.role().reason == Some(Standby::Unreachable) {
+                all.remove(instance);
+            } else if member.state == State::Alive {
+                all.insert(*instance);
+            }
+        }
+        all.len()
     }
 
     /// The other members that own partitions, or will if they must.

@@ -32,6 +32,8 @@ pub(super) struct Contact {
     heard_at: Option<Awake>,
     /// The same for the link that it dials. A link that comes up late has stalled, too.
     received_at: Awake,
+    /// When the link that this node dials, and the other one, last opened or carried anything.
+    carried_at: [Awake; 2],
 }
 
 impl Contact {
@@ -45,6 +47,7 @@ impl Contact {
             dialing_since: Some(now),
             heard_at: None,
             received_at: now,
+            carried_at: [now; 2],
         }
     }
 
@@ -60,6 +63,11 @@ impl Contact {
         self.state.is_lost() || self.barrier.gap().is_some()
     }
 
+    /// Whether one of the links carries nothing, on any route. A slow one still delivers bytes.
+    pub(super) fn lacks_link(&self, now: Awake) -> bool {
+        self.carried_at.iter().any(|it| now >= *it + SILENT_AFTER)
+    }
+
     pub(super) fn is_barrier_due(&self) -> bool {
         self.has_barriers && self.barrier.due_since().is_some()
     }
@@ -71,6 +79,11 @@ impl Contact {
     }
 
     pub(super) fn handle(&mut self, event: LinkEvent, now: Awake) -> bool {
+        match event {
+            LinkEvent::Up | LinkEvent::Heard => self.carried_at[0] = now,
+            LinkEvent::Accepted | LinkEvent::Received => self.carried_at[1] = now,
+            LinkEvent::Down | LinkEvent::Refused | LinkEvent::Closed => {}
+        }
         self.change(now, |it| match event {
             LinkEvent::Heard => it.heard_at = Some(now),
             LinkEvent::Received => {

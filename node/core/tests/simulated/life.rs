@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use zmesh_core::core::{Core, Input, Rules};
 use zmesh_core::disk::Rows;
-use zmesh_core::life::{Connections, Event, JOIN_TIMEOUT, Life};
-use zmesh_core::mesh::{Instance, Time};
+use zmesh_core::life::{Connections, Event, JOIN_TIMEOUT, Life, Reach};
+use zmesh_core::mesh::{Coverage, Instance, Time};
 use zmesh_core::output::Output;
 use zmesh_core::settings::TopicRule;
 use zmesh_core::wire::Carried;
@@ -57,6 +57,8 @@ impl Node {
             BTreeSet::from_iter(self.members.iter().filter(|it| test(it)).map(|it| it.nonce))
         };
         let mut view = topology(1, &those(Member::is_live), &those(Member::in_view));
+        let dead = those(|it| it.state == State::Dead).into_iter();
+        view.dead = dead.map(Instance).collect();
         view.record = self.members[0].encode().into();
         for peer in &mut view.peers {
             peer.record = self.members[peer.instance.0 as usize - 1].encode().into();
@@ -130,21 +132,41 @@ fn a_node_owns_nothing_while_nobody_can_link_to_it() {
 }
 
 #[test]
-fn a_node_that_can_dial_no_member_withdraws_unless_the_fault_may_be_theirs() {
+fn a_node_that_fails_its_self_test_withdraws_unless_the_fault_may_be_theirs() {
     for (count, other, expected) in [
         (3, None, Some(Unreachable)),
         (3, Some(Unreachable), None),
         (2, None, None),
     ] {
         let mut node = Node::new(count).join();
-        node.reaches = false;
-        assert_eq!(node.pass(5), None);
+        node.life.handle_reach(Reach {
+            failing_since: Some(node.now),
+            ..Reach::default()
+        });
+        assert_eq!(node.pass(3), None);
         node.members[1].set_role(Role::new(other.is_none(), other, 0));
         assert_eq!([node.pass(2), node.pass(30)], [expected; 2]);
         node.members[1].state = State::Suspect;
         assert_eq!(node.pass(1), expected, "a suspicion is no link");
-        node.reaches = true;
+        node.life.handle_reach(Reach::default());
         assert_eq!(node.pass(1), None);
+    }
+}
+
+#[test]
+fn new_members_that_never_had_a_link_are_not_awaited() {
+    for (is_linked, expected) in [(false, Coverage::Complete), (true, Coverage::Partial)] {
+        let mut node = Node::new(2).join();
+        node.members.extend([member(3), member(4)]);
+        node.pass(1);
+        if is_linked {
+            node.core.handle(Input::LinkUp(Instance(3)), node.now);
+        }
+        node.pass(5);
+        (node.members[2].state, node.members[3].state) = (State::Dead, State::Dead);
+        node.core.handle(Input::LinkDown(Instance(3)), node.now);
+        node.pass(1);
+        assert_eq!(node.core.mesh().coverage(), expected);
     }
 }
 

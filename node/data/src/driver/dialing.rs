@@ -31,6 +31,33 @@ impl Driver {
         self.dial(|it, now| it.handle_members(members, has_session, now));
     }
 
+    /// Tells gossip which links work, and the node's life whether it has a fault of its own.
+    pub(crate) fn review_links(&self) {
+        let now = self.now();
+        let broken = self.read(|core| core.mesh().broken_links(now));
+        let unlinked = self.gossip.report_broken(broken);
+        self.gossip.link_activity(self.link_activity());
+        let mut dialing = self.dialing.borrow_mut();
+        for peer in unlinked.difference(dialing.unlinked()) {
+            let membership = self.membership.borrow();
+            let member = membership
+                .members
+                .iter()
+                .find(|it| it.member.nonce == *peer);
+            tracing::warn!(
+                peer = member.map(|it| &it.member.name),
+                "the links to this peer carry nothing, although its gossip arrives. Check the MTU \
+                 between the hosts, the firewall for the link port, and the peer's load"
+            );
+        }
+        let was_testing = dialing.doubts_links();
+        let reach = self.read(|core| dialing.review(core.mesh(), unlinked, now));
+        self.life.borrow_mut().handle_reach(reach);
+        if was_testing || dialing.doubts_links() {
+            self.dialing_due.notify_one();
+        }
+    }
+
     /// This happens for each ack, so the task is only woken if it has something to do.
     pub(crate) fn note_answer(&self, peer: Instance, now: Time) {
         if self.dialing.borrow_mut().handle_answer(peer, now) {

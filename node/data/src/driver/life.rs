@@ -105,8 +105,8 @@ fn log_role(old: Role, new: Role) {
     match new.reason {
         _ if (old.owns, old.reason) == (new.owns, new.reason) => {}
         Some(Standby::Unreachable) => tracing::warn!(
-            "{what}: all its incoming or outgoing links fail. Open the link ports in the \
-             firewall, and check `bind`, `advertise` and the MTU"
+            "{what}: its links or new connections fail. Open the link ports in the firewall, and \
+             check `bind`, `advertise`, the MTU and the limit of open files"
         ),
         Some(Standby::DiskFailing) => {
             tracing::warn!("{what}: its disk keeps failing. Free some space, or repair the disk")

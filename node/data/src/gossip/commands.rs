@@ -1,6 +1,6 @@
 //! Commands to the gossip thread: a bounded queue, and a socket that wakes the thread.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -53,6 +53,9 @@ struct Marks {
     /// When the links were last examined, and how long before that each peer's link had received
     /// data.
     signs: Mutex<Option<(Instant, BTreeMap<u64, Duration>)>>,
+    /// The nonces of the peers with broken links, and of those among them that gossip still hears.
+    broken: Mutex<BTreeSet<u64>>,
+    unlinked: Mutex<BTreeSet<u64>>,
     role: Mutex<Option<Role>>,
     rules: Mutex<Option<Vec<u8>>>,
     seeds: Mutex<Option<Vec<String>>>,
@@ -165,6 +168,18 @@ impl GossipCommands {
         // The old value is freed after the lock is released.
         let before = lock(&self.marks.signs).replace((Instant::now(), ago));
         drop(before);
+    }
+
+    /// Reports the peers with broken links, and returns those that gossip still hears.
+    pub(crate) fn report_broken(&self, broken: BTreeSet<u64>) -> BTreeSet<u64> {
+        *lock(&self.marks.broken) = broken;
+        lock(&self.marks.unlinked).clone()
+    }
+
+    /// The same exchange, for the gossip thread.
+    pub(super) fn report_unlinked(&self, unlinked: BTreeSet<u64>) -> BTreeSet<u64> {
+        *lock(&self.marks.unlinked) = unlinked;
+        lock(&self.marks.broken).clone()
     }
 
     /// The signs of life since the last call.

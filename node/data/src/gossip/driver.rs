@@ -194,6 +194,8 @@ impl Driver {
         self.machine.set_lag(self.commands.latest_lag());
         let now = self.now();
         if let Some(ago) = self.commands.latest_signs() {
+            let broken = self.commands.report_unlinked(self.machine.unlinked());
+            self.machine.handle_broken_links(&broken, now);
             self.machine.handle_link_activity(ago, now);
         }
         let asked = self.commands.asked();

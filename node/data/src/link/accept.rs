@@ -90,6 +90,10 @@ async fn serve(driver: &Driver, unknown: &Pending, stream: TcpStream, peer: Sock
         }
     };
     let (instance, name) = (Instance(hello.instance), &hello.name);
+    if instance == driver.me.instance {
+        // The self-test ends with the hellos.
+        return;
+    }
     driver.dial(|it, now| it.handle_accepted(instance, Route::of(&hello), now));
     let handle = driver.add_link(instance, Side::Accepted, key);
     driver.handle(Input::LinkAccepted(instance));
@@ -201,7 +205,7 @@ async fn greet(mut link: Link<'_>, key: Option<PublicKey>) -> Result<Opened<'_>,
     let Head::Hello(hello) = link.read_head().await? else {
         return Err(LinkError::NoHello);
     };
-    match link.check(&hello) {
+    match link.check(&hello, Route::of(&hello)) {
         Ok(_) => {
             link.trust();
             let own = Head::Hello(link.hello());

@@ -163,6 +163,7 @@ async fn shake_hands<'a>(
 ) -> Result<(Link<'a>, Option<PublicKey>), LinkError> {
     let guard = Arc::clone(&driver.guards.borrow());
     let keys = guard.next_keys(&mut (tries_plain && guard.takes_plain_nodes()));
+    let packet_bytes = super::socket::packet_bytes(&stream);
     let (mut link, key) = match guard.link_tls().filter(|_| keys.is_some()) {
         Some(tls) => {
             handshake::read_signature(&mut stream, &mut [0; SIGNATURE_BYTES]).await?;
@@ -177,6 +178,7 @@ async fn shake_hands<'a>(
     };
     // The peer's hello may arrive together with further messages.
     link.trust();
+    link.pad_hello(packet_bytes);
     let own = Head::Hello(attempt.route().announce(pad(link.hello())));
     link.send_head(&own).await?;
     let hello = match link.read_head().await? {
@@ -184,7 +186,9 @@ async fn shake_hands<'a>(
         Head::Refused { reason } => return Err(LinkError::Refused(reason)),
         _ => return Err(LinkError::NoHello),
     };
-    let instance = link.check(&hello).map_err(LinkError::Refused)?;
+    let instance = link
+        .check(&hello, attempt.route())
+        .map_err(LinkError::Refused)?;
     if instance != attempt.peer() {
         return Err(LinkError::OtherProcess(target.name.clone()));
     }

@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 use zmesh_core::core::{Core, Input, Turn, Urgency};
+use zmesh_core::dialing::{Dialing, PADDING_BYTES, Route};
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::stats::Amount;
 use zmesh_core::wire::{self, Carried, Head, Hello, MARGIN_BYTES};
@@ -53,6 +54,8 @@ pub(super) struct Link<'a> {
     /// Set if this node has dialed.
     compressor: Option<Compressor>,
     unpacker: Unpacker,
+    /// Its largest packet, or 0 if the peer has dialed.
+    packet_bytes: usize,
 }
 
 impl<'a> Link<'a> {
@@ -77,11 +80,26 @@ impl<'a> Link<'a> {
             pings: Pings::default(),
             compressor: None,
             unpacker: Unpacker::default(),
+            packet_bytes: 0,
         }
     }
 
     pub(super) fn allow_compression(&mut self, peer: Instance) {
         self.compressor = Some(Compressor::new(peer));
+    }
+
+    /// Adds what a padded hello lacks to fill a packet of this size.
+    pub(super) fn pad_hello(&mut self, packet_bytes: usize) {
+        self.packet_bytes = packet_bytes;
+        self.pad(packet_bytes.saturating_sub(PADDING_BYTES));
+    }
+
+    /// A peer accepts only short commands before the hello.
+    fn pad(&mut self, bytes: usize) {
+        for _ in 0..bytes.div_ceil(PADDING_BYTES) {
+            self.pipe
+                .queue(heartbeat::padded_ping(PADDING_BYTES).into());
+        }
     }
 
     /// The hello of this node.
@@ -123,7 +141,7 @@ impl<'a> Link<'a> {
     }
 
     /// Checks a peer's hello. The text of a refusal names both sides' values.
-    pub(super) fn check(&self, hello: &Hello) -> Result<Instance, String> {
+    pub(super) fn check(&self, hello: &Hello, route: Route) -> Result<Instance, String> {
         let me = &self.driver.me;
         if hello.cluster != me.cluster {
             return Err(format!(
@@ -150,7 +168,8 @@ impl<'a> Link<'a> {
                 zmesh_partition::PARTITIONS
             ));
         }
-        if hello.instance == me.instance.0 {
+        // Through a relay, a node dials itself only for its self-test.
+        if hello.instance == me.instance.0 && route == Route::Direct {
             return Err(format!("node {} is this process itself", me.name));
         }
         Ok(Instance(hello.instance))
@@ -379,6 +398,9 @@ impl<'a> Link<'a> {
             self.pipe.queue(Bytes::from(heartbeat::ping(SILENCE)));
             self.pings
                 .note_ping(self.pipe.packets().unwrap_or_default(), Instant::now());
+            if self.driver.read_dialing(Dialing::doubts_links) {
+                self.pad(self.packet_bytes);
+            }
         }
         Ok(())
     }

@@ -9,9 +9,22 @@ use tokio::net::TcpStream;
 #[cfg(target_os = "linux")]
 const UNSENT_BYTES: u32 = 256 << 10;
 
+/// The largest MTU of real networks. Only loopback has more.
+const JUMBO_BYTES: usize = 9216;
+
 pub(super) fn configure(stream: &TcpStream) -> io::Result<()> {
     // Some sandboxes lack this option, and the link works without it.
     #[cfg(target_os = "linux")]
     let _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES);
     stream.set_nodelay(true)
+}
+
+/// The largest packet that a connection sends.
+pub(super) fn packet_bytes(stream: &TcpStream) -> usize {
+    #[cfg(unix)]
+    if let Ok(bytes) = socket2::SockRef::from(stream).tcp_mss() {
+        return JUMBO_BYTES.min(bytes as usize);
+    }
+    let _ = stream;
+    JUMBO_BYTES
 }

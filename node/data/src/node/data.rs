@@ -190,8 +190,8 @@ async fn keep_time(driver: Rc<Driver>) {
         driver.metrics.observe(&DATA_LAG, due.elapsed());
         driver.gossip.lag(due.elapsed());
         // This is too expensive for each deadline of a request.
-        if driver.read(|core| core.router().next_deadline()) <= driver.now() {
-            driver.gossip.link_activity(driver.link_activity());
+        let is_tick = driver.read(|core| core.router().next_deadline()) <= driver.now();
+        if is_tick {
             let now = (Instant::now(), runtime.worker_total_busy_duration(0));
             let (at, busy) = std::mem::replace(&mut measured, now);
             driver.handle(Input::Busy(now.1 - busy >= (now.0 - at).mul_f64(BUSY)));
@@ -202,6 +202,10 @@ async fn keep_time(driver: Rc<Driver>) {
         }
         driver.handle(Input::Clock(crate::clock::wall()));
         driver.handle(Input::Timeout);
+        if is_tick {
+            // The core knows by now whether this node was paused.
+            driver.review_links();
+        }
         driver.poll_life();
     }
 }

@@ -1,0 +1,138 @@
+//! Paths and nodes that carry gossip, but not all data.
+
+use std::time::Duration;
+
+use chaos_tests::sim::network::HostId;
+use chaos_tests::sim::process::ProcessId;
+use zmesh_gossip::Standby;
+
+use super::scripts::{FIRST, Mesh, NAMES};
+
+fn idle(nodes: usize) -> Mesh {
+    Mesh::start_with(nodes, |_| {})
+}
+
+/// Full packets are dropped between the first hosts and the others, or pass again.
+fn set_narrow(mesh: &mut Mesh, near: u16, is_narrow: bool) {
+    for (one, other) in (0..near).flat_map(|one| (near..6).map(move |other| (one, other))) {
+        if usize::from(other) < mesh.0.plan.hosts {
+            mesh.0.net.path(HostId(one), HostId(other)).is_narrow = is_narrow;
+            mesh.0.net.path(HostId(other), HostId(one)).is_narrow = is_narrow;
+        }
+    }
+}
+
+/// Lets the first node send one large task to the last one.
+fn send_large(mesh: &mut Mesh) {
+    let last = *mesh.0.ids().last().unwrap();
+    let mut queues = (0..).map(|it| format!("large{it}"));
+    let queue = queues.find(|it| mesh.holders(it)[0] == last).unwrap();
+    mesh.command(
+        FIRST,
+        &[b"$zmesh.push", b"id", queue.as_bytes(), &[1; 2000]],
+    );
+}
+
+/// The size of each node's ring, and why that node is on standby.
+fn states(mesh: &Mesh) -> Vec<(usize, Option<Standby>)> {
+    let state = |id: ProcessId| {
+        let gossiper = &mesh.0.processes[&id].gossiper;
+        (gossiper.view().len(), gossiper.machine.me().standby())
+    };
+    mesh.0.ids().into_iter().map(state).collect()
+}
+
+/// The nodes have these states after 15 s, and keep them.
+#[track_caller]
+fn settles(mesh: &mut Mesh, expected: &[(usize, Option<Standby>)]) {
+    mesh.run(15.0);
+    for second in 0..80 {
+        assert_eq!(states(mesh), expected, "after {second} more seconds");
+        mesh.run(1.0);
+    }
+}
+
+#[test]
+fn sites_with_a_wrong_mtu_between_them_work_as_after_a_cut_and_meet_again() {
+    for (nodes, near) in [(2, 1), (4, 2), (5, 3)] {
+        let mut mesh = idle(nodes);
+        set_narrow(&mut mesh, near as u16, true);
+        send_large(&mut mesh);
+        let side = |node| (if node < near { near } else { nodes - near }, None);
+        settles(&mut mesh, &Vec::from_iter((0..nodes).map(side)));
+        mesh.send_to_all("$zmesh.push", "task");
+        set_narrow(&mut mesh, near as u16, false);
+        settles(&mut mesh, &vec![(nodes, None); nodes]);
+        assert_eq!(mesh.waiting_tasks(), NAMES + 1);
+    }
+}
+
+#[test]
+fn a_node_that_hears_gossip_without_any_link_stays_unreachable() {
+    let unreachable = (2, Some(Standby::Unreachable));
+    let mut mesh = idle(3);
+    set_narrow(&mut mesh, 1, true);
+    send_large(&mut mesh);
+    settles(&mut mesh, &[unreachable, (2, None), (2, None)]);
+
+    let mut mesh = idle(4);
+    set_narrow(&mut mesh, 2, true);
+    send_large(&mut mesh);
+    settles(&mut mesh, &[(2, None); 4]);
+    mesh.0.kill(ProcessId(2));
+    settles(&mut mesh, &[unreachable, (2, None), (2, None)]);
+}
+
+#[test]
+fn a_node_that_accepts_no_new_connections_withdraws_when_a_member_needs_one() {
+    let mut mesh = idle(4);
+    mesh.send_to_all("$zmesh.push", "first");
+    mesh.0.net.drop_new(HostId(1), true);
+    settles(&mut mesh, &[(4, None); 4]);
+    mesh.0.leave(ProcessId(4));
+    mesh.run(5.0);
+    mesh.0.start(HostId(3), false);
+    let mut expected = [(3, None); 4];
+    expected[1].1 = Some(Standby::Unreachable);
+    settles(&mut mesh, &expected);
+    mesh.send_to_all("$zmesh.push", "second");
+    mesh.0.net.drop_new(HostId(1), false);
+    settles(&mut mesh, &[(4, None); 4]);
+    assert_eq!(mesh.waiting_tasks(), 2 * NAMES);
+}
+
+#[test]
+fn a_full_thin_line_is_not_broken() {
+    let mut mesh = idle(2);
+    mesh.0.net.window = 32 << 10;
+    mesh.0.net.path(HostId(0), HostId(1)).bandwidth = 125_000;
+    let client = mesh.command(FIRST, &[b"$zmesh.push", b"id", b"q", &vec![1; 6 << 20]]);
+    for _ in 0..40 {
+        mesh.run(1.0);
+        assert_eq!(states(&mesh), [(2, None); 2]);
+    }
+    assert!(
+        mesh.0
+            .receive(client)
+            .iter()
+            .all(|it| it[0] != "$zmesh.pushed")
+    );
+}
+
+#[test]
+fn subscribers_do_not_wait_for_a_flapping_node_and_miss_nothing_that_it_acks() {
+    let (mut mesh, flapping) = (idle(3), ProcessId(3));
+    for _ in 0..3 {
+        mesh.0.stall(flapping, Duration::from_secs(4));
+        mesh.run(7.0);
+    }
+    assert_eq!(states(&mesh)[2], (2, Some(Standby::Flapping)));
+    mesh.0.net.path(HostId(0), HostId(2)).latency = Duration::from_millis(1500);
+    let subscriber = mesh.0.connect_subscriber(FIRST, &["$zmesh.ready", "a"]);
+    mesh.run(0.9);
+    assert!(mesh.0.receive(subscriber).iter().any(|it| it[1] == "a"));
+    let publisher = mesh.command(flapping, &[b"$zmesh.publish", b"id", b"a", b"body"]);
+    mesh.run(5.0);
+    assert_eq!(mesh.0.receive(publisher)[0][0], "$zmesh.published");
+    assert_eq!(mesh.0.receive(subscriber), [["a", "body"]]);
+}

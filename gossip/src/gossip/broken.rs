@@ -1,0 +1,89 @@
+//! A path that carries no data is a broken path. Gossip's small packets often pass where links do
+//! not, so they are ignored from a peer whose links stay broken. Helpers, suspicion and the handling
+//! of network partitions then work as after a complete cut.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::Gossip;
+use super::context::Context;
+use crate::member::{Member, State};
+use crate::packet::{Body, Packet};
+use crate::role::Standby;
+
+/// After the first packet of a peer, its links have this long to follow. So the end of a complete
+/// cut or of a pause is never delayed.
+const GRACE: Duration = Duration::from_secs(4);
+
+/// A peer is dialed for this long after its last packet.
+const HEARD_FOR: Duration = Duration::from_secs(30);
+
+/// The peers with broken links, by nonce, and when their first and last packets since have arrived.
+#[derive(Debug, Default)]
+pub(super) struct Broken(BTreeMap<u64, Option<(Duration, Duration)>>);
+
+impl Broken {
+    /// Notes a packet. Returns whether it counts as lost.
+    pub(super) fn ignores(&mut self, context: &Context, packet: &Packet) -> bool {
+        let (header, now) = (&packet.header, context.now);
+        let Some(heard) = self.0.get_mut(&header.nonce) else {
+            return false;
+        };
+        let (first, _) = *heard.insert((heard.map_or(now, |it| it.0), now));
+        let known = context.table.get(header.from).map(|it| &it.member);
+        let records = packet.records.iter().chain(known);
+        let latest = records
+            .filter(|it| it.nonce == header.nonce)
+            .max_by_key(|it| it.claim());
+        // If one of the two has found the fault at its own end, it withdraws and stays a member.
+        let is_explained = latest.is_some_and(is_unreachable) != is_unreachable(context.me());
+        let is_goodbye = matches!(packet.body, Body::Leave | Body::LeaveAck);
+        now >= first + GRACE && !is_explained && !is_goodbye
+    }
+
+    /// Whether a link that still works in one direction is no sign of life, either.
+    pub(super) fn is_ignored(&self, nonce: u64, now: Duration) -> bool {
+        let heard = self.0.get(&nonce).copied().flatten();
+        heard.is_some_and(|(first, _)| now >= first + GRACE)
+    }
+}
+
+fn is_unreachable(member: &Member) -> bool {
+    member.role().reason == Some(Standby::Unreachable)
+}
+
+impl Gossip {
+    /// Reports the processes, by nonce, whose links carry nothing in at least one direction.
+    pub fn handle_broken_links(&mut self, nonces: &BTreeSet<u64>, now: Duration) {
+        if self.broken.0.keys().eq(nonces) {
+            return;
+        }
+        self.enter(now);
+        let mut before = core::mem::take(&mut self.broken.0);
+        let mut pinged = Vec::new();
+        for member in self.context.table.entries().map(|it| &it.member) {
+            let heard = before.get(&member.nonce);
+            // A first answer starts the grace, and a later one ends a death without delay.
+            let is_due = match nonces.contains(&member.nonce) {
+                true => heard.is_none() && member.state == State::Alive,
+                false => heard.is_some_and(Option::is_some) && member.state != State::Left,
+            };
+            pinged.extend(is_due.then_some((member.id, member.nonce)));
+        }
+        let kept = nonces.iter().map(|it| (*it, before.remove(it).flatten()));
+        self.broken.0 = kept.collect();
+        for (target, nonce) in pinged {
+            let seq = self.context.next_seq();
+            (self.context).send_member(target, Body::Ping { seq, target, nonce });
+        }
+    }
+
+    /// The processes whose packets keep arriving although their links are broken. They must be
+    /// dialed even if they count as dead, because only a link brings them back.
+    pub fn unlinked(&self) -> BTreeSet<u64> {
+        let is_heard = |(first, last)| last >= first + GRACE && self.context.now < last + HEARD_FOR;
+        let heard = self.broken.0.iter().filter(|it| it.1.is_some_and(is_heard));
+        heard.map(|it| *it.0).collect()
+    }
+}

@@ -1,0 +1,102 @@
+//! A node that lacks a link tests whether the fault is its own: it connects to itself through a
+//! member. That needs a new connection and a full packet in each direction, which old links hide.
+
+use std::collections::BTreeSet;
+
+use super::Target;
+use super::attempts::{Attempt, Output, Outputs, Route};
+use crate::mesh::{Instance, Time, mix};
+
+/// How many members a round asks first. One success is enough.
+const FIRST: usize = 3;
+
+/// The time until a round asks all the others, and the pause between two rounds.
+const PAUSE: Time = Time::from_secs(1);
+
+/// Invariant: the test fails only when the attempts through all members have, so a slow route
+/// passes it.
+#[derive(Debug)]
+pub(super) struct SelfTest {
+    pub(super) me: Instance,
+    pub(super) target: Target,
+    /// When a link went missing, or the test last passed.
+    since: Option<Time>,
+    has_failed: bool,
+    racing: Vec<Attempt>,
+    next_at: Time,
+    /// The relays of this round.
+    asked: BTreeSet<Instance>,
+}
+
+impl SelfTest {
+    pub(super) fn new(me: Instance, target: Target) -> Self {
+        Self {
+            me,
+            target,
+            since: None,
+            has_failed: false,
+            racing: Vec::new(),
+            next_at: Time::ZERO,
+            asked: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.since.is_some()
+    }
+
+    pub(super) fn failing_since(&self) -> Option<Time> {
+        self.since.filter(|_| self.has_failed)
+    }
+
+    /// A link is missing, and these members can relay.
+    pub(super) fn run(&mut self, mut relays: Vec<Instance>, outputs: &mut Outputs, now: Time) {
+        self.since.get_or_insert(now);
+        if now < self.next_at {
+            return;
+        }
+        relays.retain(|it| !self.asked.contains(it));
+        if relays.is_empty() && self.racing.is_empty() {
+            self.has_failed = true;
+            return self.asked.clear();
+        }
+        if self.asked.is_empty() {
+            // Nodes choose different relays.
+            relays.sort_by_key(|it| mix(it.0 ^ self.me.0));
+            relays.truncate(FIRST);
+            self.next_at = now + PAUSE;
+        }
+        for relay in relays {
+            self.asked.insert(relay);
+            let attempt = outputs.connect(self.me, Route::Through(relay));
+            self.racing.push(attempt);
+        }
+    }
+
+    /// No link is missing.
+    pub(super) fn stop(&mut self, outputs: &mut Outputs) {
+        outputs.close(self.racing.drain(..));
+        self.asked.clear();
+        (self.since, self.has_failed) = (None, false);
+    }
+
+    pub(super) fn handle_reached(&mut self, attempt: Attempt, outputs: &mut Outputs) {
+        if self.racing.contains(&attempt) {
+            outputs.push(Output::Open {
+                attempt,
+                tries_plain: false,
+            });
+        }
+    }
+
+    pub(super) fn handle_opened(&mut self, attempt: Attempt, outputs: &mut Outputs, now: Time) {
+        if self.racing.contains(&attempt) {
+            self.stop(outputs);
+            (self.since, self.next_at) = (Some(now), now + PAUSE);
+        }
+    }
+
+    pub(super) fn handle_failed(&mut self, attempt: Attempt) {
+        self.racing.retain(|it| *it != attempt);
+    }
+}
