@@ -115,15 +115,27 @@ impl Network {
         self.add_rules(pairs, 100);
     }
 
-    /// Closes a TCP port for good in the host's own firewall, also for established connections.
+    /// Closes a TCP port in the host's own firewall, also for established connections.
     /// The verdict is one of nftables, such as `drop`.
     pub fn close_port(&self, host: usize, port: u16, verdict: &str) {
+        self.filter_received(host, &format!("tcp dport {port} {verdict}"));
+    }
+
+    /// Applies a rule of nftables to the packets that a host receives.
+    pub fn filter_received(&self, host: usize, rule: &str) {
         let rules = format!(
             "add table ip faults\n\
              add chain ip faults input {{ type filter hook input priority 0; }}\n\
-             add rule ip faults input iifname eth0 tcp dport {port} {verdict}\n"
+             add rule ip faults input iifname eth0 {rule}\n"
         );
         self.hosts[host].namespace.run("nft", &["-f", "-"], &rules);
+    }
+
+    /// Removes all rules from the hosts' own firewalls.
+    pub fn open_firewalls(&self) {
+        for host in &self.hosts {
+            host.namespace.run("nft", &["-f", "-"], "flush ruleset\n");
+        }
     }
 
     /// Drops the packets from a host that match an expression of nftables.
@@ -199,7 +211,7 @@ impl Network {
         namespace.run("ss", &["-K", "state", "established", &to_others], "");
     }
 
-    /// Ends all faults, except closed ports.
+    /// Ends all faults, except those in the hosts' own firewalls.
     pub fn heal(&mut self) {
         self.rules.clear();
         self.apply();

@@ -290,9 +290,14 @@ impl Site {
 
     /// Adds a host with a node, and waits until it is ready. Returns the number of the host.
     pub fn join(&mut self) -> usize {
+        self.join_with(|options| options)
+    }
+
+    /// The same, with options that this function changes.
+    pub fn join_with(&mut self, change: impl FnOnce(Options) -> Options) -> usize {
         self.note_fault(Effect::Join);
         let host = self.network.add_host();
-        let options = self.options(host);
+        let options = change(self.options(host));
         self.log_event(format!("n{} joins", host + 1));
         self.nodes.push(Node::start(options));
         host

@@ -40,6 +40,8 @@ pub struct Summary {
     pub failed: Vec<String>,
     /// Earlier operations that failed.
     pub failed_earlier: Vec<String>,
+    /// How long after the fault the last failed operation began.
+    pub last_failure: Duration,
     /// Messages and tasks that did not arrive, although their sender got no error.
     pub lost: Vec<String>,
     /// Messages that a subscriber received twice, or after a later one.
@@ -213,6 +215,7 @@ impl Summary {
                 problem
             }
         };
+        self.last_failure = self.last_failure.max(operation.began - check.fault);
         let list = if is_checked {
             &mut self.failed
         } else {

@@ -20,6 +20,7 @@ pub(super) fn control(run: &mut Run) {
         evidence: "–".into(),
         detected: None,
         summary,
+        whole: None,
     });
 }
 
@@ -72,6 +73,7 @@ fn observe(run: &mut Run, when: &str, cuts: &[Cut], operations: usize) -> BTreeS
         evidence,
         detected,
         summary,
+        whole: None,
     });
     relays
 }

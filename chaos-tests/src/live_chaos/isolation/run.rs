@@ -43,6 +43,8 @@ pub(super) struct Phase {
     /// The time until they reported it.
     pub(super) detected: Option<Duration>,
     pub(super) summary: Summary,
+    /// The time from its repair until all nodes had one ring and all links.
+    pub(super) whole: Option<Duration>,
 }
 
 /// A mesh with its load.
@@ -55,7 +57,7 @@ pub(super) struct Run {
 }
 
 impl Run {
-    pub(super) fn start(hosts: usize, folder: &Path, is_timed: bool) -> Self {
+    pub(super) fn start(hosts: usize, has_sites: bool, folder: &Path, is_timed: bool) -> Self {
         let (file, key) = (folder.join("mesh.key_secret"), KeyPair::generate());
         write_secret(&file, &key);
         http::use_password(&http_token(&key));
@@ -63,8 +65,11 @@ impl Run {
         let site = Site::start_each(idle(hosts), folder, |host, options| {
             let disk = folder.join(&options.name).display().to_string();
             let flags = [&key, "--plain-clients=allow", "--data-dir", &disk];
-            let options = options.flags(&flags).flags(&patterns::FLAGS);
-            if host < HEALTHY {
+            let mut options = options.flags(&flags).flags(&patterns::FLAGS);
+            if has_sites {
+                options = options.flags(&["--zone", if host < HEALTHY { "near" } else { "far" }]);
+            }
+            if host != HEALTHY {
                 return options;
             }
             fs::create_dir(&disk).expect("room for a folder");

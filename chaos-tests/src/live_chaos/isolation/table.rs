@@ -3,11 +3,13 @@
 use super::run::Phase;
 use super::{Case, Outcome};
 use std::fmt::Write;
+use std::time::Duration;
 
 const LINKS: &str = "## Broken links\n\n| fault | relays | relayed after ";
 const NODES: &str = "## A bad sixth node\n\n| fault | owned, state | detected after ";
-const COLUMNS: &str = "| failed earlier | operations | failed | lost | slowest |
-|---|---|---|---|---|---|---|---|";
+const COLUMNS: &str = "\
+| work again after | failed earlier | operations | failed | lost | slowest | whole after |
+|---|---|---|---|---|---|---|---|---|---|";
 
 /// The last section of the page.
 pub(crate) const METHOD: &str = "\
@@ -21,8 +23,8 @@ and an acked message, a value, a get, a new subscription, a request, an acked pu
 a group. They use no encryption, and never retry. Every node owns names of each kind.
 
 A cut drops all packets, also those of gossip. The sixth node has one subscriber of all topics,
-which is not checked. Its fault continues for 25 s after the detection. No fault is repaired before
-the check.
+which is not checked. Its fault continues for 25 s after the detection, and is repaired after the
+check. Two faults have a seventh node.
 
 - **Relays** carry the broken links, according to `/api/v1/links`. The first one is then killed with
   SIGKILL, and only the survivors continue.
@@ -32,6 +34,9 @@ the check.
   also be reported as such, which takes two returns.
 - **Operations** began at least 5 s after the cut or the kill, or after the detection.
   **Failed earlier** counts failures before that, which are permitted.
+- The others **work again** when their last failed operation has begun, at most 15 s after the fault.
+- The mesh is **whole** when all nodes own data and have all links, at most 30 s after the repair.
+  A node that has flapped waits that long by design, and gets 5 s more.
 - An operation has **failed** if it ends with an error, or takes more than 5 s. It lasts until its
   answer has arrived, and all subscribers or one worker have its message. A get or a new subscriber
   must also receive every value that was acked before it began.
@@ -83,11 +88,14 @@ fn line(fault: &str, phase: &Phase) -> String {
         evidence,
         detected,
         summary,
+        whole,
     } = phase;
-    let detected = detected.map_or("–".into(), |it| format!("{:.1} s", it.as_secs_f64()));
+    let seconds =
+        |it: Option<Duration>| it.map_or("–".into(), |it| format!("{:.1} s", it.as_secs_f64()));
+    let [detected, works, whole] = [*detected, Some(summary.last_failure), *whole].map(seconds);
     let (time, kind) = &summary.slowest;
     format!(
-        "| {fault} | {evidence} | {detected} | {} | {} | {} | {} | {} ms ({kind}) |\n",
+        "| {fault} | {evidence} | {detected} | {works} | {} | {} | {} | {} | {} ms ({kind}) | {whole} |\n",
         summary.failed_earlier.len(),
         summary.checked,
         summary.failed.len(),
