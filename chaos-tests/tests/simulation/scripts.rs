@@ -234,6 +234,33 @@ fn a_job_stays_with_a_worker_whose_first_report_comes_through_another_node() {
 }
 
 #[test]
+fn a_task_that_is_resent_to_a_new_owner_stays_with_its_worker() {
+    // The resend wins the race against the hand-off in about a third of the runs.
+    for run in 0..10 {
+        let mut mesh = Mesh::start_with(3, |plan| plan.seed += run);
+        let [pusher, workers @ ..] = [(); 3].map(|()| mesh.connect(FIRST, Socket::Dealer));
+        for (name, worker) in names().flat_map(|name| workers.map(|it| (name.clone(), it))) {
+            mesh.send(worker, &[b"$zmesh.work", name.as_bytes(), b"100"]);
+        }
+        for to in [0, 3] {
+            mesh.0.net.path(HostId(1), HostId(to)).latency = Duration::from_millis(100);
+        }
+        mesh.run(1.0);
+        mesh.0.start(HostId(3), false);
+        let mut received = 0;
+        for round in 0..200 {
+            for name in names().filter(|_| round < 100) {
+                let id = format!("{name} {round}");
+                mesh.send(pusher, &["$zmesh.push", &id, &name, &id].map(str::as_bytes));
+            }
+            mesh.run(0.02);
+            received += workers.iter().flat_map(|it| mesh.receive(*it)).count();
+        }
+        assert_eq!((mesh.0.ready().len(), received), (4, 100 * NAMES), "{run}");
+    }
+}
+
+#[test]
 fn no_task_overtakes_one_that_is_held_after_a_pause() {
     let mut mesh = Mesh::start(2, 0);
     let [owner, other] = mesh.holders("jobs");

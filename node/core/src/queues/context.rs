@@ -139,10 +139,14 @@ impl Context {
     /// Whether other nodes may still send earlier tasks of a queue, its finished ids or its
     /// workers. Deliveries wait for that.
     pub(super) fn is_arriving(&self, queue: &[u8]) -> bool {
-        let is_new = || self.arriving.contains(Partition::of_topic(queue).get());
         // Without a ring, a node takes itself for the owner of all that it has restored.
         let is_starting = self.journal.is_some() && self.mesh.ring().members().next().is_none();
-        is_starting || self.mesh.is_catching_up() || self.is_rebalancing() && is_new()
+        is_starting || self.mesh.is_catching_up() || self.is_new_owner(queue)
+    }
+
+    /// Whether a queue has just come to this node, which has delivered nothing of it since.
+    pub(super) fn is_new_owner(&self, queue: &[u8]) -> bool {
+        self.is_rebalancing() && self.arriving.contains(Partition::of_topic(queue).get())
     }
 
     /// Whether the next owner of a queue may have delivered the tasks that arrive from this one. It

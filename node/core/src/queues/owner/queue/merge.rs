@@ -199,7 +199,12 @@ fn take_over(
     let Some(task) = copy.store().get(id) else {
         return;
     };
-    let (state, attempt) = (task.state(), task.attempt);
+    let (mut state, attempt) = (task.state(), task.attempt);
+    // Its pusher has resent it to this owner, while the former one gave it to a worker.
+    let is_new_here = state == State::Ready && attempt == 0 && context.is_new_owner(copy.name());
+    if is_new_here && theirs.standing == Standing::Given {
+        state = State::Uncommitted;
+    }
     let failed = redelivery.take_early_failure(id);
     let has_failed = failed.is_some();
     if state == State::Uncommitted
