@@ -22,11 +22,11 @@ fn set_narrow(mesh: &mut Mesh, near: u16, is_narrow: bool) {
     }
 }
 
-/// Lets the first node send one large task to the last one.
-fn send_large(mesh: &mut Mesh) {
-    let last = *mesh.0.ids().last().unwrap();
+/// Lets the first node send one large task to another.
+fn send_large(mesh: &mut Mesh, to: usize) {
+    let to = mesh.0.ids()[to - 1];
     let mut queues = (0..).map(|it| format!("large{it}"));
-    let queue = queues.find(|it| mesh.holders(it)[0] == last).unwrap();
+    let queue = queues.find(|it| mesh.holders(it)[0] == to).unwrap();
     mesh.command(
         FIRST,
         &[b"$zmesh.push", b"id", queue.as_bytes(), &[1; 2000]],
@@ -57,7 +57,7 @@ fn sites_with_a_wrong_mtu_between_them_work_as_after_a_cut_and_meet_again() {
     for (nodes, near) in [(2, 1), (4, 2), (5, 3)] {
         let mut mesh = idle(nodes);
         set_narrow(&mut mesh, near as u16, true);
-        send_large(&mut mesh);
+        send_large(&mut mesh, nodes);
         let side = |node| (if node < near { near } else { nodes - near }, None);
         settles(&mut mesh, &Vec::from_iter((0..nodes).map(side)));
         mesh.send_to_all("$zmesh.push", "task");
@@ -72,15 +72,29 @@ fn a_node_that_hears_gossip_without_any_link_stays_unreachable() {
     let unreachable = (2, Some(Standby::Unreachable));
     let mut mesh = idle(3);
     set_narrow(&mut mesh, 1, true);
-    send_large(&mut mesh);
+    send_large(&mut mesh, 3);
     settles(&mut mesh, &[unreachable, (2, None), (2, None)]);
 
     let mut mesh = idle(4);
     set_narrow(&mut mesh, 2, true);
-    send_large(&mut mesh);
+    send_large(&mut mesh, 4);
     settles(&mut mesh, &[(2, None); 4]);
     mesh.0.kill(ProcessId(2));
     settles(&mut mesh, &[unreachable, (2, None), (2, None)]);
+}
+
+#[test]
+fn an_unreachable_node_does_not_keep_two_sites_together() {
+    let mut mesh = idle(5);
+    set_narrow(&mut mesh, 4, true);
+    send_large(&mut mesh, 5);
+    mesh.run(15.0);
+    set_narrow(&mut mesh, 2, true);
+    send_large(&mut mesh, 4);
+    mesh.run(10.0);
+    let mut expected = [(2, None); 5];
+    expected[4] = (4, Some(Standby::Unreachable));
+    settles(&mut mesh, &expected);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use core::time::Duration;
 use super::Gossip;
 use super::context::Context;
 use crate::member::{Member, State};
-use crate::packet::{Body, Packet};
+use crate::packet::{Body, Outcome, Packet};
 use crate::role::Standby;
 
 /// After the first packet of a peer, its links have this long to follow. So the end of a complete
@@ -24,25 +24,41 @@ const HEARD_FOR: Duration = Duration::from_secs(30);
 pub(super) struct Broken(BTreeMap<u64, Option<(Duration, Duration)>>);
 
 impl Broken {
-    /// Notes a packet. Returns whether it counts as lost.
-    pub(super) fn ignores(&mut self, context: &Context, packet: &Packet) -> bool {
-        let (header, now) = (&packet.header, context.now);
-        let Some(heard) = self.0.get_mut(&header.nonce) else {
-            return false;
-        };
-        let (first, _) = *heard.insert((heard.map_or(now, |it| it.0), now));
-        let known = context.table.get(header.from).map(|it| &it.member);
+    /// Notes a packet. Returns what counts of it.
+    pub(super) fn filter(&mut self, context: &Context, mut packet: Packet) -> Option<Packet> {
+        let (from, nonce, now) = (packet.header.from, packet.header.nonce, context.now);
+        if let Some(heard) = self.0.get_mut(&nonce) {
+            *heard = Some((heard.map_or(now, |it| it.0), now));
+        }
+        if !self.is_ignored(nonce, now) || matches!(packet.body, Body::Leave | Body::LeaveAck) {
+            return Some(packet);
+        }
+        let known = context.table.get(from).map(|it| &it.member);
         let records = packet.records.iter().chain(known);
         let latest = records
-            .filter(|it| it.nonce == header.nonce)
+            .filter(|it| it.nonce == nonce)
             .max_by_key(|it| it.claim());
-        // If one of the two has found the fault at its own end, it withdraws and stays a member.
-        let is_explained = latest.is_some_and(is_unreachable) != is_unreachable(context.me());
-        let is_goodbye = matches!(packet.body, Body::Leave | Body::LeaveAck);
-        now >= first + GRACE && !is_explained && !is_goodbye
+        // A node that has found the fault at its own end withdraws, and stays a member.
+        match (
+            latest.is_some_and(is_unreachable),
+            is_unreachable(context.me()),
+        ) {
+            (false, true) => {}
+            // It must not keep two sites together that have no links either.
+            (true, false) => {
+                packet
+                    .records
+                    .retain(|it| it.id == from || it.id == context.id);
+                if let Body::PingRes { outcome, .. } = &mut packet.body {
+                    *outcome = Outcome::Nack { healthy: false };
+                }
+            }
+            _ => return None,
+        }
+        Some(packet)
     }
 
-    /// Whether a link that still works in one direction is no sign of life, either.
+    /// Whether its grace is over. A link that works in one direction is then no sign of life.
     pub(super) fn is_ignored(&self, nonce: u64, now: Duration) -> bool {
         let heard = self.0.get(&nonce).copied().flatten();
         heard.is_some_and(|(first, _)| now >= first + GRACE)

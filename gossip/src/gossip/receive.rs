@@ -28,8 +28,10 @@ impl Gossip {
                 let kind = packet.body.kind() as usize;
                 stats.received[kind] += 1;
                 stats.received_bytes_by[kind] += bytes.len() as u64;
-                let is_lost = self.conflict.lost || self.broken.ignores(&self.context, &packet);
-                if !is_lost && !self.refuse_version(&packet) {
+                if let Some(packet) = self.broken.filter(&self.context, packet)
+                    && !self.conflict.lost
+                    && !self.refuse_version(&packet)
+                {
                     self.receive(packet);
                 }
             }

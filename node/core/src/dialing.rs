@@ -140,7 +140,11 @@ impl Dialing {
         let is_alive = |it: u64| mesh.is_live(Instance(it));
         let lacks_link =
             unlinked.iter().any(is_dead) || mesh.broken_links(now).into_iter().any(is_alive);
-        let relays = lacks_link.then(|| usable(&self.dials, now));
+        let direct = self
+            .dials
+            .iter()
+            .filter(|it| it.1.route() == Some(Route::Direct));
+        let relays = lacks_link.then(|| direct.map(|it| *it.0).collect());
         let failing_since = self.test.as_mut().and_then(|test| {
             match relays {
                 Some(relays) => test.run(relays, &mut self.outputs, now),
@@ -198,7 +202,7 @@ impl Dialing {
     /// An attempt has ended, in any of its steps.
     pub fn handle_failed(&mut self, attempt: Attempt, failure: Failure, now: Time) {
         if let Some(test) = self.test.as_mut().filter(|it| it.me == attempt.peer()) {
-            return test.handle_failed(attempt);
+            return test.handle_failed(attempt, failure);
         }
         self.change(attempt.peer(), now, |dial, outputs| {
             dial.handle_failed(attempt, failure, outputs, now);
@@ -278,8 +282,12 @@ impl Dialing {
             return;
         };
         change(&mut dial, &mut self.outputs);
+        let usable = || {
+            let usable = self.dials.iter().filter(|(_, it)| it.works_directly(now));
+            usable.map(|(relay, _)| *relay).collect()
+        };
         let relays = Relays {
-            usable: &|| usable(&self.dials, now),
+            usable: &usable,
             proven: self.proven,
             offset: usize::from(self.me.0[0] ^ peer.0 as u8),
         };
@@ -287,12 +295,6 @@ impl Dialing {
         self.due_at = self.due_at.min(dial.deadline());
         self.dials.insert(peer, dial);
     }
-}
-
-/// The members that can be asked to relay.
-fn usable(dials: &BTreeMap<Instance, Dial>, now: Time) -> Vec<Instance> {
-    let usable = dials.iter().filter(|(_, it)| it.works_directly(now));
-    usable.map(|(relay, _)| *relay).collect()
 }
 
 /// Pads a dialer's hello, so that no link opens on a path that drops full packets.

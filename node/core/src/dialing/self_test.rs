@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::Target;
-use super::attempts::{Attempt, Output, Outputs, Route};
+use super::attempts::{Attempt, Failure, Output, Outputs, Route};
 use crate::mesh::{Instance, Time, mix};
 
 /// How many members a round asks first. One success is enough.
@@ -22,6 +22,8 @@ pub(super) struct SelfTest {
     /// When a link went missing, or the test last passed.
     since: Option<Time>,
     has_failed: bool,
+    /// An attempt of this round has failed although its relay was willing.
+    has_evidence: bool,
     racing: Vec<Attempt>,
     next_at: Time,
     /// The relays of this round.
@@ -35,6 +37,7 @@ impl SelfTest {
             target,
             since: None,
             has_failed: false,
+            has_evidence: false,
             racing: Vec::new(),
             next_at: Time::ZERO,
             asked: BTreeSet::new(),
@@ -49,7 +52,7 @@ impl SelfTest {
         self.since.filter(|_| self.has_failed)
     }
 
-    /// A link is missing, and these members can relay.
+    /// A link is missing, and this node has direct ones to these members.
     pub(super) fn run(&mut self, mut relays: Vec<Instance>, outputs: &mut Outputs, now: Time) {
         self.since.get_or_insert(now);
         if now < self.next_at {
@@ -57,14 +60,15 @@ impl SelfTest {
         }
         relays.retain(|it| !self.asked.contains(it));
         if relays.is_empty() && self.racing.is_empty() {
-            self.has_failed = true;
+            // Members also decline while their link to this node is only slow.
+            self.has_failed |= self.asked.is_empty() || self.has_evidence;
             return self.asked.clear();
         }
         if self.asked.is_empty() {
             // Nodes choose different relays.
             relays.sort_by_key(|it| mix(it.0 ^ self.me.0));
             relays.truncate(FIRST);
-            self.next_at = now + PAUSE;
+            (self.next_at, self.has_evidence) = (now + PAUSE, false);
         }
         for relay in relays {
             self.asked.insert(relay);
@@ -96,7 +100,8 @@ impl SelfTest {
         }
     }
 
-    pub(super) fn handle_failed(&mut self, attempt: Attempt) {
+    pub(super) fn handle_failed(&mut self, attempt: Attempt, failure: Failure) {
+        self.has_evidence |= self.racing.contains(&attempt) && failure != Failure::Declined;
         self.racing.retain(|it| *it != attempt);
     }
 }

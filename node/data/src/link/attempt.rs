@@ -5,6 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::Notify;
@@ -17,7 +18,7 @@ use zmesh_core::wire::Head;
 use super::error::LinkError;
 use super::relay::{self, Port};
 use super::session::Link;
-use super::timing::{CONNECT_TIMEOUT, OPEN_TIMEOUT, open_timeout, within};
+use super::timing::{CONNECT_TIMEOUT, OPEN_TIMEOUT, SELF_TEST_ROUND_TRIPS, open_timeout, within};
 use crate::driver::{Driver, Handle, Side};
 use crate::keys::PublicKey;
 use crate::metrics::shortage;
@@ -102,7 +103,11 @@ async fn open<'a>(
         false => Vec::new(),
     };
     let start = Instant::now();
-    let stream = within(CONNECT_TIMEOUT, reach(driver, attempt, &addresses)).await?;
+    let stream = within(
+        reach_timeout(driver, attempt),
+        reach(driver, attempt, &addresses),
+    )
+    .await?;
     let limit = open_timeout(start.elapsed());
     let address = stream.peer_addr().ok().filter(|_| is_direct);
     driver.dial(|it, now| it.handle_reached(attempt, now));
@@ -127,6 +132,14 @@ async fn open<'a>(
     let handle = driver.add_link(attempt.peer(), Side::Dialed, key);
     handle.address.set(address);
     Ok((link, handle))
+}
+
+/// A slow line must not fail the self-test, which crosses it in both legs.
+fn reach_timeout(driver: &Driver, attempt: Attempt) -> Duration {
+    let relay = attempt.route().relay();
+    let relay = relay.filter(|_| attempt.peer() == driver.me.instance);
+    let rtt = relay.and_then(|it| driver.link_rtts().remove(&it));
+    CONNECT_TIMEOUT + rtt.unwrap_or_default() * SELF_TEST_ROUND_TRIPS
 }
 
 /// A node speaks first, so this tests the whole way to it, also through a proxy or a relay.

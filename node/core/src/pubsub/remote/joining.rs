@@ -1,10 +1,12 @@
 //! Decides when this node may join the mesh and when it reads publishers: once all living members
 //! have answered its greeting, which contains its subscriptions.
 
+use std::collections::BTreeSet;
+
 use zmesh_gossip::Standby;
 
 use super::Peer;
-use crate::mesh::{Mesh, Time};
+use crate::mesh::{ClientId, Mesh, Time};
 use crate::output::Output;
 use crate::pubsub::context::Context;
 use crate::pubsub::interest::subscriptions::Subscriptions;
@@ -30,8 +32,9 @@ pub(crate) struct Joining {
     /// The current input has allowed reading publishers again.
     is_resumed: bool,
     may_be_skipped: bool,
-    /// While publishers are not read for an acked message: the barrier that it waits for.
-    pub(crate) barrier: Option<u64>,
+    /// The clients whose acked messages wait for a barrier, and the last of these barriers.
+    asking: BTreeSet<ClientId>,
+    barrier: Option<u64>,
 }
 
 impl Joining {
@@ -111,12 +114,28 @@ impl Joining {
 
     /// Whether publishers must not be read.
     pub(crate) fn is_paused(&self) -> bool {
-        self.paused_since.is_some() || self.barrier.is_some()
+        self.paused_since.is_some()
     }
 
-    /// Whether publishers are not read because this node did not run.
-    pub(crate) fn follows_pause(&self) -> bool {
-        self.paused_since.is_some()
+    /// Whether the messages of a client must wait.
+    pub(crate) fn holds(&self, client: ClientId) -> bool {
+        self.is_paused() || self.asking.contains(&client)
+    }
+
+    /// The messages of a client wait for this barrier.
+    pub(crate) fn await_barrier(&mut self, client: ClientId, barrier: u64) {
+        self.asking.insert(client);
+        self.barrier = Some(barrier);
+    }
+
+    pub(crate) fn barrier(&self) -> Option<u64> {
+        self.barrier
+    }
+
+    /// The subscriptions of all members are known.
+    pub(crate) fn end_barrier(&mut self) {
+        self.asking.clear();
+        self.barrier = None;
     }
 
     /// Whether subscriptions may have become ready without this node, because it flaps. It must
@@ -127,10 +146,8 @@ impl Joining {
 
     /// The members know of the end of its standby when they agree on a ring with it.
     pub(crate) fn handle_mesh(&mut self, mesh: &Mesh) {
-        self.may_be_skipped = match mesh.own_standby() {
-            Some(reason) => reason == Standby::Flapping,
-            None => self.may_be_skipped && !(mesh.is_in_ring() && mesh.is_agreed()),
-        };
+        self.may_be_skipped = mesh.own_standby() == Some(Standby::Flapping)
+            || self.may_be_skipped && !(mesh.is_in_ring() && mesh.is_agreed());
     }
 
     /// Whether reading publishers was allowed again since the last call.
