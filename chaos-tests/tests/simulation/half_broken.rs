@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use chaos_tests::sim::disk::DiskPlan;
 use chaos_tests::sim::network::HostId;
 use chaos_tests::sim::process::ProcessId;
+use zmesh_core::mesh::Coverage;
 use zmesh_gossip::Standby;
 
 use super::scripts::{FIRST, Mesh, NAMES};
@@ -54,7 +56,7 @@ fn settles(mesh: &mut Mesh, expected: &[(usize, Option<Standby>)]) {
 
 #[test]
 fn sites_with_a_wrong_mtu_between_them_work_as_after_a_cut_and_meet_again() {
-    for (nodes, near) in [(2, 1), (4, 2), (5, 3)] {
+    for (nodes, near) in [(4, 2), (5, 3)] {
         let mut mesh = idle(nodes);
         set_narrow(&mut mesh, near as u16, true);
         send_large(&mut mesh, nodes);
@@ -81,6 +83,36 @@ fn a_node_that_hears_gossip_without_any_link_stays_unreachable() {
     settles(&mut mesh, &[(2, None); 4]);
     mesh.0.kill(ProcessId(2));
     settles(&mut mesh, &[unreachable, (2, None), (2, None)]);
+}
+
+#[test]
+fn two_nodes_without_links_share_no_ring() {
+    let mut mesh = idle(2);
+    set_narrow(&mut mesh, 1, true);
+    send_large(&mut mesh, 2);
+    mesh.run(20.0);
+    let apart = states(&mesh);
+    assert!(apart.iter().all(|it| it.0 == 1), "{apart:?}");
+    settles(&mut mesh, &apart);
+    set_narrow(&mut mesh, 1, false);
+    settles(&mut mesh, &[(2, None); 2]);
+}
+
+#[test]
+fn a_restart_beside_an_unreachable_node_is_quick_and_misses_no_data() {
+    let mut mesh = Mesh::start_with(3, |plan| plan.disks = DiskPlan::everywhere(3));
+    mesh.send_to_all("$zmesh.publish", "value");
+    set_narrow(&mut mesh, 2, true);
+    send_large(&mut mesh, 3);
+    let expected = [(2, None), (2, None), (2, Some(Standby::Unreachable))];
+    settles(&mut mesh, &expected);
+    mesh.0.leave(ProcessId(2));
+    mesh.run(5.0);
+    assert_eq!(mesh.0.ids().len(), 2);
+    mesh.run(10.0);
+    mesh.0.start(HostId(1), false);
+    settles(&mut mesh, &[expected[0], expected[2], expected[1]]);
+    assert_eq!(mesh.node(FIRST).core.mesh().coverage(), Coverage::Complete);
 }
 
 #[test]

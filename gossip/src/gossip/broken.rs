@@ -1,6 +1,6 @@
 //! A path that carries no data is a broken path. Gossip's small packets often pass where links do
-//! not, so they are ignored from a peer whose links stay broken. Helpers, suspicion and the handling
-//! of network partitions then work as after a complete cut.
+//! not, so they are ignored from a peer whose links stay broken. Helpers, suspicion and the
+//! handling of network partitions then work as after a complete cut.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -33,17 +33,18 @@ impl Broken {
         if !self.is_ignored(nonce, now) || matches!(packet.body, Body::Leave | Body::LeaveAck) {
             return Some(packet);
         }
-        let known = context.table.get(from).map(|it| &it.member);
-        let records = packet.records.iter().chain(known);
+        let entry = context.table.get(from);
+        let records = packet.records.iter().chain(entry.map(|it| &it.member));
         let latest = records
             .filter(|it| it.nonce == nonce)
             .max_by_key(|it| it.claim());
-        // A node that has found the fault at its own end withdraws, and stays a member.
+        // A node that has found the fault at its own end withdraws, and stays a member. But it does
+        // not yield to one whose data thread hangs.
         match (
             latest.is_some_and(is_unreachable),
             is_unreachable(context.me()),
         ) {
-            (false, true) => {}
+            (false, true) if entry.is_none_or(|it| it.lag < GRACE) => {}
             // It must not keep two sites together that have no links either.
             (true, false) => {
                 packet

@@ -34,7 +34,7 @@ check. Two faults have a seventh node.
   also be reported as such, which takes two returns.
 - **Operations** began at least 5 s after the cut or the kill, or after the detection.
   **Failed earlier** counts failures before that, which are permitted.
-- The others **work again** when their last failed operation has begun, at most 15 s after the fault.
+- The others **work again** after the last operation that fails. It must begin within 15 s.
 - The mesh is **whole** when all nodes own data and have all links, at most 30 s after the repair.
   A node that has flapped waits that long by design, and gets 5 s more.
 - An operation has **failed** if it ends with an error, or takes more than 5 s. It lasts until its
@@ -95,7 +95,8 @@ fn line(fault: &str, phase: &Phase) -> String {
     let [detected, works, whole] = [*detected, Some(summary.last_failure), *whole].map(seconds);
     let (time, kind) = &summary.slowest;
     format!(
-        "| {fault} | {evidence} | {detected} | {works} | {} | {} | {} | {} | {} ms ({kind}) | {whole} |\n",
+        "| {fault} | {evidence} | {detected} | {works} | {} | {} | {} | {} | {} ms ({kind}) \
+         | {whole} |\n",
         summary.failed_earlier.len(),
         summary.checked,
         summary.failed.len(),

@@ -96,7 +96,8 @@ impl Fitness {
             }
             // If a single peer does not answer either, it may be the one that has failed.
             Some(Standby::Unreachable) => fitter.next().is_some_and(|it| {
-                fitter.next().is_some() || mesh.is_linked(it) && !mesh.is_cut_off_from(it)
+                let is_linked = mesh.is_linked(it) && !mesh.is_cut_off_from(it);
+                fitter.next().is_some() || is_linked || self.reach.unlinked.contains(&it)
             }),
             _ => fitter.next().is_some(),
         };
@@ -106,13 +107,15 @@ impl Fitness {
     fn failure(&mut self, core: &Core, members: &Members, now: Time) -> Option<Standby> {
         let mesh = core.mesh();
         let company = self.in_company_since.unwrap_or(now);
-        let has_company = members.is_any_alive() || !self.reach.unlinked.is_empty();
+        let linkable = members.linkable(&self.reach.unlinked);
+        let is_any_heard = members.is_any_alive() || !self.reach.unlinked.is_empty();
+        // A member that is unreachable itself begins no failure here.
+        let has_company = linkable > 0 || self.has_failed && is_any_heard;
         self.in_company_since = has_company.then_some(company);
         let targets = self.has_targets_since.unwrap_or(now);
         let is_proven = self.has_failed && self.has_targets_since.is_some();
         let needed = if is_proven { 1 } else { 2 };
-        self.has_targets_since =
-            (members.linkable(&self.reach.unlinked) >= needed).then_some(targets);
+        self.has_targets_since = (linkable >= needed).then_some(targets);
         let resumed_at = mesh.pause().map_or(Time::ZERO, |it| it.resumed_at);
         // A pause of this node begins no failure, and ends none.
         let excused = if self.has_failed {

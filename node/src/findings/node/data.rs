@@ -122,8 +122,8 @@ fn absences(facts: Facts) -> Option<Finding> {
         ..
     } = facts.overview;
     let is_running = |name: &&String| {
-        let mut members = facts.members.iter();
-        members.any(|it| it.state == "alive" && it.name == **name)
+        let mut alive = facts.members.iter().filter(|it| it.state == "alive");
+        alive.any(|it| it.name == **name && it.standby.as_deref() != Some("unreachable"))
     };
     let lost = Vec::from_iter(absent_disks.iter().filter(is_running));
     let awaited = Vec::from_iter(missing.iter().filter(|it| !lost.contains(it)));

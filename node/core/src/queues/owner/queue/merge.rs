@@ -201,7 +201,8 @@ fn take_over(
     };
     let (mut state, attempt) = (task.state(), task.attempt);
     // Its pusher has resent it to this owner, while the former one gave it to a worker.
-    let is_new_here = state == State::Ready && attempt == 0 && context.is_new_owner(copy.name());
+    let is_new_here =
+        state == State::Ready && attempt & !AGAIN == 0 && context.is_new_owner(copy.name());
     if is_new_here && theirs.standing == Standing::Given {
         state = State::Uncommitted;
     }
