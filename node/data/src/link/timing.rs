@@ -29,7 +29,7 @@ pub const HELLO_TIMEOUT: Duration = Duration::from_secs(12);
 /// The round trips of handshake and hello with a key.
 const ROUND_TRIPS: u32 = 4;
 
-/// Those until the first byte of a self-test: the handshake with the relay, and its connection back.
+/// Those until the first byte of a self-test: the relay's handshake, and its connection back.
 pub(super) const SELF_TEST_ROUND_TRIPS: u32 = 6;
 
 /// The maximum time for handshake and hello, if the peer's first byte took this long. More than
