@@ -66,11 +66,15 @@ impl Case {
 
     /// Runs the fault, and writes logs and events into a folder.
     pub(super) fn run(&self, folder: &Path, is_timed: bool) -> Outcome {
-        let (others, has_sites) = match self.fault {
-            Fault::BadNode(defect) => (defect.hosts(), defect == Defect::SitesMtu),
-            _ => (0, false),
+        let mut run = match self.fault {
+            Fault::BadNode(it) => Run::start(
+                HEALTHY + it.hosts(),
+                |host| it.flags(host),
+                folder,
+                is_timed,
+            ),
+            _ => Run::start(HEALTHY, |_| &[], folder, is_timed),
         };
-        let mut run = Run::start(HEALTHY + others, has_sites, folder, is_timed);
         match self.fault {
             Fault::None => cuts::control(&mut run),
             Fault::Cut(one, other) => cuts::pair(&mut run, &[(one, other), (other, one)]),

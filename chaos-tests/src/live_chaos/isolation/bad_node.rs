@@ -95,6 +95,17 @@ impl Defect {
         }
     }
 
+    /// What the node of a host needs for this fault.
+    pub(super) fn flags(self, host: usize) -> &'static [&'static str] {
+        match self {
+            Self::SitesMtu if host < HEALTHY => &["--zone=near"],
+            Self::SitesMtu => &["--zone=far"],
+            // They learn of a node with a wrong address only if it is their seed.
+            Self::NeverLinked => &["--seed=10.77.0.6:5556"],
+            _ => &[],
+        }
+    }
+
     pub(super) fn run(self, run: &mut Run) {
         let owned = if self.hosts() > 0 {
             count_owned(run)

@@ -57,7 +57,12 @@ pub(super) struct Run {
 }
 
 impl Run {
-    pub(super) fn start(hosts: usize, has_sites: bool, folder: &Path, is_timed: bool) -> Self {
+    pub(super) fn start(
+        hosts: usize,
+        own_flags: impl Fn(usize) -> &'static [&'static str],
+        folder: &Path,
+        is_timed: bool,
+    ) -> Self {
         let (file, key) = (folder.join("mesh.key_secret"), KeyPair::generate());
         write_secret(&file, &key);
         http::use_password(&http_token(&key));
@@ -65,10 +70,8 @@ impl Run {
         let site = Site::start_each(idle(hosts), folder, |host, options| {
             let disk = folder.join(&options.name).display().to_string();
             let flags = [&key, "--plain-clients=allow", "--data-dir", &disk];
-            let mut options = options.flags(&flags).flags(&patterns::FLAGS);
-            if has_sites {
-                options = options.flags(&["--zone", if host < HEALTHY { "near" } else { "far" }]);
-            }
+            let options = options.flags(&flags).flags(&patterns::FLAGS);
+            let options = options.flags(own_flags(host));
             if host != HEALTHY {
                 return options;
             }

@@ -13,8 +13,8 @@ const FIRST: usize = 3;
 /// The time until a round asks all the others, and the pause between two rounds.
 const PAUSE: Time = Time::from_secs(1);
 
-/// Invariant: the test fails only when the attempts through all members have, so a slow route
-/// passes it.
+/// Invariant: the test fails only without any direct link, or when the attempts through all members
+/// have failed. So a slow route passes it.
 #[derive(Debug)]
 pub(super) struct SelfTest {
     pub(super) me: Instance,
@@ -55,13 +55,14 @@ impl SelfTest {
     /// A link is missing, and this node has direct ones to these members.
     pub(super) fn run(&mut self, mut relays: Vec<Instance>, outputs: &mut Outputs, now: Time) {
         self.since.get_or_insert(now);
+        self.has_failed |= relays.is_empty();
         if now < self.next_at {
             return;
         }
         relays.retain(|it| !self.asked.contains(it));
         if relays.is_empty() && self.racing.is_empty() {
             // Members also decline while their link to this node is only slow.
-            self.has_failed |= self.asked.is_empty() || self.has_evidence;
+            self.has_failed |= std::mem::take(&mut self.has_evidence);
             return self.asked.clear();
         }
         if self.asked.is_empty() {
