@@ -17,12 +17,12 @@ def a_link_port_is_closed(play: Play) -> None:
 
 
 @scene("link_down", seconds=15)
-def two_sites_have_no_links(play: Play) -> None:
+def a_route_would_need_two_relays(play: Play) -> None:
     a, b, c, d = play.mesh(4, remote=True)
-    with play.watch("link_down", a) as finding:
-        for node in [c, d]:
-            node.drop(f"ip saddr {{ {a.host}, {b.host} }} tcp dport {LINK_PORT}")
-        finding.appears([a, b], says=f"{c.name} {d.name}")
+    with play.watch("link_down", a, beside=["link_relayed"]) as finding:
+        c.drop(f"ip saddr {a.host} tcp dport {LINK_PORT}")
+        d.drop(f"ip saddr {{ {a.host}, {b.host} }} tcp dport {LINK_PORT}")
+        finding.appears(a, says=d.name)
         for node in [c, d]:
             node.open_firewall()
 
