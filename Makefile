@@ -57,7 +57,7 @@ test-findings: build setup ## Cause every finding on real nodes, also those that
 	$(LAB) findings --zmesh target/release/zmesh --long
 
 RATE ?= 20000
-PREVIOUS = 62f4f209
+PREVIOUS = e0530be6
 test-upgrade: setup ## Upgrade a mesh from the previous release, at RATE=20000 a second (needs root)
 	$(BUILD_LAB)
 	set -e; older=$$(packaging/build-older $(PREVIOUS)); \

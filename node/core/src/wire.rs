@@ -30,7 +30,7 @@ pub use self::trailing::{Flag, Trailing};
 use crate::mesh::Instance;
 
 /// The newest version of the link protocol. Two nodes use the newest that both support.
-pub const PROTOCOL: u16 = 14;
+pub const PROTOCOL: u16 = 15;
 
 /// The oldest version that this node supports: that of the previous release.
 pub const OLDEST: u16 = 13;
