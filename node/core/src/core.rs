@@ -28,6 +28,7 @@ use self::barriers::Barriers;
 pub use self::input::{Input, Rules};
 use crate::clients::Clients;
 pub use crate::clients::{ClientKind, ClientMessages, Segment};
+pub use crate::copies::{Amount, Moving};
 use crate::disk::{FormatError, Rows};
 use crate::edges::Edges;
 pub use crate::edges::{

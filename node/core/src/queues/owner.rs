@@ -31,6 +31,7 @@ use self::registry::Registry;
 use super::Limits;
 use super::context::Context;
 use super::copy::{Ids, QueueCopy};
+use crate::copies::Moving;
 use crate::mesh::{Instance, Time};
 use crate::names::MESSAGES_OUTBOX;
 use crate::names::groups::GROUP;
@@ -72,6 +73,18 @@ impl QueueOwner {
     pub(super) fn has_only_copies(&self) -> bool {
         let mut all = self.queues.all().values();
         all.any(|it| it.store().len() > 0 && !it.feeds().is_complete())
+    }
+
+    pub(super) fn moving(&self, context: &Context) -> Moving {
+        let mut moving = Moving::default();
+        for (name, owned) in self.queues.all() {
+            if !context.owns(name) {
+                moving.handing_off = moving.handing_off + owned.store().amount();
+            } else if context.replica_of(name).is_some() && !owned.feeds().is_complete() {
+                moving.unreplicated = moving.unreplicated + owned.store().amount();
+            }
+        }
+        moving
     }
 
     /// Whether there is nothing to check.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::context::Context;
 use super::copy::{Ids, QueueCopy, Store, pieces_of};
+use crate::copies::Amount;
 use crate::mesh::{Instance, Time};
 use crate::settings::Scope;
 use crate::wire::queues::{Change, Piece, ReportedTask, TaskId};
@@ -55,6 +56,10 @@ impl Replicas {
 
     pub(super) fn bytes(&self) -> usize {
         self.queues.values().map(|it| it.copy.bytes()).sum()
+    }
+
+    pub(super) fn amount(&self) -> Amount {
+        self.queues.values().map(|it| it.copy.store.amount()).sum()
     }
 
     /// The ids of all replicas, to forget old ones.

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::copy::QueueCopy;
 use super::{DropReason, Queues};
+use crate::copies::Moving;
 use crate::mesh::{ClientId, Instance, Time, WorkerId};
 use crate::wire::queues::TaskId;
 use crate::workers::OutboundStats;
@@ -201,6 +202,14 @@ impl Queues {
         stats.counts.add(self.context.drops.counts());
         self.pushes.add_to(&mut stats);
         stats
+    }
+
+    /// The tasks that are not yet where they belong.
+    pub fn moving(&self) -> Moving {
+        Moving {
+            replicas: self.replicas.amount(),
+            ..self.owner.moving(&self.context)
+        }
     }
 
     /// The number of tasks in the queues of this node.

@@ -8,6 +8,7 @@ use super::notes::Notes;
 use super::table::{Positions, Table};
 use super::task::PUSHED;
 use super::{Entered, Lane, Order, State, Task, Topics};
+use crate::copies::Amount;
 use crate::memory::compact;
 use crate::mesh::{Awake, Time, WorkerId};
 use crate::wire::queues::{AGAIN, Entry, FailureKind, Note, TaskId};
@@ -75,6 +76,11 @@ impl Store {
 
     pub(in crate::queues) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub(in crate::queues) fn amount(&self) -> Amount {
+        let (items, bytes) = (self.len(), self.bytes);
+        Amount { items, bytes }
     }
 
     /// Tasks that wait for a worker.

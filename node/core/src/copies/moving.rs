@@ -1,0 +1,42 @@
+//! How much data of a node is not yet where it belongs.
+
+use std::iter::Sum;
+use std::ops::Add;
+
+/// A number of tasks or topics, and the bytes that they count as.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Amount {
+    /// Tasks or topics.
+    pub items: usize,
+    /// Their bytes.
+    pub bytes: usize,
+}
+
+/// What is left of the moves of a node's tasks, or of its values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Moving {
+    /// It owns this data, and the node where the replica belongs has not confirmed it yet.
+    pub unreplicated: Amount,
+    /// This data belongs to another owner, which has not confirmed two copies of it yet.
+    pub handing_off: Amount,
+    /// It has this data as a replica. A draining node keeps it until the next replica has it.
+    pub replicas: Amount,
+}
+
+impl Add for Amount {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self {
+            items: self.items + other.items,
+            bytes: self.bytes + other.bytes,
+        }
+    }
+}
+
+impl Sum for Amount {
+    fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
+        all.fold(Self::default(), Add::add)
+    }
+}
