@@ -63,6 +63,10 @@ impl Copies {
         self.logs.get(&partition)
     }
 
+    pub(super) fn logs(&self) -> impl Iterator<Item = (u16, &Log)> {
+        self.logs.iter()
+    }
+
     /// The partitions of which this node has a copy.
     pub(super) fn partitions(&self) -> impl Iterator<Item = u16> {
         self.logs.keys()

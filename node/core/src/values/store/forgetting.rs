@@ -104,10 +104,7 @@ impl Store {
 
     /// The memory of a partition's topics.
     pub(crate) fn bytes_in(&self, partition: u16) -> usize {
-        let copy = self.copies.get(&partition).into_iter();
-        copy.flat_map(|it| it.topics.values())
-            .map(Topic::cost)
-            .sum()
+        self.copies.get(&partition).map_or(0, |it| it.topics.bytes)
     }
 
     /// Everything that is here may stay, also beyond the limit.

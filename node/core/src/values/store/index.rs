@@ -90,6 +90,7 @@ impl Index {
         if topic.is_void() {
             if !was_void {
                 self.names.remove(name);
+                topics.bytes -= cost;
             }
             topics.remove(name);
             return result;
@@ -104,6 +105,7 @@ impl Index {
         if let Some(share) = share.filter(|_| is_live) {
             self.shared[share].add(topic, is_moved);
         }
+        topics.bytes = topic.cost() + topics.bytes - if was_void { 0 } else { cost };
         result
     }
 

@@ -13,6 +13,8 @@ use crate::values::topic::Topic;
 pub(super) struct Topics {
     first: Option<Topic>,
     others: BTreeMap<Bytes, Topic>,
+    /// Their memory, which the index counts.
+    pub(super) bytes: usize,
 }
 
 impl Topics {
