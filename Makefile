@@ -10,7 +10,7 @@ export TEST_SEED ?= 0
 export PROPTEST_RNG_SEED = $(TEST_SEED)
 
 .PHONY: help setup build build-pgo fmt lint lint-python lint-js lint-boards lint-shell lint-windows check test \
-	test-long test-nightly live chaos soak test-memory test-power sim detect fuzz console performance \
+	test-long test-nightly live chaos soak test-memory test-power test-full sim detect fuzz console performance \
 	deb test-deb test-chart test-findings test-image test-operations test-upgrade windows wheels dist test-dist \
 	test-gunicorn python-performance test-three-hosts test-go test-csharp test-java \
 	test-edges test-many-edges sim-edges edge-performance
@@ -56,6 +56,9 @@ test-operations: setup ## Run applications while an operator restarts and deploy
 test-findings: build setup ## Cause every finding on real nodes, also those that take 15 minutes
 	$(LAB) findings --zmesh target/release/zmesh --long
 
+test-full: build setup ## Restart, kill, join, back up and restore three full nodes with slow disks
+	$(LAB) full --zmesh target/release/zmesh $(FULL)
+
 RATE ?= 20000
 PREVIOUS = e0530be6
 test-upgrade: setup ## Upgrade a mesh from the previous release, at RATE=20000 a second (needs root)
@@ -64,6 +67,10 @@ test-upgrade: setup ## Upgrade a mesh from the previous release, at RATE=20000 a
 	for flags in "" --disks "--disks --key"; do \
 		target/release/chaos-tests upgrade --from "$$older" --rate $(RATE) $$flags; \
 	done; \
+	$(LAB) full $(RELEASE) --from "$$older" --tasks 200000 --values 200000 --disk-rate 0 \
+		--phases restart-others restart-owner power; \
+	$(LAB) full $(RELEASE) --from "$$older" --tasks 200000 --values 200000 --disk-rate 0 \
+		--phases restart-owner death join; \
 	$(LAB) scenarios $(RELEASE) --released nodes --node "$$older"
 	git archive --prefix=target/older/pyzmesh/ $(PREVIOUS):packaging/python/src | tar -x
 	$(LAB) scenarios $(RELEASE) --released pyzmesh --pyzmesh target/older/pyzmesh
