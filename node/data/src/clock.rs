@@ -30,6 +30,15 @@ pub(crate) fn uptime() -> Duration {
     with_suspensions().unwrap_or_else(|| START.elapsed())
 }
 
+/// The processor time of this thread, or [`uptime`] if the system has no such clock.
+pub(crate) fn thread_time() -> Duration {
+    #[cfg(target_os = "linux")]
+    if let Ok(time) = nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID.now() {
+        return time.into();
+    }
+    uptime()
+}
+
 /// The clocks of rustix bypass libc. They crash under Valgrind, and panic if the kernel lacks one.
 #[cfg(unix)]
 fn with_suspensions() -> Option<Duration> {

@@ -21,10 +21,12 @@ mod outputs;
 mod permits;
 pub mod settings;
 mod signals;
+mod steps;
 mod tunnels;
 mod turn;
 pub mod web;
 
+use std::any::type_name_of_val;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -32,7 +34,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Mutex, Notify, Semaphore, watch};
 use zmesh_core::core::{Core, Input};
 use zmesh_core::dialing::Dialing;
 use zmesh_core::life::Life;
@@ -57,6 +59,7 @@ pub use self::http::{
 pub(crate) use self::incomplete::{Hold, Incomplete};
 pub use self::permits::HttpPermit;
 pub use self::settings::frame_limits;
+use self::steps::Step;
 pub(crate) use self::turn::{ReadTurn, Taken, after_woken_tasks};
 use crate::auth::Guards;
 use crate::clock::uptime;
@@ -227,6 +230,8 @@ pub struct Driver {
     /// The value of [`uptime`] when the hub was created.
     start: Time,
     last_client: Cell<ClientId>,
+    /// Held by the one closed connection whose subscriptions end in this turn.
+    unsubscribing: Mutex<()>,
     /// How often the task of a client was woken.
     pub(crate) woken_clients: Cell<u64>,
 }
@@ -295,6 +300,7 @@ impl Driver {
             refused: RefCell::default(),
             start: uptime(),
             last_client: Cell::new(ClientId(0)),
+            unsubscribing: Mutex::default(),
             woken_clients: Cell::default(),
         }
     }
@@ -305,6 +311,11 @@ impl Driver {
 
     /// Gives the core inputs, and then acts on its outputs.
     pub fn input<T>(&self, input: impl FnOnce(&mut Core, Time) -> T) -> T {
+        self.step(type_name_of_val(&input), input)
+    }
+
+    fn step<T>(&self, kind: &'static str, input: impl FnOnce(&mut Core, Time) -> T) -> T {
+        let _step = Step::begin(kind);
         let mut core = self.core.borrow_mut();
         let result = input(&mut core, self.now());
         while let Some(output) = core.poll_output() {
@@ -319,7 +330,7 @@ impl Driver {
 
     /// Passes one input to the core.
     pub fn handle(&self, input: Input<'_>) {
-        self.input(|core, now| core.handle(input, now));
+        self.step(steps::kind_of(&input), |core, now| core.handle(input, now));
     }
 
     /// The core's next deadline. `due` is notified if an earlier one appears before that.
@@ -332,6 +343,7 @@ impl Driver {
 
     /// Calls a method of the core that has no outputs.
     pub(crate) fn ask<T>(&self, question: impl FnOnce(&mut Core) -> T) -> T {
+        let _step = Step::begin(type_name_of_val(&question));
         question(&mut self.core.borrow_mut())
     }
 

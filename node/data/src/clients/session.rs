@@ -156,6 +156,9 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
     }
     // The id has changed if a stopped worker was replaced.
     let id = session.id;
+    if session.kind == ClientKind::Subscriber {
+        driver.end_subscriptions(id).await;
+    }
     driver.clients.borrow_mut().remove(&id);
     driver.handle(Input::ClientClosed(id));
     report_disconnected(driver, peer, reason);

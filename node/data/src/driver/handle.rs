@@ -2,7 +2,7 @@
 
 use tokio::sync::{mpsc, oneshot};
 
-use super::Driver;
+use super::{Driver, Step};
 
 pub(crate) type Query = Box<dyn FnOnce(&Driver) + Send>;
 
@@ -20,6 +20,7 @@ impl DataHandle {
     ) -> Option<T> {
         let (answer, answered) = oneshot::channel();
         let query = Box::new(move |driver: &Driver| {
+            let _step = Step::begin(std::any::type_name_of_val(&query));
             // Nobody waits for the answer if the requester's connection has ended.
             let _ = answer.send(query(driver));
         });

@@ -2,7 +2,8 @@
 
 use std::task::Poll;
 
-use zmesh_core::mesh::Time;
+use zmesh_core::core::Input;
+use zmesh_core::mesh::{ClientId, Time};
 
 use super::Driver;
 
@@ -18,6 +19,12 @@ const WRITE_BYTES: u64 = 8 << 10;
 
 /// A turn ends after this time in any case. One read can contain ten thousand subscriptions.
 const LONGEST: Time = Time::from_millis(20);
+
+/// So many subscriptions of closed connections end in a turn, which takes a few milliseconds.
+const ENDING_PREFIXES: usize = 2048;
+
+/// So few end together with their connection. tokio runs about 60 tasks between two polls.
+const FEW_PREFIXES: usize = ENDING_PREFIXES / 60;
 
 /// The reads of one connection between two waits.
 #[derive(Debug)]
@@ -70,6 +77,26 @@ impl Totals {
             time: driver.now(),
             woken_clients: driver.woken_clients.get(),
             matched_bytes: driver.read(|core| core.router().matched_bytes()),
+        }
+    }
+}
+
+impl Driver {
+    /// Ends all but a few subscriptions of a closed connection, while other clients are served.
+    pub(crate) async fn end_subscriptions(&self, client: ClientId) {
+        let count = self.read(|core| core.router().separable_prefixes(client).count());
+        for _ in (FEW_PREFIXES..count).step_by(ENDING_PREFIXES) {
+            let _turn = self.unsubscribing.lock().await;
+            self.input(|core, now| {
+                let some = core
+                    .router()
+                    .separable_prefixes(client)
+                    .take(ENDING_PREFIXES);
+                for prefix in Vec::from_iter(some.map(<[u8]>::to_vec)) {
+                    core.handle(Input::Unsubscribe(client, &prefix), now);
+                }
+            });
+            tokio::task::yield_now().await;
         }
     }
 }

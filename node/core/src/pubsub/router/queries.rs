@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Router;
 use super::announcements::ANNOUNCED;
 use crate::mesh::{ClientId, Instance, Time};
-use crate::names::SYSTEM;
 use crate::names::groups::GROUP;
+use crate::names::{SYSTEM, is_reserved};
 use crate::pubsub::system::EVENT_TOPIC;
 use crate::pubsub::{ClientStats, PeerStats, Stats, TopicStats};
 use crate::stats::Amount;
@@ -31,6 +31,15 @@ impl Router {
     /// Whether all living members have answered, so that this node may join.
     pub fn may_join(&self, now: Time) -> bool {
         self.members.joining.may_join(&self.context, now)
+    }
+
+    /// The subscriptions that can end before their client does, in no order. A named client has
+    /// none, because its position would pass the messages that no longer match.
+    pub fn separable_prefixes(&self, client: ClientId) -> impl Iterator<Item = &[u8]> {
+        let clients = &self.context.clients;
+        let state = clients.get(client).filter(|_| !clients.is_named(client));
+        let prefixes = state.into_iter().flat_map(|it| it.subscribed().prefixes());
+        prefixes.map(|it| &it[..]).filter(|it| !is_reserved(it))
     }
 
     /// Counters and sizes.

@@ -1,0 +1,50 @@
+//! Names the inputs that take the data thread long, if the log level of this module is `debug`.
+
+use std::time::Duration;
+
+use tracing::Level;
+use zmesh_core::core::Input;
+
+use crate::clock::thread_time;
+
+/// A step of this much processor time is logged.
+const LONG: Duration = Duration::from_millis(20);
+
+/// Work during which the data thread serves nobody else. It ends when it is dropped.
+pub(super) struct Step {
+    input: &'static str,
+    began: Duration,
+}
+
+impl Step {
+    /// Reading the processor time needs a system call, so it happens only for the log.
+    #[inline]
+    pub(super) fn begin(input: &'static str) -> Option<Self> {
+        tracing::enabled!(Level::DEBUG).then(|| Self {
+            input,
+            began: thread_time(),
+        })
+    }
+}
+
+impl Drop for Step {
+    fn drop(&mut self) {
+        let time = thread_time().saturating_sub(self.began);
+        if time >= LONG {
+            let input = self.input.trim_end_matches("::{{closure}}");
+            let step_ms = time.as_millis() as u64;
+            tracing::debug!(input, step_ms, "a long step of the data thread");
+        }
+    }
+}
+
+pub(super) fn kind_of(input: &Input<'_>) -> &'static str {
+    match input {
+        Input::Timeout => "timeout",
+        Input::ClientSent(..) => "messages of a client",
+        Input::ClientClosed(_) => "the end of a client",
+        Input::LinkUp(_) | Input::LinkAccepted(_) => "a new link",
+        Input::LinkDown(_) | Input::LinkRefused(_) | Input::LinkClosed(_) => "the end of a link",
+        _ => "another input",
+    }
+}
