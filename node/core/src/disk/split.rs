@@ -8,8 +8,12 @@ use crate::mesh::Time;
 /// A part has about this many bytes, or one larger task or topic.
 const PART_BYTES: usize = 1 << 20;
 
-/// About the bytes of a row, without its body.
-const ROW_BYTES: usize = 64;
+/// What a row counts beside its body. This limits the work of a part with small rows.
+const ROW_BYTES: usize = 256;
+
+/// What a queue or a topic counts beside its rows. Each can change another page of a disk, and the
+/// acks of other clients wait until these pages are written.
+const NAME_BYTES: usize = 512;
 
 impl QueueRows {
     /// Takes the tasks in their order. A row gets a new position when it is rewritten, so positions
@@ -64,7 +68,8 @@ impl Rows {
         };
         for (name, mut queue) in self.queues {
             for (position, (id, task)) in (0..).zip(queue.take_tasks()) {
-                let part = parts.with_room(task.body.len());
+                let name_bytes = if position == 0 { NAME_BYTES } else { 0 };
+                let part = parts.with_room(name_bytes + ROW_BYTES + task.body.len());
                 let queue = part.queues.entry(name.clone()).or_default();
                 queue.tasks.push((id, Some(TaskRow { position, ..task })));
             }
@@ -74,7 +79,7 @@ impl Rows {
                 topic.remove_hidden();
                 let messages = topic.entries.iter().filter_map(|it| it.1.message.as_ref());
                 let bytes = messages.map(|it| it.len() + ROW_BYTES).sum::<usize>();
-                let part = parts.with_room(name.len() + bytes);
+                let part = parts.with_room(NAME_BYTES + name.len() + bytes);
                 let rows = part.partitions.entry(partition).or_default();
                 rows.topics.insert(name, topic);
             }
@@ -99,7 +104,7 @@ impl Parts {
                 ..Rows::default()
             });
         }
-        self.bytes += bytes + ROW_BYTES;
+        self.bytes += bytes;
         self.all.last_mut().expect("the first row adds a part")
     }
 }
