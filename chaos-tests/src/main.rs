@@ -13,7 +13,7 @@ use chaos_tests::oracle;
 use chaos_tests::overload::{self, OverloadArgs};
 use chaos_tests::performance::{self, PerformanceArgs};
 use chaos_tests::power::{self, PowerArgs};
-use chaos_tests::sim::plan::Plan;
+use chaos_tests::sim::plan::{BACKLOG_NODES, Plan};
 use chaos_tests::sim::search::{Runner, Search, search};
 use chaos_tests::sim::tables::Tables;
 use chaos_tests::sim::{edges, swarm, trial};
@@ -84,6 +84,9 @@ struct Sim {
     /// Let cuts drop only full packets, and firewalls only new connections
     #[arg(long, conflicts_with_all = ["trial", "edges"])]
     partial: bool,
+    /// Give each run a backlog that takes a minute to move, and at most five nodes
+    #[arg(long, conflicts_with_all = ["trial", "edges", "partial"])]
+    backlog: bool,
     /// Number of nodes at the start [default: depends on the seed]
     #[arg(long)]
     nodes: Option<usize>,
@@ -150,6 +153,15 @@ fn judge(file: Option<&Path>) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn with_backlog(drawn: &Plan) -> Plan {
+    Plan {
+        trial: None,
+        is_traced: drawn.is_traced,
+        traces_links: drawn.traces_links,
+        ..Plan::of_seed(drawn.seed, Some(drawn.nodes.min(BACKLOG_NODES))).with_backlog()
+    }
+}
+
 impl Sim {
     fn run(&self) -> ExitCode {
         match self.seed {
@@ -166,6 +178,7 @@ impl Sim {
                 (plan.has_partial_faults, plan.trial) = (true, None);
                 swarm::run(plan, tables)
             },
+            _ if self.backlog => |plan, tables| swarm::run(with_backlog(&plan), tables),
             _ => swarm::run,
         }
     }
@@ -175,6 +188,8 @@ impl Sim {
         (plan.is_traced, plan.traces_links) = (self.trace, self.links);
         if self.edges {
             plan = edges::plan_of(&plan);
+        } else if self.backlog {
+            plan = with_backlog(&plan);
         }
         println!("{plan:#?}");
         let outcome = self.runner()(plan, &mut Tables::default());
@@ -207,7 +222,11 @@ impl Sim {
             runner: self.runner(),
         };
         println!("first seed: {first}");
-        let verb = if self.edges { " sim --edges " } else { " sim " };
+        let verb = match self {
+            Self { edges: true, .. } => " sim --edges ",
+            Self { backlog: true, .. } => " sim --backlog ",
+            _ => " sim ",
+        };
         let found = search(what, |line| println!("{}", line.replacen(" sim ", verb, 1)));
         println!("{found}");
         if found.broken.is_empty() {

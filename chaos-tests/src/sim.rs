@@ -6,6 +6,7 @@
 //! Runs with [`edges`] have several meshes, and clients and checks of their own.
 
 pub mod agenda;
+pub mod backlog;
 pub mod budgets;
 pub mod clients;
 pub mod clocks;

@@ -111,10 +111,12 @@ pub struct Write {
     pub deletes: bool,
 }
 
-/// A connection that receives the values of all topics.
+/// A connection that receives values.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Watcher {
+    /// The beginning of the topics that it subscribes to.
+    pub prefix: String,
     /// When it has subscribed.
     pub from: Time,
     /// When it has lost its connection.
@@ -137,10 +139,12 @@ pub struct Change {
     pub value: Option<Id>,
 }
 
-/// A get of all topics that has ended without an error.
+/// A get that has ended without an error.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Get {
+    /// The beginning of the topics that it has asked for.
+    pub prefix: String,
     /// When it was sent.
     pub at: Time,
     /// When it has ended.

@@ -23,10 +23,10 @@ pub(super) fn check(history: &History, verdict: &mut Verdict) {
     }
     for (name, writes) in topics {
         let topic = Topic::new(history, name, writes);
-        for get in &history.gets {
+        for get in topic.gets() {
             topic.check_get(get, verdict);
         }
-        for watcher in &history.watchers {
+        for watcher in topic.watchers() {
             topic.check_changes(watcher, verdict);
         }
         topic.check_ends(verdict);
@@ -62,6 +62,14 @@ impl<'a> Topic<'a> {
 
     fn write(&self, id: Id) -> (Id, &'a Write) {
         (id, &self.history.writes[id as usize])
+    }
+
+    fn gets(&self) -> impl DoubleEndedIterator<Item = &'a Get> {
+        (self.history.gets.iter()).filter(|it| self.name.starts_with(&it.prefix))
+    }
+
+    fn watchers(&self) -> impl Iterator<Item = &'a Watcher> {
+        (self.history.watchers.iter()).filter(|it| self.name.starts_with(&it.prefix))
     }
 
     fn deletions(&self, until: Time) -> impl Iterator<Item = Id> {
@@ -151,12 +159,12 @@ impl<'a> Topic<'a> {
         let history = self.history;
         let attempts = self.writes.iter().map(|id| &self.write(*id).1.sent);
         let end = attempts.map(|it| history.arrival(it.last_attempt())).max();
-        let gets = history.gets.iter().rev();
+        let gets = self.gets().rev();
         let mut gets = gets.take_while(|it| Some(it.at) >= end && history.is_quiet(it.at));
         let Some(current) = gets.next().map(|it| it.values.get(self.name).copied()) else {
             return;
         };
-        let watchers = history.watchers.iter().filter(|it| it.until.is_none());
+        let watchers = self.watchers().filter(|it| it.until.is_none());
         let lasts = watchers.map(|it| it.changes.iter().rfind(|it| it.topic == self.name));
         let ends = lasts.map(|it| it.and_then(|it| it.value));
         let ends = ends.chain(gets.map(|it| it.values.get(self.name).copied()));

@@ -27,6 +27,8 @@ pub struct DiskPlan {
     pub hosts: Vec<HostId>,
     /// The longest time of a sync.
     pub sync: Time,
+    /// The bytes that a disk writes in a second, if that is limited.
+    pub rate: Option<u64>,
     /// The chance that a disk is damaged when its node ends.
     pub damage: f64,
 }
@@ -37,6 +39,7 @@ impl DiskPlan {
         Self {
             hosts: (0..hosts as u16).map(HostId).collect(),
             sync: Time::from_millis(40),
+            rate: None,
             damage: 0.0,
         }
     }
@@ -63,6 +66,7 @@ pub struct Disk {
     /// Whether the current batch has not fitted.
     is_full: bool,
     sync: Time,
+    rate: Option<u64>,
     /// The batch that is being written, and when it is synced.
     writing: Option<(Batch, Time)>,
     /// No sync ends before this time.
@@ -89,6 +93,11 @@ impl Disk {
                 .is_some_and(|it| it.1 < self.stalled_until)
     }
 
+    /// The size of the batch that is being written.
+    pub(super) fn batch_bytes(&self) -> u64 {
+        (self.writing.as_ref()).map_or(0, |it| volume::written_bytes(&it.0.rows) as u64)
+    }
+
     /// What is synced.
     pub(super) fn volume(&self) -> &Volume {
         &self.volume
@@ -99,7 +108,10 @@ impl Disk {
         let Some(batch) = core.take_batch(now) else {
             return;
         };
-        let synced_at = now + outside.dice.time(Time::ZERO, self.sync);
+        let bytes = volume::written_bytes(&batch.rows) as u64;
+        outside.watch.counts.disk_bytes += bytes;
+        let writing = Time::from_micros(self.rate.map_or(0, |rate| bytes * 1_000_000 / rate));
+        let synced_at = now + writing + outside.dice.time(Time::ZERO, self.sync);
         self.writing = Some((batch, synced_at));
     }
 
@@ -161,6 +173,7 @@ impl World {
             process: process.id,
             is_full: false,
             sync: self.plan.disks.sync,
+            rate: self.plan.disks.rate,
             writing: None,
             stalled_until: Time::ZERO,
         });

@@ -150,15 +150,16 @@ impl Node<'_, '_> {
 
     /// Reads all messages for the client, as frames.
     pub fn receive(&mut self) -> Vec<Vec<Bytes>> {
-        let mut messages = Vec::new();
+        // A large body is a segment of its own.
+        let mut bytes = Vec::new();
         while let Some(segment) = self.core.take_segment(self.client, self.now) {
             if let Segment::Tasks(tasks) = &segment {
                 let written = Input::TasksWritten(self.client, tasks.len());
                 self.core.handle(written, self.now);
             }
-            messages.extend(split_messages(segment.bytes()));
+            bytes.extend_from_slice(segment.bytes());
         }
-        messages
+        split_messages(&bytes.into())
     }
 }
 
@@ -166,6 +167,7 @@ impl Node<'_, '_> {
 pub fn queue_names() -> impl Iterator<Item = Bytes> {
     let pushed = QUEUES
         .iter()
+        .chain([&super::backlog::QUEUE])
         .map(|name| Bytes::from_static(name.as_bytes()));
     pushed.chain(SHARES.iter().map(groups::Share::queue))
 }

@@ -2,6 +2,7 @@
 
 mod fault;
 mod promise;
+mod rates;
 
 use std::time::Duration;
 
@@ -12,7 +13,9 @@ use zmesh_core::settings::{QueueConfig, QueuePolicy, QueueRule};
 
 pub use self::fault::Fault;
 use self::fault::draw_faults;
+pub use self::rates::BACKLOG_NODES;
 use super::Time;
+use super::backlog::Backlog;
 use super::budgets::BudgetPlan;
 use super::clients::FRAMES;
 use super::dice::Dice;
@@ -71,6 +74,10 @@ pub struct Plan {
     pub latency: (Time, Time),
     /// Capacity of each direction of a connection, in bytes.
     pub window: usize,
+    /// The bytes per second of each path, unless it is that of a data centre.
+    pub bandwidth: Option<u64>,
+    /// The tasks and values that the mesh gets before the faults.
+    pub backlog: Backlog,
     /// Maximum number of publishers for each node.
     pub publishers: usize,
     /// Maximum number of subscribers for each node.
@@ -148,8 +155,8 @@ impl Plan {
         }
         let plan = plan.with_disks().with_bad_nodes().with_shortages();
         match is_even {
-            true => plan.with_promise(),
-            false => plan.without_promise(),
+            true => plan.with_promise().with_rates(),
+            false => plan.without_promise().with_rates(),
         }
     }
 
@@ -183,6 +190,8 @@ impl Plan {
             named_seeds: dice.chance(0.3),
             latency: dice.pick(&latency).unwrap_or(latency[0]),
             window: dice.pick(&WINDOWS).unwrap_or(WINDOWS[1]),
+            bandwidth: None,
+            backlog: Backlog::default(),
             publishers: dice.between(1, 2) as usize,
             subscribers: match large {
                 true => 1,
@@ -434,12 +443,13 @@ impl Plan {
     pub fn load_rules(&self, core: &mut Core, host: HostId, kept_size: Option<usize>, now: Time) {
         let mut topics = self.site.topic_rules(host, self.values.keep);
         self.budgets.add_rules(&mut topics);
+        self.backlog.add_rule(&mut topics);
         let rules = Rules {
             queue: self.queue,
             queue_budget: self.queue_budget,
             queue_rules: &self.queue_rules,
             topics: &topics,
-            kept_size: kept_size.unwrap_or(16 << 20),
+            kept_size: kept_size.unwrap_or((16 << 20) + 2 * self.backlog.bytes()),
             services: &self.requests.rules(),
             queues: &self.tasks.rules(),
         };
@@ -462,6 +472,7 @@ impl Plan {
         let mut path = Path::local();
         path.latency += self.latency.0;
         path.jitter += self.latency.1;
+        path.bandwidth = self.bandwidth.unwrap_or(path.bandwidth);
         path
     }
 }

@@ -8,7 +8,6 @@ use super::data::{Data, Phase};
 use super::deaths::Copies;
 use super::network::HostId;
 use super::process::{Ended, Process, ProcessId};
-use super::swarm::CONVERGENCE;
 use super::world::World;
 use crate::oracle::{APART, Effect, Kind, SHORT_CUT};
 
@@ -45,14 +44,20 @@ impl World {
         self.begin_trouble();
         self.run(self.plan.trouble);
         self.end_trouble();
+        self.repair()
+    }
+
+    /// Ends a round whose faults are over.
+    pub fn repair(&mut self) -> Option<Time> {
         self.watch.is_repairing = true;
         let stopped = self.now;
-        if !self.run_until(CONVERGENCE, |it| it.mend().is_none()) {
+        if !self.run_until(self.plan.backlog.convergence(), |it| it.mend().is_none()) {
             let why = self.mend().unwrap_or_default();
             self.watch.report(Kind::NotConverged, why);
             return None;
         }
         let recovery = self.now - stopped;
+        self.await_move();
         self.run(REPAIR);
         self.accept_losses();
         self.end_round();

@@ -55,6 +55,9 @@ impl Stream {
                 bytes
             } else {
                 self.partial.extend_from_slice(&bytes);
+                if let Item::Incomplete { .. } = item_at(&self.partial, 0, self.limits)? {
+                    continue;
+                }
                 std::mem::take(&mut self.partial).freeze()
             };
             let rest = scan(&chunk, self.limits, &mut found)?;

@@ -92,6 +92,7 @@ impl World {
         if !self.start_mesh() {
             return false;
         }
+        self.fill_backlog();
         for id in self.ids() {
             self.open_programs(id);
             self.open_jobs(id);
@@ -108,6 +109,11 @@ impl World {
         for round in 1..=self.plan.rounds {
             slowest = slowest.max(self.run_round(round == self.plan.rounds)?);
         }
+        self.finish().map(|()| slowest)
+    }
+
+    /// Lets the clients finish all work in a repaired mesh, and judges the run.
+    pub fn finish(&mut self) -> Option<()> {
         if self.plan.tasks.has_slow_repeats {
             // A finished task that has returned is delivered again meanwhile.
             self.run(self.plan.tasks.time);
@@ -126,12 +132,14 @@ impl World {
         self.list_dead_letters();
         self.squeeze();
         self.read_values();
+        self.read_backlog();
         self.watch.judge();
-        Some(slowest)
+        Some(())
     }
 
     fn await_idle(&mut self, when: &str) -> Option<()> {
-        if self.run_until(CONVERGENCE, |world| world.pending_work().is_none()) {
+        let limit = self.plan.backlog.convergence();
+        if self.run_until(limit, |world| world.pending_work().is_none()) {
             return Some(());
         }
         let why = self.pending_work().unwrap_or_default();

@@ -414,8 +414,9 @@ impl World {
 
     /// Adds a random subscription to a client.
     pub fn subscribe(&mut self, at: ProcessId, client: ClientId) {
-        // In runs with groups, one topic has no other receivers.
-        let prefixes = &PREFIXES[usize::from(self.plan.groups.members > 0)..];
+        // In runs with groups, one topic has no other receivers. Neither has a backlog.
+        let skips_all = self.plan.groups.members > 0 || !self.plan.backlog.is_empty();
+        let prefixes = &PREFIXES[usize::from(skips_all)..];
         let prefix = prefixes[self.dice.below(prefixes.len())];
         self.with_data(at, |data, now, outside| {
             if data.subscribers.contains_key(&client)

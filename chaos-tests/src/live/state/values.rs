@@ -171,6 +171,7 @@ impl Values {
         let changes = self.received.iter().map(|(topic, it)| change(topic, *it));
         self.history.quiet_from = Some(answer.at);
         self.history.gets = vec![Get {
+            prefix: String::new(),
             at: answer.at,
             ended: now(),
             values: values.collect(),

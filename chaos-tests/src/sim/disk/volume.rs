@@ -44,16 +44,7 @@ impl Volume {
 
     /// As in the database, a commit cannot use the space that it frees.
     pub(super) fn fits(&self, rows: &Rows) -> bool {
-        self.limit_bytes.is_none_or(|limit| {
-            let mut bytes = self.used_bytes();
-            let Ok(()) = rows.write(|write| {
-                if let Write::Put(key, value) = write {
-                    bytes += key.len() + value.len();
-                }
-                Ok::<(), Infallible>(())
-            });
-            bytes <= limit
-        })
+        (self.limit_bytes).is_none_or(|limit| self.used_bytes() + written_bytes(rows) <= limit)
     }
 
     pub(super) fn commit(&mut self, rows: &Rows) {
@@ -72,4 +63,15 @@ impl Volume {
             Ok::<(), Infallible>(())
         });
     }
+}
+
+pub(super) fn written_bytes(rows: &Rows) -> usize {
+    let mut bytes = 0;
+    let Ok(()) = rows.write(|write| {
+        if let Write::Put(key, value) = write {
+            bytes += key.len() + value.len();
+        }
+        Ok::<(), Infallible>(())
+    });
+    bytes
 }

@@ -270,7 +270,8 @@ impl World {
 
     /// Connects clients that have no node.
     pub(in crate::sim) fn reconnect_programs(&mut self) {
-        if self.plan.acked.publishers + self.plan.writes.writers == 0 && !self.plan.tasks.has_jobs {
+        let publishers = self.plan.acked.publishers + self.plan.writes.writers;
+        if publishers == 0 && !self.plan.tasks.has_jobs && self.plan.backlog.is_empty() {
             return;
         }
         for id in self.ids() {

@@ -241,7 +241,8 @@ struct Getter {
 
 impl Getter {
     fn ask(&mut self, node: &mut Node<'_, '_>) {
-        self.open.insert(Get::default()).at = node.outside.now;
+        let get = self.open.insert(Get::default());
+        (get.at, get.prefix) = (node.outside.now, KEPT.into());
         self.next_at = None;
         node.send(&[b"$zmesh.get", KEPT.as_bytes()]);
     }
@@ -361,7 +362,7 @@ impl World {
     }
 
     /// Gets fail and subscribers wait until the values of lost hosts count as lost.
-    fn await_losses(&mut self) {
+    pub(in crate::sim) fn await_losses(&mut self) {
         self.run_until(LOST_FOR_GOOD, |world| {
             world.processes.values().all(|it| {
                 let router = it.data.as_ref().map(|it| it.core.router());

@@ -214,7 +214,7 @@ impl Program for Pusher {
 }
 
 /// The tasks that a worker currently has, and how it handles them.
-pub(super) struct InFlight {
+pub(in crate::sim) struct InFlight {
     mean: Time,
     failures: f64,
     /// Since when it can read.
@@ -230,7 +230,7 @@ pub(super) struct InFlight {
 
 impl InFlight {
     /// For this mean time for each task, and this share of failed tasks.
-    pub(super) fn new(mean: Time, failures: f64) -> Self {
+    pub(in crate::sim) fn new(mean: Time, failures: f64) -> Self {
         Self {
             mean,
             failures,
@@ -243,23 +243,23 @@ impl InFlight {
     }
 
     /// When the next task is done, or when the worker reads.
-    pub(super) fn deadline(&self) -> Option<Time> {
+    pub(in crate::sim) fn deadline(&self) -> Option<Time> {
         let through = self.in_flight.keys().next().map(|(at, _)| *at);
         self.read_at.into_iter().chain(through).min()
     }
 
     /// Notes that the worker can read.
-    pub(super) fn wake(&mut self, now: Time) {
+    pub(in crate::sim) fn wake(&mut self, now: Time) {
         self.read_at.get_or_insert(now);
     }
 
     /// Whether the worker can read. Resets this state.
-    pub(super) fn reads(&mut self) -> bool {
+    pub(in crate::sim) fn reads(&mut self) -> bool {
         self.read_at.take().is_some()
     }
 
     /// Starts a task.
-    pub(super) fn take(&mut self, id: Bytes, tag: u32, node: &mut Node<'_, '_>) {
+    pub(in crate::sim) fn take(&mut self, id: Bytes, tag: u32, node: &mut Node<'_, '_>) {
         self.got += 1;
         let through = match self.has_slow_repeats && node.outside.watch.is_finished(tag) {
             true => node.now + SLOW_REPEAT,
@@ -269,7 +269,7 @@ impl InFlight {
     }
 
     /// Completes the tasks that are due.
-    pub(super) fn end_due(&mut self, node: &mut Node<'_, '_>) {
+    pub(in crate::sim) fn end_due(&mut self, node: &mut Node<'_, '_>) {
         while let Some(entry) = self.in_flight.first_entry()
             && entry.key().0 <= node.now
         {
@@ -287,7 +287,7 @@ impl InFlight {
     }
 
     /// Completes all current and future tasks immediately.
-    pub(super) fn wind_down(&mut self, now: Time) {
+    pub(in crate::sim) fn wind_down(&mut self, now: Time) {
         (self.mean, self.failures, self.has_outages) = (Time::ZERO, 0.0, false);
         self.has_slow_repeats = false;
         let in_flight = std::mem::take(&mut self.in_flight).into_iter();

@@ -5,6 +5,8 @@ use zmesh_core::settings::QueuePolicy;
 use super::{Fault, Plan, QUEUE_BUDGET};
 use crate::oracle::SHORT_CUT;
 use crate::sim::Time;
+use crate::sim::backlog::RATE;
+use crate::sim::data::DRAIN_TIMEOUT;
 use crate::sim::dice::Dice;
 use crate::sim::patterns::state::WritePlan;
 use crate::sim::patterns::tasks::TaskPlan;
@@ -38,9 +40,7 @@ impl Plan {
             false => (2, dice.time(seconds(20), seconds(40))),
         };
         if self.trouble <= SHORT_CUT && dice.chance(0.8) {
-            (self.connection_budget, self.node_budget) = (AMPLE_BYTES, 3 * AMPLE_BYTES);
-            (self.queue.bytes, self.queue_budget) = (4 * AMPLE_BYTES, QUEUE_BUDGET);
-            self.queue_rules.iter_mut().for_each(|it| it.bytes = None);
+            self.make_budgets_ample();
         }
         if !self.is_orderly() {
             let death = [Fault::Kill, Fault::LoseHost, Fault::CutThenLose][dice.below(3)];
@@ -63,6 +63,12 @@ impl Plan {
             self.last_fault = dice.pick(&last).filter(|_| dice.chance(0.7));
         }
         self.within_promise()
+    }
+
+    pub(super) fn make_budgets_ample(&mut self) {
+        (self.connection_budget, self.node_budget) = (AMPLE_BYTES, 3 * AMPLE_BYTES);
+        (self.queue.bytes, self.queue_budget) = (4 * AMPLE_BYTES, QUEUE_BUDGET);
+        self.queue_rules.iter_mut().for_each(|it| it.bytes = None);
     }
 
     /// Gives most runs acked tasks and acked values, which the promise is about.
@@ -119,9 +125,11 @@ impl Plan {
         }
     }
 
-    /// Whether clients can hold up a drain, because they do not read, reply or make room.
+    /// Whether clients can hold up a drain, because they do not read, reply or make room. So can a
+    /// backlog that needs longer than `drain-timeout`.
     pub fn may_hold_drains(&self) -> bool {
         let is_small = self.tasks.is_small || self.budgets.task_bytes.is_some();
-        is_small || self.slow_subscribers > 0.0 || self.requests.late > 0.0
+        let is_long = self.backlog.bytes() as u64 > RATE * DRAIN_TIMEOUT.as_secs();
+        is_small || is_long || self.slow_subscribers > 0.0 || self.requests.late > 0.0
     }
 }

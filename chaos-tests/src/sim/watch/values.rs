@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::{ClientAt, Watch, unsent};
 use crate::oracle::{Change, Id, Watcher, Write};
+use crate::sim::patterns::values::KEPT;
 use crate::sim::tags::Tag;
 
 impl Watch {
@@ -35,6 +36,7 @@ impl Watch {
         self.connection(client).watcher = Some(self.history.watchers.len());
         self.history.watchers.push(Watcher {
             from: self.now,
+            prefix: KEPT.into(),
             histories,
             ..Watcher::default()
         });
