@@ -2,8 +2,8 @@
 
 import base64
 import random
-import time
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 
 import lab
 import zmq
@@ -15,8 +15,8 @@ DIGITS = 8
 TOMORROW_MS = b"86400000"
 # Bodies are slices of this text, so that links cannot compress them.
 NOISE = base64.b64encode(random.Random(0).randbytes(3 << 20))
-# So many commands wait for their answers at a time.
-WINDOW = 200
+# So many commands or tasks are in flight at a time.
+WINDOW = 1000
 
 
 def body(number: int, size: int) -> bytes:
@@ -82,31 +82,31 @@ class Worker:
 
     def __init__(self, tasks: int, task_bytes: int, small: Sequence[Operation]) -> None:
         self._task_bytes = task_bytes
-        self._large, self._small = set(range(tasks)), {it.body(): it for it in small}
+        self._large, self._small = set(range(tasks)), {it.body().encode(): it for it in small}
         self._latest: dict[int, int] = {}
         self._late: list[str] = []
-        self._received_at = time.monotonic()
 
     def verify(self, node: lab.Node, queue: str) -> Iterator[str]:
-        command = [node.lab.zmesh, "pull", queue, f"--node={node.address}"]
-        process = node.lab.start("pull", command, on_line=self._receive)
-        while (self._large or self._small) and time.monotonic() < self._received_at + lab.TIMEOUT:
-            time.sleep(0.02)
-        process.popen.kill()
-        process.wait()
+        with connect(node, zmq.DEALER) as worker, suppress(zmq.Again):
+            worker.send_multipart([b"$zmesh.work", queue.encode(), b"%d" % WINDOW])
+            while self._large or self._small:
+                id = worker.recv()
+                assert not id.startswith(b"$zmesh."), f"{queue}: {worker.recv_multipart()}"
+                self._receive(worker.recv())
+                worker.send(b"$zmesh.done", zmq.SNDMORE)
+                worker.send(id)
         if lost := [*self._large, *self._small]:
             yield f"{len(lost)} tasks are lost or changed, such as {lost[:3]}"
         if self._late:
             yield f"{len(self._late)} tasks are out of order, such as {self._late[:3]}"
 
-    def _receive(self, line: str) -> None:
-        self._received_at = time.monotonic()
-        if line[:DIGITS].isdigit():
-            number = int(line[:DIGITS])
-            if number in self._large and line.encode() == body(number, self._task_bytes):
+    def _receive(self, task: bytes) -> None:
+        if task[:DIGITS].isdigit():
+            number = int(task[:DIGITS])
+            if number in self._large and task == body(number, self._task_bytes):
                 self._large.remove(number)
                 self._check_order(0, number)
-        elif (small := self._small.pop(line, None)) and small.connection:
+        elif (small := self._small.pop(task, None)) and small.connection:
             self._check_order(small.connection, small.number)
 
     def _check_order(self, connection: int, number: int) -> None:
