@@ -71,9 +71,11 @@ test-upgrade: setup ## Upgrade a mesh from the previous release, at RATE=20000 a
 		--phases restart-others restart-owner power; \
 	$(LAB) full $(RELEASE) --from "$$older" --tasks 200000 --values 200000 --disk-rate 0 \
 		--phases restart-owner death join; \
-	$(LAB) scenarios $(RELEASE) --released nodes --node "$$older"
+	$(LAB) scenarios $(RELEASE) --node "$$older"
 	git archive --prefix=target/older/pyzmesh/ $(PREVIOUS):packaging/python/src | tar -x
-	$(LAB) scenarios $(RELEASE) --released pyzmesh --pyzmesh target/older/pyzmesh
+	$(LAB) scenarios $(RELEASE) --clients pyzmesh --pyzmesh target/older/pyzmesh
+	git archive --prefix=target/older/pyzmesh-0.2.0/ 62f4f209:packaging/python/src | tar -x
+	$(LAB) scenarios $(RELEASE) --clients pyzmesh --pyzmesh target/older/pyzmesh-0.2.0 --oldest
 
 windows: setup ## Build the program for Windows, and test its service under Wine (long at first)
 	packaging/windows/build

@@ -144,7 +144,7 @@ fn only_the_changelog_names_commits_seeds_and_earlier_versions() {
         let words = Vec::from_iter(words.iter().map(|it| it.trim_end_matches('.')));
         for pair in words.windows(2) {
             let is_seed = pair[0] == "seed" && pair[1].parse::<u64>().is_ok();
-            let is_version = ["0.1.0", "0.2.0"].contains(&pair[1]);
+            let is_version = ["0.1.0", "0.2.0", "0.2.1"].contains(&pair[1]);
             assert!(
                 !is_seed && !is_version && !is_commit(pair[1]),
                 "{path}: {pair:?}"

@@ -18,12 +18,12 @@ MODULES = ["moving", "senders", "workers", "values"]
 
 class Runner:
     def __init__(self, options: argparse.Namespace) -> None:
-        self.lab, self.released = lab.Lab(options), options.released
-        self.kinds = ["pyzmesh"] if self.released == "pyzmesh" else options.clients
+        self.lab, self.is_oldest = lab.Lab(options), options.oldest
+        self.kinds = options.clients
         self.failures: list[str] = []
         for key in ["mesh", "other"]:
             self.lab.run("key", key)
-        self.shared = start_mesh(self.lab, "shared", 3, self.released == "nodes")
+        self.shared = start_mesh(self.lab, "shared", 3)
 
     def play(self, scenario: Scenario) -> str:
         """Returns its row of the table."""
@@ -31,7 +31,7 @@ class Runner:
         cells = {it: self.obstacle(scenario, it) for it in self.kinds}
         if kinds := [it for it in self.kinds if not cells[it]]:
             title, key = f"s{SCENARIOS.index(scenario)}", "mesh" if scenario.has_key else ""
-            own = start_mesh(self.lab, f"{title}-", scenario.nodes, self.released == "nodes", key)
+            own = start_mesh(self.lab, f"{title}-", scenario.nodes, key)
             company = Company(len(kinds))
             stages = [Stage(self.lab, title, it, own or self.shared, company) for it in kinds]
             with ThreadPoolExecutor(len(kinds)) as pool:
@@ -46,10 +46,7 @@ class Runner:
     def obstacle(self, scenario: Scenario, kind: str) -> str:
         if kind in scenario.lacks:
             return "lacks it"
-        if scenario.needs_released_nodes and self.released != "nodes":
-            return "for 0.2.0"
-        part = {"nodes": "nodes", "pyzmesh": "clients"}.get(self.released)
-        return "is newer" if part and part in scenario.new else ""
+        return "is newer" if self.is_oldest and scenario.is_new else ""
 
     def run(self, scenario: Scenario, stage: Stage, company: Company) -> str:
         try:
@@ -69,9 +66,9 @@ def main() -> int:
     parser.add_argument("words", nargs="*", help="only the scenarios with one of these words")
     parser.add_argument("--clients", nargs="+", choices=CLIENTS, default=list(CLIENTS))
     parser.add_argument(
-        "--released",
-        choices=["nodes", "pyzmesh"],
-        help="--node or --pyzmesh is of version 0.2.0: play only what that can do",
+        "--oldest",
+        action="store_true",
+        help="--pyzmesh is of version 0.2.0: play only what that can do",
     )
     options = parser.parse_args()
     lab.isolate()

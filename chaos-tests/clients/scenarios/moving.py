@@ -16,7 +16,7 @@ def drain(node: Node) -> None:
     node.process.succeed()
 
 
-@scenario(nodes=2, new="nodes and clients")
+@scenario(nodes=2, is_new=True)
 def a_drain_fails_no_call(stage: Stage) -> None:
     first, second = stage.nodes
     service, client = stage.name(), stage.client()
@@ -32,7 +32,7 @@ def a_drain_fails_no_call(stage: Stage) -> None:
     assert sorted(worker.expect("begin", count), key=int) == numbers(count)
 
 
-@scenario(nodes=2, new="nodes and clients")
+@scenario(nodes=2, is_new=True)
 def a_drain_keeps_pushes_and_messages_in_order(stage: Stage) -> None:
     name, client = stage.name(), stage.client()
     subscriber = stage.subscriber(name)
@@ -48,7 +48,7 @@ def a_drain_keeps_pushes_and_messages_in_order(stage: Stage) -> None:
     assert before + subscriber.bodies(published - PROGRESS) == numbers(published)
 
 
-@scenario(nodes=2, new="nodes and clients")
+@scenario(nodes=2, is_new=True)
 def workers_move_while_a_long_job_holds_their_node(stage: Stage) -> None:
     first, second = stage.nodes
     name, client, peer = stage.name(), stage.client(), stage.peer()
@@ -75,7 +75,6 @@ def workers_move_while_a_long_job_holds_their_node(stage: Stage) -> None:
 
 @scenario(
     nodes=1,
-    new="nodes",
     lacks={"commands": "a job's command is a new client, which the node refuses"},
 )
 def a_job_can_use_its_only_node_while_that_leaves(stage: Stage) -> None:
@@ -137,13 +136,13 @@ def follow_values(stage: Stage, stop: Callable[[], None]) -> tuple[list[str], in
     return subscription.texts("message"), count
 
 
-@scenario(nodes=2, new="clients")
+@scenario(nodes=2, is_new=True)
 def a_subscription_gets_each_message_once_in_a_drain(stage: Stage) -> None:
     received, count = follow_values(stage, stage.nodes[0].process.popen.terminate)
     assert received == numbers(count), received
 
 
-@scenario(nodes=2, new="clients")
+@scenario(nodes=2, is_new=True)
 def a_subscription_misses_nothing_in_a_crash(stage: Stage) -> None:
     received, count = follow_values(stage, stage.nodes[0].process.popen.kill)
     assert set(received) == set(numbers(count)), received
@@ -155,7 +154,7 @@ def close_link_port(node: Node) -> None:
     subprocess.run(["nft", table], check=True)
 
 
-@scenario(nodes=3, new="nodes and clients")
+@scenario(nodes=3, is_new=True)
 def clients_leave_an_unreachable_node(stage: Stage) -> None:
     bad, good, _ = stage.nodes
     name, client, peer = stage.name(), stage.client(bad, good), stage.peer()
@@ -181,7 +180,7 @@ def clients_leave_an_unreachable_node(stage: Stage) -> None:
     assert subscription.expect("message") == ["after"]
 
 
-@scenario(nodes=2, new="clients", lacks={"commands": "a member prints, and has no long jobs"})
+@scenario(nodes=2, is_new=True, lacks={"commands": "a member prints, and has no long jobs"})
 def a_busy_member_keeps_its_group_when_its_node_has_gone(stage: Stage) -> None:
     first, second = stage.nodes
     name, client = stage.name(), stage.client()

@@ -24,9 +24,8 @@ class Scenario:
     has_key: bool = False
     # The clients that lack this by design, each with the reason.
     lacks: Mapping[str, str] = field(default_factory=dict)
-    # What must be newer than 0.2.0: "nodes", "clients" or both.
-    new: str = ""
-    needs_released_nodes: bool = False
+    # pyzmesh 0.2.0 cannot play it.
+    is_new: bool = False
 
     @property
     def name(self) -> str:
@@ -40,8 +39,7 @@ def scenario(**properties: Any) -> Callable[[Callable[["Stage"], None]], None]:
     return lambda play: SCENARIOS.append(Scenario(play, **properties))
 
 
-def start_mesh(lab: Lab, name: str, count: int, is_released: bool, key: str = "") -> list[Node]:
-    longer = {} if is_released else {"max-deadline": "1m"}
+def start_mesh(lab: Lab, name: str, count: int, key: str = "") -> list[Node]:
     settings = {
         "key": [f"{key}.key_secret"] if key else [],
         "max-message": "1MiB",
@@ -50,7 +48,7 @@ def start_mesh(lab: Lab, name: str, count: int, is_released: bool, key: str = ""
         "queue": [{"prefix": "slow.", "policy": "drop-oldest", "size": "512KiB"}],
         "service": [
             {"prefix": "plain.", "deadline": "1m"},
-            {"prefix": "brief.", "deadline": "50ms", **longer},
+            {"prefix": "brief.", "deadline": "50ms", "max-deadline": "1m"},
         ],
         "work-queue": [
             {"prefix": "full.", "tasks": QUEUE_ROOM},

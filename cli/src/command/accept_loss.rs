@@ -55,8 +55,6 @@ pub(crate) fn run(args: &AcceptLossArgs) -> Result<Outcome> {
         return Ok(Outcome::Done);
     }
     let silent = printable(&silent.join(", "));
-    stderr::print(&format!(
-        "not confirmed by {silent}: try again, or upgrade them if they run an older release"
-    ));
+    stderr::print(&format!("not confirmed by {silent}: try again"));
     Ok(Outcome::Negative)
 }

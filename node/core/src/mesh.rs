@@ -44,8 +44,6 @@ pub(crate) const PAUSE: Time = Time::from_secs(1);
 
 /// The data of a member that stays away for this long counts as lost.
 const LOST_AFTER: Time = Time::from_secs(600);
-/// The first link version with barriers and partners.
-pub(crate) const BARRIER_PROTOCOL: u16 = 14;
 
 /// Something that happens on the links between this node and a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,9 +141,8 @@ impl Mesh {
             (self.sites, self.is_changed) = (Arc::new(sites), true);
         }
         for peer in &topology.peers {
-            let has_barriers = self.supports(peer.instance, BARRIER_PROTOCOL);
             let contact = self.contacts.entry(peer.instance);
-            contact.or_insert(Contact::new(awake)).has_barriers = has_barriers;
+            contact.or_insert(Contact::new(awake));
         }
         self.set_members(topology, awake);
         self.review(now);
@@ -178,7 +175,7 @@ impl Mesh {
         let live: HashSet<Instance> = live.map(|it| *it.0).collect();
         self.is_changed |= live != self.live;
         if !Arc::ptr_eq(ring, &self.ring) {
-            self.note_ring(ring, now);
+            self.note_ring(ring);
         }
         for (peer, contact) in &mut self.contacts {
             self.is_changed |= contact.set_standing(standing(peer), now);

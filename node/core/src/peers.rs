@@ -20,7 +20,6 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 use zmesh_zmtp::pool::Pool;
 
-pub(crate) use self::acks::ASKING_PROTOCOL;
 pub use self::acks::Urgency;
 use self::incoming::Incoming;
 pub(crate) use self::liveness::{RETURN_AFTER, STALL};

@@ -27,9 +27,6 @@ use crate::wire::tunnels::Message;
 const SHARED_CREDIT_BYTES: usize = 64 << 20;
 const MEMORY_DIVISOR: usize = 64;
 
-/// The first link version that answers an Open with a Credit.
-const ANSWERING_PROTOCOL: u16 = 14;
-
 const MOVED: &str = "another node serves this tunnel now";
 const LOST: &str = "the node at the other end has stopped, or was silent for too long";
 
@@ -85,8 +82,7 @@ impl<'a> Tunnels<'a> {
         let peer = self.server_of(name).filter(|it| self.check_sessions(*it))?;
         self.state.last_number += 2;
         let id = TunnelId(peer, self.state.last_number);
-        let answers = self.context.mesh.supports(peer, ANSWERING_PROTOCOL);
-        let connection = Connection::new(name.into(), peer, answers);
+        let connection = Connection::new(name.into(), peer, true);
         self.state.connections.insert(id, connection);
         self.post(id, |to| Message::Open(to, name.into(), fingerprint));
         Some(id)

@@ -33,11 +33,11 @@ use crate::mesh::Instance;
 pub const PROTOCOL: u16 = 15;
 
 /// The oldest version that this node supports: that of the previous release.
-pub const OLDEST: u16 = 13;
+pub const OLDEST: u16 = 14;
 
 /// What to do about two nodes without a common version.
 pub const UPGRADE_REMEDY: &str =
-    "these releases cannot share a mesh: upgrade all nodes through 0.2.0 first";
+    "these releases cannot share a mesh: upgrade all nodes through 0.2.1 first";
 
 /// The maximum size of a first frame. Only clients' messages can be larger.
 const MAX_HEAD_BYTES: usize = 128 << 20;
@@ -167,7 +167,6 @@ impl Carried {
         !matches!(
             message,
             Message::Rules(..)
-                | Message::Absent(_)
                 | Message::Partners(_)
                 | Message::CatchUp { .. }
                 | Message::CaughtUp { .. }
@@ -439,7 +438,7 @@ mod tests {
             later.more.fields.insert(1, vec![1]);
             later.is_understood()
         };
-        assert!(hello.is_understood() && spoken(13, 8) && !spoken(12, 8) && !spoken(9, 8));
+        assert!(hello.is_understood() && spoken(14, 13) && !spoken(13, 8) && !spoken(9, 8));
         assert!(spoken(PROTOCOL + 1, PROTOCOL) && !spoken(PROTOCOL + 2, PROTOCOL + 1));
     }
 

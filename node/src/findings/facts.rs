@@ -19,7 +19,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) local: &'a Local,
 }
 
-/// What is in no report. For a node of the previous release, it is empty.
+/// What is in no report. For a node of 0.2.0, it is empty.
 #[derive(Debug, Default)]
 pub(crate) struct Local {
     pub(crate) refusals: Vec<Refusal>,

@@ -8,7 +8,7 @@ use super::words::{bytes, some_of, tasks};
 use super::{Facts, Finding, Local, of_node};
 use crate::report::current::{Mesh, Overview};
 
-/// The findings that the answering node has united, or for one of the previous release, would have.
+/// The findings that the answering node has united, or for one of 0.2.0, would have.
 pub fn shown(mesh: &Mesh) -> Vec<Finding> {
     mesh.findings.clone().unwrap_or_else(|| of_mesh(mesh))
 }
@@ -59,7 +59,7 @@ fn identity(finding: &Finding) -> (String, String, String) {
     (name.into(), finding.subject.clone(), node.into())
 }
 
-/// A node of the previous release reports no findings, but most of their facts.
+/// Commands also ask edges of 0.2.0, which report no findings, but most of their facts.
 fn of_released_node(mesh: &Mesh, overview: &Overview) -> Vec<Finding> {
     let own = mesh
         .queues

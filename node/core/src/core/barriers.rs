@@ -38,7 +38,7 @@ impl Core {
 
     /// A session to a peer begins.
     pub(super) fn repeat_barriers(&mut self, peer: Instance) {
-        self.context.mesh.repeat_barrier(peer, self.context.now);
+        self.context.mesh.repeat_barrier(peer);
         self.context.outputs.push_back(Output::Link(peer));
         self.answer_barrier(peer, true);
     }

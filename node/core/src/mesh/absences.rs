@@ -22,7 +22,7 @@ use self::roster::Roster;
 pub(crate) use self::statement::Holdings;
 use self::statement::Own;
 use super::barrier::Gap;
-use super::{BARRIER_PROTOCOL, Instance, LOST_AFTER, Mesh, Standing, Time, Topology};
+use super::{Instance, LOST_AFTER, Mesh, Standing, Time, Topology};
 
 /// Readers wait this long for the copies of a member that has returned. Then they get an error.
 const MERGE_TIMEOUT: Time = Time::from_secs(30);
@@ -121,9 +121,6 @@ impl Absences {
             if process.is_member && !process.is_stranger {
                 self.roster.note(record.name(), Some(peer.instance), now);
             }
-            // An older node states nothing. Its drain hands everything off.
-            record.statement.is_drained |= !mesh.supports(peer.instance, BARRIER_PROTOCOL)
-                && member.is_some_and(|it| it.leaving);
         }
         if !topology.peers.is_empty() {
             self.seeds = Some(Default::default());
@@ -210,7 +207,6 @@ impl Absences {
         let mut returned = Vec::new();
         for (id, it) in &mut self.processes {
             let state = mesh.state_of(*id);
-            let is_older = !mesh.supports(*id, BARRIER_PROTOCOL);
             it.is_stranger &= !state.is_any_up() && it.record.statement.version == 0;
             it.record.fate.has_joined |= it.is_member && !it.is_stranger;
             let fate = it.record.fate;
@@ -219,7 +215,7 @@ impl Absences {
                     (it.record.fate, it.shared) = (fate.reset(), None);
                     returned.push(*id);
                 }
-                let is_known = it.record.statement.version > 0 || is_older && state.is_accepted();
+                let is_known = it.record.statement.version > 0;
                 it.is_current = (is_known || it.is_current)
                     && mesh.gap_of(*id) != Some(Gap::Pause)
                     && !mesh.is_unreachable();

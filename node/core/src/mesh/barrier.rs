@@ -4,8 +4,6 @@
 //! be old. It also says when it *agrees*: it has the same ring, and has sent the copies and the
 //! registrations that belong here.
 
-use super::Awake;
-
 /// Why the messages of a peer may be old.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Gap {
@@ -28,15 +26,15 @@ pub(super) struct Barrier {
 enum Phase {
     #[default]
     Agreed,
-    /// It has waited for the link since then.
-    Due(Awake),
+    /// It waits for the link.
+    Due,
     Sent(u64),
 }
 
 impl Barrier {
     /// Replaces the barrier by a new one.
-    pub(super) fn raise(&mut self, gap: Option<Gap>, now: Awake) {
-        (self.phase, self.gap) = (Phase::Due(now), self.gap.max(gap));
+    pub(super) fn raise(&mut self, gap: Option<Gap>) {
+        (self.phase, self.gap) = (Phase::Due, self.gap.max(gap));
     }
 
     pub(super) fn gap(self) -> Option<Gap> {
@@ -47,11 +45,8 @@ impl Barrier {
         self.phase == Phase::Agreed
     }
 
-    pub(super) fn due_since(self) -> Option<Awake> {
-        match self.phase {
-            Phase::Due(since) => Some(since),
-            _ => None,
-        }
+    pub(super) fn is_due(self) -> bool {
+        self.phase == Phase::Due
     }
 
     pub(super) fn note_sent(&mut self, number: u64) {

@@ -2,7 +2,7 @@
 
 use super::barrier::{Barrier, Gap};
 use super::state::{Health, Hearing, PeerState, Standing};
-use super::{AGREEMENT_TIMEOUT, Awake, LinkEvent, Time};
+use super::{Awake, LinkEvent, Time};
 
 /// A node is unreachable when one of its links has been down for this long, or both silent.
 const UNREACHABLE_AFTER: Time = Time::from_secs(5);
@@ -20,8 +20,6 @@ const STALLED_AFTER: Time = Time::from_millis(1400);
 #[derive(Clone, Debug)]
 pub(super) struct Contact {
     pub(super) has_disk: bool,
-    /// Whether gossip has said that it knows barriers. For others, a timer stands for the answer.
-    pub(super) has_barriers: bool,
     pub(super) barrier: Barrier,
     state: PeerState,
     /// Since when one of the two links is down.
@@ -40,7 +38,6 @@ impl Contact {
     pub(super) fn new(now: Awake) -> Self {
         Self {
             has_disk: false,
-            has_barriers: false,
             barrier: Barrier::default(),
             state: PeerState::default(),
             down_since: Some(now),
@@ -68,10 +65,6 @@ impl Contact {
         self.carried_at.iter().any(|it| now >= *it + SILENT_AFTER)
     }
 
-    pub(super) fn is_barrier_due(&self) -> bool {
-        self.has_barriers && self.barrier.due_since().is_some()
-    }
-
     /// Notes what gossip reports. Returns whether an answer has changed, as the next methods do.
     pub(super) fn set_standing(&mut self, standing: Standing, now: Awake) -> bool {
         let state = self.state.with_standing(standing);
@@ -89,7 +82,7 @@ impl Contact {
             LinkEvent::Received => {
                 it.heard_at = Some(now);
                 if now >= std::mem::replace(&mut it.received_at, now) + STALLED_AFTER {
-                    it.barrier.raise(Some(Gap::Stall), now);
+                    it.barrier.raise(Some(Gap::Stall));
                 }
             }
             other => it.state.handle(other),
@@ -97,12 +90,7 @@ impl Contact {
     }
 
     pub(super) fn check(&mut self, now: Awake) -> bool {
-        self.change(now, |it| {
-            let is_over = |since: Awake| now >= since + AGREEMENT_TIMEOUT;
-            if !it.has_barriers && it.barrier.due_since().is_some_and(is_over) {
-                it.barrier = Barrier::default();
-            }
-        })
+        self.change(now, |_| {})
     }
 
     fn change(&mut self, now: Awake, change: impl FnOnce(&mut Self)) -> bool {
@@ -125,9 +113,9 @@ impl Contact {
                 .any(|it| has_lasted(*it, UNREACHABLE_AFTER)),
         });
         if before.is_lost() && !self.state.is_lost() {
-            self.barrier.raise(Some(Gap::Cut), now);
+            self.barrier.raise(Some(Gap::Cut));
         } else if self.state.standing() == Standing::Alive && before.standing() != Standing::Alive {
-            self.barrier.raise(None, now);
+            self.barrier.raise(None);
         }
         self.barrier != barrier || self.state != before && self.state.answers() != before.answers()
     }

@@ -7,10 +7,10 @@ use bincode::{Decode, Encode};
 use zmesh_gossip::{Member, Standby};
 use zmesh_partition::Partition;
 
+use super::Mesh;
 use super::ids::Instance;
 use super::mix::mix;
 use super::topology::{Ring, Topology};
-use super::{BARRIER_PROTOCOL, Mesh};
 
 impl Mesh {
     /// The node that stores the replica of this node's copy of a partition: one in another zone if
@@ -50,7 +50,7 @@ impl Mesh {
 
     /// Whether a peer is on standby for flapping, and then asks for subscriptions before it acks.
     pub(crate) fn is_flapping(&self, node: Instance) -> bool {
-        self.sites.standby(node) == Some(Standby::Flapping) && self.supports(node, BARRIER_PROTOCOL)
+        self.sites.standby(node) == Some(Standby::Flapping)
     }
 
     pub(crate) fn is_in_ring(&self) -> bool {

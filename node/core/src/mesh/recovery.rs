@@ -49,10 +49,6 @@ impl Mesh {
         (self.contacts.get(&node)).is_none_or(|it| it.barrier.is_agreed())
     }
 
-    pub(super) fn has_barriers(&self, node: Instance) -> bool {
-        self.contacts.get(&node).is_some_and(|it| it.has_barriers)
-    }
-
     /// The same, or the node is silent or counts as dead. Others may have acted in place of the
     /// sender or the receiver.
     pub fn is_apart_from(&self, node: Instance) -> bool {
@@ -94,14 +90,14 @@ impl Mesh {
 
     /// The peers whose barriers wait for their links.
     pub fn due_barriers(&self) -> impl Iterator<Item = Instance> {
-        let due = self.contacts.iter().filter(|it| it.1.is_barrier_due());
+        let due = self.contacts.iter().filter(|it| it.1.barrier.is_due());
         due.map(|it| *it.0)
     }
 
     /// The number of the barrier to send to a peer now, if one is due.
     pub fn take_barrier(&mut self, peer: Instance) -> Option<u64> {
         let contact = self.contacts.get_mut(&peer);
-        let contact = contact.filter(|it| it.is_barrier_due())?;
+        let contact = contact.filter(|it| it.barrier.is_due())?;
         self.barriers += 1;
         contact.barrier.note_sent(self.barriers);
         Some(self.barriers)
@@ -117,21 +113,21 @@ impl Mesh {
     }
 
     /// A session to a peer begins, so an open barrier may be lost.
-    pub(crate) fn repeat_barrier(&mut self, peer: Instance, now: Time) {
-        let (now, contact) = (self.awake_time(now), self.contacts.get_mut(&peer));
+    pub(crate) fn repeat_barrier(&mut self, peer: Instance) {
+        let contact = self.contacts.get_mut(&peer);
         if let Some(contact) = contact.filter(|it| !it.barrier.is_agreed()) {
-            contact.barrier.raise(None, now);
+            contact.barrier.raise(None);
         }
     }
 
     /// The ring is about to change. A node gets no partitions if only others join.
-    pub(super) fn note_ring(&mut self, ring: &Ring, now: Awake) {
+    pub(super) fn note_ring(&mut self, ring: &Ring) {
         let (old, new) = (&self.ring, BTreeSet::from_iter(ring.members()));
         let gains = old.members().any(|it| !new.contains(&it))
             || new.contains(&self.me) && old.members().all(|it| it != self.me);
         let barriers = self.contacts.values_mut().map(|it| &mut it.barrier);
         for barrier in barriers.filter(|it| gains || !it.is_agreed()) {
-            barrier.raise(None, now);
+            barrier.raise(None);
         }
         self.is_changed = true;
     }
@@ -141,7 +137,7 @@ impl Mesh {
     pub(super) fn note_away(&mut self, is_pause: bool, now: Time) {
         let now = self.awake_time(now);
         for contact in self.contacts.values_mut() {
-            contact.barrier.raise(is_pause.then_some(Gap::Pause), now);
+            contact.barrier.raise(is_pause.then_some(Gap::Pause));
         }
         self.is_changed = true;
         self.recovery.away = Some(Away {

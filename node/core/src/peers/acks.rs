@@ -5,9 +5,6 @@
 
 use crate::mesh::Time;
 
-/// From this link version on, senders ask for their acks.
-pub(crate) const ASKING_PROTOCOL: u16 = 14;
-
 /// How often a sender asks for other acks. With the next tick, this is well below
 /// [`STALL`](super::STALL).
 const ASK_EVERY: Time = Time::from_millis(100);

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use super::{ASKING_PROTOCOL, Arrival, Peers, Slot, Urgency};
+use super::{Arrival, Peers, Slot, Urgency};
 use crate::mesh::{Instance, Mesh, Time};
 use crate::output::Output;
 use crate::stats::Amount;
@@ -63,7 +63,7 @@ impl<T: Default, A: Default> Sessions<'_, T, A> {
     pub(crate) fn receive(self, slot: Slot, message: Carried) -> Result<Arrival, BadMessage> {
         let arrival = self.peers.receive(slot, message)?;
         let peer = self.peers.get_mut(slot);
-        if peer.schedule_ack(urgency_of(&arrival, peer.instance(), self.mesh), self.now) {
+        if peer.schedule_ack(urgency_of(&arrival, self.mesh), self.now) {
             self.outputs.push_back(Output::Accepted(peer.instance()));
         }
         Ok(arrival)
@@ -79,7 +79,7 @@ impl<T: Default, A: Default> Sessions<'_, T, A> {
 }
 
 /// How soon a message must be acked.
-fn urgency_of(arrival: &Arrival, from: Instance, mesh: &Mesh) -> Urgency {
+fn urgency_of(arrival: &Arrival, mesh: &Mesh) -> Urgency {
     match arrival {
         Arrival::Began | Arrival::Resumed => Urgency::Now,
         // An owner does not know the budgets that wait for these at their origin.
@@ -88,7 +88,7 @@ fn urgency_of(arrival: &Arrival, from: Instance, mesh: &Mesh) -> Urgency {
         {
             Urgency::Soon
         }
-        _ if mesh.is_draining() || !mesh.supports(from, ASKING_PROTOCOL) => Urgency::Soon,
+        _ if mesh.is_draining() => Urgency::Soon,
         _ => Urgency::Never,
     }
 }

@@ -126,8 +126,8 @@ pub enum Message {
     },
     /// Goes before each [`Message::Disk`].
     DiskNews(Box<DiskNews>),
-    /// Ignored. Version 13 sends it instead of [`Message::Partners`].
-    Absent(Doubts),
+    /// No longer sent.
+    Absent(super::Retired),
     /// Answers [`Message::Reached`]: the origin has no room to keep records for dead nodes.
     Overfull,
     /// Replaces [`Message::Disk`] if the running time includes pauses.
@@ -137,7 +137,7 @@ pub enum Message {
         /// The part of the running time in which no member is known to have run.
         paused_ms: u64,
     },
-    /// A barrier for all patterns, which asks for [`Message::CaughtUp`]. Since version 14.
+    /// A barrier for all patterns, which asks for [`Message::CaughtUp`].
     CatchUp {
         /// Rises with each barrier of the sender.
         number: u64,
@@ -153,13 +153,9 @@ pub enum Message {
         agrees: bool,
     },
     /// The sender's own record and those of processes that are away, each with the milliseconds
-    /// since it went. Since version 14.
+    /// since it went.
     Partners(Vec<(Record, u64)>),
 }
-
-/// The fields of [`Message::Absent`].
-pub type Doubts = (Names, Vec<Instance>, u32, Vec<Instance>, Names);
-type Names = Vec<(String, u64)>;
 
 /// What a node tells about disks before its [`DiskStatus`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]

@@ -12,7 +12,6 @@ use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 
-pub(crate) use self::direct::DIRECT_PROTOCOL;
 pub use self::direct::{Direct, Fence, Host, Shortcut};
 pub use self::relayed::Relayed;
 pub use self::waiting::Waiting;

@@ -33,7 +33,7 @@ const RECORDED: &[&str] = &[
 ];
 
 /// The kinds and variants that no supported version sends.
-const RETIRED: [(u32, u32); 5] = [(4, 0), (4, 11), (4, 13), (5, 1), (5, 2)];
+const RETIRED: [(u32, u32); 6] = [(2, 22), (4, 0), (4, 11), (4, 13), (5, 1), (5, 2)];
 
 const LIMITS: FrameLimits = FrameLimits {
     message_bytes: 1 << 20,

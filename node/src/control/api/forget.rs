@@ -170,8 +170,7 @@ impl Knowledge {
             (StatusCode::CONFLICT, text)
         } else {
             let text = format!(
-                "{} has not confirmed that no data is missing: try again, or upgrade it if it \
-                 runs an older release",
+                "{} has not confirmed that no data is missing: try again",
                 silent?
             );
             (StatusCode::SERVICE_UNAVAILABLE, text)

@@ -34,9 +34,6 @@ const STORE_PAUSE: Time = Time::from_secs(1);
 const FULL: f64 = 0.9;
 const HAS_ROOM: f64 = 0.8;
 
-/// The link version of the nodes that know the mark of a stored message.
-const MARK_VERSION: u16 = 14;
-
 /// Invariant: a message stays in the outbox until the hub's subscribers and groups have it. Each
 /// session sends the outbox in order, from its first message on.
 #[derive(Debug, Default)]
@@ -82,10 +79,6 @@ impl Messages {
     ) {
         let mesh = context.core.mesh();
         let owner = mesh.owner_of(Partition::of_topic(MESSAGES_OUTBOX));
-        let is_known = mesh
-            .live()
-            .iter()
-            .all(|it| mesh.supports(*it, MARK_VERSION));
         let is_owner = owner == Some(mesh.me());
         if self.demand.is_none() {
             self.demand = facts.any_demand().cloned();
@@ -105,7 +98,7 @@ impl Messages {
         }
         facts.share(context, Fact::OutboxFull(is_owner && self.is_full));
         let names = self.demand.iter().flatten();
-        let stores = is_known && !self.is_hub_old;
+        let stores = !self.is_hub_old;
         self.is_settled = !stores || self.demand.is_some();
         let prefixes = names.filter(|it| stores && groups::parts(it).is_none());
         let storing = context.core.patterns.router.storing();
@@ -185,12 +178,7 @@ impl Messages {
         sessions: &mut Sessions,
         terms: &Terms,
     ) -> Result<bool, Broken> {
-        let mesh = context.core.mesh();
-        // An older holder of the uplink would not relay this kind of session.
-        let is_relayed = sessions
-            .holder()
-            .is_some_and(|it| mesh.supports(it, MARK_VERSION));
-        let is_new = is_relayed && sessions.open(&mut self.slot, &Kind::Messages, context.now);
+        let is_new = sessions.open(&mut self.slot, &Kind::Messages, context.now);
         let Some(stream) = sessions.stream(self.slot) else {
             return Ok(false);
         };

@@ -12,9 +12,9 @@ pub struct History {
     /// The members that the mesh has met or remembered since it last restarted as a whole, each
     /// with its first process that has joined.
     pub roster: Vec<(String, Option<Instance>)>,
-    /// Only version 13 sends this: the members that have lost data.
+    /// Always empty. It keeps its place in the encoding.
     pub lost: Vec<(String, u64)>,
-    /// The same: those of them that have returned without any disk.
+    /// The same.
     pub unmounted: Vec<String>,
 }
 

@@ -3,10 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use super::record::Fate;
 use super::{Absences, History, MAX_REMEMBERED, NAMED_FOR, Process, Record, Stored};
 use crate::mesh::barrier::Gap;
-use crate::mesh::{BARRIER_PROTOCOL, Instance, Mesh, Time};
+use crate::mesh::{Instance, Mesh, Time};
 
 impl Absences {
     /// A session to a peer begins.
@@ -27,7 +26,7 @@ impl Absences {
         peer: Instance,
         now: Time,
     ) -> Option<Vec<(Record, u64)>> {
-        if self.told.get(&peer) == Some(&self.changes) || !mesh.has_barriers(peer) {
+        if self.told.get(&peer) == Some(&self.changes) {
             return None;
         }
         let told = self.told.insert(peer, self.changes);
@@ -155,25 +154,12 @@ impl Absences {
     }
 
     /// Fills in what processes have not stated. One that cannot link to this node may have a disk.
-    /// One of the previous release is taken to have merged that of its predecessors.
     pub(super) fn assume(&mut self, mesh: &Mesh) {
-        let mut older = BTreeSet::new();
         for (id, it) in self.processes.iter_mut().filter(|it| mesh.is_live(*it.0)) {
             let statement = &mut it.record.statement;
             if statement.version == 0 && mesh.knows_disks() && !mesh.state_of(*id).is_accepted() {
                 statement.stored = statement.stored.max(Stored::Intact);
             }
-            if it.record.fate.has_joined && !mesh.supports(*id, BARRIER_PROTOCOL) {
-                older.insert(statement.name.clone());
-            }
-        }
-        let away = self.processes.values_mut().filter(|it| it.away.is_some());
-        for it in away.filter(|it| older.contains(it.record.name())) {
-            it.record.fate = Fate {
-                has_ended: true,
-                is_merged: true,
-                ..it.record.fate
-            };
         }
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::Pool;
 use crate::mesh::{Instance, Time, WorkerId};
 use crate::services::context::Context;
-use crate::wire::services::{DIRECT_PROTOCOL, Host, Message, Shortcut};
+use crate::wire::services::{Host, Message, Shortcut};
 
 /// A node gets a shortcut at most this often. So few requests of a busy service are declined.
 const GRANT_EVERY: Time = Time::from_millis(100);
@@ -56,11 +56,9 @@ impl Pool {
         }
         self.granted.at.insert(requester, context.now);
         let hosts = self.hosts(picked.0, context.rule(service).in_flight);
-        let mut nodes = hosts.iter().map(|it| it.node).chain([requester]);
-        let is_known = nodes.all(|it| context.mesh.supports(it, DIRECT_PROTOCOL));
         let is_local = hosts.iter().any(|it| it.node == requester);
         let is_busy = hosts.len() > 1 && self.workers.has_backlog(picked);
-        if is_known && !is_local && !is_busy {
+        if !is_local && !is_busy {
             if !self.granted.holders.contains(&requester) {
                 self.granted.holders.push(requester);
             }

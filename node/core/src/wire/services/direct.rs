@@ -7,9 +7,6 @@ use super::{Caller, Patience, RequestId};
 use crate::mesh::Instance;
 use crate::wire::{Body, Frame};
 
-/// The first link version with these messages.
-pub(crate) const DIRECT_PROTOCOL: u16 = 14;
-
 /// Where a node may send the requests of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Shortcut {

@@ -3,11 +3,9 @@
 use bytes::Bytes;
 use zmesh_core::core::Input;
 use zmesh_core::mesh::Instance;
-use zmesh_core::wire::OLDEST;
 use zmesh_core::wire::queues::TaskId;
 
 use super::{At, Jobs, NONE, QUEUE};
-use crate::support::{member, topology};
 
 const HOUR: &str = "3600000";
 
@@ -215,24 +213,5 @@ fn invalid_and_forbidden_commands_change_nothing() {
     assert_eq!(jobs.bodies(client), ["bad_request"; 7]);
     jobs.send(stranger, &["$zmesh.cancel", "1", QUEUE, &id]);
     assert_eq!(jobs.bodies(stranger), ["denied"]);
-    assert_eq!(jobs.counts(), [1, 0, 0, 0]);
-}
-
-#[test]
-fn an_owner_of_the_previous_release_is_not_asked() {
-    let mut jobs = Jobs::new();
-    let (node, owner, all) = (jobs.third, jobs.owner, jobs.mesh.ids());
-    let mut view = topology(node, &all, &all);
-    let mut old = member(owner);
-    old.versions = (OLDEST, OLDEST);
-    view.record = Bytes::from(member(node).encode());
-    let mut peers = view.peers.iter_mut();
-    let peer = peers.find(|it| it.instance == Instance(owner)).unwrap();
-    peer.record = Bytes::from(old.encode());
-    jobs.mesh.input(node, Input::Topology(view));
-    assert_eq!(jobs.track(node, "a", "0"), "");
-    let id = jobs.track(owner, "a", "0");
-    let client = jobs.begin_cancel(node, &id);
-    assert!(jobs.frames(client, 2)[0].contains("upgrade"));
     assert_eq!(jobs.counts(), [1, 0, 0, 0]);
 }
