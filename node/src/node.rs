@@ -115,8 +115,8 @@ impl Node {
         let links = bind("links", "--link-port", &config, link_port)?;
         let bound = bind_endpoints(&config, &endpoints::wanted(&config))?;
         let host = config.advertised_host()?;
-        let open = |path| Folder::open(path, &config.cluster, &config.name, config.memory_limit);
-        let disk = config.data_dir.as_deref().map(open).transpose()?;
+        let data = data::IdleThread::spawn()?;
+        let disk = data.open_folder(&config)?;
         let (client_port, ports) = (clients.local_addr()?.port(), config.advertise_ports);
         let link_port = links.local_addr()?.port();
         let client = format!("{host}:{}", ports.map_or(client_port, |it| it[0]));
@@ -168,7 +168,7 @@ impl Node {
             name: started.config.name.clone(),
             addresses: Addresses::new(&started.client, &started.gossip, &started.link),
             client_port,
-            control: spawn_control(started, Arc::clone(&status), stop.clone())?,
+            control: spawn_control(started, data, Arc::clone(&status), stop.clone())?,
             status,
             stop,
             reload,
@@ -265,6 +265,7 @@ struct Started {
 
 fn spawn_control(
     started: Started,
+    data: data::IdleThread,
     status: Arc<Latch>,
     stop: StopHandle,
 ) -> Result<thread::JoinHandle<()>, StartError> {
@@ -283,6 +284,7 @@ fn spawn_control(
     let (endpoints, followed) = watch::channel(endpoints::wanted(&config));
     let (web, web_clients) = Web::new(&config.limits);
     let data = DataThread::start(
+        data,
         data::Settings {
             web_clients,
             config: config.clone(),

@@ -122,6 +122,12 @@ impl Disk {
         storage.handle_full(context, patterns, &mut self.horizon, room_bytes)
     }
 
+    pub(crate) fn handle_progress(&mut self, now: Time) {
+        if let Some(storage) = &mut self.storage {
+            storage.handle_progress(now);
+        }
+    }
+
     pub(crate) fn handle_room(&mut self, bytes: u64) {
         if let Some(storage) = &mut self.storage {
             storage.handle_room(bytes);

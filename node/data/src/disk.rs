@@ -10,6 +10,8 @@ mod guard;
 mod members;
 mod memory;
 mod overlay;
+mod paced;
+mod progress;
 mod reserve;
 mod table;
 mod upkeep;

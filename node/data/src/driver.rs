@@ -207,6 +207,8 @@ pub struct Driver {
     pub(crate) drain_phase: Cell<DrainPhase>,
     pub compression: Cell<LinkCompression>,
     pub drained: Arc<Notify>,
+    /// It is dropped before the core, which takes long to free a large backlog.
+    storage: Option<Storage>,
     core: RefCell<Core>,
     life: RefCell<Life>,
     dialing: RefCell<Dialing>,
@@ -214,7 +216,6 @@ pub struct Driver {
     /// The connections that this node relays now, and the bytes that it has relayed.
     pub relaying: Cell<usize>,
     pub relayed_bytes: Cell<u64>,
-    storage: Option<Storage>,
     /// The deadline that the timer task waits for. `due` wakes it if there is an earlier one.
     alarm: Cell<Time>,
     pub(crate) due: Notify,

@@ -23,7 +23,7 @@ impl Core {
         self.disk.is_restoring()
     }
 
-    /// Since when the disk has had a batch without syncing it, or has lacked room.
+    /// Since when the disk has had a batch without making progress, or has lacked room.
     pub(crate) fn disk_failing_since(&self) -> Option<Time> {
         self.disk.failing_since()
     }
@@ -41,6 +41,12 @@ impl Core {
         self.enter(now);
         self.disk
             .handle_full(&mut self.context, &mut self.patterns, room_bytes)
+    }
+
+    /// The disk has done a part of the work that the last batch waits for, so it does not hang.
+    pub fn handle_disk_progress(&mut self, now: Time) {
+        self.enter(now);
+        self.disk.handle_progress(now);
     }
 
     /// The space that this node can use in all. Pass it before [`Core::handle_synced`].

@@ -1,6 +1,8 @@
 //! The keys and values of [`Rows`]. Keys sort like their fields, and values are in the Postcard
 //! format.
 
+use std::collections::BTreeMap;
+
 use bytes::{Buf, Bytes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -116,10 +118,15 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
         Ok(())
     }
 
-    fn partition(&mut self, partition: u16, rows: &PartitionRows) -> Result<(), E> {
-        self.key(SEEN, None, &[partition.into()])
-            .set(rows.seen.as_ref())?;
-        for (name, topic) in &rows.topics {
+    fn partitions(&mut self, all: &BTreeMap<u16, PartitionRows>) -> Result<(), E> {
+        for (partition, rows) in all {
+            self.key(SEEN, None, &[(*partition).into()])
+                .set(rows.seen.as_ref())?;
+        }
+        // In the order of their keys, the topics of one page of the database change together.
+        let mut topics = Vec::from_iter(all.values().flat_map(|it| &it.topics));
+        topics.sort_unstable_by_key(|(name, _)| (name.len(), *name));
+        for (name, topic) in topics {
             let end = topic.stay_from.map_or(vec![u64::MAX; 4], numbers);
             self.key(ENTRY, Some(name), &[]).erase_below(&end)?;
             for (rank, entry) in &topic.entries {
@@ -162,9 +169,7 @@ impl Rows {
         for (name, rows) in &self.queues {
             writer.queue(name, rows)?;
         }
-        for (partition, rows) in &self.partitions {
-            writer.partition(*partition, rows)?;
-        }
+        writer.partitions(&self.partitions)?;
         if let Some(first) = self.recent_from {
             writer.key(RECENT, None, &[]).erase_below(&[first])?;
         }
@@ -211,6 +216,10 @@ impl Rows {
                 let topic = topics.entry(Bytes::copy_from_slice(name)).or_default();
                 let (row, rest) = decode_start(value)?;
                 let shown = (!rest.is_empty()).then(|| decode(rest)).transpose()?;
+                if topic.entries.is_empty() {
+                    // Most topics have one entry, and a push would allocate four.
+                    topic.entries.reserve_exact(1);
+                }
                 topic.entries.push((rank, EntryRow { shown, ..row }));
             }
             RECENT => drop(self.recent.insert(key.try_get_u64()?, decode(value)?)),

@@ -14,7 +14,7 @@ use crate::mesh::{Instance, Mesh, Time};
 /// Each link carries a ping every second, and a relay replaces a broken link within this time.
 const UNREACHABLE_AFTER: Time = Time::from_secs(4);
 
-/// A disk that has not synced a batch for this long fails or hangs. One that is merely slow must
+/// A disk that has made no progress for this long fails or hangs. One that is merely slow must
 /// not count, because a hand-off adds to the load.
 const DISK_FAILS_AFTER: Time = Time::from_secs(10);
 

@@ -15,7 +15,7 @@ const RUN: u64 = 256;
 pub struct Batch {
     /// The changes.
     pub rows: Rows,
-    /// Stale rows, which the changes erase. The driver must first save them in another file.
+    /// Stale rows. The driver must save them in another file, and call [`Batch::erase_stale`].
     pub stale: Option<Rows>,
     /// Whether other disks may have replicas of the whole disk. `None` says: as before.
     pub is_replicated: Option<bool>,
@@ -23,6 +23,14 @@ pub struct Batch {
 }
 
 impl Batch {
+    /// Turns the stale rows into erasures. They can be many, so the core leaves this to the driver.
+    pub fn erase_stale(&mut self) {
+        if let Some(stale) = self.stale.take() {
+            let changes = std::mem::replace(&mut self.rows, stale.erasure());
+            self.rows.absorb(changes);
+        }
+    }
+
     /// Adds the changes from [`Core::handle_full`](crate::core::Core::handle_full).
     pub fn absorb(&mut self, later: Self) {
         self.rows.absorb(later.rows);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::horizon::Horizon;
 use super::members::Members;
-use crate::disk::{Clocks, Header, KeyRow, MessageIdRow, Rows};
+use crate::disk::{Clocks, Header, KeyRow, MessageIdRow, PartitionRows, Rows};
 use crate::mesh::{Absences, Awake, Instance, Mesh, Time};
 use crate::patterns::Patterns;
 
@@ -16,7 +16,11 @@ pub const START_WAIT: Time = Time::from_secs(10);
 
 /// One step merges about this many tasks or topics, or one larger queue. In between, the node
 /// answers its peers.
-const STEP: usize = 20_000;
+const STEP: usize = 4000;
+
+/// A value counts once more for so many of its bytes, and so many ids count as one row.
+const BYTES_PER_ROW: usize = 2048;
+const IDS_PER_ROW: usize = 8;
 
 /// Invariant: nothing is merged during the wait, because a member may know that the disk is stale.
 #[derive(Debug)]
@@ -44,21 +48,11 @@ pub(super) struct Meeting {
 }
 
 impl Start {
-    pub(super) fn new(mut rows: Rows, now: Awake) -> Self {
-        let (mut message_ids, mut keys) =
-            (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
-        for recent in std::mem::take(&mut rows.recent).into_values() {
-            for (queue, ids) in recent.queues {
-                message_ids.entry(queue).or_default().extend(ids);
-            }
-            for key in recent.values {
-                keys.entry(key.partition).or_default().push(key);
-            }
-        }
+    pub(super) fn new(rows: Rows, now: Awake) -> Self {
         Self {
             rows,
-            message_ids,
-            keys,
+            message_ids: BTreeMap::new(),
+            keys: BTreeMap::new(),
             waits_until: Some(now + START_WAIT),
             heard: BTreeMap::new(),
             knows_members: false,
@@ -145,6 +139,24 @@ impl Start {
         horizon.take_stale(&mut self.rows, now)
     }
 
+    /// Assigns recent ids to their queues and partitions. Returns the work, which is a whole step
+    /// unless all are assigned.
+    fn sort_some_ids(&mut self) -> usize {
+        let mut work = 0;
+        while work < STEP
+            && let Some((_, recent)) = self.rows.recent.pop_first()
+        {
+            work += 1 + recent.len() / IDS_PER_ROW;
+            for (queue, ids) in recent.queues {
+                self.message_ids.entry(queue).or_default().extend(ids);
+            }
+            for key in recent.values {
+                self.keys.entry(key.partition).or_default().push(key);
+            }
+        }
+        work
+    }
+
     /// Merges the next rows, if the wait is over. Returns whether the start is complete.
     pub(super) fn merge_some(
         &mut self,
@@ -156,7 +168,7 @@ impl Start {
             self.check_at = None;
             return false;
         }
-        let mut merged = 0;
+        let mut merged = self.sort_some_ids();
         while merged < STEP {
             if let Some((queue, rows)) = self.rows.queues.pop_first() {
                 let ids = self.message_ids.remove(&queue).unwrap_or_default();
@@ -164,7 +176,7 @@ impl Start {
                 patterns.queues.restore(&queue, (rows, ids), clocks, now);
             } else if let Some((partition, rows)) = self.rows.partitions.pop_first() {
                 let keys = self.keys.remove(&partition).unwrap_or_default();
-                merged += 1 + rows.topics.len() + keys.len();
+                merged += 1 + work_of(&rows) + keys.len();
                 patterns.kept.restore(partition, (rows, keys), clocks, now);
             } else {
                 break;
@@ -173,4 +185,10 @@ impl Start {
         self.check_at = Some(now);
         self.rows.queues.is_empty() && self.rows.partitions.is_empty()
     }
+}
+
+fn work_of(partition: &PartitionRows) -> usize {
+    let entries = partition.topics.values().flat_map(|it| &it.entries);
+    let sizes = entries.map(|it| it.1.message.as_ref().map_or(0, Bytes::len));
+    sizes.map(|bytes| 1 + bytes / BYTES_PER_ROW).sum()
 }

@@ -24,7 +24,7 @@ const LAZY_EVERY: Time = Time::from_millis(100);
 /// How often the clocks are written while nothing else changes.
 const HEADER_EVERY: Time = Time::from_secs(60);
 
-/// A write that takes this long no longer delays a drain.
+/// A write without progress for this long no longer delays a drain.
 const STUCK_AFTER: Time = Time::from_secs(3);
 
 /// How often a node that lacks room looks at its disk, and asks the members for their sizes.
@@ -67,7 +67,7 @@ enum Phase {
     Idle,
     /// The driver knows that a batch is due.
     Notified,
-    /// It has taken the batch at this time.
+    /// It has the batch, and has taken it or last made progress at this time.
     Writing(Time),
 }
 
@@ -199,6 +199,12 @@ impl Storage {
         Some(self.take_changes(context, patterns, horizon))
     }
 
+    pub(super) fn handle_progress(&mut self, now: Time) {
+        if let Phase::Writing(since) = &mut self.phase {
+            *since = now;
+        }
+    }
+
     pub(super) fn handle_room(&mut self, bytes: u64) {
         self.was_full_at_bytes.take_if(|it| has_grown(*it, bytes));
         if let Some(shortage) = &mut self.shortage {
@@ -240,11 +246,6 @@ impl Storage {
             .add(&mut rows, recent, patterns.kept.holds_keys());
         rows.groups = self.groups.take_changed();
         self.sequence = rows.header.sequence;
-        let stale = self.stale.take();
-        if let Some(stale) = &stale {
-            let changes = std::mem::replace(&mut rows, stale.erasure());
-            rows.absorb(changes);
-        }
         let is_replicated = match mesh.live().iter().any(|it| mesh.has_disk(*it)) {
             true => Some(true),
             false if rows.header.members.is_empty() || rows.has_new_data() => Some(false),
@@ -252,7 +253,7 @@ impl Storage {
         };
         Batch {
             rows,
-            stale,
+            stale: self.stale.take(),
             is_replicated,
             replaced: patterns.queues.take_replaced(),
         }

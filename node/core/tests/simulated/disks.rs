@@ -154,7 +154,11 @@ impl Stored {
 
     fn sync(&mut self, node: u64, mut batch: Batch) {
         let table = self.tables.get_mut(&node).unwrap();
-        self.set_aside += batch.stale.take().map_or(0, |it| it.tasks() + it.topics());
+        self.set_aside += batch
+            .stale
+            .as_ref()
+            .map_or(0, |it| it.tasks() + it.topics());
+        batch.erase_stale();
         if self.is_full && batch.needs_room() {
             batch.take_erasures().iter().for_each(|it| write(table, it));
             self.refused.insert(node, batch);

@@ -320,6 +320,20 @@ fn a_disk_that_stays_full_yields_sooner_than_a_slow_one() {
 }
 
 #[test]
+fn a_disk_fails_only_when_its_progress_ends() {
+    let mut node = beside_disk(true);
+    node.syncs = false;
+    while !node.is_writing {
+        node.pass(1);
+    }
+    for _ in 0..5 {
+        assert_eq!(node.pass(8), None);
+        node.core.handle_disk_progress(node.now);
+    }
+    assert_eq!([node.pass(9), node.pass(1)], [None, Some(DiskFailing)]);
+}
+
+#[test]
 fn a_failing_disk_yields_only_to_two_nodes_with_a_disk_among_them() {
     for (has_disk, expected) in [(true, Some(DiskFailing)), (false, None)] {
         let mut node = beside_disk(has_disk);

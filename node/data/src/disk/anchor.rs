@@ -1,10 +1,11 @@
 //! Holds a file open, so that its content outlives its name.
 
 use std::fs::{self, File};
-use std::io::{self, Seek};
+use std::io::{self, Read, Seek};
 use std::path::Path;
 
 use super::file::{create_private, sync_parent};
+use super::progress::{PART_BYTES, Progress};
 
 /// Invariant: it is the file that was opened or copied last, whatever its path names now.
 #[derive(Debug)]
@@ -20,10 +21,15 @@ impl Anchor {
     }
 
     /// Copies the file to a path durably, by way of a temporary one. Nobody may write it meanwhile.
-    pub(super) fn copy(&mut self, temporary: &Path, path: &Path) -> io::Result<()> {
+    pub(super) fn copy(
+        &mut self,
+        temporary: &Path,
+        path: &Path,
+        progress: &Progress,
+    ) -> io::Result<()> {
         let mut copy = create_private(temporary)?;
         self.0.rewind()?;
-        let copied = io::copy(&mut self.0, &mut copy).and_then(|_| copy.sync_all());
+        let copied = copy_in_parts(&self.0, &mut copy, progress);
         copied.inspect_err(|_| _ = fs::remove_file(temporary))?;
         let next = Self::open(temporary)?;
         fs::rename(temporary, path)?;
@@ -31,6 +37,14 @@ impl Anchor {
         *self = next;
         Ok(())
     }
+}
+
+fn copy_in_parts(from: &File, to: &mut File, progress: &Progress) -> io::Result<()> {
+    while io::copy(&mut from.take(PART_BYTES as u64), to)? == PART_BYTES as u64 {
+        to.sync_data()?;
+        progress.note_part();
+    }
+    to.sync_all()
 }
 
 /// Whether a path still names an open file. Only Unix can tell it from another file of this name.

@@ -14,6 +14,7 @@ use super::checksums::{Checked, FORMAT_KEY};
 use super::guard::Guard;
 use super::memory::Estimate;
 use super::overlay::Overlay;
+use super::progress::Progress;
 use super::table::{Table, add_checksums, write_rows};
 
 const ROWS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("rows");
@@ -122,12 +123,18 @@ impl DataFile {
     /// Creates an empty backup that only this user can read. It replaces an existing file.
     pub fn create(path: &Path) -> Result<Self, FileError> {
         // It is written once, so the checksums of its pages suffice.
-        Self::create_with(path, Checked::None)
+        Self::create_with(path, Checked::None, &Progress::default())
     }
 
-    pub(super) fn create_with(path: &Path, checked: Checked) -> Result<Self, FileError> {
+    pub(super) fn create_with(
+        path: &Path,
+        checked: Checked,
+        progress: &Progress,
+    ) -> Result<Self, FileError> {
         create_private(path)?;
-        let database = builder().create(path).map_err(redb::Error::from)?;
+        let file = Guard::new(path, progress).map_err(redb::Error::from)?;
+        let database = builder().create_with_backend(file);
+        let database = database.map_err(redb::Error::from)?;
         Ok(Self {
             database,
             checked,
@@ -136,8 +143,8 @@ impl DataFile {
     }
 
     /// Opens one, and verifies the checksums of its pages.
-    pub(super) fn open(path: &Path) -> Result<Self, FileError> {
-        let guard = Guard::open(path).map_err(redb::Error::from)?;
+    pub(super) fn open(path: &Path, progress: &Progress) -> Result<Self, FileError> {
+        let guard = Guard::open(path, progress).map_err(redb::Error::from)?;
         let database = builder().create_with_backend(guard.clone());
         let database = database.map_err(redb::Error::from)?;
         let checked = checked_in(&table_of(&database)?)?;

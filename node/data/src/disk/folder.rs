@@ -15,6 +15,7 @@ use self::refusals::{check_stamp, damaged, unusable, with_bad_sectors};
 use super::anchor::Anchor;
 use super::checksums::Checked;
 use super::file::{DataFile, FileError, Loaded, Stamp, sync_parent};
+use super::progress::Progress;
 use super::reserve::Reserve;
 
 const DATA: &str = "zmesh.redb";
@@ -56,6 +57,7 @@ pub struct Folder {
     file_bytes: u64,
     row_bytes: u64,
     reserve: Reserve,
+    progress: Progress,
     lock: File,
     stamp: Stamp,
     is_replicated: bool,
@@ -81,6 +83,7 @@ impl Folder {
             file_bytes: 0,
             row_bytes: 0,
             reserve: Reserve::new(path),
+            progress: Progress::default(),
             stamp: Stamp {
                 cluster: cluster.into(),
                 name: name.into(),
@@ -93,7 +96,7 @@ impl Folder {
         let memory = memory.map(|it| it as u64);
         let commits = witnessed(&folder.lock);
         let mut rows = Rows::of_members(folder.members.clone());
-        let opened = match folder.with_reserve(|_| read(&data, memory)) {
+        let opened = match folder.with_reserve(|it| read(&data, memory, &it.progress)) {
             Ok((file, stamp, loaded)) => {
                 folder.adopt(stamp, commits)?;
                 (folder.file, folder.row_bytes) = (Some(file), loaded.bytes);
@@ -140,12 +143,12 @@ impl Folder {
     /// Begins an empty database.
     fn create(&mut self) -> Result<(), FileError> {
         let (new, data) = (self.path.join(NEW), self.path.join(DATA));
-        let file = DataFile::create_with(&new, Checked::All)?;
+        let file = DataFile::create_with(&new, Checked::All, &self.progress)?;
         file.commit(&Rows::default(), Some(&self.stamp))?;
         self.witness()?;
         self.lock.sync_all()?;
         file.finish(&new, &data)?;
-        self.file = Some(DataFile::open(&data)?);
+        self.file = Some(DataFile::open(&data, &self.progress)?);
         Ok(())
     }
 
@@ -164,7 +167,7 @@ impl Folder {
     /// Saves rows that have missed ends which the mesh no longer remembers, as a backup.
     pub(super) fn set_aside(&mut self, stale: &Rows) -> Result<(), FileError> {
         let (new, path) = (self.path.join(NEW), self.unused_name(STALE));
-        let saved = DataFile::create(&new).and_then(|file| {
+        let saved = DataFile::create_with(&new, Checked::None, &self.progress).and_then(|file| {
             file.add(stale)?;
             file.finish(&new, &path)
         });
@@ -313,6 +316,10 @@ impl Folder {
         Ok(())
     }
 
+    pub(super) fn progress(&self) -> &Progress {
+        &self.progress
+    }
+
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
@@ -337,9 +344,13 @@ fn name_in(path: &Path) -> Option<String> {
     Some(fs::read_to_string(path).ok()?.strip_suffix('\n')?.into())
 }
 
-fn read(path: &Path, memory: Option<u64>) -> Result<(DataFile, Option<Stamp>, Loaded), FileError> {
+fn read(
+    path: &Path,
+    memory: Option<u64>,
+    progress: &Progress,
+) -> Result<(DataFile, Option<Stamp>, Loaded), FileError> {
     let read = || {
-        let file = DataFile::open(path)?;
+        let file = DataFile::open(path, progress)?;
         // The version is in the first row. Other tables may differ in later formats.
         let rows = file.rows(memory)?;
         let stamp = file.stamp()?;

@@ -12,6 +12,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use redb::backends::FileBackend;
 use redb::{BackendError, StorageBackend};
 
+use super::paced::Paced;
+use super::progress::Progress;
+
 /// The header of redb fits into one sector.
 const HEADER_BYTES: usize = 512;
 
@@ -24,6 +27,7 @@ type Result<T> = std::result::Result<T, BackendError>;
 pub(super) struct Guard {
     file: Arc<FileBackend>,
     written: Arc<Mutex<Written>>,
+    paced: Arc<Mutex<Paced>>,
 }
 
 /// How this process has left the file.
@@ -35,12 +39,19 @@ struct Written {
 }
 
 impl Guard {
-    pub(super) fn open(path: &Path) -> Result<Self> {
+    /// Takes a file as it is.
+    pub(super) fn new(path: &Path, progress: &Progress) -> Result<Self> {
         let file = File::options().read(true).write(true).open(path)?;
-        let guard = Self {
+        Ok(Self {
             file: Arc::new(FileBackend::new(file)),
             written: Arc::default(),
-        };
+            paced: Arc::new(Mutex::new(Paced::new(progress))),
+        })
+    }
+
+    /// Takes a file that must have a database.
+    pub(super) fn open(path: &Path, progress: &Progress) -> Result<Self> {
+        let guard = Self::new(path, progress)?;
         // redb would take an empty file for a new database.
         guard.written().length = guard.len()?.max(1);
         guard.verify()?;
@@ -53,7 +64,7 @@ impl Guard {
         written.is_overwritten |= self.len()? < written.length;
         if !written.is_overwritten {
             let header = &mut buffer[..written.header.len()];
-            self.read(0, header)?;
+            self.file.read(0, header)?;
             written.is_overwritten = *header != *written.header;
         }
         if written.is_overwritten {
@@ -61,6 +72,10 @@ impl Guard {
             return Err(io::Error::new(io::ErrorKind::InvalidData, why).into());
         }
         Ok(())
+    }
+
+    fn paced(&self) -> MutexGuard<'_, Paced> {
+        self.paced.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn written(&self) -> MutexGuard<'_, Written> {
@@ -73,7 +88,7 @@ impl StorageBackend for Guard {
         if offset == 0 || self.written().is_overwritten {
             self.verify()?;
         }
-        self.file.write(offset, data)?;
+        self.paced().write(&*self.file, offset, data)?;
         if offset == 0 {
             data[..data.len().min(HEADER_BYTES)].clone_into(&mut self.written().header);
         }
@@ -92,11 +107,13 @@ impl StorageBackend for Guard {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<()> {
-        self.file.read(offset, out)
+        self.file.read(offset, out)?;
+        self.paced().note_read(out.len());
+        Ok(())
     }
 
     fn sync_data(&self) -> Result<()> {
-        self.file.sync_data()
+        self.paced().sync(&*self.file)
     }
 
     fn close(&self) -> Result<()> {

@@ -13,8 +13,10 @@ const SLACK_FACTOR: u64 = 8;
 const SLACK_BYTES: u64 = 4 << 20;
 const SHRINK_AFTER: Duration = Duration::from_secs(10);
 
-/// Acks wait while a file shrinks, and that may move all rows.
-const MAX_MOVED_BYTES: u64 = 128 << 20;
+/// Acks wait while a file shrinks, and that may move all rows. A small cloud disk moves the first
+/// amount in half a second. The second applies if the file is larger than the free space.
+const MAX_MOVED_BYTES: u64 = 12 << 20;
+const MAX_MOVED_FOR_SPACE_BYTES: u64 = 128 << 20;
 
 /// The pause after an error, and after the file has shrunk.
 const PAUSE: Duration = Duration::from_secs(60);
@@ -37,8 +39,10 @@ impl Upkeep {
 
     /// Takes the next step, if one is due. Returns whether it has.
     pub(super) fn step(&mut self, folder: &mut Folder) -> bool {
-        let (now, rows) = (Instant::now(), folder.row_bytes());
-        if rows > MAX_MOVED_BYTES || folder.file_bytes() <= rows * SLACK_FACTOR + SLACK_BYTES {
+        let now = Instant::now();
+        if !should_shrink(folder.row_bytes(), folder.file_bytes(), || {
+            folder.free_bytes()
+        }) {
             self.fitted_at = now;
         }
         let has_room = || folder.free_bytes().is_none_or(|it| it >= MIGRATION_BYTES);
@@ -61,5 +65,23 @@ impl Upkeep {
             tracing::warn!(%error, "cannot migrate or shrink the data file: trying again later");
         }
         true
+    }
+}
+
+fn should_shrink(rows: u64, file: u64, free: impl FnOnce() -> Option<u64>) -> bool {
+    let lacks_space = || rows <= MAX_MOVED_FOR_SPACE_BYTES && free().is_some_and(|it| it < file);
+    file > rows * SLACK_FACTOR + SLACK_BYTES && (rows <= MAX_MOVED_BYTES || lacks_space())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_rows_are_moved_only_for_lack_of_space() {
+        let shrinks =
+            |rows: u64, free: u64| should_shrink(rows << 20, 4 << 30, || Some(free << 30));
+        assert!(shrinks(10, 100) && shrinks(100, 1));
+        assert!(!shrinks(100, 100) && !shrinks(200, 1));
     }
 }

@@ -35,6 +35,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const COMPARED_SYNCS: usize = 5;
 const COMPARED_FOR: Duration = Duration::from_secs(60);
 
+/// A larger batch counts with its time for this many bytes. A busy disk is not a slow one.
+const COMPARED_BYTES: f64 = (1 << 20) as f64;
+
 /// How long a stopping node waits until the database is closed. An open one is recovered later.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
@@ -80,6 +83,7 @@ pub(crate) struct Writer {
     /// Disconnected when the thread has ended.
     ended: mpsc::Receiver<()>,
     is_lost: watch::Receiver<bool>,
+    parts: watch::Receiver<Option<Instant>>,
     status: Arc<Mutex<Status>>,
 }
 
@@ -107,6 +111,7 @@ impl Writer {
         };
         thread.look();
         let is_lost = thread.is_lost.subscribe();
+        let parts = thread.folder.progress().parts();
         let (jobs, status) = (Some(jobs), Arc::clone(&thread.status));
         thread::Builder::new().name("disk".into()).spawn(move || {
             thread.run();
@@ -116,6 +121,7 @@ impl Writer {
             jobs,
             ended,
             is_lost,
+            parts,
             status,
         })
     }
@@ -136,6 +142,11 @@ impl Writer {
         self.is_lost.clone()
     }
 
+    /// Changes whenever the disk has done a part of some long work.
+    pub(crate) fn progress(&self) -> watch::Receiver<Option<Instant>> {
+        self.parts.clone()
+    }
+
     /// The answer comes when [`Writer::loss`] is up to date.
     pub(crate) fn verify(&self) -> Option<oneshot::Receiver<()>> {
         let (done, verified) = oneshot::channel();
@@ -145,7 +156,10 @@ impl Writer {
 
     pub(crate) fn report(&self) -> report::Disk {
         let status = lock(&self.status);
-        let waited = status.writing_since.map(|it| it.elapsed());
+        let since = status.writing_since;
+        let waited = since
+            .and(since.max(*self.parts.borrow()))
+            .map(|it| it.elapsed());
         report::Disk {
             syncing_for_seconds: waited.unwrap_or_default().as_secs_f64(),
             usual_sync_seconds: status.usual_sync().map(|it| it.as_secs_f64()),
@@ -227,6 +241,7 @@ impl DiskThread {
     fn complete(&mut self, (mut batch, mut done): Job) -> Option<()> {
         loop {
             let start = Instant::now();
+            self.folder.progress().take_written();
             match self.write(&mut batch) {
                 Ok(true) => {
                     self.note_success(start);
@@ -265,7 +280,7 @@ impl DiskThread {
     fn write(&mut self, batch: &mut Batch) -> Result<bool, FileError> {
         if let Some(stale) = &batch.stale {
             self.folder.set_aside(stale)?;
-            batch.stale = None;
+            batch.erase_stale();
         }
         if self.refused_at.is_none() && self.try_whole(batch)? {
             return Ok(true);
@@ -312,8 +327,11 @@ impl DiskThread {
     fn note_success(&mut self, start: Instant) {
         self.refused_at = None;
         self.metrics.observe(&DISK_SYNC, start.elapsed());
+        self.folder.progress().set_failed(false);
+        let size = self.folder.progress().take_written() as f64 / COMPARED_BYTES;
+        let time = start.elapsed().div_f64(size.max(1.0));
         let mut status = lock(&self.status);
-        status.syncs.push_front((Instant::now(), start.elapsed()));
+        status.syncs.push_front((Instant::now(), time));
         status.syncs.truncate(COMPARED_SYNCS);
         (status.writing_since, status.report.file_bytes) = (None, self.folder.file_bytes());
         if status.report.error.take().is_some() {
@@ -322,6 +340,7 @@ impl DiskThread {
     }
 
     fn note_failure(&mut self, error: &FileError) {
+        self.folder.progress().set_failed(true);
         let remedy = match error {
             _ if error.is_full() => "free some space, or finish or purge tasks",
             FileError::Io(error) if error.kind() != io::ErrorKind::NotFound => {

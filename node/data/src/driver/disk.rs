@@ -54,8 +54,16 @@ pub(crate) async fn store(driver: Rc<Driver>) {
     };
     tokio::join!(
         write_batches(&driver, writer, due),
+        follow_progress(&driver, writer),
         follow_loss(&driver, writer)
     );
+}
+
+async fn follow_progress(driver: &Driver, writer: &Writer) {
+    let mut progress = writer.progress();
+    while progress.changed().await.is_ok() {
+        driver.input(|core, now| core.handle_disk_progress(now));
+    }
 }
 
 async fn follow_loss(driver: &Driver, writer: &Writer) {

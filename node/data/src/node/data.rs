@@ -16,7 +16,7 @@ use zmesh_core::disk::Rows;
 use zmesh_core::mesh::Copies;
 use zmesh_gossip::NodeId;
 
-use crate::disk::{Folder, Writer};
+use crate::disk::{Folder, FolderError, Writer};
 use crate::driver::web::WebClient;
 use crate::driver::{DataHandle, Driver, Handles, Query, Storage};
 use crate::endpoints::Wanted;
@@ -39,6 +39,40 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The data thread is busy if it works for this fraction of the time.
 const BUSY: f64 = 0.8;
+
+/// The data thread before its start.
+pub struct IdleThread {
+    jobs: std::sync::mpsc::Sender<Job>,
+    thread: thread::JoinHandle<()>,
+}
+
+type Job = Box<dyn FnOnce() + Send>;
+
+impl IdleThread {
+    /// The thread ends if this is dropped.
+    pub fn spawn() -> io::Result<Self> {
+        let (jobs, received) = std::sync::mpsc::channel::<Job>();
+        let work = move || received.into_iter().for_each(|job| job());
+        let thread = thread::Builder::new().name("data".into()).spawn(work)?;
+        Ok(Self { jobs, thread })
+    }
+
+    /// Opens the data folder, if there is one. Each thread has its own heap, so the data thread
+    /// could never reuse the memory of rows that another one has read.
+    pub fn open_folder(&self, config: &NodeConfig) -> Result<Option<(Folder, Rows)>, FolderError> {
+        let (config, (done, opened)) = (config.clone(), std::sync::mpsc::channel());
+        self.run(move || {
+            let open = |it| Folder::open(it, &config.cluster, &config.name, config.memory_limit);
+            let _ = done.send(config.data_dir.as_deref().map(open).transpose());
+        });
+        opened.recv().expect("only a panic ends the thread")
+    }
+
+    fn run(&self, job: impl FnOnce() + Send + 'static) {
+        let sent = self.jobs.send(Box::new(job));
+        sent.expect("only a panic ends the thread");
+    }
+}
 
 /// The running data thread.
 pub struct DataThread {
@@ -65,24 +99,24 @@ pub struct Settings {
 
 impl DataThread {
     /// Starts the thread. Its sockets are already listening.
-    pub fn start(settings: Settings, handles: Handles) -> io::Result<Self> {
+    pub fn start(idle: IdleThread, settings: Settings, handles: Handles) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
         let (sender, receiver) = mpsc::channel(QUERIES);
         let queries = DataHandle { queries: sender };
         let (stop, stopped) = oneshot::channel();
-        let thread = thread::Builder::new().name("data".into()).spawn(move || {
+        idle.run(move || {
             let local = LocalSet::new();
             let result = local.block_on(&runtime, run(settings, handles, receiver, stopped));
             if let Err(error) = result {
                 tracing::error!(%error, "the data thread has ended");
             }
-        })?;
+        });
         Ok(Self {
             queries,
             stop,
-            thread,
+            thread: idle.thread,
         })
     }
 
@@ -96,7 +130,10 @@ impl DataThread {
         let asked = std::time::Instant::now();
         while !self.thread.is_finished() {
             if asked.elapsed() > STOP_TIMEOUT {
-                tracing::error!("the data thread hangs, exiting without it: this is a bug");
+                // Otherwise, it has stopped, and only frees the memory of a large backlog.
+                if !self.queries.queries.is_closed() {
+                    tracing::error!("the data thread hangs, exiting without it: this is a bug");
+                }
                 return;
             }
             thread::sleep(STOP_POLL);

@@ -5,6 +5,10 @@ use zmesh_core::disk::FORMAT;
 
 use super::*;
 
+fn open_file(path: &Path) -> DataFile {
+    DataFile::open(path, &Progress::default()).unwrap()
+}
+
 fn key(number: u64) -> Vec<u8> {
     [&[4, 0, 0, 0, 1, b'q'][..], &[0; 8], &number.to_be_bytes()].concat()
 }
@@ -24,7 +28,7 @@ fn a_file_is_whole_after_a_crash_at_each_step_of_its_migration() {
     let [path, crashed] = [(); 2].map(|()| NamedTempFile::new().unwrap().into_temp_path());
     let (all, mut steps) = (tasks(0..200), 0);
     DataFile::create(&path).unwrap().add(&all).unwrap();
-    let mut file = DataFile::open(&path).unwrap().upgraded();
+    let mut file = open_file(&path).upgraded();
     while file.is_migrating() {
         file.add(&tasks([0, 64, 199])).unwrap();
         file.migrate_some().unwrap();
@@ -33,7 +37,7 @@ fn a_file_is_whole_after_a_crash_at_each_step_of_its_migration() {
         std::fs::copy(&path, &crashed).unwrap();
         drop(open);
         std::fs::rename(&crashed, &path).unwrap();
-        (file, steps) = (DataFile::open(&path).unwrap(), steps + 1);
+        (file, steps) = (open_file(&path), steps + 1);
         assert!(file.rows(None).unwrap().rows == all);
     }
     assert_eq!((steps, file.checked), (4, Checked::All));
@@ -48,7 +52,7 @@ fn damage_in_a_page_with_a_valid_checksum_is_noticed() {
         (vec![0], vec![0], Some(0)),
     ] {
         let path = NamedTempFile::new().unwrap().into_temp_path();
-        let file = DataFile::create_with(&path, Checked::All).unwrap();
+        let file = DataFile::create_with(&path, Checked::All, &Progress::default()).unwrap();
         file.add(&tasks([0])).unwrap();
         let damaged = file.transact(None, |table| {
             let mut value = table.remove(&from[..])?.unwrap().value().to_vec();
@@ -80,7 +84,7 @@ fn a_commit_does_not_hide_that_its_file_was_overwritten_meanwhile() {
     for is_truncated in [false, true] {
         let path = NamedTempFile::new().unwrap().into_temp_path();
         DataFile::create(&path).unwrap().add(&tasks([0])).unwrap();
-        let file = DataFile::open(&path).unwrap();
+        let file = open_file(&path);
         let mut older = std::fs::read(&path).unwrap();
         file.add(&tasks([1])).unwrap();
         let same = std::fs::read(&path).unwrap();
@@ -91,5 +95,37 @@ fn a_commit_does_not_hide_that_its_file_was_overwritten_meanwhile() {
         let written = file.transact(None, |_| Ok(std::fs::write(&path, other)?));
         assert!(written.is_err());
         assert!(matches!(file.verify(), Err(FileError::Damaged(_))));
+    }
+}
+
+#[test]
+fn a_batch_beyond_the_cache_reports_progress_and_writes_each_page_once() {
+    let (path, progress) = (
+        NamedTempFile::new().unwrap().into_temp_path(),
+        Progress::default(),
+    );
+    let file = DataFile::create_with(&path, Checked::All, &progress).unwrap();
+    let value = [&[0, 0, 0, 1, 0x80, 7][..], &[7; 896]].concat();
+    let mut values = Rows::default();
+    for number in 0..20_000 {
+        let key = [
+            &[6, 0, 0, 0, 5],
+            format!("{number:05}").as_bytes(),
+            &[1; 24],
+        ]
+        .concat();
+        values.read(&key, &value).unwrap();
+    }
+    for _ in 0..2 {
+        let parts = progress.parts();
+        file.add(&values).unwrap();
+        assert!(parts.has_changed().unwrap());
+        let pages = table_of(&file.database)
+            .unwrap()
+            .stats()
+            .unwrap()
+            .leaf_pages();
+        let written = progress.take_written() / 4096;
+        assert!(written < pages + pages / 4, "{written} for {pages}");
     }
 }

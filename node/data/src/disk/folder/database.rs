@@ -49,7 +49,8 @@ impl Folder {
             return Ok(file);
         }
         self.put_back()?;
-        let (file, own) = (DataFile::open(&self.path.join(DATA))?, &self.stamp);
+        let file = DataFile::open(&self.path.join(DATA), &self.progress)?;
+        let own = &self.stamp;
         let found = file
             .stamp()?
             .filter(|it| (&it.cluster, &it.name) == (&own.cluster, &own.name));
@@ -87,7 +88,7 @@ impl Folder {
         }
         self.file = None;
         if let Some(anchor) = &mut self.anchor {
-            anchor.copy(&self.path.join(NEW), &data)?;
+            anchor.copy(&self.path.join(NEW), &data, &self.progress)?;
         }
         tracing::warn!(
             file = %data.display(),

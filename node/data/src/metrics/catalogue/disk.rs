@@ -12,7 +12,7 @@ pub(crate) const DISK_SYNC: Metric = histogram(
 pub const DISK_WAIT: Metric = gauge(
     "zmesh_disk_wait_seconds",
     &[],
-    "How long the current batch has waited for the disk. Acks wait with it.",
+    "How long the current batch has waited for the disk without progress. Acks wait with it.",
 );
 pub const DISK_FAILURES: Metric = counter(
     "zmesh_disk_failures_total",
