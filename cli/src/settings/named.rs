@@ -2,10 +2,10 @@
 //! variable, tables in the file. `prefix=PREFIX` or `group=GROUP` can replace the name.
 
 use toml::de::DeTable;
-use zmesh_node::settings::{MAX_RULES, RuleSubject};
+use zmesh_node::settings::RuleSubject;
 
 use super::given::{Given, Refusal};
-use super::tables::{RefusalAt, Table, refuse_twice};
+use super::tables::{RefusalAt, Table, check_rules};
 
 /// A type of rule.
 pub(super) trait Named: Clone + Sized {
@@ -48,10 +48,7 @@ pub(super) fn read<R: Named>(given: &Given) -> Result<Vec<R>, Refusal> {
         )),
     };
     let rules = rules?;
-    if rules.len() > MAX_RULES {
-        return Err(format!("must be at most {MAX_RULES} rules"));
-    }
-    refuse_same(&rules)?;
+    check_all(&rules)?;
     Ok(rules)
 }
 
@@ -88,14 +85,14 @@ pub(super) fn of_tables<R: Named>(tables: &[(usize, &DeTable<'_>)]) -> Result<Ve
         }
         rule.problem().map_or(Ok(()), |it| Err((*at, it)))?;
         rules.push(rule);
-        refuse_same(&rules).map_err(|refusal| (*at, refusal))?;
+        check_all(&rules).map_err(|refusal| (*at, refusal))?;
     }
     Ok(rules)
 }
 
-fn refuse_same<R: Named>(rules: &[R]) -> Result<(), Refusal> {
+fn check_all<R: Named>(rules: &[R]) -> Result<(), Refusal> {
     let shown = rules.iter().map(|it| shown(it.name()));
-    refuse_twice(&shown.collect::<Vec<_>>(), String::as_str)
+    check_rules(&shown.collect::<Vec<_>>(), String::as_str)
 }
 
 /// The subject of a rule, for an error.

@@ -240,3 +240,16 @@ fn a_wrong_rule_for_services_is_refused_with_its_line_and_what_is_allowed() {
         assert_eq!(error, format!("ZMESH_SERVICE={text}: {expected}"));
     }
 }
+
+#[test]
+fn a_file_is_refused_at_its_first_rule_beyond_the_limit() {
+    for (table, key) in [
+        ("service", "in-flight = 1"),
+        ("topic", "keep = 1"),
+        ("queue", "policy = 'block'"),
+    ] {
+        let rules = (0..300).map(|it| format!("[[{table}]]\nprefix = 'p{it}'\n{key}\n"));
+        let error = complaint(&String::from_iter(rules), &[], &[]);
+        assert_eq!(error, "769: must be at most 256 rules");
+    }
+}

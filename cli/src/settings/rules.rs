@@ -4,10 +4,10 @@
 use std::ops::RangeInclusive;
 
 use toml::de::DeTable;
-use zmesh_node::settings::{MAX_RULES, QueuePolicy, QueueRule};
+use zmesh_node::settings::{QueuePolicy, QueueRule};
 
 use super::given::{Given, Refusal};
-use super::tables::{RefusalAt, Table, refuse_twice};
+use super::tables::{RefusalAt, Table, check_rules};
 use super::{topics, units};
 
 /// The name of the setting.
@@ -32,10 +32,7 @@ pub(super) fn read(given: &Given) -> Result<Vec<QueueRule>, Refusal> {
         )),
     };
     let rules = rules?;
-    if rules.len() > MAX_RULES {
-        return Err(format!("must be at most {MAX_RULES} rules"));
-    }
-    refuse_twice(&rules, |rule| &rule.prefix)?;
+    check_rules(&rules, |rule| &rule.prefix)?;
     Ok(rules)
 }
 
@@ -62,7 +59,7 @@ pub(super) fn of_tables(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<QueueRul
             policy: table.need("policy", |it| it.choice(&QueuePolicy::ALL))?,
             bytes: table.read("size", |it| it.size(SIZES))?,
         });
-        refuse_twice(&rules, |rule| &rule.prefix).map_err(|refusal| (*at, refusal))?;
+        check_rules(&rules, |rule| &rule.prefix).map_err(|refusal| (*at, refusal))?;
     }
     Ok(rules)
 }

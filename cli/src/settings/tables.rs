@@ -1,7 +1,9 @@
 //! Tables of the file, such as `[[queue]]`, and their keys.
 
+use std::collections::HashSet;
+
 use toml::de::DeTable;
-use zmesh_node::settings::WorkQueueRule;
+use zmesh_node::settings::{MAX_RULES, WorkQueueRule};
 
 use super::file::given;
 use super::given::{Given, Refusal};
@@ -79,13 +81,15 @@ fn misplaced(table: &str, key: &str) -> Option<&'static str> {
     is_setting.then_some(". This is a setting of the node: move it above the first table")
 }
 
-/// Fails if two rules are for the same thing.
-pub(super) fn refuse_twice<T>(rules: &[T], key: impl Fn(&T) -> &str) -> Result<(), Refusal> {
-    let mut all = rules.iter().enumerate();
-    let again = all.find(|(at, rule)| rules[..*at].iter().any(|it| key(it) == key(rule)));
-    match again {
+/// Fails if there are too many rules, or two for the same thing.
+pub(super) fn check_rules<T>(rules: &[T], key: impl Fn(&T) -> &str) -> Result<(), Refusal> {
+    if rules.len() > MAX_RULES {
+        return Err(format!("must be at most {MAX_RULES} rules"));
+    }
+    let mut seen = HashSet::new();
+    match rules.iter().find(|rule| !seen.insert(key(rule))) {
         None => Ok(()),
-        Some((_, rule)) => {
+        Some(rule) => {
             let shown: String = key(rule).escape_debug().take(80).collect();
             Err(format!("there are two rules for {shown}: keep one"))
         }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use toml::de::DeTable;
 use zmesh_core::names::{RESERVED_RULE, is_reserved};
-use zmesh_node::settings::{MAX_KEEP, MAX_RULES, TopicOrder, TopicRule};
+use zmesh_node::settings::{MAX_KEEP, TopicOrder, TopicRule};
 
 use super::given::{Given, Refusal};
-use super::tables::{RefusalAt, Table, refuse_twice};
+use super::tables::{RefusalAt, Table, check_rules};
 use super::units;
 
 /// The name of the setting.
@@ -45,10 +45,7 @@ pub(super) fn read(given: &Given) -> Result<Vec<TopicRule>, Refusal> {
         )),
     };
     let rules = rules?;
-    if rules.len() > MAX_RULES {
-        return Err(format!("must be at most {MAX_RULES} rules"));
-    }
-    refuse_twice(&rules, |rule| &rule.prefix)?;
+    check_rules(&rules, |rule| &rule.prefix)?;
     Ok(rules)
 }
 
@@ -86,7 +83,7 @@ pub(super) fn of_tables(tables: &[(usize, &DeTable<'_>)]) -> Result<Vec<TopicRul
         };
         let rule = values.rule(prefix);
         rules.push(rule.map_err(|refusal| (*at, refusal))?);
-        refuse_twice(&rules, |rule| &rule.prefix).map_err(|refusal| (*at, refusal))?;
+        check_rules(&rules, |rule| &rule.prefix).map_err(|refusal| (*at, refusal))?;
     }
     Ok(rules)
 }
