@@ -29,6 +29,11 @@ impl ServiceManager {
         self.notify(|state| Some(state.stopping(timeout)));
     }
 
+    /// Replaces the status that people see.
+    pub(crate) fn show(&self, status: &str) {
+        self.notify(|_| Some(format!("STATUS={status}")));
+    }
+
     /// Sends one message after the other, so that they arrive in order.
     fn notify(&self, message: impl FnOnce(&mut State) -> Option<String>) {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);

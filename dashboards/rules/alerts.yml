@@ -400,7 +400,7 @@ groups:
         labels: { severity: ticket, finding: drain_slow }
         annotations:
           summary: '{{ $labels.node }}: A drain has used half of its time{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: look for a long job or a subscriber that does not read, or raise drain-timeout.'
+          description: 'To do: look for a backlog, a long job or a subscriber that does not read, or raise drain-timeout.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdrainstuck'
       - alert: ZmeshLinkDown
         expr: zmesh_finding{finding="link_down"} > 0
@@ -466,6 +466,21 @@ groups:
           summary: 'cluster {{ $labels.cluster }}: Absent disks may have data that the mesh lacks{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: bring the members back with their disks, or restore a backup and run `zmesh accept-loss` and `zmesh forget`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdataatrisk'
+      - alert: ZmeshMoveStuck
+        expr: zmesh_finding{finding="move_stuck"} > 0
+        labels: { severity: ticket, finding: move_stuck }
+        annotations:
+          summary: '{{ $labels.node }}: A move of tasks or last values makes no progress{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: check the links, disks and memory of the other nodes, and keep this one running.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshmovestuck'
+      - alert: ZmeshMoveStuck
+        expr: zmesh_finding{finding="data_moving"} > 0
+        for: 1h
+        labels: { severity: ticket, finding: data_moving }
+        annotations:
+          summary: '{{ $labels.node }}: Tasks or last values are being copied to a new owner or replica{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: wait for the end before you stop another node.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshmovestuck'
       - alert: ZmeshSingleCopy
         expr: zmesh_finding{finding="single_copy"} > 0
         for: 15m

@@ -197,7 +197,7 @@ groups:
         labels: { finding: views_differ, runbook: zmeshviewsdisagree, title: 'Nodes disagree about the members', remedy: 'if this lasts, repair the network between them, and open the gossip ports' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: drain_slow, runbook: zmeshdrainstuck, title: 'A drain has used half of its time', remedy: 'look for a long job or a subscriber that does not read, or raise drain-timeout' }
+        labels: { finding: drain_slow, runbook: zmeshdrainstuck, title: 'A drain has used half of its time', remedy: 'look for a backlog, a long job or a subscriber that does not read, or raise drain-timeout' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: link_down, runbook: zmeshlinkdown, title: 'A node has no link to a live member', remedy: '`zmesh doctor` tests the addresses; if they work, read the logs of both nodes' }
@@ -225,6 +225,12 @@ groups:
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: data_at_risk, runbook: zmeshdataatrisk, title: 'Absent disks may have data that the mesh lacks', remedy: 'bring the members back with their disks, or restore a backup and run `zmesh accept-loss` and `zmesh forget`' }
+      - record: zmesh:finding_info
+        expr: vector(1)
+        labels: { finding: move_stuck, runbook: zmeshmovestuck, title: 'A move of tasks or last values makes no progress', remedy: 'check the links, disks and memory of the other nodes, and keep this one running' }
+      - record: zmesh:finding_info
+        expr: vector(1)
+        labels: { finding: data_moving, runbook: zmeshmovestuck, title: 'Tasks or last values are being copied to a new owner or replica', remedy: 'wait for the end before you stop another node' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: single_copy, runbook: zmeshsinglecopy, title: 'A node acks with a single copy, because the other members are gone', remedy: 'bring a member back, or run `zmesh forget` for each if the node should stay alone' }

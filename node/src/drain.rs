@@ -10,7 +10,9 @@ pub use zmesh_core::life::{Act, Facts, Steps};
 use zmesh_core::pubsub::DropReason;
 use zmesh_core::stats::Amount;
 
-use self::account::{Remaining, failure_text, log_result, log_waiting, lost_disk_text};
+use self::account::{
+    Circumstances, Remaining, failure_text, log_result, log_waiting, lost_disk_text,
+};
 use crate::driver::{DataHandle, Driver};
 use crate::gossip::view::View;
 use crate::report::current as report;
@@ -66,6 +68,7 @@ pub(crate) struct Drain {
     data: DataHandle,
     view: watch::Receiver<Arc<View>>,
     progress: watch::Sender<Progress>,
+    status: watch::Sender<String>,
 }
 
 impl Drain {
@@ -83,6 +86,7 @@ impl Drain {
             data,
             view,
             progress: watch::Sender::default(),
+            status: watch::Sender::default(),
         }
     }
 
@@ -200,7 +204,8 @@ impl Drain {
         } else if needed_disk {
             Err(lost_disk_text(&report))
         } else {
-            Err(failure_text(&report))
+            let circumstances = self.data.ask(Circumstances::of).await;
+            Err(failure_text(&report, circumstances.unwrap_or_default()))
         };
         let outcome = Some(Arc::new(report));
         self.progress
@@ -236,10 +241,19 @@ impl Drain {
             "still draining"
         );
         log_waiting(&report, false);
+        self.status.send_replace(format!(
+            "Draining for {:.0} s of {:.0}: waits for {}",
+            report.seconds, report.timeout_seconds, report.waits_for
+        ));
+    }
+
+    /// A line for the service manager, which changes whenever the log reports the progress.
+    pub(crate) fn status(&self) -> watch::Receiver<String> {
+        self.status.subscribe()
     }
 
     pub(crate) async fn report(&self, phase: &str) -> Option<report::Drain> {
-        let read = |driver: &Driver| (Remaining::of(driver), driver.drain_waits_for());
+        let read = |driver: &Driver| (Remaining::of(driver), account::waits_for(driver));
         let (remaining, waits_for) = self.data.ask(read).await?;
         let progress = self.progress.borrow().clone();
         let (since, before) = progress.begun.unzip();
@@ -247,7 +261,7 @@ impl Drain {
         Some(report::Drain {
             node: self.name.clone(),
             state: phase.into(),
-            waits_for: waits_for.into(),
+            waits_for,
             seconds: since.map_or(0.0, |since| since.elapsed().as_secs_f64()),
             timeout_seconds: self.timeout().as_secs_f64(),
             ..remaining.report(before, &view)

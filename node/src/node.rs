@@ -222,6 +222,18 @@ impl Node {
         })
     }
 
+    /// Passes on the progress of a drain in words, every few seconds, until the node has ended.
+    pub fn follow_drain(&self, mut show: impl FnMut(&str)) {
+        let mut shown = String::new();
+        while let Some(next) = self.status.wait(|status| match status.ended {
+            Some(_) => Some(None),
+            None => (status.progress != shown).then(|| Some(status.progress.clone())),
+        }) {
+            show(&next);
+            shown = next;
+        }
+    }
+
     /// A handle that can stop the node.
     pub fn stop_handle(&self) -> StopHandle {
         self.stop.clone()
@@ -454,9 +466,13 @@ async fn publish_phase(shared: Arc<Shared>, status: Arc<Latch>) {
     if joined.is_ok_and(|phase| *phase == Phase::Ready) {
         status.set(|status| status.ready = true);
     }
-    let leaves = phase.wait_for(|phase| *phase == Phase::Leaving).await;
-    if leaves.is_ok() {
+    let leaves = phase.wait_for(|phase| *phase == Phase::Leaving);
+    if leaves.await.is_ok() {
         let (_, timeout) = shared.drain.clock();
         status.set(|status| status.draining = Some(timeout));
+        let mut progress = shared.drain.status();
+        while progress.changed().await.is_ok() {
+            status.set(|status| status.progress.clone_from(&progress.borrow()));
+        }
     }
 }

@@ -54,8 +54,8 @@ PAGES = {
 NEVER_PAGES = {"service_unknown"}
 # Prometheus does not know the number in `--members`.
 WITHOUT_ALERT = {"members_too_many"}
-# A busy machine causes these at any time, and they are then true.
-OF_LOAD = {"member_suspect"}
+# A busy machine or a change of members causes these at any time, and they are then true.
+OF_LOAD = {"data_moving", "member_suspect"}
 ALERTS_OF_LOAD = {"ZmeshGossipStarved", "ZmeshMemberSuspect"}
 
 EXIT_CODES = {"minor": 0, "warning": 1, "critical": 2}

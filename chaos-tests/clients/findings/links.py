@@ -75,13 +75,34 @@ def messages_wait_for_a_slow_line(play: Play) -> None:
         b.fast_line()
 
 
-@scene("queue_without_replica", seconds=70)
+@scene("data_moving", seconds=10)
 def a_replica_is_copied_over_a_slow_line(play: Play) -> None:
     a = play.single(remote=True, link_compression="off")
     push_later(play, a, "scans", 400, 50_000)
     b = play.node("b", remote=True, seed=[a.gossip], weight=0, link_compression="off")
-    with play.watch("queue_without_replica", a, beside=["link_lossy"]) as finding:
+    with play.watch("data_moving", a, beside=["link_lossy"]) as finding:
         b.slow_line()
         b.start()
-        finding.appears("scans", after=60)
+        finding.appears(a, says="MiB) left to copy")
+        assert a.metric("zmesh_move_left_bytes", "") > 0
         b.fast_line()
+
+
+@scene("move_stuck", "queue_without_replica", seconds=80)
+def a_disk_fails_while_it_gets_its_copies(play: Play) -> None:
+    a = play.single(remote=True, disk=True, link_compression="off")
+    for number in range(20):
+        push_later(play, a, f"scans{number}", 10, 50_000)
+    b = play.node("b", remote=True, disk=True, seed=[a.gossip], link_compression="off")
+    causes = ["link_lossy", "disk_failing", "member_disk_failing"]
+    with (
+        play.watch("move_stuck", a, [*causes, "queue_without_replica"]) as move,
+        play.watch("queue_without_replica", a, [*causes, "move_stuck"]) as queues,
+    ):
+        b.slow_line()
+        b.start()
+        b.syncs("fail")
+        b.fast_line()
+        move.appears(None, says="without progress", after=70)
+        queues.appears(None)
+        b.syncs("work")

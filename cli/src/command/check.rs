@@ -25,6 +25,7 @@ Examples:
                                                             for node_exporter's textfile collector
 
 It checks twice, --interval apart. It reports what it finds both times, and drops in between.
+It warns while data is copied to a new owner or replica: wait for OK before you stop the next node.
 `zmesh check --list` shows all findings and their levels.
 
 CRITICAL  programs fail, or data is at risk: for example, the node does not respond, a member is

@@ -20,6 +20,10 @@ const END_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which this is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+const UNFINISHED_MOVE: &str = "\
+If it has a data-dir, its acked tasks and values stay there. Start it again with a longer
+drain-timeout, and stop no other node until `zmesh check` is OK.";
+
 const EXAMPLES: &str = "\
 Examples:
   zmesh drain                          the node at 127.0.0.1:5555
@@ -160,6 +164,9 @@ fn summary(report: &Drain) -> String {
                 amount(node.unacked)
             ));
         }
+    }
+    if report.tasks + report.topics > 0 && seconds >= report.timeout_seconds {
+        lines.push(UNFINISHED_MOVE.into());
     }
     lines.join("\n")
 }

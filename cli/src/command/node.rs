@@ -198,6 +198,7 @@ pub(crate) fn run(args: &NodeArgs) -> Result<Outcome> {
     };
     if let Some(timeout) = node.wait_draining() {
         manager.stopping(timeout);
+        node.follow_drain(|progress| manager.show(progress));
     }
     let ended = node.wait();
     token.remove();

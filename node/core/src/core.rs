@@ -17,6 +17,7 @@ mod disk;
 mod input;
 mod links;
 mod mesh;
+mod moves;
 mod output;
 mod rules;
 
@@ -26,6 +27,7 @@ use bytes::Bytes;
 
 use self::barriers::Barriers;
 pub use self::input::{Input, Rules};
+pub use self::moves::Move;
 use crate::clients::Clients;
 pub use crate::clients::{ClientKind, ClientMessages, Segment};
 pub use crate::copies::{Amount, Moving};
@@ -69,6 +71,7 @@ pub struct Core {
     pub(crate) edges: Option<Box<Edges>>,
     pub(crate) disk: Disk,
     barriers: Barriers,
+    course: Option<moves::Course>,
     absences: Absences,
     /// Their last change for which the links were woken.
     announced: u64,
@@ -93,6 +96,7 @@ impl Core {
             tunnels: tunnels::State::default(),
             edges: None,
             disk: Disk::default(),
+            course: None,
             barriers: Barriers::default(),
             absences: Absences::default(),
             announced: 0,

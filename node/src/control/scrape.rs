@@ -111,6 +111,8 @@ pub(super) async fn metrics(
     if let Some(seconds) = overview.certificate_valid_seconds {
         metrics.set(&catalogue::CERTIFICATE_VALID, &[], seconds as f64);
     }
+    let moving = overview.moving.unwrap_or_default();
+    metrics.set(&catalogue::MOVE_LEFT, &[], moving.bytes as f64);
     copy_view(metrics, &view, &shared);
     copy_gossip(metrics, &view.membership.stats);
     copy_messages(metrics, &snapshot.stats);

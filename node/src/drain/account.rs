@@ -7,6 +7,7 @@ use zmesh_core::pubsub::{DropReason, Left};
 use zmesh_core::stats::Amount;
 
 use crate::driver::{ClientInfo, Driver};
+use crate::findings::words::{bytes, left_of};
 use crate::gossip::view::View;
 use crate::report::current as report;
 
@@ -68,6 +69,21 @@ impl Remaining {
             clients: self.clients,
             ..report::Drain::default()
         }
+    }
+}
+
+/// What a draining node waits for, with the amount of data that must still move.
+pub(super) fn waits_for(driver: &Driver) -> String {
+    let step = driver.drain_waits_for();
+    if step.is_empty() {
+        return String::new();
+    }
+    let replicas = Some(driver.read(Core::replica_bytes) as u64).filter(|it| *it > 0);
+    let replicas = replicas.map(|it| format!("{} of replicas", bytes(it)));
+    let own = driver.review_move().and_then(left_of);
+    match Vec::from_iter(own.into_iter().chain(replicas)).join(", and ") {
+        left if left.is_empty() => step.into(),
+        left => format!("{step}; still to move: {left}"),
     }
 }
 
@@ -204,8 +220,39 @@ pub(super) fn lost_disk_text(report: &report::Drain) -> String {
     )
 }
 
+/// What decides the fate of the data that a drain has left.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Circumstances {
+    has_disk: bool,
+    has_successor: bool,
+}
+
+impl Circumstances {
+    pub(super) fn of(driver: &Driver) -> Self {
+        Self {
+            has_disk: driver.disk_report().is_some(),
+            has_successor: driver.read(|core| core.mesh().has_successor()),
+        }
+    }
+
+    fn advice(self, report: &report::Drain) -> &'static str {
+        match (self.has_disk, self.has_successor) {
+            _ if report.tasks + report.topics == 0 => "",
+            (true, _) => {
+                ". Its acked tasks and values stay on its disk: keep the data folder, start the \
+                 node again, and stop no other one until `zmesh check` is OK"
+            }
+            (false, true) => {
+                ". Its tasks and values may have only one copy now: stop no other node until \
+                 `zmesh check` is OK"
+            }
+            (false, false) => "",
+        }
+    }
+}
+
 /// Why the drain failed, and how to avoid this.
-pub(super) fn failure_text(report: &report::Drain) -> String {
+pub(super) fn failure_text(report: &report::Drain, circumstances: Circumstances) -> String {
     if report.seconds < report.timeout_seconds {
         return alone_text(report);
     }
@@ -243,7 +290,9 @@ pub(super) fn failure_text(report: &report::Drain) -> String {
     }
     if report.tasks > 0 {
         left.push(format!("{} of work queues", counted(report.tasks, "task")));
-        remedies.push("start another node that can take the tasks");
+        if !circumstances.has_successor {
+            remedies.push("start another node that can take the tasks");
+        }
     }
     if report.topics > 0 {
         let topics = counted(report.topics, "topic");
@@ -262,10 +311,11 @@ pub(super) fn failure_text(report: &report::Drain) -> String {
         reasons => format!("; dropped before: {reasons}"),
     };
     format!(
-        "the drain was cut short after {} s; left: {}{dropped}; {}",
+        "the drain was cut short after {} s; left: {}{dropped}; {}{}",
         report.timeout_seconds,
         left.join(", "),
-        remedies.join(", or ")
+        remedies.join(", or "),
+        circumstances.advice(report)
     )
 }
 
@@ -285,6 +335,28 @@ fn size(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unfinished_move_says_where_the_data_is_and_what_to_do() {
+        let report = report::Drain {
+            tasks: 5,
+            ..report::Drain::default()
+        };
+        for has_disk in [true, false] {
+            let text = failure_text(
+                &report,
+                Circumstances {
+                    has_disk,
+                    has_successor: true,
+                },
+            );
+            assert_eq!(text.contains("stay on its disk"), has_disk, "{text}");
+            assert!(
+                text.contains("; give it longer") && text.ends_with("is OK"),
+                "{text}"
+            );
+        }
+    }
 
     #[test]
     fn a_failed_drain_reports_what_was_left_its_receivers_and_the_remedy() {
@@ -310,7 +382,7 @@ mod tests {
             ..report::Drain::default()
         };
         assert_eq!(
-            failure_text(&left),
+            failure_text(&left, Circumstances::default()),
             "the drain was cut short after 30 s; left: 4 messages (40 bytes) for 1 client, \
              2 messages (20 bytes) not done by b, 3 messages (30 bytes) not acknowledged by c; \
              dropped before: unreachable 7; stop clients that do not read before their node, or \
@@ -324,7 +396,7 @@ mod tests {
             ..report::Drain::default()
         };
         assert_eq!(
-            failure_text(&sent),
+            failure_text(&sent, Circumstances::default()),
             "the drain was cut short after 30 s; left: sent data that 1 client did not read; \
              stop clients that do not read before their node, or give it longer with \
              --drain-timeout"
@@ -334,6 +406,9 @@ mod tests {
             tasks: 1,
             ..report::Drain::default()
         };
-        assert!(failure_text(&alone).contains("remaining tasks: 1 task of work queues lost;"));
+        assert!(
+            failure_text(&alone, Circumstances::default())
+                .contains("remaining tasks: 1 task of work queues lost;")
+        );
     }
 }

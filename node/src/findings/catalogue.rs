@@ -67,6 +67,8 @@ pub const KINDS: &[Kind] = &[
     VALUES_LACK_MEMORY,
     NO_ROOM_AFTER_LOSS,
     DATA_AT_RISK,
+    MOVE_STUCK,
+    DATA_MOVING,
     SINGLE_COPY,
     DISK_SLOW,
     DISK_NEARLY_FULL,

@@ -23,8 +23,17 @@ pub fn lasting(first: &Mesh, second: &Mesh, members: Option<u32>) -> Vec<Finding
         found
     });
     // One finding can follow another with the same cause, as a dead member follows a suspect one.
-    let before = BTreeSet::from_iter(before.iter().map(|it| (&it.check, &it.subject)));
-    found.retain(|it| before.contains(&(&it.check, &it.subject)));
+    let causes = BTreeSet::from_iter(before.iter().map(|it| (&it.check, &it.subject)));
+    // An OK lets the operator stop the next node. So a move counts until its node reports the end.
+    let is_move = |it: &Finding| [DATA_MOVING.name, MOVE_STUCK.name].contains(&&*it.name);
+    found.retain(|it| is_move(it) || causes.contains(&(&it.check, &it.subject)));
+    let is_silent = |name: &str| overviews(second).all(|it| it.node.name != name);
+    found.extend(
+        before
+            .iter()
+            .filter(|it| is_move(it) && is_silent(&it.node))
+            .cloned(),
+    );
     found.extend(between(first, second));
     sort(&mut found);
     found

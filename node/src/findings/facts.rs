@@ -7,6 +7,9 @@ use zmesh_data::refusals::Refusal;
 
 use crate::report::current::{Difference, Drain, Edges, Member, Overview, Queue};
 
+/// A move is stuck after this time without progress.
+const STUCK_SECONDS: u64 = 60;
+
 /// The state of one node.
 #[derive(Clone, Copy)]
 pub(crate) struct Facts<'a> {
@@ -50,6 +53,12 @@ pub(crate) struct Signal {
 }
 
 impl Facts<'_> {
+    /// Whether a move is under way, and makes progress.
+    pub(super) fn is_move_advancing(&self) -> bool {
+        let moving = self.overview.moving;
+        moving.is_some_and(|it| it.stalled_seconds < STUCK_SECONDS)
+    }
+
     pub(super) fn name(&self) -> &str {
         &self.overview.node.name
     }

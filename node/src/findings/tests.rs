@@ -100,6 +100,40 @@ fn a_problem_in_only_one_snapshot_is_not_reported() {
 }
 
 #[test]
+fn a_move_warns_from_its_first_snapshot_until_its_node_reports_the_end() {
+    let [calm, mut moving, mut silent] = [(); 3].map(|()| snapshot(&["a", "b"]));
+    let left = overview(&mut moving, 1).moving.get_or_insert_default();
+    (left.tasks, left.topics, left.bytes) = (1200, 1, 3 << 19);
+    silent.nodes[1].overview = None;
+    for (first, second) in [(&calm, &moving), (&moving, &moving), (&moving, &silent)] {
+        let found = lasting(first, second, None);
+        let text = "b has 1,200 tasks and 1 topic (1.5 MiB) left to copy to other nodes";
+        assert_eq!(
+            (found.len(), found[0].level, &*found[0].text),
+            (1, Level::Warning, text)
+        );
+    }
+    assert!(lasting(&moving, &calm, None).is_empty());
+}
+
+#[test]
+fn a_long_move_is_a_fault_only_without_progress() {
+    let names = |stalled_seconds| {
+        let mut mesh = snapshot(&["a", "b"]);
+        let left = overview(&mut mesh, 0).moving.get_or_insert_default();
+        left.stalled_seconds = stalled_seconds;
+        mesh.queues.push(Queue {
+            owner: "a".into(),
+            uncopied_for_seconds: Some(600.0),
+            ..Queue::default()
+        });
+        Vec::from_iter(of_mesh(&mesh).into_iter().map(|it| it.name))
+    };
+    assert_eq!(names(59), ["data_moving"]);
+    assert_eq!(names(60), ["move_stuck", "queue_without_replica"]);
+}
+
+#[test]
 fn drops_are_counted_between_two_snapshots() {
     let (mut first, mut second) = (snapshot(&["a", "b"]), snapshot(&["a", "b"]));
     let count = |snapshot: &mut Mesh, reason: &str, count| {

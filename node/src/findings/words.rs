@@ -2,6 +2,8 @@
 
 pub use zmesh_data::text::printable;
 
+use zmesh_core::core::Move;
+
 use crate::report::current::{EdgeWait, Uplink};
 
 /// A whole number with thousands separators.
@@ -109,4 +111,11 @@ pub fn waited(wait: &EdgeWait) -> String {
         kind, to, seconds, ..
     } = wait;
     format!("{kind} for the {to} have waited up to {seconds:.0} s, because {why}")
+}
+
+/// What is left of a move, such as `1,200 tasks and 5 topics (1.3 MiB)`, once that is known.
+pub(crate) fn left_of(moving: Move) -> Option<String> {
+    let counts = [(moving.tasks, "task"), (moving.topics, "topic")].into_iter();
+    let counts = Vec::from_iter(counts.filter(|it| it.0 > 0).map(|it| counted(it.0, it.1)));
+    (!counts.is_empty()).then(|| format!("{} ({})", counts.join(" and "), bytes(moving.bytes)))
 }

@@ -16,6 +16,8 @@ pub(super) struct Status {
     pub(super) ready: bool,
     /// How long the drain may take, once it has begun.
     pub(super) draining: Option<Duration>,
+    /// The progress of a long drain, in words.
+    pub(super) progress: String,
     pub(super) ended: Option<Result<(), Fatal>>,
 }
 

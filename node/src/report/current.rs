@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+pub use zmesh_core::core::Move;
 
 pub use super::clients::{Connection, Connections};
 pub use super::findings::{Finding, Level};
@@ -101,6 +102,9 @@ pub struct Overview {
     /// The size of the last values that it should have, but lacks the memory for.
     #[serde(default)]
     pub kept_skipped_bytes: u64,
+    /// What is left of its hand-offs and new replicas, while there are any.
+    #[serde(default)]
+    pub moving: Option<Move>,
     /// Its disk, if it has a `data-dir`.
     #[serde(default)]
     pub disk: Option<Disk>,

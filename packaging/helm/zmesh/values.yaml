@@ -30,6 +30,10 @@ persistence:
 # How long a stopping node may take to hand over its messages and tasks.
 drainTimeoutSeconds: 30
 
+# How long an upgrade waits after each node, so that its data can move back, and DNS forgets its old
+# address. Raise both times for a large backlog: see docs/operations.md#large-backlogs.
+minReadySeconds: 30
+
 # Other settings of the nodes, such as  queue-size: 128MiB. Quote "off".
 settings: {}
 

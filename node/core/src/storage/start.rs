@@ -16,7 +16,7 @@ pub const START_WAIT: Time = Time::from_secs(10);
 
 /// One step merges about this many tasks or topics, or one larger queue. In between, the node
 /// answers its peers.
-const STEP: usize = 4000;
+const STEP: usize = 2000;
 
 /// A value counts once more for so many of its bytes, and so many ids count as one row.
 const BYTES_PER_ROW: usize = 2048;

@@ -1,5 +1,6 @@
 //! Runs the node's [`Life`](zmesh_core::life::Life), and passes its events to the other threads.
 
+use zmesh_core::core::{Core, Move};
 use zmesh_core::life::{Act, Connections, Event};
 use zmesh_core::mesh::{Time, Topology};
 use zmesh_gossip::{Role, Standby};
@@ -25,6 +26,11 @@ impl Driver {
         self.enter(DrainPhase::Leaving);
         self.gossip.set_leaving();
         self.due.notify_one();
+    }
+
+    /// What is left of its hand-offs and new replicas.
+    pub fn review_move(&self) -> Option<Move> {
+        self.input(Core::review_move)
     }
 
     pub fn drain_waits_for(&self) -> &'static str {

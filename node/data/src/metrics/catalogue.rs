@@ -48,6 +48,7 @@ pub const METRICS: &[Metric] = &[
     KEPT_EVICTED,
     KEPT_REFUSED,
     KEPT_SUPERSEDED,
+    MOVE_LEFT,
     DISK_SYNC,
     DISK_WAIT,
     DISK_FAILURES,

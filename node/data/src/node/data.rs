@@ -37,6 +37,9 @@ const STOP_POLL: Duration = Duration::from_millis(10);
 /// How long to wait for the data thread to end before the process exits without it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How often the progress of a move is noted. That visits every queue.
+const REVIEW_MOVE_EVERY: Duration = Duration::from_secs(10);
+
 /// The data thread is busy if it works for this fraction of the time.
 const BUSY: f64 = 0.8;
 
@@ -171,6 +174,7 @@ async fn run(
     spawn_local(link::dial(Rc::clone(&driver)));
     spawn_local(follow_view(Rc::clone(&driver), settings.view));
     spawn_local(super::trim::trim_after_backlogs(Rc::clone(&driver)));
+    spawn_local(follow_moves(Rc::clone(&driver)));
     spawn_local(keep_time(Rc::clone(&driver)));
     spawn_local(pass_events(Rc::clone(&driver), settings.events));
     spawn_local(driver::report(Rc::clone(&driver)));
@@ -244,6 +248,25 @@ async fn keep_time(driver: Rc<Driver>) {
             driver.review_links();
         }
         driver.poll_life();
+    }
+}
+
+/// Logs moves, and lets the core notice one that is stuck even if nobody asks.
+async fn follow_moves(driver: Rc<Driver>) {
+    let mut was_moving = false;
+    loop {
+        tokio::time::sleep(REVIEW_MOVE_EVERY).await;
+        let left = driver.review_move();
+        match (std::mem::replace(&mut was_moving, left.is_some()), left) {
+            (false, Some(it)) => tracing::info!(
+                tasks = it.tasks,
+                topics = it.topics,
+                bytes = it.bytes,
+                "copying data to other nodes"
+            ),
+            (true, None) => tracing::info!("no data is left to copy"),
+            _ => {}
+        }
     }
 }
 

@@ -174,7 +174,7 @@ export class Detail {
   work() {
     const overview = this.mesh?.nodes.find((it) => it.name === this.name)?.overview;
     if (!overview) return [];
-    const { requests, tasks, kept, disk } = overview;
+    const { requests, tasks, kept, disk, moving } = overview;
     return [
       ["Requests in flight", count(requests.in_flight)],
       ["Requests failed", byReason(requests.failed_total)],
@@ -183,6 +183,7 @@ export class Detail {
       ["Uncommitted tasks", count(tasks.untaken)],
       ["Last values here", `${plural(kept.topics, "topic", "topics")}, ${bytes(kept.bytes)} of ${bytes(kept.limit_bytes)}`],
       ["Last values evicted", count(kept.evicted_total)],
+      ["Data left to move", bytes(moving?.bytes ?? 0)],
       ["Disk", disk ? (disk.error ?? `${bytes(disk.file_bytes)} used`) : "none"],
     ];
   }

@@ -46,6 +46,18 @@ pub const DATA_AT_RISK: Kind = Kind::new("data_at_risk", Warning, "copies")
          `zmesh accept-loss` and `zmesh forget`",
     )
     .ticket("ZmeshDataAtRisk", 300);
+pub const DATA_MOVING: Kind = Kind::new("data_moving", Warning, "copies")
+    .says(
+        "Tasks or last values are being copied to a new owner or replica",
+        "wait for the end before you stop another node",
+    )
+    .ticket("ZmeshMoveStuck", 3600);
+pub const MOVE_STUCK: Kind = Kind::new("move_stuck", Warning, "copies")
+    .says(
+        "A move of tasks or last values makes no progress",
+        "check the links, disks and memory of the other nodes, and keep this one running",
+    )
+    .ticket("ZmeshMoveStuck", 0);
 pub const SINGLE_COPY: Kind = Kind::new("single_copy", Minor, "copies")
     .says(
         "A node acks with a single copy, because the other members are gone",

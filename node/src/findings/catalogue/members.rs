@@ -111,7 +111,7 @@ pub const VIEWS_DIFFER: Kind = Kind::new("views_differ", Critical, "views")
 pub const DRAIN_SLOW: Kind = Kind::new("drain_slow", Warning, "drains")
     .says(
         "A drain has used half of its time",
-        "look for a long job or a subscriber that does not read, or raise drain-timeout",
+        "look for a backlog, a long job or a subscriber that does not read, or raise drain-timeout",
     )
     .ticket("ZmeshDrainStuck", 0)
     .outlasts(300);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::findings::catalogue::*;
-use crate::findings::words::{bytes, counted, some_of};
+use crate::findings::words::{bytes, counted, duration, left_of, some_of};
 use crate::findings::{Facts, Finding, standby};
 use crate::report::current::{Disk, Member, Overview};
 
@@ -26,6 +26,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let (name, overview) = (facts.name(), facts.overview);
     let mut found = Vec::from_iter(absences(facts).into_iter().chain(values(overview)));
     found.extend(without_replica(facts));
+    found.extend(moving(facts));
     match &overview.disk {
         Some(disk) => found.extend(of_disk(name, disk)),
         None if facts.local.has_peer_with_disk => {
@@ -60,6 +61,19 @@ fn values(overview: &Overview) -> Option<Finding> {
     } else {
         return None;
     })
+}
+
+fn moving(facts: Facts) -> Option<Finding> {
+    let (name, moving) = (facts.name(), facts.overview.moving?);
+    let text = match left_of(moving) {
+        Some(left) => format!("{name} has {left} left to copy to other nodes"),
+        None => format!("{name} waits for the copies of a hand-off"),
+    };
+    if facts.is_move_advancing() {
+        return Some(DATA_MOVING.found(name, text));
+    }
+    let time = duration(moving.stalled_seconds as f64);
+    Some(MOVE_STUCK.found(name, format!("{text}, without progress for {time}")))
 }
 
 /// A node that joins or leaves has no finding, so neither has a mesh that stops as a whole.

@@ -7,7 +7,8 @@ use crate::findings::words::{bytes, counted, duration, some_of, tasks, thousands
 use crate::findings::{Facts, Finding};
 use crate::report::current::Queue;
 
-/// Time for a new replica to complete after a node has joined or left.
+/// Time for a new replica to complete after a node has joined or left. A large one may take
+/// longer while it makes progress.
 const REPLICATION_SECONDS: f64 = 60.0;
 
 /// From this number of stray queues in the mesh on, a program probably creates one with each
@@ -23,7 +24,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     for queue in facts.queues.iter().filter(|it| !(has_many && it.stray)) {
         found.extend(workers(queue, is_outbox(facts, queue)));
         found.extend(broken_workers(queue));
-        found.extend(of_content(queue));
+        found.extend(of_content(facts, queue));
     }
     found.extend(facts.local.drops.iter().map(dropped));
     if has_many {
@@ -101,9 +102,11 @@ fn dropped((name, why, count): &(String, DropReason, u64)) -> Finding {
     }
 }
 
-fn of_content(queue: &Queue) -> impl Iterator<Item = Finding> {
+fn of_content(facts: Facts, queue: &Queue) -> impl Iterator<Item = Finding> {
     let name = &queue.name;
-    let late = queue.uncopied_for_seconds;
+    let late = queue
+        .uncopied_for_seconds
+        .filter(|_| !facts.is_move_advancing());
     let late = late.filter(|it| *it >= REPLICATION_SECONDS).map(|seconds| {
         let text = format!(
             "queue {name} has had no complete replica for {}: its tasks are only at {}",

@@ -26,8 +26,7 @@ spec:
   replicas: {{ .Values.replicas }}
   # Nodes find each other in any order. Upgrades still replace one after the other.
   podManagementPolicy: Parallel
-  # For subscribers that use the names of pods, which DNS may cache with old addresses for 30 s.
-  minReadySeconds: 30
+  minReadySeconds: {{ .Values.minReadySeconds | default 30 }}
   selector:
     matchLabels:
       {{- include "zmesh.labels" . | nindent 6 }}

@@ -1,8 +1,6 @@
 //! The ids of pushed tasks, and their cancellation.
 
-use bytes::Bytes;
 use zmesh_core::core::Input;
-use zmesh_core::mesh::Instance;
 use zmesh_core::wire::queues::TaskId;
 
 use super::{At, Jobs, NONE, QUEUE};

@@ -115,3 +115,8 @@ pub const TASK_BUDGET: Metric = gauge(
     &[],
     "The node's `tasks-budget`.",
 );
+pub const MOVE_LEFT: Metric = gauge(
+    "zmesh_move_left_bytes",
+    &[],
+    "Tasks and last values that this node has yet to copy to a new owner or replica.",
+);

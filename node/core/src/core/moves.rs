@@ -1,0 +1,74 @@
+//! What is left of a node's hand-offs and new replicas, and whether they make progress.
+
+use serde::{Deserialize, Serialize};
+
+use super::Core;
+use crate::mesh::{Awake, Time};
+
+/// A node whose copies grow by this much is receiving, even if it has no less to pass on.
+const RECEIVED_BYTES: usize = 1 << 20;
+
+/// The data of a node that its owner or its replica has yet to confirm. The amounts can be 0 while
+/// the nodes find out what must move.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Move {
+    /// Tasks, with dead letters and messages of groups.
+    pub tasks: u64,
+    /// Topics with last values.
+    pub topics: u64,
+    /// The memory that both count as.
+    pub bytes: u64,
+    /// For how long it has made no progress.
+    pub stalled_seconds: u64,
+}
+
+/// The course of a move.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Course {
+    /// What was left at the last review.
+    left_bytes: usize,
+    /// When it last made progress, and the size of all copies then.
+    advanced_at: Awake,
+    held_bytes: usize,
+}
+
+impl Core {
+    /// The move that is under way. Progress shows between calls, so call it every few seconds.
+    pub fn review_move(&mut self, now: Time) -> Option<Move> {
+        self.enter(now);
+        let earlier = self.course.take();
+        let (queues, kept, mesh) = (self.queues(), self.kept(), self.mesh());
+        if !mesh.has_successor() {
+            return None;
+        }
+        let [tasks, topics] =
+            [queues.moving(), kept.moving()].map(|it| it.unreplicated + it.handing_off);
+        let (left, values) = (tasks + topics, kept.stats());
+        let is_placed = queues.is_settled() && (values.topics == 0 || kept.has_claimed());
+        if left.items == 0 && is_placed {
+            return None;
+        }
+        let (now, held_bytes) = (mesh.awake_time(now), queues.held_bytes() + values.bytes);
+        let stalled = earlier.filter(|it| {
+            left.bytes >= it.left_bytes && held_bytes < it.held_bytes + RECEIVED_BYTES
+        });
+        let course = self.course.insert(Course {
+            left_bytes: left.bytes,
+            advanced_at: stalled.map_or(now, |it| it.advanced_at),
+            held_bytes: stalled.map_or(held_bytes, |it| it.held_bytes.min(held_bytes)),
+        });
+        Some(Move {
+            tasks: tasks.items as u64,
+            topics: topics.items as u64,
+            bytes: left.bytes as u64,
+            stalled_seconds: now.since(course.advanced_at).as_secs(),
+        })
+    }
+
+    /// The size of the replicas that a draining node keeps until other nodes have them.
+    pub fn replica_bytes(&self) -> usize {
+        let replicas = self.queues().moving().replicas + self.kept().moving().replicas;
+        usize::from(self.mesh().has_successor()) * replicas.bytes
+    }
+}
