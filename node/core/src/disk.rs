@@ -153,6 +153,9 @@ pub(crate) struct FinishedRow {
 pub(crate) struct PartitionRows {
     /// `None` erases the row.
     pub(crate) seen: Option<SeenRow>,
+    /// Whether that row stays as it is, because a later batch has the rest of the partition.
+    #[serde(skip)]
+    pub(crate) keeps_seen: bool,
     pub(crate) topics: BTreeMap<Bytes, TopicRows>,
     /// Those of the topics that have no earlier rows.
     #[serde(skip)]

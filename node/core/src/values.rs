@@ -11,15 +11,19 @@
 //!
 //! A node that becomes the owner of a partition first claims it from all other nodes (`claims`).
 //! Copies are merged, never replaced (`copies`), and each one reaches the owner (`offers`).
+//! They wait for their turn (`transfers`), and move through a `window` for each node (`sending`).
 //! A disk is one more copy (`stored`), and acks wait for it (`syncs`).
 
+mod answers;
 mod backup;
+mod budget;
 mod claims;
 mod clock;
 mod context;
 mod copies;
 pub(crate) mod deleting;
 mod dispatch;
+mod fetches;
 pub(crate) mod get;
 mod log;
 mod offers;
@@ -34,30 +38,37 @@ mod refusals;
 mod replicas;
 mod replication;
 mod room;
+mod sending;
 mod stamping;
 mod store;
 mod stored;
 mod syncs;
 mod topic;
+mod transfers;
+mod window;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use foldhash::HashSet;
 use zmesh_gossip::Standby;
 
+use self::answers::Answers;
+use self::budget::Budget;
 use self::claims::Claims;
 use self::clock::Readings;
 use self::context::Context;
 use self::copies::Copies;
+use self::fetches::Fetches;
 use self::log::Log;
 use self::offers::{GRACE, Offers};
 use self::owner::Owner;
-use self::pages::Fetches;
+use self::parked::Endings;
 use self::pieces::Incoming;
 use self::replicas::Replicas;
 use self::room::Room;
 use self::stamping::Arrival;
+use self::window::Window;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::output::Output;
 use crate::settings::TopicRule;
@@ -77,6 +88,7 @@ pub struct LastValues {
     context: Context,
     copies: Copies,
     claims: Claims,
+    answers: Answers,
     owner: Owner,
     replicas: Replicas,
     offers: Offers,
@@ -84,6 +96,12 @@ pub struct LastValues {
     fetches: Fetches,
     room: Room,
     readings: Readings,
+    windows: BTreeMap<Instance, Window>,
+    endings: Endings,
+    /// The budget of the work that no operation waits for.
+    chores: Budget,
+    /// The partitions with awaited changes that did not fit into the batch at the disk.
+    lagging: PartitionSet,
     /// Whether the copies on this node's disk have yet to be merged.
     is_restoring: bool,
     has_joined: bool,
@@ -113,6 +131,7 @@ impl LastValues {
             context: Context::new(me),
             copies: Copies::default(),
             claims: Claims::default(),
+            answers: Answers::default(),
             owner: Owner::default(),
             replicas: Replicas::default(),
             offers: Offers::default(),
@@ -120,6 +139,10 @@ impl LastValues {
             fetches: Fetches::default(),
             room: Room::default(),
             readings: Readings::default(),
+            windows: BTreeMap::new(),
+            endings: Endings::default(),
+            chores: Budget::default(),
+            lagging: PartitionSet::default(),
             is_restoring: false,
             has_joined: false,
             next_tick: None,
@@ -161,6 +184,7 @@ impl LastValues {
 
     /// The next output, oldest first. The driver must drain all outputs after each input.
     pub fn poll_output(&mut self) -> Option<Output> {
+        self.send_copies();
         self.owner.flush(&mut self.context, &self.copies);
         let output = self.context.poll_output();
         output.or_else(|| self.room.poll_output(&self.copies))
@@ -171,11 +195,14 @@ impl LastValues {
         self.next_tick
             .into_iter()
             .chain(self.claims.next_deadline())
+            .chain(self.fetches.next_deadline())
+            .chain(self.chores.next_deadline())
             .min()
     }
 
     /// The next message for the link to a node.
     pub fn take_message(&mut self, peer: Instance) -> Option<Message> {
+        self.send_copies();
         // An ack also counts refused records. So the refusal must arrive before it.
         let short = self.context.take_urgent(peer);
         let short = short.or_else(|| self.replicas.take_ack(peer));
@@ -187,12 +214,16 @@ impl LastValues {
     }
 
     /// Whether a node has this one's copies of its partitions, or gets them with the messages
-    /// that wait now.
+    /// that wait now. Copies that its claim awaits may follow: it serves nobody without them.
     pub fn has_handed_off(&mut self, to: Instance) -> bool {
+        self.send_copies();
         let is_theirs = |it: &u16| self.context.owner_of(*it) == Some(to);
         let mut others = self.owned().clone();
         others.subtract(&self.context.mine);
-        let held = self.copies.partitions().filter(is_theirs).collect();
+        let mut held: PartitionSet = self.copies.partitions().filter(is_theirs).collect();
+        if let Some(claimed) = self.answers.pending(to) {
+            held.subtract(claimed);
+        }
         !others.iter().any(|it| is_theirs(&it))
             && self.offers.are_sent(&self.context, &self.copies, to, &held)
     }
@@ -273,8 +304,12 @@ impl LastValues {
         );
         self.owner.retain_live(&self.context);
         self.replicas.retain_live(&mut self.context);
-        self.offers.retain_live(&self.context);
-        self.incoming.forget_gone(&mut self.context);
+        self.offers.handle_members(&self.context);
+        self.claims.retain_assigned(&self.context);
+        let live = self.context.mesh.live();
+        self.answers.retain(|node| live.contains(&node));
+        self.windows.retain(|node, _| live.contains(node));
+        self.incoming.forget_abandoned(&self.context, &self.copies);
         let at = self.context.now + GRACE;
         self.offers.check_all_at(self.copies.partitions(), at);
         if is_new {
@@ -292,7 +327,9 @@ impl LastValues {
     pub fn handle_session(&mut self, peer: Instance, now: Time) {
         self.context.now = now;
         self.context.forget_messages(peer);
-        self.offers.handle_session(peer);
+        self.windows.remove(&peer);
+        self.answers.retain(|node| node != peer);
+        self.offers.handle_session(peer, now);
         self.copies.handle_session(peer);
         if !self.is_active() {
             return;
@@ -319,7 +356,11 @@ impl LastValues {
         if context.mesh.is_old(arrival.record.origin) {
             return self.owner.refuse(context, &arrival.record);
         }
+        let partition = arrival.record.partition();
         self.owner.route(context, copies, replicas, arrival);
+        if !copies.owns(partition) && context.mine.contains(partition) {
+            self.claims.hurry(context, std::iter::once(partition));
+        }
         // While a claim is open, there is nothing to decide before its answers.
         if self.owner.holds_records() && !self.claims.is_open() {
             self.review();
@@ -356,7 +397,8 @@ impl LastValues {
     pub fn handle_fetch(&mut self, from: Instance, fetch: &Fetch) {
         self.activate();
         let (context, copies) = (&mut self.context, &mut self.copies);
-        self.fetches.handle(context, copies, from, fetch);
+        self.fetches
+            .handle(context, copies, &mut self.claims, from, fetch.clone());
     }
 
     /// The kept messages of the topics with a prefix that this node owns, by name: those after a
@@ -392,6 +434,18 @@ impl LastValues {
             self.next_tick = Some(now + TICK);
             self.check();
         }
+        if self.chores.take_due(now) {
+            self.do_chores();
+        }
+        self.fetches
+            .resume(&mut self.context, &mut self.copies, &mut self.claims);
+    }
+
+    fn do_chores(&mut self) {
+        let (context, copies, budget) = (&mut self.context, &mut self.copies, &mut self.chores);
+        self.offers.forget_spare(context, copies, budget);
+        copies.sweep(context, budget);
+        self.endings.tell(context, copies, budget);
     }
 
     fn check(&mut self) {
@@ -400,6 +454,8 @@ impl LastValues {
             self.replicate_all(peer);
         }
         self.copies.remind_owners(&mut self.context);
+        self.check_windows();
+        self.incoming.forget_gone(&mut self.context);
         self.claims.ask_again(&mut self.context);
         self.review();
         let (context, copies) = (&mut self.context, &mut self.copies);
@@ -409,11 +465,12 @@ impl LastValues {
         let owned = copies.ownership().owned();
         self.claims.check_overdue(context, owned);
         self.room.check(context, copies);
-        copies.expire(context);
+        copies.plan_sweep(context);
         if self.has_joined || !self.is_restoring && clock::hears_all(context) {
             self.readings
                 .check(context, copies.values_mut().clock_mut());
         }
+        self.do_chores();
     }
 
     /// Claims partitions that the ring assigns to this node, and takes over those that no other
@@ -435,10 +492,9 @@ impl LastValues {
                 self.owner.replicate(context, copies, replicas, partition);
             }
         }
-        if !self.claims.is_open() {
-            self.owner.route_held(context, copies, replicas);
-        }
-        self.fetches.retry(context, copies);
+        self.owner
+            .route_held(context, copies, replicas, &self.claims);
+        self.fetches.retry(context, copies, &mut self.claims);
     }
 
     /// How many records of its own clients this node has stored as their owner.

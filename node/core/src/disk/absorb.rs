@@ -53,7 +53,9 @@ impl QueueRows {
 
 impl PartitionRows {
     fn absorb(&mut self, mut later: Self) {
-        self.seen = later.seen;
+        if !later.keeps_seen {
+            (self.seen, self.keeps_seen) = (later.seen, false);
+        }
         for (name, rows) in later.topics {
             let Some(earlier) = self.topics.get_mut(&name) else {
                 self.new_topics.extend(later.new_topics.take(&name));

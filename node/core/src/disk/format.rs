@@ -119,7 +119,7 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
     }
 
     fn partitions(&mut self, all: &BTreeMap<u16, PartitionRows>) -> Result<(), E> {
-        for (partition, rows) in all {
+        for (partition, rows) in all.iter().filter(|it| !it.1.keeps_seen) {
             self.key(SEEN, None, &[(*partition).into()])
                 .set(rows.seen.as_ref())?;
         }

@@ -1,5 +1,6 @@
 //! Reads topics for a backup, and adds those of a backup.
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -13,11 +14,11 @@ use crate::wire::PartitionSet;
 /// About the bytes that a topic adds to a page of a backup, without its name and messages.
 const TOPIC_BYTES: usize = 128;
 
-/// The partitions that have got topics from a backup, and those that this has changed.
+/// The partitions that have got topics from a backup, and the topics that this has changed.
 #[derive(Default)]
 pub(super) struct Additions {
     pub(super) touched: PartitionSet,
-    pub(super) changed: PartitionSet,
+    pub(super) changed: BTreeMap<u16, Vec<Bytes>>,
 }
 
 /// Adds the topics after a name to a page, as far as their partitions are owned.
@@ -30,8 +31,7 @@ pub(super) fn read(
     now: Time,
 ) -> Option<Bytes> {
     let after = after.map_or(Bound::Unbounded, Bound::Excluded);
-    for name in values.names(b"", after) {
-        let partition = Partition::of_topic(name).get();
+    for (name, partition) in values.names(b"", after) {
         let mut cost = TOPIC_BYTES + name.len();
         if owned.contains(partition)
             && let Some(rows) = values.backup_rows(name, page.header.clocks, now)
@@ -66,7 +66,7 @@ pub(super) fn add(
             let topic = topic_entries(&name, rows, clocks);
             added.touched.insert(partition);
             if values.add_topic(topic, again, outcomes, now) {
-                added.changed.insert(partition);
+                added.changed.entry(partition).or_default().push(name);
             }
         }
     }

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::LastValues;
 use super::context::Context;
 use super::copies::Copies;
-use super::offers::Offers;
 use crate::mesh::{Awake, Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
@@ -26,10 +25,13 @@ const CUT_OFF: Time = Time::from_secs(20);
 /// change a moment later.
 const CLAIM_PAUSE: Time = Time::from_millis(50);
 
+/// How many prefixes of readers are remembered for each node that has not answered.
+const MOST_SEARCHES: usize = 1024;
+
 /// The partitions that this node is about to own.
 ///
 /// Invariant: at most one claim is open, and its term is above all that were known when it began.
-/// It grants nothing until each node has answered, has gone or is cut off.
+/// A partition is taken over only when each node has granted it, has gone or is cut off.
 #[derive(Debug, Default)]
 pub(super) struct Claims {
     /// The highest known term. Each claim has a higher one, so that of two owners the newer one
@@ -39,8 +41,10 @@ pub(super) struct Claims {
     current: u64,
     /// The partitions that are claimed now.
     partitions: PartitionSet,
-    /// Nodes that have not answered.
-    waiting: BTreeSet<Instance>,
+    /// Nodes that have not answered completely.
+    waiting: BTreeMap<Instance, Awaited>,
+    /// The partitions for which operations wait.
+    hurried: PartitionSet,
     asked_at: Time,
     /// When the last piece of an answer arrived.
     received_at: Time,
@@ -50,11 +54,19 @@ pub(super) struct Claims {
     refused: PartitionSet,
     /// When refused partitions are claimed again.
     retry_at: Option<Time>,
-    /// The last claim of each other node, while this one cannot answer.
-    deferred: BTreeMap<Instance, (u64, PartitionSet)>,
     /// The partitions that were taken without the answer of a live node, by node and term.
     unanswered: BTreeMap<(Instance, u64), PartitionSet>,
     remind_at: Time,
+}
+
+/// What is missing of a node's answer.
+#[derive(Debug, Default)]
+struct Awaited {
+    partitions: PartitionSet,
+    /// Whether it has granted a part, so that it takes requests about the rest.
+    has_begun: bool,
+    /// The partitions in which it has no topic with a prefix, once it has replied.
+    blank: BTreeMap<Vec<u8>, Option<PartitionSet>>,
 }
 
 impl LastValues {
@@ -83,6 +95,12 @@ impl Claims {
         self.partitions = PartitionSet::default();
     }
 
+    /// Gives up what the ring assigns to other nodes. This node ignores their copies now, so it
+    /// must claim them again if they return.
+    pub(super) fn retain_assigned(&mut self, context: &Context) {
+        self.partitions = self.partitions.and(&context.mine);
+    }
+
     /// Claims what the ring assigns to this node, unless all of it is owned or claimed.
     pub(super) fn claim_missing(&mut self, context: &mut Context, owned: &PartitionSet) {
         let mut missing = context.mine.clone();
@@ -98,9 +116,16 @@ impl Claims {
         for earlier in self.unanswered.values_mut() {
             earlier.subtract(&partitions);
         }
+        let awaited = || Awaited {
+            partitions: partitions.clone(),
+            ..Awaited::default()
+        };
+        self.waiting = (context.mesh.live().iter())
+            .map(|it| (*it, awaited()))
+            .collect();
+        self.hurried = self.hurried.and(&partitions);
         self.partitions = partitions;
         self.refused = PartitionSet::default();
-        self.waiting = context.mesh.live().iter().copied().collect();
         (self.received_at, self.patience) = (context.now, PATIENCE);
         self.heard_at = context.awake_time();
         self.ask(context);
@@ -109,21 +134,24 @@ impl Claims {
     /// Asks all nodes that have not answered.
     fn ask(&mut self, context: &mut Context) {
         self.asked_at = context.now;
-        for node in self.waiting.clone() {
-            self.ask_one(context, node);
+        for node in self.waiting.keys() {
+            self.ask_one(context, *node);
         }
     }
 
     /// Asks a node, if its answer is missing.
     pub(super) fn ask_one(&self, context: &mut Context, node: Instance) {
-        if !self.partitions.is_empty() && self.waiting.contains(&node) {
-            let (term, partitions) = (self.current, self.partitions.clone());
+        if let Some(awaited) = self.waiting.get(&node).filter(|_| self.is_open()) {
+            let (term, partitions) = (self.current, awaited.partitions.and(&self.partitions));
             context.send(node, Message::Claim { term, partitions });
         }
     }
 
     /// Repeats questions that were not answered.
     pub(super) fn ask_again(&mut self, context: &mut Context) {
+        for awaited in self.waiting.values_mut() {
+            awaited.blank.retain(|_, it| it.is_some());
+        }
         let last = self.asked_at.max(self.received_at);
         if context.now.saturating_sub(last) >= RETRY_AFTER {
             self.ask(context);
@@ -144,9 +172,9 @@ impl Claims {
             self.remind(context);
         }
         if self.is_open() && context.awake_time() >= self.heard_at + CUT_OFF {
-            for node in std::mem::take(&mut self.waiting) {
+            for (node, awaited) in std::mem::take(&mut self.waiting) {
                 self.unanswered
-                    .insert((node, self.current), self.partitions.clone());
+                    .insert((node, self.current), awaited.partitions);
             }
         }
     }
@@ -167,11 +195,81 @@ impl Claims {
 
     /// A node has sent a piece of its copy. Its answer also waits behind those for a replica.
     pub(super) fn note_piece(&mut self, context: &Context, from: Instance, is_offer: bool) {
-        if self.waiting.contains(&from) {
+        if self.waiting.contains_key(&from) {
             self.heard_at = context.awake_time();
             if is_offer {
                 self.received_at = context.now;
             }
+        }
+    }
+
+    /// A node has sent its copies of some partitions, or has none.
+    pub(super) fn handle_granted(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        term: u64,
+        granted: &PartitionSet,
+    ) {
+        let Some(awaited) = self.waiting.get_mut(&from).filter(|_| term == self.current) else {
+            return;
+        };
+        (self.received_at, self.heard_at) = (context.now, context.awake_time());
+        awaited.partitions.subtract(granted);
+        if !std::mem::replace(&mut awaited.has_begun, true) {
+            awaited.hurry(context, from, &self.hurried);
+        }
+    }
+
+    /// Asks for these partitions first, because operations wait for them.
+    pub(super) fn hurry(&mut self, context: &mut Context, partitions: impl Iterator<Item = u16>) {
+        let new: PartitionSet = partitions.filter(|it| self.hurried.insert(*it)).collect();
+        for (node, awaited) in self.waiting.iter().filter(|it| it.1.has_begun) {
+            awaited.hurry(context, *node, &new);
+        }
+    }
+
+    /// Those of these partitions that are claimed, and for which no topic with a prefix is still
+    /// to arrive. Asks the nodes that have not said so.
+    pub(super) fn search(
+        &mut self,
+        context: &mut Context,
+        prefix: &[u8],
+        among: &PartitionSet,
+    ) -> PartitionSet {
+        let claimed = among.and(&self.partitions).without(&self.refused);
+        let mut blank = claimed.clone();
+        for (node, awaited) in &mut self.waiting {
+            let mut unknown = awaited.partitions.and(&claimed);
+            match awaited.blank.get(prefix) {
+                Some(Some(known)) => unknown.subtract(known),
+                None if awaited.has_begun && !unknown.is_empty() => {
+                    if awaited.blank.len() >= MOST_SEARCHES {
+                        awaited.blank.clear();
+                    }
+                    awaited.blank.insert(prefix.to_vec(), None);
+                    context.send(*node, Message::Search(self.current, prefix.to_vec()));
+                }
+                _ => {}
+            }
+            blank.subtract(&unknown);
+        }
+        // The mesh may not know yet that a node is overdue.
+        self.unanswered.values().for_each(|it| blank.subtract(it));
+        blank
+    }
+
+    /// A node has no topic with a prefix in these partitions.
+    pub(super) fn handle_searched(
+        &mut self,
+        from: Instance,
+        term: u64,
+        prefix: Vec<u8>,
+        blank: PartitionSet,
+    ) {
+        let awaited = self.waiting.get_mut(&from).filter(|_| term == self.current);
+        if let Some(awaited) = awaited.filter(|it| it.blank.len() <= MOST_SEARCHES) {
+            awaited.blank.insert(prefix, Some(blank));
         }
     }
 
@@ -186,7 +284,7 @@ impl Claims {
         if let Some(partitions) = self.unanswered.get_mut(&(from, term)) {
             *partitions = partitions.and(refused);
         }
-        if term != self.current || !self.waiting.remove(&from) {
+        if term != self.current || self.waiting.remove(&from).is_none() {
             return;
         }
         (self.received_at, self.heard_at) = (context.now, context.awake_time());
@@ -204,22 +302,29 @@ impl Claims {
         for partition in granted.iter() {
             self.note_term(copies.take_over(partition, self.current));
         }
-        if !context.mine.is_subset(copies.ownership().owned()) {
+        self.hurried.subtract(&granted);
+        if !self.is_open() && !context.mine.is_subset(copies.ownership().owned()) {
             self.retry_at = Some(context.now + CLAIM_PAUSE);
         }
         granted
     }
 
-    /// The partitions that no node has refused, once all living nodes have answered.
+    /// The partitions that all living nodes have granted. The claim ends with the last answer.
     fn take_granted(&mut self, context: &Context) -> Option<PartitionSet> {
         self.waiting
-            .retain(|node| context.mesh.live().contains(node));
-        if self.partitions.is_empty() || !self.waiting.is_empty() {
+            .retain(|node, _| context.mesh.live().contains(node));
+        if self.partitions.is_empty() {
             return None;
         }
-        let mut partitions = std::mem::take(&mut self.partitions);
-        partitions.subtract(&self.refused);
-        Some(partitions)
+        let mut granted = self.partitions.without(&self.refused);
+        for awaited in self.waiting.values() {
+            granted.subtract(&awaited.partitions);
+        }
+        match self.waiting.is_empty() {
+            true => self.cancel(),
+            false => self.partitions.subtract(&granted),
+        }
+        Some(granted)
     }
 
     pub(super) fn next_deadline(&self) -> Option<Time> {
@@ -230,66 +335,13 @@ impl Claims {
     pub(super) fn take_retry(&mut self, now: Time) -> bool {
         self.retry_at.take_if(|at| *at <= now).is_some()
     }
-
-    /// Keeps the claim of another node for [`Claims::answer_deferred`].
-    pub(super) fn defer(
-        &mut self,
-        context: &Context,
-        from: Instance,
-        term: u64,
-        claimed: PartitionSet,
-    ) {
-        self.deferred
-            .retain(|node, _| context.mesh.live().contains(node));
-        self.deferred.insert(from, (term, claimed));
-    }
-
-    pub(super) fn answer_deferred(
-        &mut self,
-        context: &mut Context,
-        copies: &mut Copies,
-        offers: &mut Offers,
-    ) {
-        for (from, (term, claimed)) in std::mem::take(&mut self.deferred) {
-            if context.mesh.live().contains(&from) {
-                self.handle_claim(context, copies, offers, from, term, &claimed);
-            }
-        }
-    }
-
-    /// Another node claims partitions.
-    pub(super) fn handle_claim(
-        &mut self,
-        context: &mut Context,
-        copies: &mut Copies,
-        offers: &mut Offers,
-        from: Instance,
-        term: u64,
-        claimed: &PartitionSet,
-    ) {
-        if context.has_queued_answer(from, term) {
-            return;
-        }
-        self.note_term(term);
-        let mut refused = PartitionSet::default();
-        let is_live = context.mesh.live().contains(&from);
-        for partition in claimed.iter() {
-            let has_copy = copies.log(partition).is_some();
-            let is_owner = context.owner_of(partition) == Some(from);
-            if holds(context, copies, partition) && !(is_owner && is_live) {
-                refused.insert(partition);
-                continue;
-            }
-            copies.yield_to(partition, from, term);
-            if has_copy {
-                offers.offer(context, copies, partition, from);
-            }
-        }
-        context.reply(from, Message::Claimed { term, refused });
-    }
 }
 
-/// Whether this node has anything to answer to a claim of a partition.
-fn holds(context: &Context, copies: &Copies, partition: u16) -> bool {
-    copies.log(partition).is_some() || copies.owns(partition) || context.mine.contains(partition)
+impl Awaited {
+    fn hurry(&self, context: &mut Context, node: Instance, wanted: &PartitionSet) {
+        let wanted = wanted.and(&self.partitions);
+        if !wanted.is_empty() {
+            context.send(node, Message::Hurry(wanted));
+        }
+    }
 }

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use zmesh_partition::Partition;
 
+use super::transfers::Transfers;
 use crate::mesh::{Awake, Instance, Mesh, Time};
 use crate::output::{Inner, Output};
 use crate::wire::PartitionSet;
-use crate::wire::values::{KEPT, LastRecord, Message, Stamped};
+use crate::wire::values::{DELTA_PROTOCOL, KEPT, LastRecord, Message, Stamped};
 
 /// How many records, and bytes of them, one message contains at most.
 const MOST_RECORDS: usize = 4096;
@@ -36,6 +37,7 @@ pub(super) struct Context {
     urgent: BTreeMap<Instance, VecDeque<Message>>,
     /// Bytes of the records in the last message for each node.
     open: BTreeMap<Instance, usize>,
+    pub(super) transfers: Transfers,
     outputs: VecDeque<Output>,
 }
 
@@ -52,12 +54,19 @@ impl Context {
             ahead: BTreeMap::new(),
             urgent: BTreeMap::new(),
             open: BTreeMap::new(),
+            transfers: Transfers::default(),
             outputs: VecDeque::new(),
         }
     }
 
     pub(super) fn awake_time(&self) -> Awake {
         self.mesh.awake_time(self.now)
+    }
+
+    /// Whether a node knows [`Message::Delta`] and the messages after it.
+    pub(super) fn knows_deltas(&self, node: Instance) -> bool {
+        // The version of a node that counts as dead is unknown.
+        self.mesh.live().contains(&node) && self.mesh.supports(node, DELTA_PROTOCOL)
     }
 
     /// Replaces the mesh. Returns whether the live nodes or the ring have changed.
@@ -72,6 +81,7 @@ impl Context {
             .retain(|node, _| self.mesh.live().contains(node));
         self.urgent
             .retain(|node, _| self.mesh.live().contains(node));
+        self.transfers.retain(|node| live.contains(&node));
         let is_old = |since: &Time| self.now.saturating_sub(*since) >= 2 * MEMORY;
         self.gone
             .retain(|node, since| !self.mesh.live().contains(node) && !is_old(since));
@@ -234,25 +244,36 @@ impl Context {
         waiting.any(|it| matches!(it, Message::Claimed { term, .. } if *term == claim))
     }
 
-    /// The nodes that pieces of copies wait for.
+    /// Whether pieces of copies wait for the link to a node.
+    pub(super) fn is_sending_copies(&self, to: Instance) -> bool {
+        let mut waiting = self.messages.get(&to).into_iter().flatten();
+        waiting.any(|it| {
+            matches!(
+                it,
+                Message::Merge(_) | Message::Delta(..) | Message::Overwritten(..)
+            )
+        })
+    }
+
+    /// The nodes that copies wait for.
     pub(super) fn awaiting_copies(&self) -> BTreeSet<Instance> {
-        let is_piece = |it: &Message| matches!(it, Message::Merge(_));
-        let all = self.messages.iter();
-        let waiting = all.filter(|(_, messages)| messages.iter().any(is_piece));
-        waiting.map(|(node, _)| *node).collect()
+        let nodes = self.messages.keys().copied();
+        let busy = nodes.filter(|it| self.is_sending_copies(*it));
+        busy.chain(self.transfers.receivers()).collect()
     }
 
     /// Drops all messages for a node, because a new session begins.
     pub(super) fn forget_messages(&mut self, to: Instance) {
         self.messages.remove(&to);
         self.urgent.remove(&to);
+        self.transfers.retain(|node| node != to);
         self.open.remove(&to);
     }
 
-    /// Whether messages wait for a node that is alive.
+    /// Whether messages or copies wait for a node that is alive.
     pub(super) fn has_messages(&self) -> bool {
         let all = self.messages.iter().chain(&self.urgent);
         let mut waiting = all.filter(|(_, it)| !it.is_empty());
-        waiting.any(|(node, _)| self.mesh.live().contains(node))
+        !self.transfers.is_empty() || waiting.any(|(node, _)| self.mesh.live().contains(node))
     }
 }

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+
+use super::budget::Budget;
 use super::context::Context;
 use super::log::{Added, Log, Mark};
 use super::ownership::Ownership;
-use super::pieces::{Splitter, Whole};
+use super::pieces::{Snapshot, Whole};
 use super::replication::{Change, Replica};
 use super::stamping::Arrival;
 use super::store::{FirstAttempt, Store};
@@ -14,10 +17,20 @@ use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Inner;
 use crate::pubsub::MISSED;
 use crate::wire::PartitionSet;
-use crate::wire::values::{End, LastRecord, Message, Stamped};
+use crate::wire::values::{Basis, End, LastRecord, Message, Part, Stamped};
 
 /// In one check, this fraction of all partitions is searched for old topics.
 const SLICES: u16 = 64;
+
+/// Which topics of a copy are sent.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Scope<'a> {
+    All,
+    /// None, because the receiver probably has them.
+    Digest,
+    /// These, because the replica has the others.
+    Topics(&'a [Bytes]),
+}
 
 /// The copies at this node. Other parts can read their logs, but not change them.
 ///
@@ -300,14 +313,14 @@ impl Copies {
         ended
     }
 
-    /// Sends this node's copy of a partition: as an offer with this number, or else to the replica.
-    pub(super) fn send(
+    /// This node's copy of a partition: for an offer with this number, or else for the replica.
+    pub(super) fn snapshot(
         &self,
-        context: &mut Context,
         partition: u16,
-        to: Instance,
         offer: Option<u64>,
-    ) {
+        scope: Scope,
+        now: Time,
+    ) -> Snapshot {
         let log = self.log(partition).expect("only a copy is sent");
         let end = End {
             term: match offer {
@@ -319,13 +332,32 @@ impl Copies {
             stored: log.stored,
             last_records: log.last_records(),
         };
-        let contents = self.values.export(partition, context.now);
-        let records = log.unfinished.iter().map(|entry| entry.stamped());
-        let mut pieces = Splitter::new(partition, offer);
-        pieces.add(contents, records);
-        for piece in pieces.end(end) {
-            context.send(to, Message::Merge(piece));
-        }
+        let values = &self.values;
+        let (contents, basis, compared) = match scope {
+            Scope::All => (values.export(partition, now), None, 0),
+            Scope::Topics(names) => (
+                values.export_only(partition, names, now),
+                Some(Basis::Replica),
+                0,
+            ),
+            Scope::Digest => {
+                let (digest, items) = values.digest(partition, now);
+                (
+                    values.export_only(partition, &[], now),
+                    Some(Basis::Digest(digest)),
+                    items,
+                )
+            }
+        };
+        let all = Part {
+            partition,
+            index: 0,
+            offer,
+            contents,
+            unfinished: log.unfinished.iter().map(|it| it.stamped()).collect(),
+            end: Some(end),
+        };
+        Snapshot::new(all, basis, compared)
     }
 
     /// Whether the log of another copy is at least as new as this node's.
@@ -392,22 +424,25 @@ impl Copies {
         }
     }
 
-    /// Forgets old deletions, and old topics and origins in the next slice of the partitions.
-    pub(super) fn expire(&mut self, context: &mut Context) {
-        let now = context.now;
-        self.check_split(context);
-        self.values.expire_history(now);
-        self.values.trim(now);
-        let expired = self.values.expire_notifying(now);
+    /// Forgets old deletions and topics, as far as the budget allows.
+    pub(super) fn sweep(&mut self, context: &mut Context, budget: &mut Budget) {
+        let expired = self.values.sweep(budget, context.now);
         // The subscribers' nodes then compare their values, as after a merge.
         for partition in expired.and(self.ownership.owned()).iter() {
             context.output(Inner::Merged(partition));
         }
+    }
+
+    /// Chooses the next slice of the partitions for [`Copies::sweep`], and forgets its old origins.
+    pub(super) fn plan_sweep(&mut self, context: &mut Context) {
+        let now = context.now;
+        self.check_split(context);
+        self.values.plan_notifying(now);
         self.slice = (self.slice + 1) % SLICES;
         let partitions = self.logs.keys();
         let searched = partitions.filter(|partition| partition % SLICES == self.slice);
         for partition in searched.collect::<Vec<u16>>() {
-            self.values.expire(partition, now);
+            self.values.plan_search(partition);
             self.values
                 .forget_origins(partition, |it| context.is_long_gone(it), now);
             if let Some(log) = self.logs.get_mut(&partition) {

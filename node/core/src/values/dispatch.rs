@@ -1,11 +1,12 @@
 //! Passes the messages of other nodes to the parts of [`LastValues`].
 
+use super::LastValues;
 use super::offers::GRACE;
-use super::{LastValues, parked};
+use super::pieces::Whole;
 use crate::mesh::{Instance, Time};
 use crate::output::Inner;
 use crate::wire::PartitionSet;
-use crate::wire::values::{KEPT, Message, Part};
+use crate::wire::values::{Basis, KEPT, Message, Part};
 
 impl LastValues {
     /// A message has arrived over the link from a node.
@@ -15,52 +16,51 @@ impl LastValues {
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         let (owner, offers, claims) = (&mut self.owner, &mut self.offers, &mut self.claims);
         match message {
-            Message::Begin { stream } => {
-                replicas.handle_begin(from, stream);
-                // The owner probably sends them again.
-                let ended = copies.end_replicas(from, &PartitionSet::all());
-                offers.check_all_at(ended.iter(), now + GRACE);
-            }
+            Message::Begin { stream } => self.handle_begin(from, stream),
             Message::Append(records) => {
                 replicas.handle_append(context, copies, offers, from, records);
             }
-            Message::Merge(piece) => self.handle_piece(from, piece),
-            Message::Merged(receipts) => offers.handle_receipts(context, copies, from, receipts),
-            Message::Dismissed(partitions) => {
-                offers.check_all_at(copies.end_replicas(from, &partitions).iter(), now);
-                offers.send_due(context, copies);
+            Message::Merge(piece) => self.handle_piece(from, None, piece),
+            Message::Delta(basis, piece) => self.handle_piece(from, Some(basis), *piece),
+            Message::Compared {
+                partition,
+                offer,
+                is_equal,
+            } => self.handle_compared(from, partition, offer, is_equal),
+            Message::Merged(receipts) => {
+                offers.handle_receipts(context, copies, from, receipts);
+                offers.forget_spare(context, copies, &mut self.chores);
             }
+            Message::Dismissed(partitions) => self.handle_dismissed(from, &partitions),
             Message::Finished(records) => copies.forget_finished(from, records),
             Message::Replicated { stream, count } => self.handle_ack(from, stream, count),
             Message::Incomplete(partition) => {
                 owner.handle_incomplete(context, copies, replicas, from, partition);
             }
             Message::Superseded(partitions) => self.handle_superseded(from, partitions),
-            // The answer must include the copies on the disk.
-            Message::Claim { term, partitions } if self.is_restoring => {
-                claims.defer(context, from, term, partitions);
+            Message::Claim { term, partitions } => self.handle_claim(from, term, partitions),
+            Message::Granted(term, granted) => {
+                claims.handle_granted(context, from, term, &granted);
+                self.check_claims();
             }
-            Message::Claim { term, partitions } => {
-                claims.handle_claim(context, copies, offers, from, term, &partitions);
-                owner.syncs_mut().check_acks(context, copies);
+            Message::Hurry(wanted) => self.handle_hurry(from, &wanted),
+            Message::Search(term, prefix) => {
+                self.answers.search(context, copies, from, term, prefix)
+            }
+            Message::Searched(term, prefix, blank) => {
+                claims.handle_searched(from, term, prefix, blank);
+                self.fetches.retry(context, copies, claims);
             }
             Message::Claimed { term, refused } => {
                 claims.handle_answer(context, from, term, &refused);
                 self.check_claims();
             }
             Message::Elsewhere(partition) => context.output(Inner::Elsewhere(partition | KEPT)),
-            Message::Fetch(fetch) => self.fetches.handle(context, copies, from, &fetch),
+            Message::Fetch(fetch) => self.fetches.handle(context, copies, claims, from, fetch),
             Message::Sync(request) => replicas.handle_sync(context, from, request),
-            Message::Synced(request) => {
-                let syncs = owner.syncs_mut();
-                syncs.handle_replica_synced(context, copies, from, request);
-            }
-            Message::AskFinished(asked) => parked::tell_ended(context, copies, from, &asked),
-            Message::FinishedIds(..)
-            | Message::Locate { .. }
-            | Message::Located { .. }
-            | Message::Poll { .. }
-            | Message::Held { .. } => {}
+            Message::Synced(number) => self.handle_peer_synced(from, number, Default::default()),
+            Message::SyncedExcept(number, rest) => self.handle_peer_synced(from, number, rest),
+            Message::AskFinished(asked) => self.endings.handle_question(from, &asked),
             Message::Clock(stamp) => copies.values_mut().clock_mut().handle_reading(stamp, now),
             Message::Overwritten(partition, topics) => {
                 let is_new = copies.values_mut().merge_known(partition, topics, now);
@@ -74,6 +74,40 @@ impl LastValues {
         }
     }
 
+    fn handle_begin(&mut self, from: Instance, stream: u64) {
+        self.replicas.handle_begin(from, stream);
+        // The owner probably sends them again.
+        let ended = self.copies.end_replicas(from, &PartitionSet::all());
+        self.offers
+            .check_all_at(ended.iter(), self.context.now + GRACE);
+    }
+
+    fn handle_dismissed(&mut self, from: Instance, partitions: &PartitionSet) {
+        self.incoming.forget_replicas(from, partitions);
+        let ended = self.copies.end_replicas(from, partitions);
+        self.offers.check_all_at(ended.iter(), self.context.now);
+        self.offers.send_due(&mut self.context, &self.copies);
+    }
+
+    pub(super) fn handle_claim(&mut self, from: Instance, term: u64, claimed: PartitionSet) {
+        let (context, copies, offers) = (&mut self.context, &mut self.copies, &mut self.offers);
+        // The answer must include the copies on the disk.
+        if self.is_restoring {
+            return self.answers.defer(context, from, term, claimed);
+        }
+        self.claims.note_term(term);
+        self.answers
+            .handle_claim(context, copies, offers, from, term, &claimed);
+        self.owner.syncs_mut().check_acks(context, copies);
+    }
+
+    fn handle_hurry(&mut self, from: Instance, wanted: &PartitionSet) {
+        self.answers.hurry(&mut self.context, from, wanted);
+        wanted
+            .iter()
+            .for_each(|it| self.copies.values_mut().hurry_rows(it));
+    }
+
     fn handle_ask_offered(&mut self, from: Instance, number: u64, asked: &PartitionSet) {
         if !self.is_restoring
             && self
@@ -85,22 +119,52 @@ impl LastValues {
     }
 
     /// A node sends a piece of a copy.
-    fn handle_piece(&mut self, from: Instance, mut piece: Part) {
-        let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
-        let (owner, offers, incoming) = (&mut self.owner, &mut self.offers, &mut self.incoming);
+    fn handle_piece(&mut self, from: Instance, basis: Option<Basis>, mut piece: Part) {
         let (partition, offer, end) = (piece.partition, piece.offer, piece.end.take());
-        self.claims.note_piece(context, from, offer.is_some());
+        let now = self.context.now;
+        self.claims.note_piece(&self.context, from, offer.is_some());
         if offer.is_none() {
-            offers.note_piece(from, context.now);
+            self.offers.note_piece(from, now);
         }
-        incoming.add(from, piece);
+        self.incoming.add(from, basis, piece, now);
         let Some(end) = end else { return };
-        let Some(mut whole) = incoming.finish(from, partition, end, offer) else {
-            if offer.is_none() {
-                replicas.handle_broken_copy(context, from, partition);
-            }
-            return;
+        let whole = self.incoming.finish(from, partition, end, offer, now);
+        let is_delta = whole.as_ref().is_some_and(|it| it.basis.is_some());
+        let whole = whole.filter(|it| self.has_basis(it));
+        if let Some(offer) = offer.filter(|_| is_delta) {
+            let is_equal = whole.is_some();
+            self.context.reply(
+                from,
+                Message::Compared {
+                    partition,
+                    offer,
+                    is_equal,
+                },
+            );
+        }
+        if let Some(whole) = whole {
+            self.handle_copy(whole, offer);
+        } else if offer.is_none() {
+            self.replicas
+                .handle_broken_copy(&mut self.context, from, partition);
+        }
+    }
+
+    /// Whether this node has what the sender has left out of a copy.
+    fn has_basis(&self, whole: &Whole) -> bool {
+        let (copies, now) = (&self.copies, self.context.now);
+        let has_it = match whole.basis {
+            None => return true,
+            Some(Basis::Digest(it)) => copies.values().has_digest(whole.partition, it, now),
+            Some(Basis::Replica) => whole.is_replica && self.replicas.is_current(copies, whole),
+            Some(Basis::Piece) => false,
         };
+        has_it && self.room.takes_delta(copies, whole)
+    }
+
+    fn handle_copy(&mut self, mut whole: Whole, offer: Option<u64>) {
+        let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
+        let (owner, offers, partition) = (&mut self.owner, &mut self.offers, whole.partition);
         self.claims.note_term(whole.end.term);
         let is_claimed = self.claims.contains(partition);
         let is_skipped = self.room.skip(copies, &mut whole, context.awake_time());

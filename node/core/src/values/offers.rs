@@ -4,13 +4,15 @@
 //! The owner sends the receipt when its replica has the merged copy. Only then does the node forget
 //! its own, unless it is that replica.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use foldhash::fast::FixedState;
 
+use super::budget::Budget;
 use super::context::Context;
 use super::copies::Copies;
 use super::parked::Parked;
+use super::transfers::Purpose;
 use crate::mesh::{Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::{Message, Receipt};
@@ -19,10 +21,16 @@ use crate::wire::values::{Message, Receipt};
 /// arrives within this time.
 pub(super) const GRACE: Time = Time::from_millis(500);
 
-/// An offer without a receipt is repeated after this time.
+/// Offers are repeated after this time without any receipt from their owner. The time doubles up to
+/// [`MOST_PATIENCE`], because the owner may be waiting for other nodes.
 const RETRY_AFTER: Time = Time::from_secs(2);
+const MOST_PATIENCE: Time = Time::from_secs(16);
 
-/// The same while no receipt can arrive. An offer still helps if it has the only copy.
+/// Disks write all arriving copies together, so even the first receipt can take as long as the
+/// whole move. A delivered offer waits a second longer for each so many bytes of this node.
+const BYTES_PER_SECOND: usize = 4 << 20;
+
+/// The wait while no receipt can arrive. An offer still helps if it has the only copy.
 const RETRY_UNREACHABLE_AFTER: Time = Time::from_secs(60);
 
 /// The offers of this node.
@@ -39,8 +47,12 @@ pub(super) struct Offers {
     covered: HashMap<u16, Cover, FixedState>,
     /// When each owner last sent a piece for a replica. More of them probably follow.
     pieces_at: BTreeMap<Instance, Time>,
-    /// Partitions whose open offer may have ended with its session.
-    lost: PartitionSet,
+    /// Partitions whose open offer is not delivered yet, or may have ended with its session.
+    undelivered: PartitionSet,
+    /// When the offers to each owner may be repeated, and the wait after that.
+    retries: BTreeMap<Instance, (Time, Time)>,
+    /// Copies with a receipt that are about to be forgotten.
+    spare: BTreeSet<u16>,
     parked: Parked,
 }
 
@@ -54,6 +66,27 @@ struct Cover {
 impl Offers {
     pub(super) fn parked(&self) -> &Parked {
         &self.parked
+    }
+
+    /// Whether a copy is handed off, although it is still here.
+    pub(super) fn is_released(&self, partition: u16) -> bool {
+        self.parked.contains(partition) || self.spare.contains(&partition)
+    }
+
+    /// Whether an offer awaits its receipt, and no other node has added to the copy since.
+    pub(super) fn is_open(&self, partition: u16, node: Instance, offer: u64) -> bool {
+        let offer = Some(offer);
+        self.covered.get(&partition) == Some(&Cover { node, offer })
+    }
+
+    /// Whether a node has everything in a copy, and no offer is open.
+    pub(super) fn is_confirmed(&self, partition: u16, node: Instance) -> bool {
+        self.covered.get(&partition) == Some(&Cover { node, offer: None })
+    }
+
+    fn is_delivered(&self, partition: u16, to: Instance) -> bool {
+        let cover = self.covered.get(&partition).filter(|it| it.node == to);
+        cover.is_some_and(|it| it.offer.is_none() || !self.undelivered.contains(partition))
     }
 
     /// An owner asks this node to park its copies.
@@ -83,6 +116,7 @@ impl Offers {
 
     /// A node has added to the copy of a partition.
     pub(super) fn note_source(&mut self, partition: u16, node: Instance) {
+        self.spare.remove(&partition);
         if (self.covered.get(&partition)).is_some_and(|it| it.node != node) {
             self.covered.remove(&partition);
         }
@@ -109,19 +143,26 @@ impl Offers {
     /// This node becomes the owner, so its copy will have more than any other.
     pub(super) fn note_owned(&mut self, partition: u16) {
         self.covered.remove(&partition);
+        self.spare.remove(&partition);
         self.parked.remove(partition);
     }
 
-    pub(super) fn retain_live(&mut self, context: &Context) {
+    /// The ring or the live nodes have changed, so a spare copy may be needed again.
+    pub(super) fn handle_members(&mut self, context: &Context) {
+        self.spare.clear();
+        self.retries.clear();
         self.pieces_at
             .retain(|node, _| context.mesh.live().contains(node));
     }
 
     /// A session to a node begins.
-    pub(super) fn handle_session(&mut self, node: Instance) {
+    pub(super) fn handle_session(&mut self, node: Instance, now: Time) {
         let open = self.covered.iter();
         let open = open.filter(|(_, it)| it.node == node && it.offer.is_some());
-        self.lost.extend(open.map(|it| *it.0));
+        let open: PartitionSet = open.map(|it| *it.0).collect();
+        self.undelivered.unite(&open);
+        self.check_all_at(open.iter(), now + RETRY_AFTER);
+        self.retries.remove(&node);
     }
 
     /// Whether a node has this one's copies of these partitions, or gets them before the next
@@ -133,18 +174,21 @@ impl Offers {
         to: Instance,
         partitions: &PartitionSet,
     ) -> bool {
-        let is_unsent = |partition: &u16| {
-            let cover = self.covered.get(partition).filter(|it| it.node == to);
-            cover.is_none_or(|it| it.offer.is_some() && self.lost.contains(*partition))
-        };
+        let is_unsent = |partition: &u16| !self.is_delivered(*partition, to);
         let held = copies.partitions().filter(|it| partitions.contains(*it));
         let unsent: PartitionSet = held.filter(is_unsent).collect();
         self.check_all_at(unsent.iter(), context.now + GRACE);
         unsent.is_empty()
     }
 
-    /// The number for an offer. A repeated one keeps its number, so that a late receipt counts.
-    fn number(&mut self, partition: u16, node: Instance) -> u64 {
+    /// Returns the number for an offer. A repeated one keeps it, so that a late receipt counts.
+    pub(super) fn open(&mut self, partition: u16, node: Instance) -> u64 {
+        self.parked.remove(partition);
+        self.spare.remove(&partition);
+        match self.is_delivered(partition, node) {
+            true => self.undelivered.remove(partition),
+            false => self.undelivered.insert(partition),
+        };
         let known = self.covered.get(&partition).filter(|it| it.node == node);
         let number = known.and_then(|it| it.offer).unwrap_or_else(|| {
             self.last += 1;
@@ -155,7 +199,7 @@ impl Offers {
         number
     }
 
-    /// Offers the copy of a partition to a node.
+    /// Queues an offer of a partition's copy to a node.
     pub(super) fn offer(
         &mut self,
         context: &mut Context,
@@ -164,18 +208,31 @@ impl Offers {
         to: Instance,
     ) {
         assert!(!copies.owns(partition), "an owner keeps its copy");
-        self.parked.remove(partition);
-        self.lost.remove(partition);
-        let number = self.number(partition, to);
-        let wait = match context.mesh.is_unreachable() {
-            true => RETRY_UNREACHABLE_AFTER,
-            false => RETRY_AFTER,
-        };
-        self.due.insert(partition, context.now + wait);
-        copies.send(context, partition, to, Some(number));
+        self.open(partition, to);
+        self.await_receipt(context, partition, RETRY_AFTER);
+        context.transfers.add(to, Purpose::Offer(partition));
     }
 
-    /// Sends the offers that are due.
+    /// The owner has the values of an offer, or gets them before the next message.
+    pub(super) fn note_delivered(&mut self, context: &Context, copies: &Copies, partition: u16) {
+        self.undelivered.remove(partition);
+        let seconds = copies.values().stats().bytes / BYTES_PER_SECOND;
+        self.await_receipt(
+            context,
+            partition,
+            RETRY_AFTER + Time::from_secs(seconds as u64),
+        );
+    }
+
+    fn await_receipt(&mut self, context: &Context, partition: u16, wait: Time) {
+        let wait = match context.mesh.is_unreachable() {
+            true => RETRY_UNREACHABLE_AFTER,
+            false => wait,
+        };
+        self.due.insert(partition, context.now + wait);
+    }
+
+    /// Queues the offers that are due.
     pub(super) fn send_due(&mut self, context: &mut Context, copies: &Copies) {
         let now = context.now;
         let due = self.due.iter().filter(|(_, at)| **at <= now);
@@ -183,7 +240,9 @@ impl Offers {
         if due.is_empty() {
             return;
         }
-        let busy = context.awaiting_copies();
+        let (mut busy, mut repeated) = (context.awaiting_copies(), BTreeSet::new());
+        let patient = self.retries.iter().filter(|(_, (at, _))| now < *at);
+        busy.extend(patient.map(|it| *it.0));
         for partition in due {
             let log = copies.log(partition);
             let log = log.filter(|_| !copies.owns(partition));
@@ -198,11 +257,19 @@ impl Offers {
             let is_repeat = cover.is_some_and(|it| it.offer.is_some());
             let pieces_at = self.pieces_at.get(&node);
             let may_be_next = is_covered && pieces_at.is_some_and(|at| now < *at + GRACE);
+            if self.spare.contains(&partition) {
+                continue;
+            }
             if is_covered && log.is_replica_of(node) {
                 self.due.remove(&partition);
             } else if !(may_be_next || is_repeat && busy.contains(&node)) {
                 self.offer(context, copies, partition, node);
+                repeated.extend(is_repeat.then_some(node));
             }
+        }
+        for node in repeated {
+            let (at, wait) = self.retries.entry(node).or_insert((now, RETRY_AFTER));
+            (*at, *wait) = (now + *wait, MOST_PATIENCE.min(2 * *wait));
         }
     }
 
@@ -231,18 +298,45 @@ impl Offers {
             };
             assert!(!copies.owns(partition), "an owner has no offer");
             cover.offer = None;
+            self.retries
+                .insert(from, (context.now + RETRY_AFTER, RETRY_AFTER));
             if receipt.is_replica {
                 if !log.is_replica_of(from) {
                     context.send(from, Message::Incomplete(partition));
                 }
             } else if context.heir_of(partition) == Some(from) {
-                if self.parked.try_park(context, partition) {
-                    self.due.remove(&partition);
-                    copies.end_log(partition);
-                } else {
-                    self.covered.remove(&partition);
-                    copies.forget(partition);
-                }
+                self.spare.insert(partition);
+                self.try_park(context, copies, partition);
+            }
+        }
+    }
+
+    /// Parks a spare copy. Returns `false` if it may be erased instead.
+    fn try_park(&mut self, context: &Context, copies: &mut Copies, partition: u16) -> bool {
+        let is_parked = self.parked.try_park(context, partition);
+        if is_parked {
+            self.spare.remove(&partition);
+            self.due.remove(&partition);
+            copies.end_log(partition);
+        }
+        is_parked
+    }
+
+    /// Forgets the spare copies, as far as the budget allows.
+    pub(super) fn forget_spare(
+        &mut self,
+        context: &Context,
+        copies: &mut Copies,
+        budget: &mut Budget,
+    ) {
+        while let Some(&partition) = self.spare.first()
+            && budget.allows(context.now)
+        {
+            if !self.try_park(context, copies, partition) {
+                budget.spend(copies.values().work_in(partition));
+                self.spare.remove(&partition);
+                self.covered.remove(&partition);
+                copies.forget(partition);
             }
         }
     }

@@ -2,16 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+
+use super::claims::Claims;
 use super::context::Context;
-use super::copies::Copies;
+use super::copies::{Copies, Scope};
 use super::log::{Added, Log, Mark};
 use super::offers::Offers;
 use super::pieces::Whole;
 use super::refusals::Refusals;
 use super::replicas::Replicas;
-use super::replication::{Change, Replica, Replication};
+use super::replication::{Change, Replication};
 use super::stamping::{self, Arrival};
 use super::syncs::{Ack, Syncs};
+use super::transfers::Purpose;
 use crate::mesh::{Instance, Time};
 use crate::output::Inner;
 use crate::wire::PartitionSet;
@@ -88,14 +92,16 @@ impl Owner {
         }
     }
 
-    /// Routes the held records again, after a claim has ended.
+    /// Routes the held records again whose partitions are no longer claimed.
     pub(super) fn route_held(
         &mut self,
         context: &mut Context,
         copies: &mut Copies,
         replicas: &mut Replicas,
+        claims: &Claims,
     ) {
-        let mut held = stamping::sorted(std::mem::take(&mut self.held).into_values());
+        let free = self.held.extract_if(.., |key, _| !claims.contains(key.1));
+        let mut held = stamping::sorted(free.map(|it| it.1));
         // An origin that is gone may have had its records acked elsewhere, so they are older.
         held.sort_by_key(|it| context.mesh.is_live(it.record.origin));
         for arrival in held {
@@ -116,8 +122,11 @@ impl Owner {
             (Added::Unfinished, _) => {}
             (Added::Finished(receivers), _) => {
                 let ack = Ack::Done(origin, number, receivers);
+                hurry_replica(context, copies.log(partition), partition);
                 self.syncs.ack_when_synced(context, copies, partition, ack);
             }
+            // The record goes with the copy, or behind it.
+            (Added::New, log) if hurry_replica(context, Some(log), partition) => {}
             (Added::New, log) => {
                 // A new log has no replica yet. It gets the record with the copy.
                 let Some((replica, entry)) = log.replica.zip(log.unfinished.back()) else {
@@ -194,7 +203,7 @@ impl Owner {
         self.syncs.ack_skipped(context, copies, partition);
     }
 
-    /// Sends the copy of an owned partition to the node where its replica belongs. Only an owner
+    /// Queues the copy of an owned partition for the node where its replica belongs. Only an owner
     /// without any other node continues alone.
     pub(super) fn replicate(
         &mut self,
@@ -209,17 +218,67 @@ impl Owner {
         }
         let replica = node.map(|it| self.replication.begin_copy(context, replicas, it));
         let last = copies.set_replica(partition, replica);
-        let Some(Replica { node, copy, .. }) = replica else {
+        let Some(node) = node else {
             self.confirm_offers(context, copies, partition);
             return self.publish(context, copies, partition, last);
         };
-        copies.send(context, partition, node, None);
-        let change = Change {
+        context.transfers.add(node, Purpose::Replica(partition));
+        let has_records = copies
+            .log(partition)
+            .is_some_and(|it| !it.unfinished.is_empty());
+        if has_records || self.syncs.holds_any_ack(partition) {
+            context.transfers.hurry(node, Purpose::Replica(partition));
+        }
+    }
+
+    /// The same, if only these topics have changed since the last copy. They are sent at once.
+    pub(super) fn replicate_topics(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        replicas: &mut Replicas,
+        partition: u16,
+        names: &[Bytes],
+    ) {
+        let is_queued = |node| {
+            context
+                .transfers
+                .contains(node, Purpose::Replica(partition))
+        };
+        let node = copies.replica(partition).map(|it| it.node);
+        let Some(node) = node.filter(|it| context.knows_deltas(*it) && !is_queued(*it)) else {
+            return self.replicate(context, copies, replicas, partition);
+        };
+        let replica = self.replication.begin_copy(context, replicas, node);
+        copies.set_replica(partition, Some(replica));
+        let mut copy = copies.snapshot(partition, None, Scope::Topics(names), context.now);
+        while !copy.is_sent() {
+            context.send(node, copy.next_piece(true).0);
+        }
+        self.note_copy_sent(context, copies, partition, copy.last);
+    }
+
+    /// A copy whose log ends at this number is sent to the replica. Sends the records since then.
+    pub(super) fn note_copy_sent(
+        &mut self,
+        context: &mut Context,
+        copies: &Copies,
+        partition: u16,
+        last: u64,
+    ) {
+        let log = copies.log(partition).expect("only a copy is sent");
+        let replica = log.replica.expect("it was sent to the replica");
+        let (node, copy, now) = (replica.node, replica.copy, context.now);
+        let change = |last| Change {
             partition,
             last,
             copy,
         };
-        self.replication.note_sent(node, change, context.now);
+        self.replication.note_sent(node, change(last), now);
+        for entry in log.unfinished.iter().filter(|it| it.logged.first > last) {
+            context.replicate(node, entry.stamped());
+            self.replication.note_sent(node, change(entry.last()), now);
+        }
     }
 
     /// Sends a node all partitions whose replica it has, in a new stream.
@@ -259,6 +318,9 @@ impl Owner {
     ) {
         if copies.replica(partition).is_some_and(|it| it.node == from) {
             self.replicate(context, copies, replicas, partition);
+            context
+                .transfers
+                .note_difference(from, Purpose::Replica(partition));
         }
     }
 
@@ -369,6 +431,16 @@ impl Owner {
         let is_here = |node: &Instance| *node == context.me || context.mesh.live().contains(node);
         self.refusals.retain(is_here);
     }
+}
+
+/// Lets the copy for the replica of a log go first. Returns whether that copy is still queued.
+pub(super) fn hurry_replica(context: &mut Context, log: Option<&Log>, partition: u16) -> bool {
+    let replica = log.and_then(|it| it.replica).filter(|it| !it.is_complete);
+    replica.is_some_and(|it| {
+        context
+            .transfers
+            .hurry(it.node, Purpose::Replica(partition))
+    })
 }
 
 /// Selects owned partitions with a copy, by their number and the node of their replica.

@@ -39,6 +39,10 @@ impl Ownership {
         &self.withheld
     }
 
+    pub(super) fn lacking(&self) -> &PartitionSet {
+        &self.lacking
+    }
+
     pub(super) fn term(&self, partition: u16) -> Option<u64> {
         self.terms.get(&partition).copied()
     }

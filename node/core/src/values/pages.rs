@@ -11,8 +11,7 @@ use super::LastValues;
 use super::context::Context;
 use super::copies::Copies;
 use super::syncs::Syncs;
-use crate::mesh::{Coverage, Instance, Time};
-use crate::names::stem;
+use crate::mesh::{Instance, Time};
 use crate::output::Inner;
 use crate::wire::values::{FIRST_GET, Fetch, KEPT, Page, RETIRED, is_refresh};
 use crate::wire::{Batch, Flag, Header, PartitionSet, Trailing};
@@ -27,23 +26,11 @@ const COPIED_BYTES: usize = 16 << 10;
 /// must reach another node within two seconds.
 const ANSWER_BYTES: usize = 4 << 20;
 
-/// If a prefix has more topics, they are found by their partition, so that a page need not look at
-/// all of them.
-const FEW_TOPICS: usize = 1000;
+/// A page is also full after this many topics, because deleted ones add no bytes.
+const PAGE_TOPICS: usize = 4096;
 
 /// One partition can have any number of topics, but the first frame of a page has a limit.
 const MOST_STAMPS: usize = 1 << 20;
-
-/// How many requests can wait until this node owns the partitions. Others get an empty page.
-const MOST_WAITING: usize = 1000;
-
-/// Requests that wait until this node has the current values of their partitions.
-///
-/// Invariant: each request waits here or gets one page, and at most [`MOST_WAITING`] wait.
-#[derive(Debug, Default)]
-pub(super) struct Fetches {
-    waiting: Vec<(Instance, Fetch)>,
-}
 
 /// Collects messages for a page.
 #[derive(Default)]
@@ -57,6 +44,8 @@ struct Builder {
     most_stamps: usize,
     has_deletions: bool,
     body: Body,
+    /// How many topics were visited.
+    topics: usize,
 }
 
 /// The messages of a page: those in `parts`, and then those in `copied`.
@@ -65,79 +54,6 @@ struct Body {
     parts: Vec<Bytes>,
     copied: BytesMut,
     length: usize,
-}
-
-impl Fetches {
-    pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
-    }
-
-    /// Answers the requests that need not wait any longer.
-    pub(super) fn retry(&mut self, context: &mut Context, copies: &mut Copies) {
-        for (node, fetch) in std::mem::take(&mut self.waiting) {
-            self.handle(context, copies, node, &fetch);
-        }
-    }
-
-    /// A node asks for kept messages.
-    pub(super) fn handle(
-        &mut self,
-        context: &mut Context,
-        copies: &mut Copies,
-        from: Instance,
-        fetch: &Fetch,
-    ) {
-        let mut wanted = fetch.partitions.and(copies.ownership().owned());
-        wanted.subtract(copies.ownership().withheld());
-        let mut others = fetch.partitions.clone();
-        others.subtract(&wanted);
-        let may_get_others = context.may_get(&others);
-        let is_get = fetch.id >= FIRST_GET;
-        let is_unsure = match is_get {
-            true => context.mesh.expects_copies(),
-            false => context.mesh.was_away(),
-        };
-        // An empty page would make the reader ask again and again.
-        let waits = wanted.is_empty() && may_get_others || is_unsure;
-        if waits && self.waiting.len() < MOST_WAITING {
-            return self.waiting.push((from, fetch.clone()));
-        }
-        // A get must be complete or fail. A subscriber gets the missing values later.
-        if is_get && context.mesh.coverage() == Coverage::Partial {
-            let warning = Box::new(Page::warning(context.me, fetch.id));
-            context.output(Inner::Page(from, warning));
-        }
-        if is_unsure {
-            wanted = PartitionSet::default();
-        }
-        let is_complete = context.mesh.is_complete(context.now);
-        let builder = Builder {
-            most_stamps: if is_get { 0 } else { MOST_STAMPS },
-            // No new subscriber gets them, but its node must skip what they have superseded.
-            has_deletions: is_refresh(fetch.id) || !is_get && !is_complete,
-            ..Builder::default()
-        };
-        let (read, builder) = read_page(context, copies, builder, fetch, &wanted);
-        let Builder {
-            headers,
-            heard,
-            pruned,
-            stamps,
-            body,
-            ..
-        } = builder;
-        let page = Page {
-            id: fetch.id,
-            more: read.len() < wanted.len() || may_get_others && !wanted.is_empty(),
-            partitions: read,
-            batch: Batch::of_parts(context.me, headers, body.into_parts()),
-            heard,
-            pruned: Trailing(pruned),
-            stamps: Trailing(stamps),
-            is_complete: Flag(is_complete),
-        };
-        context.output(Inner::Page(from, Box::new(page)));
-    }
 }
 
 /// A session to a node begins, so it may have missed records that the next owner publishes again.
@@ -185,7 +101,7 @@ impl LastValues {
     ) -> impl Iterator<Item = (&'a Bytes, bool)> {
         let values = self.copies.values();
         let names = values.names(prefix, Bound::Unbounded);
-        names.map(|name| (name, values.has_value(name)))
+        names.map(|(name, _)| (name, values.has_value(name)))
     }
 }
 
@@ -201,8 +117,8 @@ pub(super) fn read(
 ) -> (Vec<(Bytes, Vec<Bytes>)>, Option<Bytes>) {
     let after = after.map_or(Bound::Unbounded, Bound::Excluded);
     let names = copies.values().names(prefix, after);
-    let is_owned = |name: &&Bytes| copies.owns(Partition::of_topic(name).get());
-    let names: Vec<Bytes> = names.filter(is_owned).take(limit + 1).cloned().collect();
+    let owned = names.filter(|it| copies.owns(it.1));
+    let names = Vec::from_iter(owned.take(limit + 1).map(|it| it.0.clone()));
     let (mut read, mut bytes, mut last) = (Vec::new(), 0, None);
     for (count, name) in names.into_iter().enumerate() {
         if count == limit || bytes >= ANSWER_BYTES {
@@ -224,36 +140,51 @@ pub(super) fn read(
     (read, None)
 }
 
-/// Reads the requested messages in some of these partitions, as many as fit into a page.
-/// Returns these partitions and the page.
-fn read_page(
+/// Reads as many of the `wanted` partitions as fit into a page. Only those in `found` can have
+/// topics with the prefix. Also returns the work, in topics.
+pub(super) fn read_page(
     context: &mut Context,
     copies: &mut Copies,
-    mut builder: Builder,
     fetch: &Fetch,
     wanted: &PartitionSet,
-) -> (PartitionSet, Builder) {
-    let names = copies.values().names(&fetch.prefix, Bound::Unbounded);
-    let names: Vec<Bytes> = names.take(FEW_TOPICS + 1).cloned().collect();
-    let mut few = (names.len() <= FEW_TOPICS).then(|| by_partition(names));
-    let searched = match &few {
-        // A node that compares values must know how far an empty partition has come, too.
-        Some(found) if !is_refresh(fetch.id) => wanted.and(&found.keys().copied().collect()),
-        _ => wanted.clone(),
+    found: &PartitionSet,
+) -> (Page, usize) {
+    let (is_get, is_complete) = (fetch.id >= FIRST_GET, context.mesh.is_complete(context.now));
+    let mut builder = Builder {
+        most_stamps: if is_get { 0 } else { MOST_STAMPS },
+        // No new subscriber gets them, but its node must skip what they have superseded.
+        has_deletions: is_refresh(fetch.id) || !is_get && !is_complete,
+        ..Builder::default()
     };
-    let mut read = wanted.clone();
-    for partition in searched.iter() {
+    let mut unread = match is_refresh(fetch.id) {
+        // A node that compares values must know how far an empty partition has come, too.
+        true => wanted.clone(),
+        false => wanted.and(found),
+    };
+    for partition in unread.clone().iter() {
         if builder.is_full() {
-            read.remove(partition);
-            continue;
+            break;
         }
-        let names = match &mut few {
-            Some(found) => found.remove(&partition).unwrap_or_default(),
-            None => copies.values().names_in(partition),
+        let names = match found.contains(partition) {
+            true => copies.values().names_in(partition, &fetch.prefix),
+            false => Vec::new(),
         };
+        builder.topics += names.len();
         read_partition(context, copies, &mut builder, partition, &names, fetch);
+        unread.remove(partition);
     }
-    (read, builder)
+    let work = builder.topics.max(builder.heard.len() / 4) + builder.body.copied.len() / 1024;
+    let page = Page {
+        id: fetch.id,
+        more: !unread.is_empty(),
+        partitions: wanted.without(&unread),
+        batch: Batch::of_parts(context.me, builder.headers, builder.body.into_parts()),
+        heard: builder.heard,
+        pruned: Trailing(builder.pruned),
+        stamps: Trailing(builder.stamps),
+        is_complete: Flag(is_complete),
+    };
+    (page, work)
 }
 
 /// Adds the messages of a partition to a page.
@@ -296,8 +227,7 @@ fn read_partition(
         });
     }
     // The next owner may publish the messages of a deleted or expired topic again, too.
-    let is_asked = |name: &Bytes| name.starts_with(stem(&fetch.prefix));
-    if is_refresh || names.iter().any(is_asked) {
+    if is_refresh || !names.is_empty() {
         let heard = heard_in(context, copies, partition).into_iter();
         let heard = heard.filter(|it| it.1 != RETIRED || builder.retired.insert(it.0));
         let heard = heard.map(|(origin, number)| (partition, origin, number));
@@ -317,7 +247,7 @@ fn heard_in(context: &mut Context, copies: &Copies, partition: u16) -> BTreeMap<
 
 impl Builder {
     fn is_full(&self) -> bool {
-        self.body.len() + size_of_val(&self.heard[..]) >= PAGE_BYTES
+        self.body.len() + size_of_val(&self.heard[..]) >= PAGE_BYTES || self.topics >= PAGE_TOPICS
     }
 }
 
@@ -347,13 +277,4 @@ impl Body {
         self.end_part();
         self.parts
     }
-}
-
-fn by_partition(names: Vec<Bytes>) -> BTreeMap<u16, Vec<Bytes>> {
-    let mut found: BTreeMap<u16, Vec<Bytes>> = BTreeMap::new();
-    for name in names {
-        let partition = Partition::of_topic(&name).get();
-        found.entry(partition).or_default().push(name);
-    }
-    found
 }

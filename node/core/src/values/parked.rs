@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use super::budget::Budget;
 use super::context::Context;
 use super::copies::Copies;
 use crate::copies::Parking;
@@ -73,17 +74,30 @@ impl Parked {
     }
 }
 
-/// Tells a node with parked copies which topics have ended in these partitions.
-pub(super) fn tell_ended(
-    context: &mut Context,
-    copies: &Copies,
-    to: Instance,
-    asked: &PartitionSet,
-) {
-    for partition in asked.iter() {
-        let ended = copies.values().ended_in(partition, context.now);
-        for topics in ended.chunks(MOST_TOPICS) {
-            context.send(to, Message::Overwritten(partition, topics.to_vec()));
-        }
+/// The partitions about which nodes with parked copies have asked.
+#[derive(Debug, Default)]
+pub(super) struct Endings(BTreeMap<Instance, Vec<u16>>);
+
+impl Endings {
+    pub(super) fn handle_question(&mut self, from: Instance, asked: &PartitionSet) {
+        self.0.insert(from, asked.iter().collect());
+    }
+
+    /// Tells these nodes which topics have ended, as far as the budget and their links allow.
+    pub(super) fn tell(&mut self, context: &mut Context, copies: &Copies, budget: &mut Budget) {
+        self.0.retain(|to, partitions| {
+            let is_busy = context.is_sending_copies(*to);
+            while !is_busy
+                && budget.allows(context.now)
+                && let Some(partition) = partitions.pop()
+            {
+                budget.spend(copies.values().topics_in(partition));
+                let ended = copies.values().ended_in(partition, context.now);
+                for topics in ended.chunks(MOST_TOPICS) {
+                    context.send(*to, Message::Overwritten(partition, topics.to_vec()));
+                }
+            }
+            !partitions.is_empty()
+        });
     }
 }

@@ -1,16 +1,24 @@
 //! Copies of partitions travel in pieces. This splits them, and joins those that arrive.
 
 use std::collections::BTreeMap;
+use std::vec::IntoIter;
 
 use super::context::Context;
-use crate::mesh::Instance;
-use crate::wire::values::{Contents, End, Part, Stamped};
+use super::copies::Copies;
+use super::topic::{MESSAGE_BYTES, cost_of, detach};
+use crate::disk::millis;
+use crate::mesh::{Instance, Time};
+use crate::wire::PartitionSet;
+use crate::wire::values::{Basis, Contents, End, Key, Message, Part, Stamped, TopicEntries};
 
-/// A piece of a copy has about this many bytes.
-const PIECE_BYTES: usize = 256 << 10;
+/// A piece of a copy has about this many of the bytes that values count as.
+pub(super) const PIECE_BYTES: usize = 256 << 10;
 
-/// About the bytes of an entry, a record, a range or a key in a piece, without any message.
-const ITEM_BYTES: usize = 48;
+/// What a key or a record counts as, without any message. So does an entry in a digest.
+const ITEM_BYTES: usize = 128;
+
+/// What an empty piece counts as.
+const HEAD_BYTES: usize = 256;
 
 /// A whole copy from another node.
 #[derive(Debug)]
@@ -22,6 +30,8 @@ pub(super) struct Whole {
     pub(super) end: End,
     /// Whether it is for the replica. The ack then lets the owner publish its records.
     pub(super) is_replica: bool,
+    /// What the sender has left out.
+    pub(super) basis: Option<Basis>,
 }
 
 impl Whole {
@@ -31,66 +41,103 @@ impl Whole {
     }
 }
 
-/// Splits a copy into pieces.
-pub(super) struct Splitter {
-    full: Vec<Part>,
-    next: Part,
-    bytes: usize,
+/// The unsent part of a copy, as it was at its turn. It shares its messages with the store.
+#[derive(Debug)]
+pub(super) struct Snapshot {
+    pub(super) offer: Option<u64>,
+    /// The last number of its log.
+    pub(super) last: u64,
+    /// What it leaves out, and how many entries and keys the receiver must compare for that.
+    pub(super) basis: Option<Basis>,
+    compared: usize,
+    partition: u16,
+    index: u32,
+    /// The numbers and stamps, for the first piece.
+    head: Contents,
+    /// The rest of a topic that has begun in the last piece.
+    begun: Option<TopicEntries>,
+    topics: IntoIter<TopicEntries>,
+    keys: IntoIter<Key>,
+    records: IntoIter<Stamped>,
+    end: Option<End>,
 }
 
-impl Splitter {
-    pub(super) fn new(partition: u16, offer: Option<u64>) -> Self {
-        let next = Part {
-            partition,
+impl Snapshot {
+    pub(super) fn new(mut all: Part, basis: Option<Basis>, compared: usize) -> Self {
+        Self {
+            offer: all.offer,
+            last: all.end.as_ref().map_or(0, |it| it.last),
+            basis,
+            compared,
+            partition: all.partition,
             index: 0,
-            offer,
-            contents: Contents::default(),
+            begun: None,
+            topics: std::mem::take(&mut all.contents.topics).into_iter(),
+            keys: std::mem::take(&mut all.contents.keys).into_iter(),
+            head: all.contents,
+            records: all.unfinished.into_iter(),
+            end: all.end,
+        }
+    }
+
+    pub(super) fn is_sent(&self) -> bool {
+        self.end.is_none()
+    }
+
+    /// The next piece, and the bytes that it counts as.
+    pub(super) fn next_piece(&mut self, splits_topics: bool) -> (Message, usize) {
+        let basis = match self.index {
+            0 => self.basis,
+            _ => self.begun.is_some().then_some(Basis::Piece),
+        };
+        let mut piece = Part {
+            partition: self.partition,
+            index: self.index,
+            offer: self.offer,
+            contents: std::mem::take(&mut self.head),
             unfinished: Vec::new(),
             end: None,
         };
-        Self {
-            full: Vec::new(),
-            next,
-            bytes: 0,
+        let mut bytes = HEAD_BYTES;
+        while bytes < PIECE_BYTES && !self.is_sent() {
+            if let Some(mut topic) = self.begun.take().or_else(|| self.topics.next()) {
+                if splits_topics {
+                    self.begun = split_after(&mut topic, PIECE_BYTES - bytes);
+                }
+                bytes += cost_of(&topic);
+                piece.contents.topics.push(topic);
+            } else if let Some(key) = self.keys.next() {
+                bytes += ITEM_BYTES;
+                piece.contents.keys.push(key);
+            } else if let Some(record) = self.records.next() {
+                bytes += ITEM_BYTES + record.logged.record.body.len();
+                piece.unfinished.push(record);
+            } else {
+                piece.end = self.end.take();
+            }
+        }
+        self.index += 1;
+        bytes += ITEM_BYTES * std::mem::take(&mut self.compared);
+        match basis {
+            Some(basis) => (Message::Delta(basis, Box::new(piece)), bytes),
+            None => (Message::Merge(piece), bytes),
         }
     }
+}
 
-    pub(super) fn add(&mut self, contents: Contents, records: impl Iterator<Item = Stamped>) {
-        self.next.contents.forgotten = contents.forgotten;
-        for topic in contents.topics {
-            let entries = topic.entries.iter().map(|it| it.message.len() + ITEM_BYTES);
-            let bytes = topic.name.len() + entries.sum::<usize>();
-            self.piece_for(bytes).contents.topics.push(topic);
-        }
-        for range in contents.finished {
-            self.piece_for(0).contents.finished.push(range);
-        }
-        for key in contents.keys {
-            self.piece_for(0).contents.keys.push(key);
-        }
-        for record in records {
-            let bytes = record.logged.record.body.len();
-            self.piece_for(bytes).unfinished.push(record);
-        }
-    }
-
-    /// The piece for the next item.
-    fn piece_for(&mut self, bytes: usize) -> &mut Part {
-        if self.bytes >= PIECE_BYTES {
-            let mut next = Self::new(self.next.partition, self.next.offer).next;
-            next.index = self.next.index + 1;
-            self.full.push(std::mem::replace(&mut self.next, next));
-            self.bytes = 0;
-        }
-        self.bytes += bytes + ITEM_BYTES;
-        &mut self.next
-    }
-
-    pub(super) fn end(mut self, end: End) -> Vec<Part> {
-        self.next.end = Some(end);
-        self.full.push(self.next);
-        self.full
-    }
+/// Leaves a topic the fewest entries that have so many bytes. Returns the others, if there are any.
+fn split_after(topic: &mut TopicEntries, mut bytes: usize) -> Option<TopicEntries> {
+    let first = topic.entries.iter().position(|it| {
+        let is_beyond = bytes == 0;
+        bytes = bytes.saturating_sub(it.message.len() + MESSAGE_BYTES);
+        is_beyond
+    })?;
+    let entries = topic.entries.drain(..first).collect();
+    Some(TopicEntries {
+        name: topic.name.clone(),
+        entries: std::mem::replace(&mut topic.entries, entries),
+        ..*topic
+    })
 }
 
 /// Copies whose last piece has not arrived. Each piece could be merged alone, but readers would
@@ -98,26 +145,35 @@ impl Splitter {
 ///
 /// Invariant: each has all pieces from the first one on, without a gap.
 #[derive(Debug, Default)]
-pub(super) struct Incoming(BTreeMap<(Instance, u16), Part>);
+pub(super) struct Incoming(BTreeMap<(Instance, u16), Arriving>);
+
+#[derive(Debug)]
+struct Arriving {
+    all: Part,
+    basis: Option<Basis>,
+    /// When the first piece arrived. All ages count until then.
+    since: Time,
+}
 
 impl Incoming {
-    fn next_index(&self, from: Instance, partition: u16) -> u32 {
-        let all = self.0.get(&(from, partition));
-        all.map_or(u32::MAX, |it| it.index.saturating_add(1))
-    }
-
     /// Adds a piece. If one before it is missing, the copy is dropped, and its sender repeats it.
-    pub(super) fn add(&mut self, from: Instance, piece: Part) {
+    pub(super) fn add(&mut self, from: Instance, basis: Option<Basis>, mut piece: Part, now: Time) {
+        piece.contents.topics.iter_mut().for_each(detach);
         let key = (from, piece.partition);
-        let is_next = piece.index == self.next_index(from, piece.partition);
         let before = self.0.remove(&key);
         if piece.index == 0 {
-            self.0.insert(key, piece);
-        } else if let Some(mut all) = before.filter(|_| is_next) {
+            let (all, since) = (piece, now);
+            self.0.insert(key, Arriving { all, basis, since });
+        } else if let Some(mut copy) = before.filter(|it| it.all.index == piece.index - 1) {
+            let (all, topics) = (&mut copy.all, &mut piece.contents.topics);
+            let continues = basis == Some(Basis::Piece) && !topics.is_empty();
+            if let Some(begun) = all.contents.topics.last_mut().filter(|_| continues) {
+                begun.entries.extend(topics.remove(0).entries);
+            }
             all.index = piece.index;
             all.contents.append(piece.contents);
             all.unfinished.extend(piece.unfinished);
-            self.0.insert(key, all);
+            self.0.insert(key, copy);
         }
     }
 
@@ -128,16 +184,42 @@ impl Incoming {
         partition: u16,
         end: End,
         offer: Option<u64>,
+        now: Time,
     ) -> Option<Whole> {
-        let all = self.0.remove(&(from, partition));
-        all.filter(|it| is_sound(it, &end)).map(|all| Whole {
+        let Arriving {
+            mut all,
+            basis,
+            since,
+        } = self.0.remove(&(from, partition))?;
+        let Contents { topics, keys, .. } = &mut all.contents;
+        let silences = topics.iter_mut().map(|it| &mut it.silent_ms);
+        for age in silences.chain(keys.iter_mut().map(|it| &mut it.age_ms)) {
+            *age = age.saturating_add(millis(now.saturating_sub(since)));
+        }
+        is_sound(&all, &end).then_some(Whole {
             from,
             partition,
             contents: all.contents,
             records: all.unfinished,
             end,
             is_replica: offer.is_none(),
+            basis,
         })
+    }
+
+    /// Drops the copies that their senders have given up, because they no longer belong here.
+    pub(super) fn forget_abandoned(&mut self, context: &Context, copies: &Copies) {
+        self.0.retain(|(_, partition), it| match it.all.offer {
+            Some(_) => context.mine.contains(*partition) || copies.owns(*partition),
+            None => !copies.owns(*partition),
+        });
+    }
+
+    /// The same for the replicas that an owner has moved away.
+    pub(super) fn forget_replicas(&mut self, owner: Instance, partitions: &PartitionSet) {
+        self.0.retain(|(from, partition), it| {
+            *from != owner || it.all.offer.is_some() || !partitions.contains(*partition)
+        });
     }
 
     pub(super) fn forget_gone(&mut self, context: &mut Context) {

@@ -7,29 +7,30 @@ use crate::mesh::Coverage;
 impl LastValues {
     /// The topics that are not yet where they belong, with deleted ones. It visits no topic.
     pub fn moving(&self) -> Moving {
-        let (mut moving, copies) = (Moving::default(), &self.copies);
-        for (partition, log) in copies.logs() {
-            let is_mine = self.context.mine.contains(partition);
-            let sum = if is_mine && copies.owns(partition) {
-                if log.replica.is_none_or(|it| it.is_complete) {
-                    continue;
-                }
-                &mut moving.unreplicated
-            } else if is_mine {
-                if self.context.replica_of(partition).is_none() {
-                    continue;
-                }
-                &mut moving.unreplicated
-            } else if log.is_replica {
-                &mut moving.replicas
-            } else if self.offers.parked().contains(partition) {
-                continue;
-            } else {
-                &mut moving.handing_off
+        let (mut moving, context) = (Moving::default(), &self.context);
+        let values = self.copies.values();
+        for (partition, log) in self.copies.logs() {
+            let (items, bytes) = (values.topics_in(partition), values.bytes_in(partition));
+            let is_mine = context.mine.contains(partition);
+            let is_replica = log.is_replica && log.owner == context.heir_of(partition);
+            let lacks_replica = match self.copies.owns(partition) {
+                true => log.replica.is_some_and(|it| !it.is_complete),
+                false => is_mine && context.replica_of(partition).is_some(),
             };
-            let items = copies.values().topics_in(partition);
-            let bytes = copies.values().bytes_in(partition);
-            *sum = *sum + Amount { items, bytes };
+            // A copy counts only when it is on the disk.
+            let mut lacking = values.backlog_in(partition).min(items);
+            if is_mine {
+                lacking = if lacks_replica { items } else { lacking };
+            } else if is_replica {
+                moving.replicas = moving.replicas + Amount { items, bytes };
+            } else {
+                if !self.offers.is_released(partition) {
+                    moving.handing_off = moving.handing_off + Amount { items, bytes };
+                }
+                continue;
+            }
+            let (items, bytes) = (lacking, bytes / items.max(1) * lacking);
+            moving.unreplicated = moving.unreplicated + Amount { items, bytes };
         }
         moving
     }
@@ -58,6 +59,9 @@ impl LastValues {
             return usize::from(is_partial || self.context.mesh.is_split()) * self.stats().topics;
         }
         let mut partitions = self.owner.replication().unacked();
+        let logs = self.copies.logs();
+        let incomplete = logs.filter(|(_, log)| log.replica.is_some_and(|it| !it.is_complete));
+        partitions.extend(incomplete.map(|it| it.0));
         for partition in self.offers.to_hand_off(&self.context, &self.copies) {
             partitions.insert(partition);
         }

@@ -8,6 +8,7 @@ use super::offers::Offers;
 use super::pieces::Whole;
 use crate::copies::SyncBarrier;
 use crate::mesh::Instance;
+use crate::wire::PartitionSet;
 use crate::wire::values::{Message, Stamped};
 
 /// The streams of changes from owners.
@@ -65,7 +66,17 @@ impl Replicas {
         self.note_stored(context, from, 1);
     }
 
-    /// An owner has sent a copy that is incomplete or unsound.
+    /// Whether this node has stored all changes that an owner has sent before a copy.
+    pub(super) fn is_current(&self, copies: &Copies, whole: &Whole) -> bool {
+        let (stream, end) = (self.receiving.get(&whole.from), &whole.end);
+        let log = copies
+            .log(whole.partition)
+            .filter(|it| it.is_replica_of(whole.from));
+        log.is_some_and(|it| (it.term, it.last) == (end.term, end.last))
+            && stream.is_some_and(|it| !it.refused.contains(&whole.partition))
+    }
+
+    /// An owner has sent a copy that is incomplete or unsound, or whose basis this node lacks.
     pub(super) fn handle_broken_copy(
         &mut self,
         context: &mut Context,
@@ -169,15 +180,27 @@ impl Replicas {
         !self.asked.next().is_empty()
     }
 
+    /// Whether one of them cannot be told that a batch has left partitions out.
+    pub(super) fn awaits_all(&self, context: &Context) -> bool {
+        let mut owners = self.asked.next().keys();
+        owners.any(|it| context.mesh.live().contains(it) && !context.knows_deltas(*it))
+    }
+
     /// The disk takes the next batch.
     pub(super) fn note_batch(&mut self) {
         self.asked.note_batch();
     }
 
-    /// It has synced that batch.
-    pub(super) fn handle_synced(&mut self, context: &mut Context) {
+    /// It has synced that batch, which has left out awaited changes of the `lagging` partitions.
+    pub(super) fn handle_synced(&mut self, context: &mut Context, lagging: &PartitionSet) {
         for (owner, request) in self.asked.take_synced() {
-            context.reply(owner, Message::Synced(request));
+            let answer = match lagging.is_empty() {
+                true => Message::Synced(request),
+                // The owner asks again.
+                false if !context.knows_deltas(owner) => continue,
+                false => Message::SyncedExcept(request, lagging.clone()),
+            };
+            context.reply(owner, answer);
         }
     }
 }

@@ -27,7 +27,7 @@ pub(super) struct Change {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Replica {
     pub(super) node: Instance,
-    /// The number of the last copy that was sent. An ack also counts refused changes, but each
+    /// The number of the last queued copy. An ack also counts refused changes, but each
     /// refusal arrives first and leads to a new copy. So only the acks since that copy are valid.
     pub(super) copy: u64,
     /// Whether it has acked that copy.

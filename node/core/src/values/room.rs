@@ -98,6 +98,12 @@ impl Room {
         most.max(stats.limit).saturating_sub(stats.bytes)
     }
 
+    /// Whether a copy that builds on this node's fits, and none of its partition was skipped.
+    pub(super) fn takes_delta(&self, copies: &Copies, whole: &Whole) -> bool {
+        let bytes: usize = whole.contents.topics.iter().map(cost_of).sum();
+        !self.skipped.contains_key(&whole.partition) && bytes <= self.free(copies, true)
+    }
+
     /// Removes the values from a copy if they do not fit. Returns whether it has done so.
     pub(super) fn skip(&mut self, copies: &mut Copies, whole: &mut Whole, awake: Awake) -> bool {
         if self.memory.is_none() && self.skipped.is_empty() {
@@ -193,6 +199,7 @@ mod tests {
                 last_records: Vec::new(),
             },
             is_replica: false,
+            basis: None,
         }
     }
 

@@ -4,18 +4,22 @@
 //! stamps, and `forgetting` keeps them within their limits.
 
 mod backup;
+mod batches;
+mod changed;
+mod digest;
 mod expiry;
 mod forgetting;
 mod index;
 mod keys;
 mod merging;
+mod prefixes;
 mod rows;
+mod rules;
 #[cfg(test)]
 mod tests;
 mod topics;
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use zmesh_partition::Partition;
@@ -68,6 +72,13 @@ pub(super) struct Store {
     forgotten_at: BTreeMap<u16, Time>,
     /// When the messages beyond a lowered `keep` are forgotten.
     trim_at: Option<Time>,
+    /// The partitions that are still to be searched for these, and for expired topics.
+    untrimmed: Vec<u16>,
+    unsearched: BTreeSet<u16>,
+    /// The last partition that was searched for expired topics.
+    searched: u16,
+    /// The rules before a change, and the partitions whose topics may have lost theirs with it.
+    former: Option<(Orders, Vec<u16>)>,
     /// The partitions that have lost a value with `notify-expiry`.
     unannounced: PartitionSet,
 }
@@ -86,6 +97,8 @@ struct PartitionCopy {
     merged_at: Time,
     /// No topic with `notify-expiry` expires before this time of [`clock`].
     expires_at: Option<Time>,
+    /// Whether none of its topics can expire, so that it needs no search.
+    is_lasting: bool,
 }
 
 /// Neighbouring messages of one topic in a record.
@@ -201,6 +214,7 @@ impl Store {
     /// already here, so that subscribers who get this record do not have the last values.
     pub(super) fn store(&mut self, record: &Record, stamp: u64, now: Time) -> bool {
         if record.is_empty() {
+            self.hurry_rows(record.partition());
             return true;
         }
         self.stamps.observe(stamp, now);
@@ -242,7 +256,10 @@ impl Store {
         copy.numbers
             .insert(record.origin, 1..=header.last(), clock(now));
         self.index.note_numbers(partition);
-        self.trim(now);
+        if self.index.changed.is_some() && is_acked(record) {
+            self.hurry_rows(partition);
+        }
+        self.trim_for_room();
         self.evict_oversized(record, now);
         self.enforce_limits(now);
         is_last
@@ -274,23 +291,6 @@ impl Store {
         copy.topics.get(name)
     }
 
-    /// The names of the topics whose messages can match a prefix, after this one, in order. Some
-    /// have no messages any more.
-    pub(super) fn names<'a>(
-        &'a self,
-        prefix: &'a [u8],
-        after: Bound<&'a [u8]>,
-    ) -> impl Iterator<Item = &'a Bytes> {
-        // A message with one frame has more in it than the name of its topic.
-        let stem = names::stem(prefix);
-        let from = match after {
-            Bound::Unbounded => Bound::Included(stem),
-            after => after,
-        };
-        let names = self.index.names.range::<[u8], _>((from, Bound::Unbounded));
-        names.take_while(move |name| name.starts_with(stem))
-    }
-
     /// The messages of a topic that match a prefix, unless it has been silent for too long.
     /// They are oldest first, and the first one can be a deletion.
     pub(super) fn entries<'a>(
@@ -317,13 +317,7 @@ impl Store {
 
     /// Whether the rule of a topic was removed, so that its messages are only stored.
     pub(super) fn is_hidden(&mut self, name: &[u8]) -> bool {
-        self.rules.rule_of(name).is_some_and(|it| it.is_removed)
-    }
-
-    /// The names of a partition's topics.
-    pub(super) fn names_in(&self, partition: u16) -> Vec<Bytes> {
-        let copy = self.copies.get(&partition);
-        copy.map_or_else(Vec::new, |it| it.topics.keys().cloned().collect())
+        self.rules.rule_of(name).is_some_and(|it| it.is_removed) || self.has_lost_rule(name)
     }
 
     /// Whether topics of a partition may have ended without a trace.
@@ -341,6 +335,11 @@ impl Store {
     /// Number of a partition's topics, including deleted ones.
     pub(super) fn topics_in(&self, partition: u16) -> usize {
         self.copies.get(&partition).map_or(0, |it| it.topics.len())
+    }
+
+    /// The work of forgetting a partition's messages, in small topics.
+    pub(super) fn work_in(&self, partition: u16) -> usize {
+        self.topics_in(partition) + self.bytes_in(partition) / (16 << 10)
     }
 
     pub(super) fn stats(&self) -> Stats {
@@ -419,6 +418,7 @@ impl PartitionCopy {
         let name = names::name_of(&run.spans[0], body);
         let rule = rules.rule_of(name);
         let (keep, keep_for) = (keep_in(rule), rule.and_then(|it| it.keep_for));
+        self.is_lasting &= expiry::is_lasting(rule);
         let written = run
             .clock
             .saturating_sub(keep_for.map_or(Time::ZERO, |_| run.age));
@@ -437,7 +437,7 @@ impl PartitionCopy {
         });
         let (hidden, last) = (run.hidden, run.number + (run.spans.len() as u64 - 1));
         let is_last = |it: &Topic| it.entries().back().map(Entry::id) == Some((run.origin, last));
-        index.change(&mut self.topics, name, |topic| {
+        index.change(run.record.partition(), &mut self.topics, name, |topic| {
             // Another node has chosen the partition, so it can be wrong.
             if topic.is_void() && Partition::of_topic(name).get() != run.record.partition() {
                 return true;

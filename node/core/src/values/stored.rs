@@ -34,8 +34,11 @@ impl LastValues {
 
     pub(crate) fn note_restored(&mut self) {
         self.is_restoring = false;
-        self.claims
-            .answer_deferred(&mut self.context, &mut self.copies, &mut self.offers);
+        for (from, (term, claimed)) in self.answers.take_deferred() {
+            if self.context.mesh.live().contains(&from) {
+                self.handle_claim(from, term, claimed);
+            }
+        }
     }
 
     /// The least age of the deletions that were forgotten since the last call, by partition.
@@ -43,9 +46,10 @@ impl LastValues {
         self.copies.values_mut().take_forgotten(now)
     }
 
-    /// The disk is full, so a lowered `keep` must make room now.
+    /// The disk is full, so a lowered `keep` and all erasures must make room now.
     pub(crate) fn handle_full(&mut self) {
         self.copies.values_mut().trim(Time::MAX);
+        self.copies.values_mut().lift_batch_limit();
     }
 
     /// Whether a stored message deletes its topic.
@@ -85,13 +89,22 @@ impl LastValues {
 
     /// Whether there are changes for the disk, and if so, whether someone waits for them.
     pub(crate) fn unsynced(&self) -> Option<bool> {
-        let is_urgent = self.owner.syncs().awaits_batch() || self.replicas.awaits_batch();
+        let is_urgent = self.owner.syncs().awaits_batch()
+            || self.replicas.awaits_batch()
+            || self.copies.values().has_left_rows();
         (is_urgent || self.copies.values().has_changes()).then_some(is_urgent)
     }
 
-    /// Adds all changes to a batch.
+    /// Adds the next changes to a batch.
     pub(crate) fn take_changes(&mut self, batch: &mut Rows, recent: &mut RecentIds, now: Time) {
         let values = self.copies.values_mut();
+        if self.replicas.awaits_all(&self.context) {
+            values.lift_batch_limit();
+        }
+        self.owner
+            .syncs()
+            .delayed()
+            .for_each(|it| values.hurry_rows(it));
         (batch.partitions, recent.values) = values.take_rows(batch.header.clocks, now);
     }
 
@@ -100,17 +113,19 @@ impl LastValues {
         self.copies.values().holds_keys()
     }
 
-    /// The disk takes a batch with all changes so far. It must have synced the one before.
+    /// The disk takes the batch with these changes. It must have synced the one before.
     pub(crate) fn note_batch(&mut self) {
         self.owner.syncs_mut().note_batch();
         self.replicas.note_batch();
+        self.lagging = self.copies.values().lagging();
     }
 
     pub(crate) fn handle_synced(&mut self, now: Time) {
         self.context.now = now;
-        self.replicas.handle_synced(&mut self.context);
+        let lagging = std::mem::take(&mut self.lagging);
+        self.replicas.handle_synced(&mut self.context, &lagging);
         let syncs = self.owner.syncs_mut();
-        syncs.handle_own_synced(&mut self.context, &self.copies);
+        syncs.handle_own_synced(&mut self.context, &self.copies, lagging);
     }
 
     /// Whether this node has the current values of all its partitions, and no others to hand off.
@@ -164,10 +179,13 @@ impl LastValues {
         self.activate();
         let (readable, values) = (self.readable(), self.copies.values_mut());
         let added = backup::add(values, &readable, partitions, clocks, again, outcomes, now);
-        for partition in added.changed.iter() {
-            self.spread(partition);
+        let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
+        for (partition, names) in added.changed {
+            copies.note_merged(partition, true);
+            self.owner
+                .replicate_topics(context, copies, replicas, partition, &names);
             let syncs = self.owner.syncs_mut();
-            syncs.ack_when_synced(&mut self.context, &self.copies, partition, Ack::Restored);
+            syncs.ack_when_synced(context, copies, partition, Ack::Restored);
         }
         added.touched
     }

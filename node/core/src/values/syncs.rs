@@ -3,15 +3,16 @@
 //! so a slow disk delays only acks.
 //!
 //! The owner asks its replica to sync everything that it has received so far. One such request
-//! covers all waiting acks.
+//! covers all waiting acks, except those of *lagging* partitions, which did not fit into the batch.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::Context;
 use super::copies::Copies;
 use crate::copies::{Id, SyncBarrier};
 use crate::mesh::Instance;
 use crate::pubsub::MISSED;
+use crate::wire::PartitionSet;
 use crate::wire::values::{LastRecord, Message, Receipt};
 
 /// An ack that waits.
@@ -27,24 +28,28 @@ pub(super) enum Ack {
 
 #[derive(Clone, Copy, Debug)]
 struct Wait {
-    /// Its number, or 0 if this node has no disk.
+    /// Its number, or 0 if it does not wait for this node's disk.
     number: u64,
-    /// The copy at the replica, and the request for which it must have synced.
+    /// The copy at the replica, and the request for which it must have synced, or 0 once it has.
     request: Option<(u64, u64)>,
 }
 
 /// The requests to one replica: the last one that is needed, sent and answered.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 struct Requests {
     needed: u64,
     sent: u64,
     answered: u64,
+    /// The partitions for which that answer does not count.
+    lagging: PartitionSet,
+    /// Those of them that it must write first, because acks of messages wait for them.
+    hurried: BTreeSet<u16>,
 }
 
 /// The acks of an owner.
 ///
 /// Invariant: if this node or the replica has a disk, an ack is sent only after that disk has
-/// synced a batch that was taken after the ack was added.
+/// synced a batch that was taken after the ack was added, and in which its partition did not lag.
 #[derive(Debug, Default)]
 pub(super) struct Syncs {
     waiting: BTreeMap<(u16, Ack), Wait>,
@@ -52,6 +57,8 @@ pub(super) struct Syncs {
     batches: SyncBarrier<Option<u64>>,
     last_ack: u64,
     synced: u64,
+    /// The partitions for which the last synced batch does not count.
+    lagging: PartitionSet,
     replicas: BTreeMap<Instance, Requests>,
     last_request: u64,
     /// Receipts that are not sent yet, and whether their node must park. A new session must not
@@ -74,8 +81,27 @@ impl Syncs {
         self.waiting.range(key(0)..=key(u32::MAX)).next().is_some()
     }
 
+    /// The same for any message of a partition.
+    pub(super) fn holds_any_ack(&self, partition: u16) -> bool {
+        let [first, end] = [Ack::Done(Instance(0), 0, 0), Ack::Receipt(Instance(0), 0)];
+        self.waiting
+            .range((partition, first)..(partition, end))
+            .next()
+            .is_some()
+    }
+
+    /// The lagging partitions of this node's disk for which acks of messages wait.
+    pub(super) fn delayed(&self) -> impl Iterator<Item = u16> {
+        let all = (!self.lagging.is_empty()).then(|| self.waiting.keys());
+        let done = all
+            .into_iter()
+            .flatten()
+            .filter(|it| matches!(it.1, Ack::Done(..)));
+        done.map(|it| it.0).filter(|it| self.lagging.contains(*it))
+    }
+
     pub(super) fn awaits_batch(&self) -> bool {
-        self.batches.next().is_some()
+        self.batches.next().is_some() || !self.lagging.is_empty()
     }
 
     /// The disk takes the next batch.
@@ -173,13 +199,22 @@ impl Syncs {
             (Some(replica), _) => {
                 let requests = self.replicas.entry(replica.node).or_default();
                 let known = wait.request.filter(|(copy, _)| *copy == replica.copy);
-                let request = known.map_or(self.last_request + 1, |it| it.1);
+                let mut request = known.map_or(self.last_request + 1, |it| it.1);
+                if (1..=requests.answered).contains(&request) {
+                    let is_lagging = requests.lagging.contains(partition);
+                    let is_hurried = is_lagging && matches!(ack, Ack::Done(..));
+                    requests.hurried.extend(is_hurried.then_some(partition));
+                    request = if is_lagging { requests.answered + 1 } else { 0 };
+                }
                 wait.request = Some((replica.copy, request));
                 requests.needed = requests.needed.max(request);
-                requests.answered >= request
+                request == 0
             }
         };
-        let is_due = is_replicated && self.synced >= wait.number;
+        if self.synced >= wait.number && !self.lagging.contains(partition) {
+            wait.number = 0;
+        }
+        let is_due = is_replicated && wait.number == 0;
         if is_due {
             self.send_ack(context, copies, partition, ack);
         }
@@ -211,6 +246,15 @@ impl Syncs {
         }
     }
 
+    /// Asks a node to sync at once, and returns the number of the request.
+    pub(super) fn request(&mut self, context: &mut Context, node: Instance) -> u64 {
+        self.last_request += 1;
+        let requests = self.replicas.entry(node).or_default();
+        (requests.needed, requests.sent) = (self.last_request, self.last_request);
+        context.send(node, Message::Sync(self.last_request));
+        self.last_request
+    }
+
     /// Asks replicas to sync. Each has one open request, unless that may be lost (`again`).
     pub(super) fn send_requests(&mut self, context: &mut Context, again: bool) {
         if again {
@@ -218,6 +262,10 @@ impl Syncs {
                 .retain(|node, _| context.mesh.live().contains(node));
         }
         for (node, it) in &mut self.replicas {
+            if !it.hurried.is_empty() {
+                let hurried = std::mem::take(&mut it.hurried).into_iter().collect();
+                context.send(*node, Message::Hurry(hurried));
+            }
             let is_free = it.answered >= it.sent || again && !context.is_asking_to_sync(*node);
             if it.needed > it.answered && is_free {
                 self.last_request += 1;
@@ -238,22 +286,30 @@ impl Syncs {
         }
     }
 
-    /// A replica has synced everything before a request.
+    /// A replica has synced everything before a request, except the `lagging` partitions.
     pub(super) fn handle_replica_synced(
         &mut self,
         context: &mut Context,
         copies: &Copies,
         from: Instance,
         request: u64,
+        lagging: PartitionSet,
     ) {
         if let Some(requests) = self.replicas.get_mut(&from) {
             requests.answered = requests.answered.max(request.min(requests.sent));
+            requests.lagging = lagging;
             self.check_acks(context, copies);
         }
     }
 
     /// This node's disk has synced the last batch.
-    pub(super) fn handle_own_synced(&mut self, context: &mut Context, copies: &Copies) {
+    pub(super) fn handle_own_synced(
+        &mut self,
+        context: &mut Context,
+        copies: &Copies,
+        lagging: PartitionSet,
+    ) {
+        self.lagging = lagging;
         self.synced = self.batches.take_synced().unwrap_or(self.synced);
         self.check_acks(context, copies);
     }

@@ -8,7 +8,7 @@ use zmesh_zmtp::frames::{self, Item, WIDEST, item_at};
 use crate::copies::{Id, STAND_IN};
 use crate::mesh::{Instance, Time, mix};
 use crate::names::{deletes, name_of};
-use crate::wire::values::StoredEntry;
+use crate::wire::values::{StoredEntry, TopicEntries};
 
 /// Estimated memory of a kept message and of a topic, without their bytes.
 pub(super) const MESSAGE_BYTES: usize = 64;
@@ -16,6 +16,9 @@ pub(super) const TOPIC_BYTES: usize = 256;
 
 /// This many successive resends on a topic can be undone.
 pub(super) const MOST_HIDDEN: usize = 16;
+
+/// Longer messages of another copy are copied on arrival, so that its merge takes little time.
+const DETACHED_BYTES: usize = 512;
 
 /// A message of a topic, or its deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,12 +59,21 @@ impl Entry {
 }
 
 /// The memory that a topic of another copy would take.
-pub(super) fn cost_of(topic: &crate::wire::values::TopicEntries) -> usize {
+pub(super) fn cost_of(topic: &TopicEntries) -> usize {
     let entries = topic
         .entries
         .iter()
         .map(|it| it.message.len() + MESSAGE_BYTES);
     entries.sum::<usize>() + TOPIC_BYTES + topic.name.len()
+}
+
+/// Copies the long messages of a topic out of their buffer. It must precede a merge.
+pub(super) fn detach(topic: &mut TopicEntries) {
+    for entry in &mut topic.entries {
+        if entry.message.len() > DETACHED_BYTES {
+            entry.message = Bytes::copy_from_slice(&entry.message).into();
+        }
+    }
 }
 
 /// The last entries of a topic.
@@ -210,12 +222,21 @@ impl Topic {
         entries.drain(..first - hidden);
         let ranks = entries.iter().map(Entry::rank);
         let is_same = hidden == self.hidden.len() && ranks.eq(self.all().map(Entry::rank));
-        self.edits = self.edits.wrapping_add(u32::from(!is_same));
+        let is_edit = !is_same && !self.is_continued_by(&entries);
+        self.edits = self.edits.wrapping_add(u32::from(is_edit));
         self.hidden = entries.drain(..hidden).collect();
         self.has_deletion = entries.first().is_some_and(Entry::is_deletion);
         self.bytes = entries.iter().map(Entry::cost).sum();
         entries.shrink_to_fit();
         self.entries = entries.into();
+    }
+
+    /// Whether these are some of its last entries, followed by later ones.
+    fn is_continued_by(&self, entries: &[Entry]) -> bool {
+        let last = self.entries.back().map(|it| it.stamp);
+        let known = entries.partition_point(|it| Some(it.stamp) <= last);
+        let ranks = entries[..known].iter().rev().map(Entry::rank);
+        known < entries.len() && ranks.eq(self.all().rev().take(known).map(Entry::rank))
     }
 
     /// The last entry has arrived later than this copy has assumed. The disk must learn that, too.
@@ -313,13 +334,16 @@ impl From<Entry> for StoredEntry {
 }
 
 impl From<&StoredEntry> for Entry {
-    /// Copies the message, so that it does not keep the link's buffer alive.
+    /// Copies a short message, so that it does not keep the link's buffer alive. See [`detach`].
     fn from(entry: &StoredEntry) -> Self {
         Self {
             origin: entry.origin,
             number: entry.number,
             stamp: entry.stamp,
-            message: entry.message.to_vec().into(),
+            message: match entry.message.len() > DETACHED_BYTES {
+                true => entry.message.0.clone(),
+                false => entry.message.to_vec().into(),
+            },
         }
     }
 }

@@ -102,6 +102,22 @@ impl PartitionSet {
         rest.is_empty()
     }
 
+    /// Adds all partitions of another set.
+    pub(crate) fn unite(&mut self, other: &Self) {
+        let length = self.words.len().max(other.words.len().min(WORDS));
+        self.words.resize(length, 0);
+        for (word, other) in self.words.iter_mut().zip(&other.words) {
+            *word |= other;
+        }
+    }
+
+    /// The partitions that another set lacks.
+    pub(crate) fn without(&self, other: &Self) -> Self {
+        let mut rest = self.clone();
+        rest.subtract(other);
+        rest
+    }
+
     /// Removes all partitions of another set.
     pub fn subtract(&mut self, other: &Self) {
         for (word, other) in self.words.iter_mut().zip(&other.words) {

@@ -17,6 +17,9 @@ use crate::mesh::Instance;
 /// streams of their own.
 pub const KEPT: u16 = 1 << 14;
 
+/// The link version that has added [`Message::Delta`] and the messages after it.
+pub(crate) const DELTA_PROTOCOL: u16 = 15;
+
 /// No sequence number gets this high, so adding to one cannot overflow.
 const HIGHEST: u64 = u64::MAX / 2;
 
@@ -97,6 +100,26 @@ pub struct Part {
     pub end: Option<End>,
 }
 
+/// What the receiver of a [`Message::Delta`] must already have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Basis {
+    /// The topics and keys with this digest. The piece has none of them.
+    Digest(Digest),
+    /// The replica with all earlier changes. The piece has only the topics that have changed.
+    Replica,
+    /// The previous piece, whose last topic continues in the first topic of this one.
+    Piece,
+}
+
+/// Identifies the topics and keys of a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Digest {
+    /// The hash of their names, ids and stamps.
+    pub hash: u128,
+    /// The longest silence of a topic with messages.
+    pub silent_ms: u64,
+}
+
 /// Confirms that the owner and its replica have merged a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Receipt {
@@ -168,52 +191,47 @@ pub enum Message {
     Synced(u64),
     /// Node with parked copies → owner: asks for the topics that have ended in these partitions.
     AskFinished(PartitionSet),
-    /// Ignored. It is the answer of version 0.2.0.
-    FinishedIds(u16, Vec<FinishedIds>),
+    /// No longer sent.
+    FinishedIds(Retired),
     /// Owner → draining node with a disk: there is no replica, so it must park what it releases.
     Park,
-    /// Ignored, like the next three. Version 13 asks a coordinator which nodes must get its claim,
-    /// and sends it to all if no answer comes.
-    Locate {
-        /// The term of the claim.
-        term: u64,
-        /// Its partitions.
-        partitions: PartitionSet,
-    },
-    /// The answer.
-    Located {
-        /// The term.
-        term: u64,
-        /// A digest of all nodes that were polled.
-        polled: u64,
-        /// Those that hold some of the partitions, or have not answered.
-        holders: Vec<Instance>,
-    },
-    /// Coordinator → all nodes: asks which of these partitions they hold.
-    Poll {
-        /// Identifies the answer.
-        number: u64,
-        /// The highest term of the claims.
-        term: u64,
-        /// The partitions of the claims.
-        partitions: PartitionSet,
-    },
-    /// The answer.
-    Held {
-        /// The number of the poll.
-        number: u64,
-        /// Those that the sender owns, has a copy of, or is assigned by its ring.
-        partitions: PartitionSet,
-    },
+    /// No longer sent.
+    Locate(Retired),
+    /// No longer sent.
+    Located(Retired),
+    /// No longer sent.
+    Poll(Retired),
+    /// No longer sent.
+    Held(Retired),
     /// To all nodes: the present stamp of the sender.
     Clock(u64),
     /// Entries for topics that the receiver has in a partition. Answers [`Message::AskFinished`].
-    /// Version 0.2.0 sends its hidden entries in it, before a copy.
     Overwritten(u16, Vec<TopicEntries>),
     /// Owner → all nodes: asks whether they have offered their copies of these partitions.
     AskOffered(u64, PartitionSet),
     /// The answer, with the same number. It follows the last of these copies.
     Offered(u64),
+    /// A [`Message::Merge`] without what the receiver probably has.
+    Delta(Basis, Box<Part>),
+    /// The answer to an offer with a digest.
+    Compared {
+        /// The partition.
+        partition: u16,
+        /// The number of the offer.
+        offer: u64,
+        /// Whether the digest has matched. Otherwise, the whole copy must follow.
+        is_equal: bool,
+    },
+    /// A part of [`Message::Claimed`] with this term. It follows the copies of these partitions.
+    Granted(u64, PartitionSet),
+    /// Owner → other nodes: operations wait for the copies of these partitions, or for their sync.
+    Hurry(PartitionSet),
+    /// New owner → other nodes: a reader of this prefix waits for the claim with this term.
+    Search(u64, Vec<u8>),
+    /// The answer: the sender's copies of these claimed partitions have no such topic.
+    Searched(u64, Vec<u8>, PartitionSet),
+    /// A [`Message::Synced`] that does not count for these partitions.
+    SyncedExcept(u64, PartitionSet),
 }
 
 /// A request for the kept messages of topics with a prefix.
@@ -242,6 +260,10 @@ impl Message {
             | Self::Elsewhere(_)
             | Self::Clock(_)
             | Self::AskOffered(..)
+            | Self::Compared { .. }
+            | Self::Hurry(_)
+            | Self::Search(..)
+            | Self::Searched(..)
             | Self::Fetch(_) => true,
             Self::Begin { .. }
             | Self::Replicate(_)
@@ -259,6 +281,9 @@ impl Message {
             | Self::FinishedIds(..)
             | Self::Overwritten(..)
             | Self::Offered(_)
+            | Self::Delta(..)
+            | Self::Granted(..)
+            | Self::SyncedExcept(..)
             | Self::Park => false,
         }
     }
@@ -267,6 +292,7 @@ impl Message {
     pub fn bodies(&self) -> impl Iterator<Item = &Body> + Clone {
         let (topics, stamped): (&[TopicEntries], &[Stamped]) = match self {
             Self::Merge(piece) => (&piece.contents.topics, &piece.unfinished),
+            Self::Delta(_, piece) => (&piece.contents.topics, &piece.unfinished),
             Self::Overwritten(_, topics) => (topics, &[]),
             Self::Append(records) => (&[], records),
             _ => (&[], &[]),

@@ -10,6 +10,7 @@ mod parking;
 mod repairs;
 mod rules;
 mod stale;
+mod values;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

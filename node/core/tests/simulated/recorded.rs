@@ -30,10 +30,23 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-14-shortcuts.txt"),
     include_str!("recorded/links-14-copies.txt"),
     include_str!("recorded/links-14-barriers.txt"),
+    include_str!("recorded/links-15-values.txt"),
 ];
 
 /// The kinds and variants that no supported version sends.
-const RETIRED: [(u32, u32); 6] = [(2, 22), (4, 0), (4, 11), (4, 13), (5, 1), (5, 2)];
+const RETIRED: [(u32, u32); 11] = [
+    (2, 22),
+    (4, 0),
+    (4, 11),
+    (4, 13),
+    (5, 1),
+    (5, 2),
+    (5, 18),
+    (5, 20),
+    (5, 21),
+    (5, 22),
+    (5, 23),
+];
 
 const LIMITS: FrameLimits = FrameLimits {
     message_bytes: 1 << 20,

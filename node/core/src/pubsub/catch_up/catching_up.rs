@@ -52,6 +52,7 @@ pub(crate) struct CatchingUp {
     asked: HashMap<u64, (ClientId, Vec<u8>), FixedState>,
     last_id: u64,
     large: LargeValues,
+    owners: arrival::Owners,
 }
 
 impl Reading {

@@ -25,6 +25,10 @@ impl Orders {
         }
     }
 
+    pub(crate) fn rules(&self) -> &[TopicRule] {
+        &self.rules
+    }
+
     /// The rule for a topic: the one with the longest matching prefix.
     pub(crate) fn rule_of(&mut self, topic: &[u8]) -> Option<&TopicRule> {
         if self.rules.is_empty() {

@@ -1,27 +1,78 @@
 //! Finds the values with `notify-expiry` when they expire. Others can wait for the next search of
 //! their partition, because readers skip them.
 
-use super::{PartitionCopy, Store, clock};
+use super::forgetting::AWAIT_RULE;
+use super::{PartitionCopy, Store, clock, has_expired};
 use crate::mesh::Time;
 use crate::pubsub::Orders;
+use crate::settings::TopicRule;
+use crate::values::budget::Budget;
+use crate::values::topic::Topic;
 use crate::wire::PartitionSet;
+
+/// Whether the topics with a rule never expire.
+pub(super) fn is_lasting(rule: Option<&TopicRule>) -> bool {
+    rule.is_some_and(|it| it.keep > 0 && it.keep_for.is_none())
+}
 
 impl Store {
     pub(in crate::values) fn keep_for(&mut self, name: &[u8]) -> Option<Time> {
         self.rules.rule_of(name)?.keep_for
     }
 
-    /// Forgets these values if they have expired. Returns the partitions that have lost any since
-    /// the last call, also by eviction.
-    pub(crate) fn expire_notifying(&mut self, now: Time) -> PartitionSet {
+    /// Plans a search of the partitions in which one of these values may have expired.
+    pub(crate) fn plan_notifying(&mut self, now: Time) {
         let is_due = |it: &PartitionCopy| it.expires_at.is_some_and(|at| at <= clock(now));
         if self.rules.notifies_any() {
-            let due = self.copies.iter_mut().filter(|it| is_due(it.1));
-            for partition in Vec::from_iter(due.map(|it| it.0)) {
-                self.expire(partition, now);
-            }
+            let due = self.copies.iter().filter(|it| is_due(it.1));
+            self.unsearched.extend(due.map(|it| it.0));
+        }
+    }
+
+    /// Plans a search of a partition, if any of its topics can expire.
+    pub(crate) fn plan_search(&mut self, partition: u16) {
+        if self.copies.get(&partition).is_some_and(|it| !it.is_lasting) {
+            self.unsearched.insert(partition);
+        }
+    }
+
+    /// Forgets what is due, as far as the budget allows. Returns the partitions that have lost a
+    /// value with `notify-expiry` since the last call, also by eviction.
+    pub(in crate::values) fn sweep(&mut self, budget: &mut Budget, now: Time) -> PartitionSet {
+        self.expire_history(budget, now);
+        self.apply_rules(budget, now);
+        while !self.unsearched.is_empty() && budget.allows(now) {
+            let later = self.unsearched.range(self.searched + 1..).next();
+            self.searched = *later.or(self.unsearched.first()).expect("it is not empty");
+            self.unsearched.remove(&self.searched);
+            budget.spend(self.topics_in(self.searched));
+            self.expire(self.searched, now);
         }
         std::mem::take(&mut self.unannounced)
+    }
+
+    /// Forgets the topics of a partition that have been silent for too long.
+    pub(super) fn expire(&mut self, partition: u16, now: Time) {
+        let Some(copy) = self.copies.get_mut(&partition) else {
+            return;
+        };
+        let has_waited = copy.merged_at + AWAIT_RULE <= now;
+        copy.is_lasting = true;
+        let is_over = |topic: &&Topic| {
+            let rule = self.rules.rule_of(&topic.name);
+            copy.is_lasting &= is_lasting(rule) || topic.messages() == 0;
+            match rule {
+                Some(rule) if rule.keep > 0 => has_expired(topic, rule.keep_for, now),
+                _ => has_waited && has_expired(topic, Some(AWAIT_RULE), now),
+            }
+        };
+        let over = copy.topics.values().filter(is_over);
+        let over = Vec::from_iter(over.map(|topic| topic.name.clone()));
+        over.iter().for_each(|name| self.forget_topic(name, now));
+        let copy = self.copies.get_mut(&partition);
+        if let Some(copy) = copy.filter(|it| it.expires_at.is_some()) {
+            copy.find_expiry(&mut self.rules);
+        }
     }
 }
 

@@ -5,16 +5,16 @@
 //!
 //! Only new messages evict. Merges and a lower limit erase nothing, because their values are acked.
 
-use bytes::Bytes;
 use zmesh_partition::Partition;
 use zmesh_zmtp::frames::WIDEST;
 
-use super::{Store, clock, has_expired, keep_of, unmarked_body};
+use super::{Store, clock, unmarked_body};
 use crate::copies::REMEMBERED;
 use crate::mesh::{Instance, Time};
 use crate::names::name_of;
 use crate::pubsub::{Orders, for_each_message};
-use crate::settings::{Shares, TopicRule};
+use crate::settings::Shares;
+use crate::values::budget::Budget;
 use crate::values::topic::Topic;
 use crate::wire::values::Record;
 
@@ -32,59 +32,13 @@ const MOST_ORIGINS: usize = 1024;
 
 /// Messages that arrive without a rule stay for as long as the rules of an absent member count. If
 /// they are from a disk, the member with the rule may be absent.
-const AWAIT_RULE: Time = Time::from_secs(3600);
+pub(super) const AWAIT_RULE: Time = Time::from_secs(3600);
 
 pub(super) fn is_kept(rules: &mut Orders, name: &[u8]) -> bool {
     rules.rule_of(name).is_some_and(|rule| rule.keep > 0)
 }
 
 impl Store {
-    /// Replaces the rules, and forgets the topics that have lost theirs.
-    pub(crate) fn set_rules(&mut self, rules: &[TopicRule], limit: usize, now: Time) {
-        let mut before = Orders::default();
-        before.set_rules(rules);
-        std::mem::swap(&mut before, &mut self.rules);
-        (self.limit, self.taken_over) = (Some(limit), 0);
-        for name in self.live_names() {
-            if is_kept(&mut before, &name) && !is_kept(&mut self.rules, &name) {
-                self.forget_topic(&name, now);
-            } else if keep_of(&mut self.rules, &name) < keep_of(&mut before, &name) {
-                // This may be a mistake, and readers get no more than `keep` in any case.
-                self.trim_at = Some(now + AWAIT_RULE);
-            }
-        }
-        for (_, copy) in self.copies.iter_mut() {
-            copy.find_expiry(&mut self.rules);
-        }
-        self.trim(now);
-        self.accept_size();
-    }
-
-    fn live_names(&self) -> Vec<Bytes> {
-        let live = self.index.live.by_silence.iter();
-        let live = live.chain(&self.index.protected.by_silence);
-        live.map(|(_, name)| name.clone()).collect()
-    }
-
-    /// Forgets the messages beyond a lowered `keep`, if that is due by this time, or if they
-    /// take room that others need.
-    pub(crate) fn trim(&mut self, by: Time) {
-        let lacks_room = self.limit.is_some_and(|it| self.index.bytes() > it);
-        if self.trim_at.take_if(|at| *at <= by || lacks_room).is_none() {
-            return;
-        }
-        for name in self.live_names() {
-            let keep = keep_of(&mut self.rules, &name);
-            let copy = self.copies.get_mut(&Partition::of_topic(&name).get());
-            let copy = copy.expect("each topic is in its partition");
-            self.index.change(&mut copy.topics, &name, |topic| {
-                let older = topic.entries().iter().rev().skip(keep);
-                topic.forgotten = older.fold(topic.forgotten, |most, it| most.max(it.stamp));
-                topic.cut(keep, 0);
-            });
-        }
-    }
-
     /// Replaces the topics of restricted clients.
     pub(crate) fn set_shares(&mut self, shares: Shares) {
         let topics = self.copies.values().flat_map(|it| it.topics.values());
@@ -162,14 +116,15 @@ impl Store {
         }
     }
 
-    fn forget_topic(&mut self, name: &[u8], now: Time) {
+    pub(super) fn forget_topic(&mut self, name: &[u8], now: Time) {
         let partition = Partition::of_topic(name).get();
         let copy = self.copies.get_mut(&partition);
         let copy = copy.expect("each topic is in its partition");
-        self.index.change(&mut copy.topics, name, |topic| {
-            topic.forget();
-            topic.touched = clock(now);
-        });
+        self.index
+            .change(partition, &mut copy.topics, name, |topic| {
+                topic.forget();
+                topic.touched = clock(now);
+            });
         if self.rules.notifies_after(name).is_some() {
             self.unannounced.insert(partition);
         }
@@ -193,7 +148,7 @@ impl Store {
             let at = self.forgotten_at.entry(partition).or_default();
             *at = written.max(*at);
         }
-        let stamp = self.index.remove(&mut copy.topics, name);
+        let stamp = self.index.remove(partition, &mut copy.topics, name);
         copy.forgotten = copy.forgotten.max(stamp);
     }
 
@@ -208,22 +163,28 @@ impl Store {
     }
 
     /// Forgets old deletions. Also forgets old keys and hidden entries, unless the keys are held.
-    pub(crate) fn expire_history(&mut self, now: Time) {
+    pub(super) fn expire_history(&mut self, budget: &mut Budget, now: Time) {
         while let Some((since, name)) = self.index.ended.oldest() {
             // Deletions beyond their share wait for a node that is cut off, or restarts.
             let is_excess = self.index.ended.bytes > self.history_limit() && !self.holds_keys();
-            if clock(now) < since + if is_excess { REMEMBERED } else { HISTORY } {
+            let end = since + if is_excess { REMEMBERED } else { HISTORY };
+            if clock(now) < end || !budget.allows(now) {
                 break;
             }
+            budget.spend(1);
             self.remove_ended(&name);
         }
-        self.keys.expire(clock(now));
+        self.keys.expire(budget, now);
         while !self.keys.are_held()
             && let Some(name) = self.index.hiding.first().cloned()
+            && budget.allows(now)
         {
-            let copy = self.copies.get_mut(&Partition::of_topic(&name).get());
+            budget.spend(1);
+            let partition = Partition::of_topic(&name).get();
+            let copy = self.copies.get_mut(&partition);
             let topics = &mut copy.expect("each topic is in its partition").topics;
-            self.index.change(topics, &name, |it| it.cut(usize::MAX, 0));
+            self.index
+                .change(partition, topics, &name, |it| it.cut(usize::MAX, 0));
         }
     }
 
@@ -240,31 +201,13 @@ impl Store {
         }
     }
 
-    /// Forgets the topics of a partition that have been silent for too long.
-    pub(crate) fn expire(&mut self, partition: u16, now: Time) {
-        let Some(copy) = self.copies.get_mut(&partition) else {
-            return;
-        };
-        let is_over = |topic: &&Topic| match self.rules.rule_of(&topic.name) {
-            Some(rule) if rule.keep > 0 => has_expired(topic, rule.keep_for, now),
-            _ => copy.merged_at + AWAIT_RULE <= now && has_expired(topic, Some(AWAIT_RULE), now),
-        };
-        let over = copy.topics.values().filter(is_over);
-        let over: Vec<Bytes> = over.map(|topic| topic.name.clone()).collect();
-        over.iter().for_each(|name| self.forget_topic(name, now));
-        let copy = self.copies.get_mut(&partition);
-        if let Some(copy) = copy.filter(|it| it.expires_at.is_some()) {
-            copy.find_expiry(&mut self.rules);
-        }
-    }
-
     /// Forgets a whole partition, because other nodes have it.
     pub(crate) fn forget(&mut self, partition: u16) {
         let Some(mut copy) = self.copies.remove(&partition) else {
             return;
         };
         while let Some(name) = copy.topics.first().map(|it| it.name.clone()) {
-            self.index.remove(&mut copy.topics, &name);
+            self.index.remove(partition, &mut copy.topics, &name);
         }
         self.taken_over = self.taken_over.min(self.index.bytes());
         self.index.note_numbers(partition);

@@ -1,10 +1,10 @@
 //! Finds the topics of all partitions by name and by silence, and counts their memory.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::rows::Changed;
+use super::changed::Changed;
 use super::topics::Topics;
 use crate::mesh::Time;
 use crate::settings::Shares;
@@ -20,7 +20,8 @@ const HIDDEN_BYTES: usize = 4 << 20;
 /// All topics. Each change of a topic goes through [`Index::change`].
 #[derive(Debug, Default)]
 pub(super) struct Index {
-    pub(super) names: BTreeSet<Bytes>,
+    /// Each name with its partition.
+    pub(super) names: BTreeMap<Bytes, u16>,
     /// Topics with messages that may be evicted, and those with one of the `prefixes`.
     pub(super) live: List,
     pub(super) protected: List,
@@ -49,6 +50,7 @@ impl Index {
     /// Changes a topic. It is created if it is missing, and removed if nothing is left of it.
     pub(super) fn change<T>(
         &mut self,
+        partition: u16,
         topics: &mut Topics,
         name: &[u8],
         change: impl FnOnce(&mut Topic) -> T,
@@ -62,7 +64,7 @@ impl Index {
         let hidden = topic.hidden_cost();
         let result = change(topic);
         if let Some((changed, before)) = self.changed.as_mut().zip(before) {
-            changed.note(topic, before, was_void);
+            changed.note(partition, topic, before, was_void);
         }
         self.note_hidden(topic, hidden);
         self.messages = self.messages + topic.messages() - messages;
@@ -96,7 +98,7 @@ impl Index {
             return result;
         }
         if was_void {
-            self.names.insert(topic.name.clone());
+            self.names.insert(topic.name.clone(), partition);
         }
         if is_moved {
             topic.listed = topic.touched;
@@ -127,7 +129,7 @@ impl Index {
     /// The numbers of a partition have changed.
     pub(super) fn note_numbers(&mut self, partition: u16) {
         if let Some(changed) = &mut self.changed {
-            changed.partitions.insert(partition);
+            changed.note_numbers(partition);
         }
     }
 
@@ -182,8 +184,8 @@ impl Index {
     }
 
     /// Removes a topic without a trace. Returns its stamp.
-    pub(super) fn remove(&mut self, topics: &mut Topics, name: &[u8]) -> u64 {
-        self.change(topics, name, |topic| {
+    pub(super) fn remove(&mut self, partition: u16, topics: &mut Topics, name: &[u8]) -> u64 {
+        self.change(partition, topics, name, |topic| {
             let stamp = topic.stamp();
             topic.cut(0, 0);
             topic.forgotten = 0;

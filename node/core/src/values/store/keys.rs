@@ -7,6 +7,7 @@ use foldhash::fast::FixedState;
 use crate::copies::{Id, KeyOrder, MOST_KEYS, REMEMBERED};
 use crate::memory::Shrink;
 use crate::mesh::Time;
+use crate::values::budget::Budget;
 
 /// An attempt to publish an acked message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,10 +109,13 @@ impl Keys {
         self.are_held() && self.attempts.contains_key(&partition)
     }
 
-    /// Forgets old keys.
-    pub(super) fn expire(&mut self, clock: Time) {
+    /// Forgets old keys, as far as the budget allows.
+    pub(super) fn expire(&mut self, budget: &mut Budget, now: Time) {
+        let clock = super::clock(now);
         self.held_until.take_if(|at| *at <= clock);
-        while !self.are_held() && self.forget_oldest(clock - REMEMBERED) {}
+        while !self.are_held() && budget.allows(now) && self.forget_oldest(clock - REMEMBERED) {
+            budget.spend(1);
+        }
     }
 
     /// Returns `false` if no key was stored by this time.

@@ -5,8 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use zmesh_partition::Partition;
 
+use super::batches::row_bytes;
 use super::keys::Attempt;
 use super::{PartitionCopy, Store, clock, has_expired, keep_in};
 use crate::copies::Id;
@@ -16,12 +18,12 @@ use crate::values::topic::{self, Entry, Length, MOST_HIDDEN, Topic};
 use crate::wire::values::{Contents, FinishedIds, Key, TopicEntries};
 
 /// Ages are too low by their time in transit, so a smaller difference corrects nothing.
-const AGE_ERROR: Time = Time::from_secs(5);
+pub(super) const AGE_ERROR: Time = Time::from_secs(5);
 
 /// The later attempts that a merge has revealed, by id: what each has displaced, and the first one.
 type Resends = BTreeMap<Id, (u64, Attempt)>;
 
-fn age_ms(since: Time, now: Time) -> u64 {
+pub(super) fn age_ms(since: Time, now: Time) -> u64 {
     clock(now).saturating_sub(since).as_millis() as u64
 }
 
@@ -48,10 +50,22 @@ impl Store {
         let topics = copy.topics.values().flat_map(|it| export(it, now));
         Contents {
             topics: topics.collect(),
-            finished: copy.highest(now),
             keys,
+            ..self.export_only(partition, &[], now)
+        }
+    }
+
+    /// The same with only these topics, and without keys.
+    pub(crate) fn export_only(&self, partition: u16, names: &[Bytes], now: Time) -> Contents {
+        let Some(copy) = self.copies.get(&partition) else {
+            return Contents::default();
+        };
+        let topics = names.iter().filter_map(|it| copy.topics.get(it));
+        Contents {
+            topics: topics.flat_map(|it| export(it, now)).collect(),
+            finished: copy.highest(now),
             forgotten: copy.forgotten,
-            converted: 0,
+            ..Contents::default()
         }
     }
 
@@ -70,6 +84,7 @@ impl Store {
         now: Time,
     ) -> bool {
         topics.retain(|it| self.topic(&it.name).is_some() && is_sound(it, partition));
+        topics.iter_mut().for_each(topic::detach);
         let known = Contents {
             topics,
             ..Contents::default()
@@ -79,9 +94,13 @@ impl Store {
 
     /// Merges another copy of a partition into this node's. Returns whether it had anything new.
     pub(crate) fn merge(&mut self, partition: u16, other: Contents, now: Time) -> bool {
+        let bytes = other.topics.iter().map(row_bytes).sum();
         let is_new = self.merge_copy(partition, other, now);
         if is_new {
             self.index.note_numbers(partition);
+        }
+        if let Some(changed) = &mut self.index.changed {
+            changed.note_merged(partition, bytes);
         }
         self.accept_size();
         is_new
@@ -100,7 +119,11 @@ impl Store {
         copy.forgotten = copy.forgotten.max(other.forgotten).max(other.converted);
         // Their keys can also reveal resends in topics that they do not have.
         let is_hit = |it: &&Topic| it.all().any(|it| resends.contains_key(&it.id()));
-        let hit = copy.topics.values().filter(is_hit);
+        let hit = copy
+            .topics
+            .values()
+            .take_while(|_| !resends.is_empty())
+            .filter(is_hit);
         let hit: Vec<TopicEntries> = hit.map(|it| without_entries(&it.name)).collect();
         for parts in listed.chain(hit.chunks(1)) {
             let theirs = &parts[parts.len() - 1];
@@ -115,9 +138,11 @@ impl Store {
                 keep: keep_in(rule),
                 hidden: self.index.room_to_hide(self.keys.are_held()),
             };
-            is_new |= self.index.change(&mut copy.topics, &theirs.name, |topic| {
-                merge_topic(topic, parts, &resends, length, keep_for, now)
-            });
+            is_new |= self
+                .index
+                .change(partition, &mut copy.topics, &theirs.name, |topic| {
+                    merge_topic(topic, parts, &resends, length, keep_for, now)
+                });
             copy.latest = copy.latest.max(theirs.forgotten);
             for entry in &theirs.entries {
                 copy.latest = copy.latest.max(entry.stamp);
@@ -131,7 +156,7 @@ impl Store {
         }
         copy.latest = copy.latest.max(copy.forgotten);
         self.stamps.observe(copy.latest, now);
-        copy.merged_at = now;
+        (copy.merged_at, copy.is_lasting) = (now, false);
         if self.rules.notifies_any() {
             copy.search_at(clock(now));
         }

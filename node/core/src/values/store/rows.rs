@@ -1,9 +1,6 @@
 //! Converts between the copies of partitions and their rows on a disk.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use bytes::Bytes;
-use zmesh_partition::Partition;
+use std::collections::BTreeMap;
 
 use super::merging::parts;
 use super::{PartitionCopy, Store, clock};
@@ -11,63 +8,10 @@ use crate::disk::{
     Clocks, EntryRow, FinishedRow, KeyRow, PartitionRows, SeenRow, TopicRows, millis,
 };
 use crate::mesh::{Instance, Time};
-use crate::values::topic::{self, Outline, Topic};
+use crate::values::topic::{self, Topic};
 use crate::wire::values::{Contents, FinishedIds, Key, StoredEntry, TopicEntries};
 
-/// What has changed since the disk last got a batch.
-#[derive(Debug, Default)]
-pub(in crate::values) struct Changed {
-    /// Each topic with the stamp up to which its rows are still right, if any are.
-    pub(super) topics: BTreeMap<Bytes, Option<u64>>,
-    /// Those of them that have no rows yet.
-    new: BTreeSet<Bytes>,
-    pub(super) partitions: BTreeSet<u16>,
-}
-
-impl Changed {
-    /// Notes a topic, if it differs from its outline before a change.
-    pub(super) fn note(&mut self, topic: &Topic, before: Outline, was_void: bool) {
-        let after = topic.outline();
-        if after == before {
-            return;
-        }
-        // Otherwise, topics that come and go would fill the memory while the disk is stuck.
-        if topic.is_void() && self.new.remove(&topic.name) {
-            self.topics.remove(&topic.name);
-            self.partitions
-                .insert(Partition::of_topic(&topic.name).get());
-            return;
-        }
-        if was_void && !self.topics.contains_key(&topic.name) {
-            self.new.insert(topic.name.clone());
-        }
-        // A lower `keep` must only erase, so that it frees a full disk. The entries that stay are
-        // later than the forgotten stamp, so that can wait for the next row.
-        let is_trimmed = after.last == before.last && after.entries < before.entries;
-        let is_appended =
-            after.edits == before.edits && (after.forgotten == before.forgotten || is_trimmed);
-        match self.topics.get_mut(&topic.name) {
-            Some(written) => *written = written.filter(|_| is_appended),
-            None => drop(
-                self.topics
-                    .insert(topic.name.clone(), before.last.filter(|_| is_appended)),
-            ),
-        }
-    }
-}
-
 impl Store {
-    /// From now on, changes are noted for a disk.
-    pub(in crate::values) fn note_changes(&mut self) {
-        self.index.changed = Some(Changed::default());
-        self.keys.new = Some(BTreeSet::new());
-    }
-
-    pub(in crate::values) fn has_changes(&self) -> bool {
-        let changed = self.index.changed.as_ref();
-        changed.is_some_and(|it| !it.topics.is_empty() || !it.partitions.is_empty())
-    }
-
     /// The least age of the deletions that were forgotten since the last call, by partition.
     pub(in crate::values) fn take_forgotten(&mut self, now: Time) -> BTreeMap<u16, Time> {
         let touched = std::mem::take(&mut self.forgotten_at).into_iter();
@@ -76,32 +20,12 @@ impl Store {
             .collect()
     }
 
-    /// The rows that have changed.
-    pub(in crate::values) fn take_rows(
-        &mut self,
-        clocks: Clocks,
-        now: Time,
-    ) -> (BTreeMap<u16, PartitionRows>, Vec<KeyRow>) {
-        let changed = self.index.changed.as_mut().map(std::mem::take);
-        let Changed {
-            topics,
-            partitions,
-            mut new,
-        } = changed.unwrap_or_default();
-        let empty = |partition| (partition, PartitionRows::default());
-        let mut all = BTreeMap::from_iter(partitions.into_iter().map(empty));
-        for (name, written) in topics {
-            let topic = self.topic(&name);
-            let rows = topic.map(|it| topic_rows(it, written, clocks, now));
-            let partition = all.entry(Partition::of_topic(&name).get()).or_default();
-            partition.new_topics.extend(new.take(&name));
-            partition.topics.insert(name, rows.unwrap_or_default());
-        }
-        for (partition, rows) in &mut all {
-            rows.seen = self.copies.get(partition).map(|it| it.row(clocks, now));
-        }
-        let keys = self.keys.new.as_mut().map(std::mem::take);
-        let keys = keys.into_iter().flatten().filter_map(|(partition, key)| {
+    /// The keys of a partition that the disk lacks.
+    pub(super) fn take_keys(&mut self, partition: u16, clocks: Clocks, now: Time) -> Vec<KeyRow> {
+        let new = self.keys.new.iter_mut();
+        let new =
+            new.flat_map(|it| it.extract_if((partition, 0)..=(partition, u128::MAX), |_| true));
+        let keys = Vec::from_iter(new).into_iter().filter_map(|(_, key)| {
             let it = self.keys.get(partition, key)?;
             Some(KeyRow {
                 partition,
@@ -111,7 +35,7 @@ impl Store {
                 follows: it.displaced,
             })
         });
-        (all, keys.collect())
+        keys.collect()
     }
 
     /// Merges a partition from this node's disk.
@@ -122,9 +46,13 @@ impl Store {
         clocks: Clocks,
         now: Time,
     ) {
-        // The rows are right as they are, unless the merge meets another copy.
-        let is_first = !self.copies.contains_key(&partition);
-        let changed = self.index.changed.take_if(|_| is_first);
+        // The rows are right as they are. A copy that has arrived before is merged into them, so
+        // that only the difference is written.
+        let has_arrived = self.copies.contains_key(&partition);
+        let arrived = has_arrived.then(|| self.export(partition, now));
+        let latest = self.latest_stamp(partition);
+        self.forget(partition);
+        let changed = self.index.changed.take();
         let new_keys = self.keys.new.take();
         let key = |it: KeyRow| Key {
             key: it.key,
@@ -147,10 +75,12 @@ impl Store {
             },
             now,
         );
-        self.index.changed = changed.or(self.index.changed.take());
+        self.index.changed = changed;
         self.keys.new = new_keys;
-        if !is_first {
-            self.index.note_numbers(partition);
+        if let Some(arrived) = arrived {
+            self.merge(partition, arrived, now);
+            let copy = self.copies.get_or_default(partition);
+            copy.latest = copy.latest.max(latest);
         }
         self.accept_size();
     }
@@ -175,7 +105,7 @@ fn before(stored: u64, at: Time, now: Time) -> u64 {
 }
 
 impl PartitionCopy {
-    fn row(&self, clocks: Clocks, now: Time) -> SeenRow {
+    pub(super) fn row(&self, clocks: Clocks, now: Time) -> SeenRow {
         let ids = self.highest(now).into_iter().map(|it| FinishedRow {
             origin: it.origin.0,
             used_at: clocks.running.saturating_sub(it.age_ms),
@@ -190,7 +120,12 @@ impl PartitionCopy {
 }
 
 /// The rows of the entries after the stamp `written`, or of all.
-fn topic_rows(topic: &Topic, written: Option<u64>, clocks: Clocks, now: Time) -> TopicRows {
+pub(super) fn topic_rows(
+    topic: &Topic,
+    written: Option<u64>,
+    clocks: Clocks,
+    now: Time,
+) -> TopicRows {
     let row = |message| EntryRow {
         forgotten: topic.forgotten,
         touched_at: (
@@ -235,7 +170,7 @@ pub(in crate::values) fn topic_entries(
             message,
         })
     });
-    TopicEntries {
+    let mut topic = TopicEntries {
         name: name.to_vec(),
         silent_ms: match is_live {
             true => clocks.elapsed.saturating_sub(touched_at.1),
@@ -243,7 +178,9 @@ pub(in crate::values) fn topic_entries(
         },
         forgotten,
         entries: entries.collect(),
-    }
+    };
+    topic::detach(&mut topic);
+    topic
 }
 
 fn contents(rows: PartitionRows, clocks: Clocks) -> Contents {

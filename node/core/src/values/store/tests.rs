@@ -1,6 +1,7 @@
 //! Tests of storing, merging and forgetting values.
 
 mod laws;
+mod work;
 
 use zmesh_zmtp::frames::message;
 
@@ -69,6 +70,17 @@ fn read_at(values: &mut Store, topic: &str, now: Time) -> Vec<String> {
 
 fn read(values: &mut Store) -> Vec<String> {
     read_at(values, TOPICS[0], NOW)
+}
+
+fn expire_history(values: &mut Store, now: Time) {
+    (0..10).for_each(|_| values.expire_history(&mut Default::default(), now));
+}
+
+/// The number of topics that the disk lacks.
+fn unwritten(values: &mut Store) -> usize {
+    values.lift_batch_limit();
+    let (rows, _) = values.take_rows(crate::disk::Clocks::new(DAY), NOW);
+    rows.values().map(|it| it.topics.len()).sum()
 }
 
 fn export(values: &Store) -> Contents {
@@ -173,7 +185,7 @@ fn hidden_entries_stay_within_their_limits_and_end_with_the_keys() {
     }
     assert_eq!(values.topic(b"t 1").map(Topic::hidden), Some(16));
     assert_eq!((values.stats().messages, values.stats().evicted), (100, 0));
-    values.expire_history(NOW + DAY);
+    expire_history(&mut values, NOW + DAY);
     assert_eq!(values.index.hidden_bytes, 0);
     assert_eq!(export(&values).topics.len(), 100);
 }
@@ -324,7 +336,7 @@ fn deletions_stay_for_a_week() {
     write(&mut values, (2, 1), TOPICS[0], "", 2);
     let mut after = |days| {
         let now = NOW + days * DAY;
-        values.expire_history(now);
+        expire_history(&mut values, now);
         values.expire(partition(), now);
         let copy = values.export(partition(), now);
         (copy.topics.len(), copy.forgotten >= 2_000_000_000)
@@ -341,7 +353,7 @@ fn deletions_stay_within_their_memory() {
         write(&mut values, (2, number), &format!("u{number}"), "", 3);
         assert!(values.index.ended.bytes <= 2 << 20);
     }
-    values.expire_history(NOW + DAY);
+    expire_history(&mut values, NOW + DAY);
     assert!(values.index.ended.bytes <= 1 << 20);
     let copy = export(&values);
     assert!(copy.topics.is_empty() && copy.forgotten >= 2_000_000_000);
@@ -364,7 +376,7 @@ fn no_value_returns_after_all_were_deleted_at_once() {
         away.get_or_insert_with(|| export(&values));
     }
     values.note_split(NOW + DAY);
-    values.expire_history(NOW + DAY);
+    expire_history(&mut values, NOW + DAY);
     values.merge(partition(), away.unwrap(), NOW + DAY);
     assert_eq!(values.stats().topics, 0);
 }
@@ -421,7 +433,7 @@ fn evicted_topics_make_only_older_disks_stale_and_do_not_pile_up_for_a_stuck_one
     }
     // It is the time since their writes, not since their eviction.
     assert_eq!(values.take_forgotten(NOW)[&partition()].as_secs(), 98);
-    let changed = values.index.changed.as_ref().unwrap().topics.len();
+    let changed = unwritten(&mut values);
     assert_eq!(changed, values.topics_in(partition()));
     assert!(changed < 25_000, "{changed}");
 }
@@ -435,7 +447,7 @@ fn two_copies_of_a_value_agree_on_the_lower_age() {
     assert!(!right.merge(partition(), export(&ahead), NOW));
     assert!(ahead.merge(partition(), export(&right), NOW));
     assert_eq!(export(&ahead).topics, export(&right).topics);
-    assert_eq!(ahead.index.changed.unwrap().topics.len(), 1);
+    assert_eq!(unwritten(&mut ahead), 1);
 }
 
 #[test]

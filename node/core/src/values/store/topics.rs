@@ -1,6 +1,7 @@
 //! The topics of one partition, by name.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Included, Unbounded};
 
 use bytes::Bytes;
 
@@ -60,8 +61,16 @@ impl Topics {
         self.first.iter().chain(self.others.values())
     }
 
-    pub(super) fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        self.values().map(|it| &it.name)
+    /// The names that have a prefix, in order.
+    pub(super) fn names<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = &'a Bytes> {
+        let first = self
+            .first
+            .iter()
+            .map(|it| &it.name)
+            .filter(move |it| it[..] >= *prefix);
+        let others = self.others.range::<[u8], _>((Included(prefix), Unbounded));
+        let names = first.chain(others.map(|it| it.0));
+        names.take_while(move |it| it.starts_with(prefix))
     }
 }
 
@@ -84,7 +93,7 @@ mod tests {
                 assert_eq!(topics.add(&name).name, name);
                 model.insert(name);
             }
-            assert!(topics.keys().eq(&model) && topics.len() == model.len());
+            assert!(topics.names(b"").eq(&model) && topics.len() == model.len());
         }
     }
 }

@@ -1,12 +1,13 @@
 //! Puts the pages for a new subscription into its client's queue.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use zmesh_partition::Partition;
 
 use super::{ask, has_read_other};
 use crate::memory::extract;
-use crate::mesh::{ClientId, Instance};
+use crate::mesh::{ClientId, Instance, Ring};
 use crate::names::deletes;
 use crate::output::{Inner, Output};
 use crate::pubsub::catch_up::digest::Digest;
@@ -22,6 +23,26 @@ use crate::pubsub::subscribers::receiver::push;
 use crate::pubsub::system;
 use crate::wire::values::{FIRST_GET, KEPT, Page, SESSION_START};
 use crate::wire::{BadMessage, PartitionSet};
+
+/// The partitions of each owner in a ring, so that a page need not look up all of its own.
+#[derive(Debug, Default)]
+pub(super) struct Owners {
+    ring: Option<Arc<Ring>>,
+    owned: BTreeMap<Option<Instance>, PartitionSet>,
+}
+
+impl Owners {
+    fn partitions_of(&mut self, ring: &Arc<Ring>, node: Instance) -> &PartitionSet {
+        if !self.ring.as_ref().is_some_and(|it| Arc::ptr_eq(it, ring)) {
+            (self.ring, self.owned) = (Some(Arc::clone(ring)), BTreeMap::new());
+            for partition in Partition::all() {
+                let owned = self.owned.entry(ring.owner(partition)).or_default();
+                owned.insert(partition.get());
+            }
+        }
+        self.owned.entry(Some(node)).or_default()
+    }
+}
 
 /// Kept messages have arrived.
 pub(crate) fn handle_page(
@@ -54,11 +75,8 @@ pub(crate) fn handle_page(
     // The page of a former owner may lack a message that was left out.
     let (heard, mut got) = (Heard::of(page), BTreeSet::new());
     let left_out = page.partitions.and(&reading.left_out);
-    stale.extend(
-        left_out
-            .iter()
-            .filter(|it| received.is_ahead_of(&heard, *it)),
-    );
+    let is_ahead = |it: &u16| received.is_ahead_of(&heard, *it);
+    stale.extend(left_out.iter().filter(is_ahead));
     let reader = &mut reading.reader;
     let read = reader.take(from, page, &stale, context.now);
     let is_complete = reader.pending.is_empty();
@@ -82,10 +100,11 @@ pub(crate) fn handle_page(
     })?;
     refresh::note_unread(context, client, &prefix, &read, &got);
     // A former owner may not know yet that another one has newer values.
-    let owner = |it: &u16| Partition::new(*it).and_then(|it| context.ring.owner(it));
-    let moved = read.iter().filter(|it| owner(it) != Some(from));
-    context.refresh.doubt(moved);
-    read.iter().for_each(|it| received.include(&heard, it));
+    let owners = &mut context.catching_up.owners;
+    let moved = read.without(owners.partitions_of(&context.ring, from));
+    context.refresh.doubt(moved.iter());
+    let numbered = read.and(&page.numbers().map(|it| it.0).collect());
+    numbered.iter().for_each(|it| received.include(&heard, it));
     cover(context, client, page, &read);
     match is_complete {
         true => finish(context, client, &prefix),

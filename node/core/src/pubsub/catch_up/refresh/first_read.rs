@@ -40,9 +40,20 @@ pub(crate) fn note_unread(
     got: &BTreeSet<Key>,
 ) {
     let start = of_names(prefix);
-    let topics = context.refresh.latest.with_prefix(start);
-    let unread = topics.filter_map(|(name, value)| {
-        let key = (value.partition, Digest::of(name));
+    let latest = &context.refresh.latest;
+    let all = latest.with_prefix(start).map(|it| (it.1.partition, it.0));
+    let mut topics = Vec::from_iter(all.take(partitions.len()));
+    // A prefix with many topics has many pages, and each must visit only its own.
+    if topics.len() == partitions.len() {
+        let of = |partition| {
+            latest
+                .names_in(partition, start)
+                .map(move |it| (partition, it))
+        };
+        topics = partitions.iter().flat_map(of).collect();
+    }
+    let unread = topics.into_iter().filter_map(|(partition, name)| {
+        let key = (partition, Digest::of(name));
         let has_read = || {
             let subject = [name, b" "].concat();
             catching_up::has_read_except(context, client, key.0, &subject, Some(prefix))

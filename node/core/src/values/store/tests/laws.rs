@@ -99,7 +99,9 @@ fn copies_converge_whatever_they_have_cut() {
         let keep = 1 + seed as u32 % 3;
         let mut nodes = history(keep, 60, faults, seed);
         if seed % 2 == 0 {
-            nodes.iter_mut().for_each(|it| it.expire_history(NOW + DAY));
+            nodes
+                .iter_mut()
+                .for_each(|it| expire_history(it, NOW + DAY));
         }
         // Each node offers its copy to the owner, and gets the result as a replica.
         let [mut owner, mut one, mut other] = nodes;

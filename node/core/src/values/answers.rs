@@ -1,0 +1,199 @@
+//! This node's answers to the claims of new owners. It gives up all claimed partitions at once, and
+//! grants each one when its copy is sent.
+
+use std::collections::BTreeMap;
+
+use super::context::Context;
+use super::copies::Copies;
+use super::fetches::MOST_HURRIED;
+use super::offers::Offers;
+use super::transfers::Purpose;
+use crate::mesh::Instance;
+use crate::wire::PartitionSet;
+use crate::wire::values::Message;
+
+/// Invariant: a partition that had a copy when it was claimed is granted only behind that copy, in
+/// the same session. If the copy has gone elsewhere by its turn, the partition is refused.
+#[derive(Debug, Default)]
+pub(super) struct Answers {
+    open: BTreeMap<Instance, Answer>,
+    /// The last claim of each other node, while this one cannot answer.
+    deferred: BTreeMap<Instance, (u64, PartitionSet)>,
+}
+
+#[derive(Debug, Default)]
+struct Answer {
+    term: u64,
+    /// The partitions whose copies are not delivered, and those for which operations wait.
+    pending: PartitionSet,
+    hurried: PartitionSet,
+    refused: PartitionSet,
+    /// The partitions for the next message, if one is due.
+    granted: Option<PartitionSet>,
+}
+
+impl Answers {
+    /// The partitions that a node cannot take over until it has this one's copies.
+    pub(super) fn pending(&self, node: Instance) -> Option<&PartitionSet> {
+        self.open.get(&node).map(|it| &it.pending)
+    }
+
+    pub(super) fn awaits(&self, node: Instance, partition: u16) -> bool {
+        self.pending(node).is_some_and(|it| it.contains(partition))
+    }
+
+    pub(super) fn is_hurried(&self, node: Instance, partition: u16) -> bool {
+        (self.open.get(&node)).is_some_and(|it| it.hurried.contains(partition))
+    }
+
+    /// Keeps the claim of another node for [`Answers::take_deferred`].
+    pub(super) fn defer(
+        &mut self,
+        context: &Context,
+        from: Instance,
+        term: u64,
+        claimed: PartitionSet,
+    ) {
+        self.deferred
+            .retain(|node, _| context.mesh.live().contains(node));
+        self.deferred.insert(from, (term, claimed));
+    }
+
+    pub(super) fn take_deferred(&mut self) -> BTreeMap<Instance, (u64, PartitionSet)> {
+        std::mem::take(&mut self.deferred)
+    }
+
+    /// Another node claims partitions.
+    pub(super) fn handle_claim(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        offers: &mut Offers,
+        from: Instance,
+        term: u64,
+        claimed: &PartitionSet,
+    ) {
+        if context.has_queued_answer(from, term) {
+            return;
+        }
+        if let Some(answer) = self.open.get_mut(&from).filter(|it| it.term == term) {
+            return answer.repeat(context, from);
+        }
+        let mut answer = Answer {
+            term,
+            ..Answer::default()
+        };
+        for partition in claimed.iter() {
+            if holds(context, copies, partition) && context.heir_of(partition) != Some(from) {
+                answer.refused.insert(partition);
+                continue;
+            }
+            copies.yield_to(partition, from, term);
+            if copies.log(partition).is_some() {
+                offers.offer(context, copies, partition, from);
+                answer.pending.insert(partition);
+            }
+        }
+        answer.granted = Some(claimed.without(&answer.refused).without(&answer.pending));
+        self.open.insert(from, answer);
+    }
+
+    /// The copy of a partition is delivered.
+    pub(super) fn grant(&mut self, to: Instance, partition: u16) {
+        if let Some(answer) = self.open.get_mut(&to)
+            && answer.pending.remove(partition)
+        {
+            answer.granted.get_or_insert_default().insert(partition);
+        }
+    }
+
+    /// The copy of a partition no longer belongs at a node.
+    pub(super) fn refuse(&mut self, to: Instance, partition: u16) {
+        if let Some(answer) = self.open.get_mut(&to)
+            && answer.pending.remove(partition)
+        {
+            answer.refused.insert(partition);
+            answer.granted.get_or_insert_default();
+        }
+    }
+
+    /// Operations at a new owner wait for these partitions.
+    pub(super) fn hurry(&mut self, context: &mut Context, from: Instance, wanted: &PartitionSet) {
+        if let Some(answer) = self.open.get_mut(&from) {
+            for partition in wanted.and(&answer.pending).iter() {
+                answer.hurried.insert(partition);
+                context.transfers.hurry(from, Purpose::Offer(partition));
+            }
+        }
+    }
+
+    /// Tells a new owner which copies a reader of a prefix need not wait for, and hurries the rest.
+    pub(super) fn search(
+        &mut self,
+        context: &mut Context,
+        copies: &Copies,
+        from: Instance,
+        term: u64,
+        prefix: Vec<u8>,
+    ) {
+        let Some(answer) = self.open.get(&from).filter(|it| it.term == term) else {
+            return;
+        };
+        let (found, _) = copies.values().partitions_with(&prefix, &answer.pending);
+        let mut blank = answer.pending.without(&found).without(&context.mine);
+        blank.subtract(copies.ownership().lacking());
+        // The values of a copy that is handed off by now are at another node.
+        let blank = blank.iter().filter(|it| copies.log(*it).is_some());
+        context.send(from, Message::Searched(term, prefix, blank.collect()));
+        if found.len() <= MOST_HURRIED {
+            self.hurry(context, from, &found);
+        }
+    }
+
+    /// Sends what has become due.
+    pub(super) fn send(&mut self, context: &mut Context) {
+        if self.open.is_empty() {
+            return;
+        }
+        self.open.retain(|to, answer| {
+            let (term, Some(granted)) = (answer.term, answer.granted.take()) else {
+                return true;
+            };
+            if answer.pending.is_empty() {
+                let refused = std::mem::take(&mut answer.refused);
+                context.reply(*to, Message::Claimed { term, refused });
+                return false;
+            }
+            if context.knows_deltas(*to) {
+                context.send(*to, Message::Granted(term, granted));
+            }
+            true
+        });
+    }
+
+    /// Gives up the answers whose earlier messages may be lost. Their claims are repeated.
+    pub(super) fn retain(&mut self, stays: impl Fn(Instance) -> bool) {
+        self.open.retain(|node, _| stays(*node));
+    }
+}
+
+impl Answer {
+    /// The new owner has asked again. It must see that this node is not cut off, and its replies to
+    /// digests may be lost.
+    fn repeat(&mut self, context: &mut Context, to: Instance) {
+        if context.is_sending_copies(to) {
+            return;
+        }
+        self.granted.get_or_insert_default();
+        for purpose in self.pending.iter().map(Purpose::Offer) {
+            if !context.transfers.contains(to, purpose) {
+                context.transfers.add(to, purpose);
+            }
+        }
+    }
+}
+
+/// Whether this node has anything to answer to a claim of a partition.
+fn holds(context: &Context, copies: &Copies, partition: u16) -> bool {
+    copies.log(partition).is_some() || copies.owns(partition) || context.mine.contains(partition)
+}

@@ -1,0 +1,161 @@
+//! Decides when a request for kept messages gets its page, and for which partitions.
+
+use std::collections::VecDeque;
+
+use super::budget::Budget;
+use super::claims::Claims;
+use super::context::Context;
+use super::copies::Copies;
+use super::owner::hurry_replica;
+use super::pages;
+use crate::mesh::{Coverage, Instance, Time};
+use crate::output::Inner;
+use crate::wire::PartitionSet;
+use crate::wire::values::{FIRST_GET, Fetch, Page, is_refresh};
+
+/// How many requests can wait until this node owns the partitions. Others get an empty page.
+const MOST_WAITING: usize = 1000;
+
+/// How many requests can wait for a later step. With more, the oldest is answered at once.
+const MOST_READY: usize = 10_000;
+
+/// A reader of more moving partitions waits for their turn, or it would delay small operations.
+pub(super) const MOST_HURRIED: usize = 256;
+
+/// Invariant: each request waits here or gets one page.
+#[derive(Debug, Default)]
+pub(super) struct Fetches {
+    /// Requests that wait until this node has the current values of their partitions.
+    waiting: Vec<(Instance, Fetch)>,
+    /// Requests that wait for the budget.
+    ready: VecDeque<(Instance, Fetch)>,
+    budget: Budget,
+}
+
+impl Fetches {
+    /// Whether no request waits for its partitions.
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Time> {
+        self.budget.next_deadline()
+    }
+
+    /// A node asks for kept messages.
+    pub(super) fn handle(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        claims: &mut Claims,
+        from: Instance,
+        fetch: Fetch,
+    ) {
+        self.ready.push_back((from, fetch));
+        self.serve(context, copies, claims);
+    }
+
+    /// Answers the requests that need not wait any longer.
+    pub(super) fn retry(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        claims: &mut Claims,
+    ) {
+        self.ready.extend(self.waiting.drain(..));
+        self.serve(context, copies, claims);
+    }
+
+    /// Takes the next step, if it is due.
+    pub(super) fn resume(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        claims: &mut Claims,
+    ) {
+        if self.budget.take_due(context.now) {
+            self.serve(context, copies, claims);
+        }
+    }
+
+    fn serve(&mut self, context: &mut Context, copies: &mut Copies, claims: &mut Claims) {
+        while !self.ready.is_empty()
+            && (self.budget.allows(context.now) || self.ready.len() > MOST_READY)
+            && let Some((from, fetch)) = self.ready.pop_front()
+        {
+            self.answer(context, copies, claims, from, fetch);
+        }
+    }
+
+    fn answer(
+        &mut self,
+        context: &mut Context,
+        copies: &mut Copies,
+        claims: &mut Claims,
+        from: Instance,
+        fetch: Fetch,
+    ) {
+        let (found, work) = copies
+            .values()
+            .partitions_with(&fetch.prefix, &fetch.partitions);
+        self.budget.spend(work);
+        let mut wanted = readable(context, copies, claims, &fetch, &found);
+        let may_get_others = context.may_get(&fetch.partitions.without(&wanted));
+        let is_get = fetch.id >= FIRST_GET;
+        let is_unsure = match is_get {
+            true => context.mesh.expects_copies(),
+            false => context.mesh.was_away(),
+        };
+        // An empty page would make the reader ask again and again.
+        let waits = wanted.is_empty() && may_get_others || is_unsure;
+        if waits && self.waiting.len() < MOST_WAITING {
+            return self.waiting.push((from, fetch));
+        }
+        // A get must be complete or fail. A subscriber gets the missing values later.
+        if is_get && context.mesh.coverage() == Coverage::Partial {
+            let warning = Box::new(Page::warning(context.me, fetch.id));
+            context.output(Inner::Page(from, warning));
+        }
+        if is_unsure {
+            wanted = PartitionSet::default();
+        }
+        let (mut page, work) = pages::read_page(context, copies, &fetch, &wanted, &found);
+        self.budget.spend(work);
+        page.more |= may_get_others && !wanted.is_empty();
+        context.output(Inner::Page(from, Box::new(page)));
+    }
+}
+
+/// The partitions of a request that can be read now. They include moving ones of which no copy has
+/// a topic with the prefix: at this node, only those in `found` can. The others are hurried.
+fn readable(
+    context: &mut Context,
+    copies: &Copies,
+    claims: &mut Claims,
+    fetch: &Fetch,
+    found: &PartitionSet,
+) -> PartitionSet {
+    let ownership = copies.ownership();
+    let owned = fetch.partitions.and(ownership.owned());
+    let mut readable = owned.without(ownership.withheld());
+    let moving = fetch.partitions.and(&context.mine).without(&readable);
+    // A node that compares values must know how far an empty partition has come, too.
+    if moving.is_empty() || is_refresh(fetch.id) {
+        return readable;
+    }
+    let needed = moving.and(found);
+    if needed.len() <= MOST_HURRIED {
+        claims.hurry(context, needed.without(&owned).iter());
+        for partition in needed.iter() {
+            hurry_replica(context, copies.log(partition), partition);
+        }
+    }
+    if fetch.partitions.len() == 1 && owned.is_empty() {
+        claims.hurry(context, moving.iter());
+        return readable;
+    }
+    let blank = moving.without(found).without(ownership.lacking());
+    readable.unite(&blank.and(&owned));
+    readable.unite(&claims.search(context, &fetch.prefix, &blank));
+    readable
+}

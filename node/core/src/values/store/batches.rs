@@ -1,0 +1,226 @@
+//! Builds the values' part of a batch for the disk, within a limit.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
+
+use bytes::Bytes;
+
+use super::Store;
+use super::changed::{Changed, Unwritten, Written};
+use super::rows::topic_rows;
+use crate::disk::{Clocks, EntryRow, KeyRow, PartitionRows, TopicRows};
+use crate::mesh::Time;
+use crate::wire::PartitionSet;
+use crate::wire::values::TopicEntries;
+
+/// What acked messages may take of a batch, and what all other changes may: about 3000 small rows.
+const SHARE_BYTES: usize = 2 << 20;
+
+/// What a row counts as without its message, and what a key counts as.
+const ROW_BYTES: usize = 512;
+const KEY_BYTES: usize = 128;
+
+/// A disk writes whole pages. So the unchanged rows before a changed one count, up to a page.
+const PAGE_ROWS: usize = 16;
+const SKIPPED_BYTES: usize = 256;
+
+/// A batch that is being built.
+struct Builder {
+    partitions: BTreeMap<u16, PartitionRows>,
+    keys: Vec<KeyRow>,
+    /// The bytes that are left of the current share.
+    room: usize,
+    clocks: Clocks,
+    now: Time,
+}
+
+impl Store {
+    /// From now on, changes are noted for a disk.
+    pub(in crate::values) fn note_changes(&mut self) {
+        self.index.changed = Some(Changed::default());
+        self.keys.new = Some(BTreeSet::new());
+    }
+
+    pub(in crate::values) fn has_changes(&self) -> bool {
+        let changed = self.index.changed.as_ref();
+        changed.is_some_and(|it| !it.is_empty())
+    }
+
+    /// Whether changes did not fit into the last batch.
+    pub(in crate::values) fn has_left_rows(&self) -> bool {
+        self.index.changed.as_ref().is_some_and(|it| it.has_left)
+    }
+
+    /// The partitions with acked messages or merged copies that are in no batch yet.
+    pub(in crate::values) fn lagging(&self) -> PartitionSet {
+        let changed = self.index.changed.as_ref();
+        changed.map(Changed::awaited).unwrap_or_default()
+    }
+
+    /// The next batch must have all changes.
+    pub(in crate::values) fn lift_batch_limit(&mut self) {
+        if let Some(changed) = &mut self.index.changed {
+            changed.is_unlimited = true;
+        }
+    }
+
+    /// An ack waits for the changes of a partition.
+    pub(in crate::values) fn hurry_rows(&mut self, partition: u16) {
+        if let Some(changed) = &mut self.index.changed {
+            changed.hurry(partition);
+        }
+    }
+
+    /// How many topics of a merged copy wait for the disk, unless it keeps up.
+    pub(in crate::values) fn backlog_in(&self, partition: u16) -> usize {
+        let changed = self.index.changed.as_ref();
+        changed.map_or(0, |it| it.backlog_in(partition))
+    }
+
+    /// The changed rows for the next batch.
+    pub(in crate::values) fn take_rows(
+        &mut self,
+        clocks: Clocks,
+        now: Time,
+    ) -> (BTreeMap<u16, PartitionRows>, Vec<KeyRow>) {
+        let Some(mut changed) = self.index.changed.take() else {
+            return Default::default();
+        };
+        let share = match std::mem::take(&mut changed.is_unlimited) {
+            true => usize::MAX,
+            false => SHARE_BYTES,
+        };
+        let mut batch = Builder {
+            partitions: BTreeMap::new(),
+            keys: Vec::new(),
+            room: share,
+            clocks,
+            now,
+        };
+        while batch.room > 0
+            && let Some((partition, rest)) = changed.take_acked()
+        {
+            self.add_rows(&mut batch, &mut changed, partition, rest, None);
+        }
+        batch.room = share;
+        let mut last = None;
+        while batch.room > 0
+            && let Some((partition, rest, name)) = changed.take_next()
+        {
+            let skipped = match last.as_ref().zip(name.as_ref()) {
+                Some((last, name)) => self.names_between(last, name),
+                None => PAGE_ROWS,
+            };
+            self.add_rows(&mut batch, &mut changed, partition, rest, name.as_ref());
+            batch.spend(skipped * SKIPPED_BYTES);
+            last = name;
+        }
+        changed.has_left = !changed.is_empty();
+        self.index.changed = Some(changed);
+        (batch.partitions, batch.keys)
+    }
+
+    fn names_between(&self, one: &Bytes, next: &Bytes) -> usize {
+        let later = self
+            .index
+            .names
+            .range::<Bytes, _>((Excluded(one), Unbounded));
+        later.take(PAGE_ROWS).take_while(|it| it.0 < next).count()
+    }
+
+    /// Adds the changes of a partition to a batch, or `only` those of one topic.
+    fn add_rows(
+        &mut self,
+        batch: &mut Builder,
+        changed: &mut Changed,
+        partition: u16,
+        mut rest: Unwritten,
+        only: Option<&Bytes>,
+    ) {
+        let (mut needs_seen, may_split) = (false, rest.bulk > SHARE_BYTES || !rest.is_awaited());
+        while (batch.room > 0 || !may_split)
+            && let Some((name, written)) = match only {
+                Some(name) => rest.topics.remove_entry(name),
+                None => rest.topics.pop_first(),
+            }
+        {
+            let copy = self.copies.get(&partition);
+            let topic = copy.and_then(|it| it.topics.get(&name));
+            // The partition's row says that a topic has ended without a trace.
+            needs_seen |= topic.is_none() && copy.is_some();
+            let right = match written {
+                Written::UpTo(stamp) => Some(stamp),
+                Written::Nothing | Written::Outdated => None,
+            };
+            let rows = topic.map(|it| topic_rows(it, right, batch.clocks, batch.now));
+            let mut rows = rows.unwrap_or_default();
+            // Rows that replace all earlier ones must be written together.
+            if may_split
+                && written != Written::Outdated
+                && let Some(last) = truncate(&mut rows, batch.room)
+            {
+                rest.topics.insert(name.clone(), Written::UpTo(last));
+            }
+            let sizes = rows.entries.iter().map(|it| bytes_of(&it.1));
+            let bytes = sizes.sum::<usize>().max(ROW_BYTES);
+            batch.spend(bytes);
+            rest.bulk = rest.bulk.saturating_sub(bytes);
+            let all = batch.rows_of(partition);
+            all.new_topics
+                .extend((written == Written::Nothing).then(|| name.clone()));
+            all.topics.insert(name, rows);
+        }
+        if needs_seen || rest.topics.is_empty() {
+            let seen = self
+                .copies
+                .get(&partition)
+                .map(|it| it.row(batch.clocks, batch.now));
+            let all = batch.rows_of(partition);
+            (all.seen, all.keeps_seen) = (seen, false);
+        }
+        if !rest.topics.is_empty() {
+            return changed.put_back(partition, rest);
+        }
+        // Keys go last. Without its message, a key would make a resend look like a duplicate.
+        let keys = self.take_keys(partition, batch.clocks, batch.now);
+        batch.spend(SKIPPED_BYTES + keys.len() * KEY_BYTES);
+        batch.keys.extend(keys);
+    }
+}
+
+impl Builder {
+    fn spend(&mut self, bytes: usize) {
+        self.room = self.room.saturating_sub(bytes);
+    }
+
+    fn rows_of(&mut self, partition: u16) -> &mut PartitionRows {
+        self.partitions
+            .entry(partition)
+            .or_insert_with(|| PartitionRows {
+                keeps_seen: true,
+                ..PartitionRows::default()
+            })
+    }
+}
+
+/// What the rows of a topic count as.
+pub(super) fn row_bytes(topic: &TopicEntries) -> usize {
+    let rows = topic.entries.iter().map(|it| ROW_BYTES + it.message.len());
+    rows.sum::<usize>().max(ROW_BYTES)
+}
+
+fn bytes_of(row: &EntryRow) -> usize {
+    ROW_BYTES + row.message.as_ref().map_or(0, |it| it.len())
+}
+
+/// Leaves out the rows after so many bytes. The first ones are an earlier state of the topic, so
+/// the disk stays a valid copy. Returns the stamp of the last row, if any were left out.
+fn truncate(rows: &mut TopicRows, mut bytes: usize) -> Option<u64> {
+    let last = rows.entries.windows(2).position(|pair| {
+        let (((stamp, ..), row), ((next, ..), _)) = (&pair[0], &pair[1]);
+        bytes = bytes.saturating_sub(bytes_of(row));
+        bytes == 0 && stamp < next && *stamp > row.forgotten
+    })?;
+    rows.entries.truncate(last + 1);
+    Some(rows.entries[last].0.0)
+}

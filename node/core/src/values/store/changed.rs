@@ -1,0 +1,188 @@
+//! The changes that the disk lacks, and the order in which they are written.
+//!
+//! Partitions with acked messages go first. All other changes are written in rounds, in the order
+//! of their names: a disk sorts its rows by name, so each row of one partition has another page.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound::{Excluded, Unbounded};
+
+use bytes::Bytes;
+
+use crate::values::topic::{Outline, Topic};
+use crate::wire::PartitionSet;
+
+/// A round, and a name in it.
+type Position = (u64, Bytes);
+
+/// Invariant: each of the `partitions` is in exactly one of `acked`, `heads` and `unplaced`.
+#[derive(Debug, Default)]
+pub(in crate::values) struct Changed {
+    partitions: BTreeMap<u16, Unwritten>,
+    acked: VecDeque<u16>,
+    /// The first change of each partition after the cursor.
+    heads: BTreeSet<(Position, u16)>,
+    unplaced: BTreeSet<u16>,
+    cursor: Position,
+    /// Whether the last batch has left changes out.
+    pub(super) has_left: bool,
+    /// Whether the next batch must have all changes.
+    pub(super) is_unlimited: bool,
+}
+
+/// The changes of one partition.
+#[derive(Debug, Default)]
+pub(super) struct Unwritten {
+    pub(super) topics: BTreeMap<Bytes, Written>,
+    /// The bytes that a merge has brought, which may be spread over batches. New messages do not
+    /// count, because acks would wait for ever if they arrived faster than they are written.
+    pub(super) bulk: usize,
+    is_acked: bool,
+    /// The round since which the sender of a copy has waited.
+    merged_in: Option<u64>,
+    head: Option<Position>,
+}
+
+/// Which rows of a changed topic the disk has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Written {
+    Nothing,
+    Outdated,
+    /// They are right up to this stamp.
+    UpTo(u64),
+}
+
+impl Unwritten {
+    pub(super) fn is_awaited(&self) -> bool {
+        self.is_acked || self.merged_in.is_some()
+    }
+}
+
+impl Changed {
+    pub(super) fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+
+    /// The partitions with changes that someone waits for.
+    pub(super) fn awaited(&self) -> PartitionSet {
+        let all = self.partitions.iter();
+        let awaited = all.filter(|(_, it)| it.is_awaited());
+        awaited.map(|it| *it.0).collect()
+    }
+
+    /// How many topics of a merged copy wait, unless the disk keeps up.
+    pub(super) fn backlog_in(&self, partition: u16) -> usize {
+        let it = self.partitions.get(&partition).filter(|_| self.has_left);
+        it.filter(|it| it.bulk > 0).map_or(0, |it| it.topics.len())
+    }
+
+    /// Notes a topic, if it differs from its outline before a change.
+    pub(super) fn note(&mut self, partition: u16, topic: &Topic, before: Outline, was_void: bool) {
+        let after = topic.outline();
+        if after == before {
+            return;
+        }
+        // A lower `keep` must only erase, so that it frees a full disk. The entries that stay are
+        // later than the forgotten stamp, so that can wait for the next row.
+        let is_trimmed = after.last == before.last && after.entries < before.entries;
+        let is_appended =
+            after.edits == before.edits && (after.forgotten == before.forgotten || is_trimmed);
+        let topics = &mut self.changes_of(partition).topics;
+        match topics.get_mut(&topic.name) {
+            // Otherwise, topics that come and go would fill the memory while the disk is stuck.
+            Some(Written::Nothing) if topic.is_void() => _ = topics.remove(&topic.name),
+            Some(written @ Written::UpTo(_)) if !is_appended => *written = Written::Outdated,
+            Some(_) => {}
+            None if was_void => {
+                topics.extend((!topic.is_void()).then(|| (topic.name.clone(), Written::Nothing)));
+            }
+            None => {
+                let right = before.last.filter(|_| is_appended);
+                topics.insert(
+                    topic.name.clone(),
+                    right.map_or(Written::Outdated, Written::UpTo),
+                );
+            }
+        }
+    }
+
+    pub(super) fn note_numbers(&mut self, partition: u16) {
+        self.changes_of(partition);
+    }
+
+    /// An ack waits for the changes of a partition, if there are any.
+    pub(super) fn hurry(&mut self, partition: u16) {
+        if self
+            .partitions
+            .get(&partition)
+            .is_some_and(|it| !it.is_acked)
+        {
+            self.changes_of(partition).is_acked = true;
+            self.unplaced.remove(&partition);
+            self.acked.push_back(partition);
+        }
+    }
+
+    /// A copy of this size was merged. Its sender also waits for the earlier changes, because they
+    /// may be the reason why it has added nothing.
+    pub(super) fn note_merged(&mut self, partition: u16, bytes: usize) {
+        if let Some(it) = self.partitions.get_mut(&partition) {
+            it.merged_in.get_or_insert(self.cursor.0);
+            it.bulk = it.bulk.max(bytes);
+        }
+    }
+
+    /// The changes of a partition, to add to them.
+    fn changes_of(&mut self, partition: u16) -> &mut Unwritten {
+        let it = self.partitions.entry(partition).or_insert_with(|| {
+            self.unplaced.insert(partition);
+            Unwritten::default()
+        });
+        if let Some(head) = it.head.take() {
+            self.heads.remove(&(head, partition));
+            self.unplaced.insert(partition);
+        }
+        it
+    }
+
+    /// Removes the partition for which an ack has waited longest.
+    pub(super) fn take_acked(&mut self) -> Option<(u16, Unwritten)> {
+        self.partitions.remove_entry(&self.acked.pop_front()?)
+    }
+
+    /// Removes the partition with the next name of the round. Without a name, all its changes are
+    /// due: new messages must not keep the sender of a copy waiting.
+    pub(super) fn take_next(&mut self) -> Option<(u16, Unwritten, Option<Bytes>)> {
+        while let Some(partition) = self.unplaced.pop_first() {
+            self.place(partition);
+        }
+        let (head, partition) = self.heads.pop_first()?;
+        self.cursor = head;
+        let mut it = self.partitions.remove(&partition).expect("it is listed");
+        let (round, name) = it.head.take().expect("it was placed");
+        let is_overdue = it.merged_in.is_some_and(|since| round > since + 1);
+        Some((partition, it, (!is_overdue).then_some(name)))
+    }
+
+    /// Returns a partition that is partly written.
+    pub(super) fn put_back(&mut self, partition: u16, rest: Unwritten) {
+        let is_acked = rest.is_acked;
+        self.partitions.insert(partition, rest);
+        match is_acked {
+            true => self.acked.push_back(partition),
+            false => self.place(partition),
+        }
+    }
+
+    fn place(&mut self, partition: u16) {
+        let it = self.partitions.get_mut(&partition).expect("it is listed");
+        let (round, name) = &self.cursor;
+        let mut later = it.topics.range::<Bytes, _>((Excluded(name), Unbounded));
+        let head = match (later.next(), it.topics.first_key_value()) {
+            (Some((next, _)), _) => (*round, next.clone()),
+            (None, Some((first, _))) => (round + 1, first.clone()),
+            (None, None) => self.cursor.clone(),
+        };
+        self.heads.insert((head.clone(), partition));
+        it.head = Some(head);
+    }
+}

@@ -1,0 +1,78 @@
+//! Finds the topics with a prefix, without visiting others.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+
+use super::Store;
+use crate::names::stem;
+use crate::wire::PartitionSet;
+
+/// Listing this many names takes as long as reading one topic, or searching one partition.
+const NAMES_PER_TOPIC: usize = 32;
+
+/// With more topics than this, a prefix is in most partitions.
+const MOST_LISTED: usize = 32_768;
+
+impl Store {
+    /// The names of the topics whose messages can match a prefix, after this one, in order, each
+    /// with its partition. Some have no messages any more.
+    pub(in crate::values) fn names<'a>(
+        &'a self,
+        prefix: &'a [u8],
+        after: Bound<&'a [u8]>,
+    ) -> impl Iterator<Item = (&'a Bytes, u16)> {
+        // A message with one frame has more in it than the name of its topic.
+        let stem = stem(prefix);
+        let from = match after {
+            Bound::Unbounded => Bound::Included(stem),
+            after => after,
+        };
+        let names = self.index.names.range::<[u8], _>((from, Bound::Unbounded));
+        let names = names.map(|(name, partition)| (name, *partition));
+        names.take_while(move |it| it.0.starts_with(stem))
+    }
+
+    /// Those of one partition.
+    pub(in crate::values) fn names_in(&self, partition: u16, prefix: &[u8]) -> Vec<Bytes> {
+        let copy = self.copies.get(&partition).into_iter();
+        copy.flat_map(|it| it.topics.names(stem(prefix)))
+            .cloned()
+            .collect()
+    }
+
+    /// Those of these partitions that may have such a topic, and the work of the search in topics.
+    pub(in crate::values) fn partitions_with(
+        &self,
+        prefix: &[u8],
+        among: &PartitionSet,
+    ) -> (PartitionSet, usize) {
+        // With both bounds, the search reads none of the names between them.
+        let (start, end) = (stem(prefix), end_of(stem(prefix)));
+        let end = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let mut names = self
+            .index
+            .names
+            .range::<[u8], _>((Bound::Included(start), end));
+        let (mut found, mut listed) = (PartitionSet::default(), 0);
+        for (_, partition) in names
+            .by_ref()
+            .take(MOST_LISTED.min(among.len() * NAMES_PER_TOPIC))
+        {
+            found.insert(*partition);
+            listed += 1;
+        }
+        let found = if names.next().is_some() {
+            among
+        } else {
+            &found
+        };
+        (found.and(among), 1 + listed / NAMES_PER_TOPIC)
+    }
+}
+
+/// The lowest name above all that have a prefix.
+fn end_of(prefix: &[u8]) -> Option<Vec<u8>> {
+    let last = prefix.iter().rposition(|it| *it < u8::MAX)?;
+    Some([&prefix[..last], &[prefix[last] + 1]].concat())
+}

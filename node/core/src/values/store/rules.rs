@@ -1,0 +1,123 @@
+//! Applies changed rules to the stored topics, partition by partition.
+
+use super::forgetting::{AWAIT_RULE, is_kept};
+use super::{Store, clock, keep_of};
+use crate::mesh::Time;
+use crate::pubsub::Orders;
+use crate::settings::TopicRule;
+use crate::values::budget::Budget;
+use crate::wire::PartitionSet;
+
+impl Store {
+    /// Replaces the rules, and begins to forget the topics that have lost theirs.
+    pub(crate) fn set_rules(&mut self, rules: &[TopicRule], limit: usize, now: Time) {
+        let mut new = Orders::default();
+        new.set_rules(rules);
+        (self.limit, self.taken_over) = (Some(limit), 0);
+        if new.rules() != self.rules.rules() {
+            while self.drop_next(now).is_some() {}
+            self.replace_rules(new, now);
+        }
+        self.apply_rules(&mut Budget::default(), now);
+        self.trim_for_room();
+        self.accept_size();
+    }
+
+    fn replace_rules(&mut self, new: Orders, now: Time) {
+        let mut before = std::mem::replace(&mut self.rules, new);
+        let both = before.rules().iter().chain(self.rules.rules());
+        let mut dropped = PartitionSet::default();
+        // A topic has the same old and new rule as the longest of these prefixes that it matches.
+        for prefix in Vec::from_iter(both.map(|it| it.prefix.as_bytes().to_vec())) {
+            let is_dropped = is_kept(&mut before, &prefix) && !is_kept(&mut self.rules, &prefix);
+            if is_dropped || keep_of(&mut self.rules, &prefix) < keep_of(&mut before, &prefix) {
+                let (found, _) = self.partitions_with(&prefix, &PartitionSet::all());
+                if is_dropped {
+                    dropped.unite(&found);
+                } else if !found.is_empty() {
+                    // This may be a mistake, and readers get no more than `keep` in any case.
+                    (self.trim_at, self.untrimmed) = (Some(now + AWAIT_RULE), Vec::new());
+                }
+            }
+        }
+        self.former = Some((before, dropped.iter().collect()));
+        let expires_at = self.rules.notifies_any().then_some(clock(now));
+        for copy in self.copies.values_mut() {
+            (copy.expires_at, copy.is_lasting) = (expires_at, false);
+        }
+    }
+
+    /// Continues to forget what the rules no longer keep, as far as the budget allows.
+    pub(super) fn apply_rules(&mut self, budget: &mut Budget, now: Time) {
+        self.plan_trim(now);
+        while budget.allows(now)
+            && let Some(work) = self.drop_next(now).or_else(|| self.trim_next())
+        {
+            budget.spend(work);
+        }
+    }
+
+    /// Whether a topic is about to be forgotten, because the last change has ended its rule.
+    pub(super) fn has_lost_rule(&mut self, name: &[u8]) -> bool {
+        let former = self.former.as_mut();
+        former.is_some_and(|it| is_kept(&mut it.0, name)) && !is_kept(&mut self.rules, name)
+    }
+
+    /// Forgets these topics in the next partition. Returns the work, if there was a partition.
+    fn drop_next(&mut self, now: Time) -> Option<usize> {
+        self.former.take_if(|it| it.1.is_empty());
+        let partition = self.former.as_mut()?.1.pop()?;
+        let work = self.work_in(partition);
+        for name in self.names_in(partition, b"") {
+            if self.has_lost_rule(&name) && self.has_value(&name) {
+                self.forget_topic(&name, now);
+            }
+        }
+        self.taken_over = self.taken_over.min(self.index.bytes());
+        Some(work)
+    }
+
+    /// Begins to forget the messages beyond a lowered `keep`, if that is due by this time.
+    pub(crate) fn trim(&mut self, by: Time) {
+        self.plan_trim(by);
+        let mut budget = Budget::default();
+        while budget.allows(Time::ZERO)
+            && let Some(work) = self.trim_next()
+        {
+            budget.spend(work);
+        }
+    }
+
+    /// Forgets them at once, as far as they take room that others need.
+    pub(super) fn trim_for_room(&mut self) {
+        while self.limit.is_some_and(|it| self.index.bytes() > it) {
+            self.plan_trim(Time::MAX);
+            if self.trim_next().is_none() {
+                return;
+            }
+        }
+    }
+
+    fn plan_trim(&mut self, by: Time) {
+        if self.trim_at.take_if(|at| *at <= by).is_some() {
+            self.untrimmed = self.copies.keys().collect();
+        }
+    }
+
+    fn trim_next(&mut self) -> Option<usize> {
+        let partition = self.untrimmed.pop()?;
+        let work = self.work_in(partition);
+        for name in self.names_in(partition, b"") {
+            let keep = keep_of(&mut self.rules, &name);
+            let topics = &mut self.copies.get_or_default(partition).topics;
+            self.index.change(partition, topics, &name, |topic| {
+                if topic.messages() > 0 {
+                    let older = topic.entries().iter().rev().skip(keep);
+                    topic.forgotten = older.fold(topic.forgotten, |most, it| most.max(it.stamp));
+                    topic.cut(keep, 0);
+                }
+            });
+        }
+        Some(work)
+    }
+}

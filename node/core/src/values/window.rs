@@ -1,0 +1,54 @@
+//! Limits the copies that are on their way to one node. Each batch of its disk makes room for more.
+
+use crate::mesh::Time;
+
+/// The size of a window, in the bytes that values count as: about 5000 small ones. Copies for
+/// which an operation waits may use as much again.
+const WINDOW_BYTES: usize = 2 << 20;
+
+/// The receiver is asked to sync after this many bytes, so that its link and its disk overlap.
+const SPAN_BYTES: usize = WINDOW_BYTES / 4;
+
+/// A receiver whose disk is stuck or full can still serve from memory. So a window also opens
+/// after this time without an answer.
+const STUCK_AFTER: Time = Time::from_secs(3);
+
+/// It only sets the pace. Receipts and acks decide what is safe.
+#[derive(Debug, Default)]
+pub(super) struct Window {
+    /// The bytes before each unanswered request to sync, and those since the last one.
+    closed: Vec<(u64, usize)>,
+    open: usize,
+    /// The time of the last request or answer.
+    active_at: Time,
+}
+
+impl Window {
+    pub(super) fn has_room(&self, is_hurried: bool) -> bool {
+        let closed: usize = self.closed.iter().map(|it| it.1).sum();
+        closed + self.open < WINDOW_BYTES * (1 + usize::from(is_hurried))
+    }
+
+    /// A piece was sent. `sync` sends a request to sync, and returns its number.
+    pub(super) fn add(&mut self, bytes: usize, now: Time, sync: impl FnOnce() -> u64) {
+        // One large message must not take the room of the hurried copies.
+        self.open += bytes.min(WINDOW_BYTES / 2);
+        if self.open >= SPAN_BYTES {
+            self.closed.push((sync(), std::mem::take(&mut self.open)));
+            self.active_at = now;
+        }
+    }
+
+    /// The receiver has merged what was sent before a request, and synced a batch since.
+    pub(super) fn handle_synced(&mut self, request: u64, now: Time) {
+        self.active_at = now;
+        self.closed.retain(|it| it.0 > request);
+    }
+
+    /// Opens the window if its answers are overdue, or cannot arrive.
+    pub(super) fn check(&mut self, is_unreachable: bool, now: Time) {
+        if is_unreachable || now >= self.active_at + STUCK_AFTER {
+            self.closed.clear();
+        }
+    }
+}
