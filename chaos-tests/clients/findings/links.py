@@ -2,6 +2,8 @@
 
 import zmq
 
+import lab
+
 from .machines import GOSSIP_PORT, LINK_PORT
 from .scene import Play, scene
 from .work import push_later
@@ -101,6 +103,7 @@ def a_disk_fails_while_it_gets_its_copies(play: Play) -> None:
     ):
         b.slow_line()
         b.start()
+        lab.until("its start", b.scrape)
         b.syncs("fail")
         b.fast_line()
         move.appears(None, says="without progress", after=70)

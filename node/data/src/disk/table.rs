@@ -14,16 +14,12 @@ pub(super) type Table<'a> = redb::Table<'a, &'static [u8], &'static [u8]>;
 /// The rows of this many bytes are sorted and inserted together.
 const SORTED_BYTES: usize = 1 << 20;
 
-/// Their pages must still be in the cache from the erasures before them, or they are written twice.
-const ERASED_RANGES: usize = 256;
-
 /// Rows to insert, in one buffer.
 #[derive(Default)]
 struct Puts {
     bytes: Vec<u8>,
     /// Where the key and the value of each row are.
     rows: Vec<[Range<usize>; 2]>,
-    erased_ranges: usize,
 }
 
 impl Puts {
@@ -35,7 +31,7 @@ impl Puts {
     }
 
     fn is_full(&self) -> bool {
-        self.bytes.len() >= SORTED_BYTES || self.erased_ranges >= ERASED_RANGES
+        self.bytes.len() >= SORTED_BYTES
     }
 
     fn iter(&self) -> impl DoubleEndedIterator<Item = (&[u8], &[u8])> {
@@ -62,7 +58,6 @@ pub(super) fn write_rows(
                 false
             })?,
         }
-        puts.erased_ranges += usize::from(matches!(write, Write::EraseRange(..)));
         if puts.is_full() {
             growth += insert(table, &std::mem::take(&mut puts))?;
         }

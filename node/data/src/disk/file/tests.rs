@@ -99,7 +99,7 @@ fn a_commit_does_not_hide_that_its_file_was_overwritten_meanwhile() {
 }
 
 #[test]
-fn a_batch_beyond_the_cache_reports_progress_and_writes_each_page_once() {
+fn a_batch_beyond_the_cache_reports_progress_and_is_written_in_the_order_of_its_keys() {
     let (path, progress) = (
         NamedTempFile::new().unwrap().into_temp_path(),
         Progress::default(),
@@ -116,16 +116,9 @@ fn a_batch_beyond_the_cache_reports_progress_and_writes_each_page_once() {
         .concat();
         values.read(&key, &value).unwrap();
     }
-    for _ in 0..2 {
-        let parts = progress.parts();
-        file.add(&values).unwrap();
-        assert!(parts.has_changed().unwrap());
-        let pages = table_of(&file.database)
-            .unwrap()
-            .stats()
-            .unwrap()
-            .leaf_pages();
-        let written = progress.take_written() / 4096;
-        assert!(written < pages + pages / 4, "{written} for {pages}");
-    }
+    file.add(&values).unwrap();
+    assert!(progress.parts().borrow().is_some());
+    // In the order of their partitions, these 19 MB take 81 MB.
+    let written = progress.take_written();
+    assert!(written < 50_000_000, "{written}");
 }
