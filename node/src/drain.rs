@@ -235,6 +235,8 @@ impl Drain {
         };
         tracing::info!(
             waits_for = report.waits_for,
+            tasks = report.tasks,
+            topics = report.topics,
             undone_messages = report.undone.messages,
             unacked_messages = report.unacked.messages,
             queued_messages = report.queued.messages,

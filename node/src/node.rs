@@ -295,21 +295,18 @@ fn spawn_control(
     let handles = handles(&config, &gossip, &events, &guard, to_http, phase.clone());
     let (endpoints, followed) = watch::channel(endpoints::wanted(&config));
     let (web, web_clients) = Web::new(&config.limits);
-    let data = DataThread::start(
-        data,
-        data::Settings {
-            web_clients,
-            config: config.clone(),
-            clients: started.clients,
-            links: started.links,
-            bound: started.bound,
-            disk: started.disk,
-            endpoints: followed,
-            view: view.clone(),
-            events: started.for_clients,
-        },
-        handles,
-    )?;
+    let settings = data::Settings {
+        web_clients,
+        config: config.clone(),
+        clients: started.clients,
+        links: started.links,
+        bound: started.bound,
+        disk: started.disk,
+        endpoints: followed,
+        view: view.clone(),
+        events: started.for_clients,
+    };
+    let data = DataThread::start(data, settings, handles)?;
     let (name, timeout) = (config.name.clone(), config.drain_timeout);
     let shared = Shared {
         config_hash: AtomicU64::new(config.digest()),

@@ -1,8 +1,7 @@
 """Firewalls and bad lines between the nodes."""
 
-import zmq
-
 import lab
+import zmq
 
 from .machines import GOSSIP_PORT, LINK_PORT
 from .scene import Play, scene
@@ -103,7 +102,7 @@ def a_disk_fails_while_it_gets_its_copies(play: Play) -> None:
     ):
         b.slow_line()
         b.start()
-        lab.until("its start", b.scrape)
+        lab.until("its data file", (b.disk / "reserve").exists)
         b.syncs("fail")
         b.fast_line()
         move.appears(None, says="without progress", after=70)

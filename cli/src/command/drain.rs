@@ -106,10 +106,11 @@ fn wait_for_end(node: &Address) {
 /// The remaining work, in one line.
 fn progress(report: &Drain) -> String {
     let seconds = report.seconds;
-    let left = left(report);
-    let left = if left.is_empty() { "nothing" } else { &left };
     let waits_for = printable(&report.waits_for);
-    format!("{seconds:.0} s: waits for {waits_for}; left: {left}")
+    match left(report) {
+        left if left.is_empty() => format!("{seconds:.0} s: waits for {waits_for}"),
+        left => format!("{seconds:.0} s: waits for {waits_for}; left: {left}"),
+    }
 }
 
 fn summary(report: &Drain) -> String {

@@ -7,7 +7,6 @@ use zmesh_core::pubsub::{DropReason, Left};
 use zmesh_core::stats::Amount;
 
 use crate::driver::{ClientInfo, Driver};
-use crate::findings::words::{bytes, left_of};
 use crate::gossip::view::View;
 use crate::report::current as report;
 
@@ -75,15 +74,10 @@ impl Remaining {
 /// What a draining node waits for, with the amount of data that must still move.
 pub(super) fn waits_for(driver: &Driver) -> String {
     let step = driver.drain_waits_for();
-    if step.is_empty() {
-        return String::new();
-    }
-    let replicas = Some(driver.read(Core::replica_bytes) as u64).filter(|it| *it > 0);
-    let replicas = replicas.map(|it| format!("{} of replicas", bytes(it)));
-    let own = driver.review_move().and_then(left_of);
-    match Vec::from_iter(own.into_iter().chain(replicas)).join(", and ") {
-        left if left.is_empty() => step.into(),
-        left => format!("{step}; still to move: {left}"),
+    let own = driver.review_move().map_or(0, |it| it.bytes);
+    match own + driver.read(Core::replica_bytes) as u64 {
+        left @ 1.. if !step.is_empty() => format!("{step}, with {} of data to move", size(left)),
+        _ => step.into(),
     }
 }
 

@@ -114,7 +114,7 @@ pub fn waited(wait: &EdgeWait) -> String {
 }
 
 /// What is left of a move, such as `1,200 tasks and 5 topics (1.3 MiB)`, once that is known.
-pub(crate) fn left_of(moving: Move) -> Option<String> {
+pub(super) fn left_of(moving: Move) -> Option<String> {
     let counts = [(moving.tasks, "task"), (moving.topics, "topic")].into_iter();
     let counts = Vec::from_iter(counts.filter(|it| it.0 > 0).map(|it| counted(it.0, it.1)));
     (!counts.is_empty()).then(|| format!("{} ({})", counts.join(" and "), bytes(moving.bytes)))
