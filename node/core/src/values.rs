@@ -213,21 +213,6 @@ impl LastValues {
         })
     }
 
-    /// Whether a node has this one's copies of its partitions, or gets them with the messages
-    /// that wait now. Copies that its claim awaits may follow: it serves nobody without them.
-    pub fn has_handed_off(&mut self, to: Instance) -> bool {
-        self.send_copies();
-        let is_theirs = |it: &u16| self.context.owner_of(*it) == Some(to);
-        let mut others = self.owned().clone();
-        others.subtract(&self.context.mine);
-        let mut held: PartitionSet = self.copies.partitions().filter(is_theirs).collect();
-        if let Some(claimed) = self.answers.pending(to) {
-            held.subtract(claimed);
-        }
-        !others.iter().any(|it| is_theirs(&it))
-            && self.offers.are_sent(&self.context, &self.copies, to, &held)
-    }
-
     pub(crate) fn begin_flush(&mut self, to: Instance) {
         self.context.begin_flush(to);
     }

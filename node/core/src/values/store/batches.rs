@@ -71,7 +71,7 @@ impl Store {
         }
     }
 
-    /// How many topics of a merged copy wait for the disk, unless it keeps up.
+    /// How many topics of a merged copy wait for the disk.
     pub(in crate::values) fn backlog_in(&self, partition: u16) -> usize {
         let changed = self.index.changed.as_ref();
         changed.map_or(0, |it| it.backlog_in(partition))

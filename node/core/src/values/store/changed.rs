@@ -69,9 +69,9 @@ impl Changed {
         awaited.map(|it| *it.0).collect()
     }
 
-    /// How many topics of a merged copy wait, unless the disk keeps up.
+    /// How many topics of a merged copy wait.
     pub(super) fn backlog_in(&self, partition: u16) -> usize {
-        let it = self.partitions.get(&partition).filter(|_| self.has_left);
+        let it = self.partitions.get(&partition);
         it.filter(|it| it.bulk > 0).map_or(0, |it| it.topics.len())
     }
 

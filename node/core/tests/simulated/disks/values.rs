@@ -257,3 +257,34 @@ fn a_long_history_moves_in_pieces_and_takes_a_message_meanwhile() {
     assert_eq!(stored.copies(), [2; 121]);
     assert!(COPIED.get().1 < MIB / 2);
 }
+
+#[test]
+fn a_restore_sends_the_replica_only_the_added_topics() {
+    let [mut source, mut target] = [Stored::new(1), Stored::new(2)];
+    // These topics share a partition.
+    source.fill(["v added".into()].into_iter(), BYTES);
+    target.fill((0..5).map(|it| format!("v {it}")), BYTES);
+    let page = source.mesh.at(1, |it, now| it.read_backup(b"", None, now));
+    for part in page.unwrap().rows.into_parts() {
+        for node in [1, 2] {
+            target
+                .mesh
+                .at(node, |it, now| it.add_backup(part.clone(), false, now));
+        }
+    }
+    target.settle();
+    assert_eq!((COPIED.get().0 / BYTES, target.copies()), (1, vec![2; 6]));
+}
+
+#[test]
+fn many_reads_take_several_steps() {
+    let mut stored = Stored::new(1);
+    stored.fill((0..500).map(|it| format!("v.{it}")), 1);
+    for _ in 0..10 {
+        stored.mesh.send_frames(1, CLIENT, &[b"$zmesh.get", b"v"]);
+    }
+    let first = stored.mesh.read(1, CLIENT).len();
+    assert!((500..3000).contains(&first), "{first}");
+    stored.pass_in_steps(3, Time::from_millis(1));
+    assert_eq!(first + stored.mesh.read(1, CLIENT).len(), 10 * 501);
+}
