@@ -8,7 +8,11 @@ pub(super) const STEP_TOPICS: usize = 2048;
 /// The time between two steps.
 const PAUSE: Time = Time::from_millis(1);
 
-/// The work of the current step. All inputs with the same time belong to one step.
+/// After this time, a full step has certainly ended.
+const LONGEST_STEP: Time = Time::from_millis(50);
+
+/// The work of the current step. All inputs with the same time belong to one step. A full step
+/// lasts until its deadline, because a local reader asks for the next page without any pause.
 ///
 /// Invariant: after it has refused work, it has a deadline.
 #[derive(Debug, Default)]
@@ -21,7 +25,7 @@ pub(super) struct Budget {
 impl Budget {
     /// Whether waiting work may be done now.
     pub(super) fn allows(&mut self, now: Time) -> bool {
-        if now != self.step {
+        if now != self.step && self.spent < STEP_TOPICS || now >= self.step + LONGEST_STEP {
             (self.step, self.spent) = (now, 0);
         }
         if self.spent >= STEP_TOPICS {
@@ -40,6 +44,10 @@ impl Budget {
 
     /// Whether refused work must continue now.
     pub(super) fn take_due(&mut self, now: Time) -> bool {
-        self.resume_at.take_if(|at| *at <= now).is_some()
+        let is_due = self.resume_at.take_if(|at| *at <= now).is_some();
+        if is_due && now != self.step {
+            (self.step, self.spent) = (now, 0);
+        }
+        is_due
     }
 }

@@ -24,6 +24,10 @@ const KEY_BYTES: usize = 128;
 const PAGE_ROWS: usize = 16;
 const SKIPPED_BYTES: usize = 256;
 
+/// While copies arrive or leave, these rows count so many times. They are about to change, too, and
+/// their page would be written again.
+const MOVING_WEIGHT: usize = 8;
+
 /// A batch that is being built.
 struct Builder {
     partitions: BTreeMap<u16, PartitionRows>,
@@ -103,7 +107,8 @@ impl Store {
             self.add_rows(&mut batch, &mut changed, partition, rest, None);
         }
         batch.room = share;
-        let mut last = None;
+        let is_moving = std::mem::take(&mut changed.is_moving) && changed.has_left;
+        let (mut last, weight) = (None, if is_moving { MOVING_WEIGHT } else { 1 });
         while batch.room > 0
             && let Some((partition, rest, name)) = changed.take_next()
         {
@@ -112,7 +117,7 @@ impl Store {
                 None => PAGE_ROWS,
             };
             self.add_rows(&mut batch, &mut changed, partition, rest, name.as_ref());
-            batch.spend(skipped * SKIPPED_BYTES);
+            batch.spend(skipped * weight * SKIPPED_BYTES);
             last = name;
         }
         changed.has_left = !changed.is_empty();

@@ -25,6 +25,8 @@ pub(in crate::values) struct Changed {
     cursor: Position,
     /// Whether the last batch has left changes out.
     pub(super) has_left: bool,
+    /// Whether copies have arrived or left since then.
+    pub(super) is_moving: bool,
     /// Whether the next batch must have all changes.
     pub(super) is_unlimited: bool,
 }
@@ -128,6 +130,7 @@ impl Changed {
         if let Some(it) = self.partitions.get_mut(&partition) {
             it.merged_in.get_or_insert(self.cursor.0);
             it.bulk = it.bulk.max(bytes);
+            self.is_moving |= bytes > 0;
         }
     }
 

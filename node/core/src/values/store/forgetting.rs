@@ -212,5 +212,8 @@ impl Store {
         self.taken_over = self.taken_over.min(self.index.bytes());
         self.index.note_numbers(partition);
         self.keys.forget(partition);
+        if let Some(changed) = &mut self.index.changed {
+            changed.is_moving = true;
+        }
     }
 }

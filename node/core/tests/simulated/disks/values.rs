@@ -264,8 +264,9 @@ fn a_restore_sends_the_replica_only_the_added_topics() {
     // These topics share a partition.
     source.fill(["v added".into()].into_iter(), BYTES);
     target.fill((0..5).map(|it| format!("v {it}")), BYTES);
-    let page = source.mesh.at(1, |it, now| it.read_backup(b"", None, now));
-    for part in page.unwrap().rows.into_parts() {
+    let (mut rows, table) = (Rows::default(), source.kill(1));
+    table.iter().for_each(|it| rows.read(it.0, it.1).unwrap());
+    for part in rows.into_parts() {
         for node in [1, 2] {
             target
                 .mesh
