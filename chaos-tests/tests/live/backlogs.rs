@@ -1,6 +1,7 @@
-//! Large backlogs: of a publisher on many kept topics, and of tasks.
+//! Large backlogs: of a publisher on many kept topics, of tasks, and of subscriptions that end.
 
 use chaos_tests::live::options::zmesh;
+use chaos_tests::live::raw::Raw;
 use chaos_tests::live::socket::{connect, publisher, receive_data, subscriber};
 use chaos_tests::live::wait::{self, TIMEOUT};
 use chaos_tests::live::{Mesh, Node};
@@ -49,4 +50,19 @@ fn the_memory_of_tasks_returns_to_the_system() {
     let purged = zmesh().args(purge).output().unwrap();
     assert!(purged.status.success(), "{purged:?}");
     wait::until_true("the memory to return", || node.memory() < idle + full / 2);
+}
+
+#[test]
+fn subscriptions_that_end_in_several_turns_leave_those_of_other_clients() {
+    let mesh = Mesh::start(1);
+    let node = &mesh.nodes[0];
+    let [_staying, one, other] = [0..100, 0..5000, 3000..6000].map(|numbers| {
+        let mut client = Raw::handshake(&node.client, "SUB");
+        numbers.for_each(|it| client.subscribe(format!("{it}.").as_bytes()));
+        client
+    });
+    let counts = || (node.clients().len(), node.metric("zmesh_subscriptions", ""));
+    wait::until_true("all subscriptions", || counts() == (3, 6000));
+    drop((one, other));
+    wait::until_true("the end of two clients", || counts() == (1, 100));
 }
