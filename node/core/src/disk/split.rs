@@ -74,15 +74,19 @@ impl Rows {
                 queue.tasks.push((id, Some(TaskRow { position, ..task })));
             }
         }
+        let mut topics = Vec::new();
         for (partition, rows) in self.partitions {
-            for (name, mut topic) in rows.topics {
-                topic.remove_hidden();
-                let messages = topic.entries.iter().filter_map(|it| it.1.message.as_ref());
-                let bytes = messages.map(|it| it.len() + ROW_BYTES).sum::<usize>();
-                let part = parts.with_room(NAME_BYTES + name.len() + bytes);
-                let rows = part.partitions.entry(partition).or_default();
-                rows.topics.insert(name, topic);
-            }
+            topics.extend(rows.topics.into_iter().map(|it| (it.0, partition, it.1)));
+        }
+        // In the order of their keys, the topics of a part share the pages of a disk.
+        topics.sort_unstable_by(|(a, ..), (b, ..)| (a.len(), a).cmp(&(b.len(), b)));
+        for (name, partition, mut topic) in topics {
+            topic.remove_hidden();
+            let messages = topic.entries.iter().filter_map(|it| it.1.message.as_ref());
+            let bytes = messages.map(|it| it.len() + ROW_BYTES).sum::<usize>();
+            let part = parts.with_room(NAME_BYTES + name.len() + bytes);
+            let rows = part.partitions.entry(partition).or_default();
+            rows.topics.insert(name, topic);
         }
         parts.all
     }
@@ -106,5 +110,32 @@ impl Parts {
         }
         self.bytes += bytes;
         self.all.last_mut().expect("the first row adds a part")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use zmesh_partition::Partition;
+
+    use super::*;
+
+    #[test]
+    fn a_part_has_few_topics_and_these_are_neighbours_on_a_disk() {
+        let mut rows = Rows::default();
+        let names = Vec::from_iter((0..5000).map(|it| Bytes::from(format!("{it}"))));
+        for name in &names {
+            let partition = rows.partitions.entry(Partition::of_topic(name).get());
+            (partition.or_default().topics).insert(name.clone(), TopicRows::default());
+        }
+        let mut rest = &names[..];
+        for part in rows.into_parts() {
+            let topics =
+                BTreeMap::from_iter(part.partitions.into_values().flat_map(|it| it.topics));
+            assert!(topics.len() <= 2048, "{}", topics.len());
+            let next = rest.split_off(..topics.len()).unwrap();
+            assert!(next.iter().all(|it| topics.contains_key(it)));
+        }
+        assert!(rest.is_empty());
     }
 }

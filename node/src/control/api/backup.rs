@@ -35,6 +35,8 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 /// Far beyond any wall clock, and low enough to add delays to.
 const LATEST_MS: u64 = 1 << 48;
 
+const JSON: [(&str, &str); 1] = [("content-type", "application/json")];
+
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -159,10 +161,12 @@ pub(super) async fn page(State(shared): Asked, Query(query): Query<PageQuery>) -
         let mut parts = vec![("cursor", &query.cursor[..])];
         parts.extend(wall_ms.as_deref().map(|it| ("wall_ms", it)));
         let path = with_query("/api/v1/backup-page", &parts);
-        let page = other.transfer::<report::BackupPage>(Method::GET, &path, Bytes::new());
-        return Ok(page
-            .await
-            .map_or_else(unavailable, |it| Json(it).into_response()));
+        let page = other.transfer_bytes(Method::GET, &path, Bytes::new());
+        return Ok(match page.await {
+            Ok((StatusCode::OK, page)) => (JSON, page).into_response(),
+            Ok((status, _)) => unavailable(format!("{name} answers with HTTP status {status}")),
+            Err(error) => unavailable(error),
+        });
     }
     let Ok(cursor) = BASE64.decode(&query.cursor) else {
         return Ok(malformed("the cursor must be `next` of the last page"));
@@ -176,11 +180,11 @@ pub(super) async fn page(State(shared): Asked, Query(query): Query<PageQuery>) -
     let Ok(page) = shared.data.ask(read).await.ok_or(Stopping)? else {
         return Ok(malformed("the cursor must be `next` of the last page"));
     };
-    let page = report::BackupPage {
-        rows: BASE64.encode(page.rows.to_bytes()),
-        next: page.next.map(|it| BASE64.encode(it)),
-    };
-    Ok(Json(page).into_response())
+    // This is a `report::BackupPage`. Base64 has nothing to escape, and the search for that would
+    // take most of this thread's time.
+    let rows = BASE64.encode(page.rows.to_bytes());
+    let next = serde_json::Value::from(page.next.map(|it| BASE64.encode(it)));
+    Ok((JSON, format!(r#"{{"rows":"{rows}","next":{next}}}"#)).into_response())
 }
 
 /// Adds a part of a backup at all nodes, until each of its tasks and topics has had one owner.

@@ -186,12 +186,18 @@ impl Other {
         path: &str,
         body: Bytes,
     ) -> Result<T, String> {
-        let (address, request) = (&self.client, (method, path, body));
-        let answer = exchange(address, Some(self), request, MAX_BYTES);
-        parse(
-            address,
-            within(TRANSFER_TIMEOUT, self.route().0, answer).await?,
-        )
+        parse(&self.client, self.transfer_bytes(method, path, body).await?)
+    }
+
+    /// The same, without reading the answer.
+    pub(super) async fn transfer_bytes(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Reply, String> {
+        let answer = exchange(&self.client, Some(self), (method, path, body), MAX_BYTES);
+        within(TRANSFER_TIMEOUT, self.route().0, answer).await
     }
 }
 
