@@ -20,6 +20,9 @@ use crate::oracle::{Effect, Kind};
 /// How often a batch that does not fit asks for later changes, as in the node's disk thread.
 const ERASE_EVERY: Time = Time::from_millis(200);
 
+/// The disk thread reports its progress after this many bytes of a batch.
+const PART_BYTES: u64 = 4 << 20;
+
 /// The disks of a run.
 #[derive(Clone, Debug, Default)]
 pub struct DiskPlan {
@@ -69,6 +72,8 @@ pub struct Disk {
     rate: Option<u64>,
     /// The batch that is being written, and when it is synced.
     writing: Option<(Batch, Time)>,
+    /// When the current part of that batch began.
+    part_from: Time,
     /// No sync ends before this time.
     pub stalled_until: Time,
 }
@@ -110,15 +115,26 @@ impl Disk {
         };
         let bytes = volume::written_bytes(&batch.rows) as u64;
         outside.watch.counts.disk_bytes += bytes;
-        let writing = Time::from_micros(self.rate.map_or(0, |rate| bytes * 1_000_000 / rate));
-        let synced_at = now + writing + outside.dice.time(Time::ZERO, self.sync);
-        self.writing = Some((batch, synced_at));
+        let synced_at = now + self.time_for(bytes) + outside.dice.time(Time::ZERO, self.sync);
+        (self.writing, self.part_from) = (Some((batch, synced_at)), now);
+    }
+
+    fn time_for(&self, bytes: u64) -> Time {
+        Time::from_micros(self.rate.map_or(0, |rate| bytes * 1_000_000 / rate))
+    }
+
+    fn report_progress(&mut self, core: &mut Core, now: Time) {
+        let is_due = self.rate.is_some() && now >= self.part_from + self.time_for(PART_BYTES);
+        if is_due && self.writing.is_some() && !self.is_slow(now) {
+            self.part_from = now;
+            core.handle_disk_progress(now);
+        }
     }
 
     /// Ends the current sync, if it is due by this time.
     pub fn end(&mut self, core: &mut Core, by: Time, now: Time, watch: &mut Watch) {
         if self.deadline().is_none_or(|at| at > by) {
-            return;
+            return self.report_progress(core, now);
         }
         let rest = self.write(watch);
         let was_full = std::mem::replace(&mut self.is_full, rest.is_some());
@@ -175,6 +191,7 @@ impl World {
             sync: self.plan.disks.sync,
             rate: self.plan.disks.rate,
             writing: None,
+            part_from: Time::ZERO,
             stalled_until: Time::ZERO,
         });
     }
