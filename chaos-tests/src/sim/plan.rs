@@ -163,8 +163,7 @@ impl Plan {
     /// The same run without disks, bad nodes, shortages and a trial.
     fn in_memory(seed: u64, nodes: Option<usize>) -> Self {
         let dice = &mut Dice::new(seed ^ 0x5eed_0f91);
-        let drawn = draw_nodes(dice);
-        let nodes = nodes.unwrap_or(drawn);
+        let nodes = nodes.unwrap_or(draw_nodes(dice));
         let (seconds, ms) = (Duration::from_secs, Duration::from_millis);
         let (faults, small) = (draw_faults(dice), dice.chance(0.3));
         let policy = dice.pick(&QueuePolicy::ALL.map(|(_, policy)| policy));
