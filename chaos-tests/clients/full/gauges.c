@@ -17,7 +17,7 @@
 #define SECOND 1000000000LL
 
 static struct {
-    _Atomic int64_t disk_rate, disk_bytes, longest_step_ns;
+    _Atomic int64_t disk_rate, disk_bytes, longest_step_ns, start_ns;
 } *gauges;
 
 static _Atomic int64_t unsynced;
@@ -48,7 +48,8 @@ int fdatasync(int file) {
 
 int fsync(int file) { return fdatasync(file); }
 
-// A step is the processor time between two polls of the sockets.
+// A step is the processor time between two polls of the sockets. Before the first one, the thread
+// reads the data file, while the node is no member yet.
 int epoll_wait(int poller, struct epoll_event *events, int most, int timeout) {
     static __thread char thread[16];
     static __thread int64_t polled_at;
@@ -58,7 +59,9 @@ int epoll_wait(int poller, struct epoll_event *events, int most, int timeout) {
         struct timespec used;
         clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
         int64_t now = used.tv_sec * SECOND + used.tv_nsec;
-        if (now - polled_at > gauges->longest_step_ns)
+        if (!polled_at)
+            gauges->start_ns = now;
+        else if (now - polled_at > gauges->longest_step_ns)
             gauges->longest_step_ns = now - polled_at;
         polled_at = now;
     }

@@ -15,7 +15,7 @@ from typing import Any
 import lab
 
 # The numbers that gauges.c shares.
-DISK_RATE, DISK_BYTES, LONGEST_STEP_NS = range(3)
+DISK_RATE, DISK_BYTES, LONGEST_STEP_NS, START_NS = range(4)
 LINK_PORT = lab.PORT + 2
 COUNTERS = f"""table ip links {{
     chain input {{

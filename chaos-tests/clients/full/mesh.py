@@ -191,6 +191,8 @@ class Mesh:
                 f"memory {it.memory() / MB:.0f} MB, peak {peak / MB:.0f}, "
                 f"at rest {it.rest_bytes / MB:.0f}"
             )
+            if start_ms := it.take(hosts.START_NS) / 1e6:
+                print(f"  {it.name}: {start_ms:.0f} ms to read its disk, before the first step")
             for row, figure in ((Row.STEP, step_ms), (Row.MEMORY, peak / it.rest_bytes)):
                 phase.figures[row] = max(figure, phase.figures.get(row, 0))
 
