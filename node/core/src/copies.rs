@@ -10,6 +10,6 @@ mod ranges;
 
 pub(crate) use self::barrier::SyncBarrier;
 pub(crate) use self::ids::{Id, Ids, STAND_IN};
-pub(crate) use self::keys::{KeyOrder, MOST_KEYS, REMEMBERED};
+pub(crate) use self::keys::{KeyCursor, KeyOrder, MOST_KEYS, REMEMBERED};
 pub use self::moving::{Amount, Moving};
 pub(crate) use self::parking::Parking;

@@ -7,6 +7,7 @@
 
 mod absorb;
 mod format;
+mod order;
 mod split;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -111,6 +112,9 @@ pub(crate) struct QueueRows {
     pub(crate) replaces_finished: bool,
     /// By origin and number. `None` erases the row.
     pub(crate) tasks: Vec<((u64, u64), Option<TaskRow>)>,
+    /// The tasks are in the order of the queue, from the last to the first.
+    #[serde(skip)]
+    pub(crate) is_in_order: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

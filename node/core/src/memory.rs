@@ -13,7 +13,7 @@ use bytes::Bytes;
 use zmesh_zmtp::intake::ARENA_BYTES;
 
 pub(crate) use self::partition_map::PartitionMap;
-pub(crate) use self::shrink::{Shrink, fewer};
+pub(crate) use self::shrink::Shrink;
 
 /// Copies a slice that may share its buffer, so that the buffer can be freed. Longer ones have
 /// their own.

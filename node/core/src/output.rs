@@ -215,8 +215,6 @@ pub enum InquiryError {
     Leaving,
     /// Refused: too many are open.
     Full,
-    /// The owner's version has no inquiries.
-    OldOwner,
     /// The tasks of the queue move from this edge to its hub.
     AtEdge,
 }

@@ -18,6 +18,9 @@
 //! two copies meet, they are merged (`owner/queue/merge.rs`), never replaced. A `disk` is one more
 //! copy, and acks wait for its sync.
 //!
+//! No step, batch or message grows with a backlog. Copies move as `pieces` through the windows in
+//! the `context`, and work on many tasks takes several steps.
+//!
 //! A client's node also sends `inquiries` about single tasks to their owner.
 //!
 //! The roles only communicate with messages, also within a node. They share only the `context`.
@@ -33,12 +36,14 @@ mod limits;
 mod operations;
 mod outboxes;
 mod owner;
+mod pieces;
 mod pusher;
 mod replica;
 mod stats;
 mod worker;
 
 use self::context::Context;
+use self::copy::Former;
 pub(crate) use self::disk::Replaced;
 use self::inquiries::Inquiries;
 pub use self::limits::Limits;
@@ -102,7 +107,11 @@ impl Queues {
 
     /// When to call [`Queues::handle_timeout`], if ever.
     pub fn next_deadline(&self) -> Option<Time> {
-        self.context.next_tick()
+        self.context
+            .next_tick()
+            .into_iter()
+            .chain(self.context.steps.due())
+            .min()
     }
 
     /// Sets the time of an input.
@@ -124,36 +133,64 @@ impl Queues {
     /// The deadline has passed.
     pub fn handle_timeout(&mut self, now: Time) {
         self.enter(now);
-        let context = &mut self.context;
-        if context.next_tick().is_some_and(|at| at <= now) {
-            if now >= self.next_expiry {
-                self.next_expiry = now + EXPIRY;
-                self.pushes.report_late(context);
-                let orphans = self.replicas.take_orphans(context);
-                self.owner.promote(context, orphans);
-                let ids = self.owner.ids().chain(self.replicas.ids());
-                copy::forget_old(context, ids.collect());
-                for queue in context.parked.check(now) {
-                    context.send(context.owner_of(&queue), Message::AskFinished { queue });
-                }
-            }
-            // This comes first, so that the tasks of this node's workers do not time out.
-            self.workers.check(context);
-            self.inquiries.check(context);
-            self.dispatch_local();
-            let context = &mut self.context;
-            let is_short = context.limits.shared_bytes < context.limits.all_bytes;
-            let replica_bytes = if is_short { self.replicas.bytes() } else { 0 };
-            self.owner.check(context, replica_bytes);
-            context.stop_ticking();
-            let has_copies = !self.owner.is_empty() || !self.replicas.is_empty();
-            let has_copies = has_copies || !context.parked.is_empty();
-            let is_awaited = self.pushes.budget().is_awaited() || !self.inquiries.is_empty();
-            if has_copies || self.workers.needs_checks() || is_awaited {
-                context.start_ticking();
-            }
+        self.context.steps.begin(now);
+        if self.context.next_tick().is_some_and(|at| at <= now) {
+            self.tick();
         }
+        while let Some(queue) = self.context.steps.next_queue() {
+            self.owner.resume(&mut self.context, &queue);
+        }
+        // Spare copies have an allowance of their own, so that neither kind of work starves.
+        self.context.steps.begin(now);
+        self.advance_spares();
         self.dispatch_local();
+    }
+
+    fn tick(&mut self) {
+        if self.context.now >= self.next_expiry {
+            self.expire();
+        }
+        // This comes first, so that the tasks of this node's workers do not time out.
+        self.workers.check(&mut self.context);
+        self.inquiries.check(&mut self.context);
+        self.dispatch_local();
+        let context = &mut self.context;
+        let is_short = context.limits.shared_bytes < context.limits.all_bytes;
+        let replica_bytes = if is_short { self.replicas.bytes() } else { 0 };
+        self.owner.check(context, replica_bytes);
+        context.stop_ticking();
+        let has_copies = !self.owner.is_empty() || !self.replicas.is_empty();
+        let has_copies = has_copies || !context.parked.is_empty() || !context.incoming.is_empty();
+        let is_awaited = self.pushes.budget().is_awaited() || !self.inquiries.is_empty();
+        if has_copies || self.workers.needs_checks() || is_awaited {
+            context.start_ticking();
+        }
+    }
+
+    fn expire(&mut self) {
+        self.next_expiry = self.context.now + EXPIRY;
+        self.pushes.report_late(&mut self.context);
+        self.replicas.promote_orphans(&self.context);
+        self.promote_parked(false);
+        self.advance_spares();
+        let context = &mut self.context;
+        context.incoming.expire(&context.mesh, context.awake_time());
+        let ids = self.owner.ids().chain(self.replicas.ids());
+        copy::forget_old(context, ids.collect());
+        for queue in context.parked.check(context.now) {
+            context.send(context.owner_of(&queue), Message::AskFinished { queue });
+        }
+    }
+
+    /// Merges the parked tasks again, if that is due.
+    fn promote_parked(&mut self, has_node_gone: bool) {
+        let (context, spares) = (&mut self.context, self.replicas.spares_mut());
+        for (queue, copy) in context.parked.take_due(&context.mesh, has_node_gone) {
+            spares.promote(queue, copy, Former::default());
+        }
+        if has_node_gone {
+            spares.promote_parked();
+        }
     }
 
     /// The mesh has changed. If an owner has died, its replicas are promoted, and uncommitted tasks
@@ -175,18 +212,16 @@ impl Queues {
         if !gone.is_empty() && mesh.live().is_empty() && mesh.knows_disks() {
             // The others have left their tasks on their disks. They can start again beyond a
             // network partition and deliver them, and this node would not notice.
-            self.owner.mark_all();
+            self.owner.mark_all(context);
             self.workers.mark_all();
         }
         self.workers.handle_nodes(context);
         if !gone.is_empty() {
-            let orphans = self.replicas.take_of(&gone);
-            self.owner.promote(context, orphans);
+            self.replicas.promote_of(&gone);
         }
-        for (queue, copy) in context.parked.take_due(mesh, !gone.is_empty()) {
-            context.note_dropped(&queue, &copy.store);
-            self.owner.merge_stored(context, &queue, copy.pieces(now));
-        }
+        self.promote_parked(!gone.is_empty());
+        self.advance_spares();
+        let context = &mut self.context;
         self.pushes.handle_topology(context);
         if let Some(former) = former_ring {
             self.workers.handle_ring(context, &former);
@@ -241,7 +276,9 @@ impl Queues {
 
     /// Whether a queue that belongs to a peer is not on its way there yet.
     pub(crate) fn delays_handoff(&self, peer: Instance) -> bool {
+        let mut merging = self.replicas.spares().merging();
         self.owner.delays_handoff(&self.context, peer)
+            || merging.any(|(queue, _)| self.context.owner_of(queue) == peer)
     }
 
     /// Whether a time limit waits for the ack of a message: tasks in transit do not time out, and

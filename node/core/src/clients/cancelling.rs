@@ -44,10 +44,6 @@ fn explain(error: InquiryError) -> (&'static str, &'static str) {
             "busy",
             "too many cancellations have no answer yet: send it again later",
         ),
-        InquiryError::OldOwner => (
-            "bad_request",
-            "the owner of this queue is too old to cancel tasks: upgrade all nodes",
-        ),
         InquiryError::AtEdge => (
             "bad_request",
             "an edge cancels only tasks of its local queues: cancel this one at the hub, with \

@@ -70,6 +70,18 @@ impl Ids {
         })
     }
 
+    /// The same, from the range with this id on.
+    pub(crate) fn from(
+        &self,
+        (origin, number): Id,
+    ) -> impl Iterator<Item = (Instance, RangeInclusive<u64>, Time)> {
+        let (Ok(index) | Err(index)) = self.find(origin);
+        self.origins[index..].iter().flat_map(move |it| {
+            let ranges = it.ranges.from(if it.origin == origin { number } else { 0 });
+            ranges.map(|(first, last)| (it.origin, first..=last, it.used_at))
+        })
+    }
+
     /// The highest id of each origin.
     pub(crate) fn highest(&self) -> impl Iterator<Item = Id> {
         let origins = self.origins.iter();

@@ -1,6 +1,8 @@
 //! How long idempotency keys are remembered, and in which order they are forgotten.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::ops::Range;
 
 use crate::memory::Shrink;
 use crate::mesh::Time;
@@ -19,6 +21,20 @@ pub(crate) struct KeyOrder<K> {
     new: VecDeque<(Time, K)>,
     /// Only keys from other copies arrive out of order, so only they pay for a tree.
     merged: BTreeSet<(Time, K)>,
+    /// How many keys have left `new`.
+    popped: u64,
+}
+
+/// How far the keys of a [`KeyOrder`] have been read.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum KeyCursor<K> {
+    #[default]
+    Start,
+    /// The last of the merged keys that was read.
+    Merged(Time, K),
+    /// The numbers of the other keys that are left.
+    New(Range<u64>),
+    End,
 }
 
 impl<K: Copy + Ord> KeyOrder<K> {
@@ -39,14 +55,29 @@ impl<K: Copy + Ord> KeyOrder<K> {
         let oldest = *firsts.min().filter(|(at, _)| *at <= until)?;
         if !self.merged.remove(&oldest) {
             self.new.pop_front();
+            self.popped += 1;
             self.new.shrink();
         }
         Some(oldest)
     }
 
-    /// All keys, in an order that depends only on the inputs.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = K> {
-        self.merged.iter().chain(&self.new).map(|(_, key)| *key)
+    /// The next key. A cursor reads each key that stays from its start to its end.
+    pub(crate) fn next(&self, cursor: &mut KeyCursor<K>) -> Option<K> {
+        let after = match cursor {
+            KeyCursor::Start => Unbounded,
+            KeyCursor::Merged(at, key) => Excluded((*at, *key)),
+            KeyCursor::New(left) => {
+                left.start = left.start.max(self.popped);
+                return Some(self.new.get((left.next()? - self.popped) as usize)?.1);
+            }
+            KeyCursor::End => return None,
+        };
+        if let Some((at, key)) = self.merged.range((after, Unbounded)).next() {
+            *cursor = KeyCursor::Merged(*at, *key);
+            return Some(*key);
+        }
+        *cursor = KeyCursor::New(self.popped..self.popped + self.new.len() as u64);
+        self.next(cursor)
     }
 }
 
@@ -62,6 +93,24 @@ mod tests {
         }
         let expired = std::iter::from_fn(|| order.pop(Time::from_secs(6)));
         assert_eq!(Vec::from_iter(expired.map(|it| it.1)), [1, 2, 3, 4, 6]);
-        assert_eq!(Vec::from_iter(order.iter()), [7]);
+        assert_eq!(order.len(), 1);
+    }
+
+    #[test]
+    fn a_cursor_reads_the_keys_that_stay_while_others_come_and_go() {
+        let (mut order, mut cursor) = (KeyOrder::default(), KeyCursor::Start);
+        for key in [3, 1, 4, 2, 5, 6] {
+            order.push(Time::from_secs(key), key);
+        }
+        assert_eq!(
+            [(); 3].map(|()| order.next(&mut cursor)),
+            [1, 2, 3].map(Some)
+        );
+        while order.pop(Time::from_secs(4)).is_some() {}
+        order.push(Time::from_secs(7), 7);
+        assert_eq!(
+            [(); 3].map(|()| order.next(&mut cursor)),
+            [Some(5), Some(6), None]
+        );
     }
 }

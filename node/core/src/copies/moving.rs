@@ -24,6 +24,16 @@ pub struct Moving {
     pub replicas: Amount,
 }
 
+impl Amount {
+    /// What is left without another amount.
+    pub(crate) fn less(self, other: Self) -> Self {
+        Self {
+            items: self.items.saturating_sub(other.items),
+            bytes: self.bytes.saturating_sub(other.bytes),
+        }
+    }
+}
+
 impl Add for Amount {
     type Output = Self;
 

@@ -22,6 +22,16 @@ impl Ranges {
         lower.chain(self.highest)
     }
 
+    /// The ranges that end at this number or later.
+    pub(super) fn from(&self, number: u64) -> impl Iterator<Item = (u64, u64)> {
+        let start = self.overlap(number, number).map_or(number, |it| it.0);
+        let lower = self
+            .lower
+            .range(start..)
+            .map(|(first, last)| (*first, *last));
+        lower.chain(self.highest.filter(|it| it.1 >= number))
+    }
+
     /// The highest range that contains any of these numbers.
     pub(super) fn overlap(&self, first: u64, last: u64) -> Option<(u64, u64)> {
         let lower = || {

@@ -2,7 +2,11 @@
 
 mod abandoned;
 mod drops;
+mod incoming;
+mod line;
 mod outbox;
+mod steps;
+mod windows;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -12,16 +16,21 @@ use zmesh_partition::Partition;
 
 use self::abandoned::AbandonedJobs;
 use self::drops::Drops;
+use self::incoming::Incoming;
+pub(super) use self::line::Line;
 pub(super) use self::outbox::Acks;
 use self::outbox::Outbox;
+use self::steps::Steps;
+use self::windows::Windows;
+pub(super) use self::windows::{Permit, Route};
 use super::copy::{Deduplication, QueueCopy, Store};
-use super::disk::{Journal, Parked};
+use super::disk::{Journal, Parked, Stored};
 use super::{DropReason, Limits};
 use crate::mesh::{AGREEMENT_TIMEOUT, Awake, ClientId, Instance, Mesh, Ring, Time};
 use crate::names::Prefixes;
 use crate::output::Output;
 use crate::settings::{RuleSet, Shares, WorkQueueRule};
-use crate::wire::queues::{Change, Message, TaskId};
+use crate::wire::queues::{BACKLOG_PROTOCOL, Change, Message, TaskId};
 use crate::wire::{PartitionSet, Trailing};
 
 /// How often the queues are checked.
@@ -46,6 +55,9 @@ pub(super) struct Context {
     arriving_until: Awake,
     /// The last queue that was looked up, and its owner.
     last_owner: Option<(Bytes, Instance)>,
+    pub(super) incoming: Incoming,
+    pub(super) windows: Windows,
+    pub(super) steps: Steps,
     pub(super) outbox: Outbox,
     pub(super) outputs: VecDeque<Output>,
     /// When the queues are checked next.
@@ -77,6 +89,9 @@ impl Context {
             arriving: PartitionSet::default(),
             arriving_until: Awake::default(),
             last_owner: None,
+            incoming: Incoming::default(),
+            windows: Windows::new(limits.window_bytes),
+            steps: Steps::new(limits.step_tasks()),
             outbox: Outbox::default(),
             outputs: VecDeque::new(),
             next_tick: None,
@@ -117,6 +132,7 @@ impl Context {
         }
         let (former, ring) = (Arc::clone(self.mesh.ring()), mesh.ring());
         self.mesh = mesh.clone();
+        self.incoming.expire(mesh, self.awake_time());
         if Arc::ptr_eq(&former, ring) {
             return None;
         }
@@ -141,7 +157,26 @@ impl Context {
     pub(super) fn is_arriving(&self, queue: &[u8]) -> bool {
         // Without a ring, a node takes itself for the owner of all that it has restored.
         let is_starting = self.journal.is_some() && self.mesh.ring().members().next().is_none();
-        is_starting || self.mesh.is_catching_up() || self.is_new_owner(queue)
+        is_starting
+            || self.mesh.is_catching_up()
+            || self.is_new_owner(queue)
+            || self.is_merging(queue)
+    }
+
+    /// The same, or the rest of a copy is known to be on its way. The tasks that have arrived can
+    /// be delivered meanwhile.
+    pub(super) fn awaits_tasks(&self, queue: &[u8]) -> bool {
+        self.is_arriving(queue) || self.incoming.precedes(queue)
+    }
+
+    /// Whether this node is merging one of its own copies into a queue.
+    pub(super) fn is_merging(&self, queue: &[u8]) -> bool {
+        self.incoming.is_from(queue, self.me)
+    }
+
+    /// Whether a node knows the messages of [`BACKLOG_PROTOCOL`].
+    pub(super) fn knows_backlogs(&self, node: Instance) -> bool {
+        self.mesh.is_live(node) && self.mesh.supports(node, BACKLOG_PROTOCOL)
     }
 
     /// Whether a queue has just come to this node, which has delivered nothing of it since.
@@ -296,12 +331,28 @@ impl Context {
         journal.expect("only a node with a disk stores anything")
     }
 
-    /// Some tasks are about to leave a store, because other nodes have them.
+    /// Keeps tasks on the disk that are about to leave a store, because other nodes have them.
     pub(super) fn park(&mut self, queue: &Bytes, from: (&Store, &Deduplication), tasks: &[TaskId]) {
-        if !tasks.is_empty() && self.parked.is_needed(&self.mesh) {
+        if !tasks.is_empty() {
             self.parked.add(queue, from, tasks, self.now);
             self.start_ticking();
         }
+    }
+
+    /// Merges a piece, of which the disk has these tasks and message ids already.
+    pub(super) fn with_stored<T>(
+        &mut self,
+        stored: Stored,
+        merge: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        if let Some(journal) = &mut self.journal {
+            journal.set_stored(stored);
+        }
+        let result = merge(self);
+        if let Some(journal) = &mut self.journal {
+            journal.set_stored(Stored::default());
+        }
+        result
     }
 
     /// A change is about to be applied to a copy of an owner's queue.
@@ -312,7 +363,9 @@ impl Context {
         change: &Change,
         copy: &QueueCopy,
     ) {
-        if let Change::HandedOff(tasks) = change {
+        if let Change::HandedOff(tasks) = change
+            && self.parked.is_needed(&self.mesh)
+        {
             self.park(queue, (&copy.store, &copy.deduplication), tasks);
         }
         if let Some(journal) = &mut self.journal {
@@ -323,10 +376,10 @@ impl Context {
         }
     }
 
-    /// A whole store is dropped, or merged into another one.
-    pub(super) fn note_dropped(&mut self, queue: &Bytes, store: &Store) {
+    /// A copy of a queue is dropped with its finished ids.
+    pub(super) fn note_dropped(&mut self, queue: &Bytes) {
         if let Some(journal) = &mut self.journal {
-            journal.note_dropped(queue, store);
+            journal.note_dropped(queue);
         }
     }
 
@@ -334,7 +387,7 @@ impl Context {
     pub(super) fn note_forgotten(&mut self, queue: &Bytes, age: Time) {
         let least = self.forgotten_age.entry(queue.clone()).or_insert(age);
         *least = age.min(*least);
-        self.note_dropped(queue, &Store::default());
+        self.note_dropped(queue);
     }
 
     /// The least age of the finished ids that were forgotten since the last call.

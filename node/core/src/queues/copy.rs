@@ -5,8 +5,13 @@
 
 mod deduplication;
 mod finished;
+mod former;
+mod held;
+mod index;
 mod notes;
 mod pause;
+mod reader;
+mod sharded;
 mod store;
 mod table;
 mod task;
@@ -16,25 +21,23 @@ use bytes::Bytes;
 
 pub(super) use self::deduplication::{Deduplication, key_in};
 pub(super) use self::finished::Finished;
-pub(super) use self::notes::{TaskNotes, millis_until};
+pub(super) use self::former::Former;
+pub(super) use self::held::{Held, MAX_HELD};
+pub(super) use self::notes::{Notes, TaskNotes, millis_until};
+pub(super) use self::reader::Reader;
 pub(super) use self::store::Store;
 pub(super) use self::task::{Entered, OVERHEAD_BYTES, Order, State, Task};
 pub(super) use self::topics::{Bucket, Lane, Topics, topic_of};
 use super::context::Context;
 use crate::copies::MOST_KEYS;
 use crate::mesh::Time;
-use crate::wire::queues::{
-    Change, Entry, MessageId, Note, Piece, ReportedTask, Standing, TaskId, batches,
-};
+use crate::wire::queues::{Change, MessageId, Note, Piece, ReportedTask, Standing, TaskId};
 
 /// How many ranges of finished ids all copies of a node keep. Each takes about 32 bytes.
 const MAX_RANGES: usize = 1_000_000;
 
 /// Estimated memory of a message id.
 const MESSAGE_ID_BYTES: usize = 100;
-
-/// How many message ids one piece contains at most.
-const BATCH: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(super) struct QueueCopy {
@@ -68,7 +71,8 @@ impl QueueCopy {
 
     pub(super) fn apply(&mut self, change: &Change, now: Time) {
         match change {
-            Change::Merge(piece) => self.add(piece, now),
+            Change::Merge(piece) => self.add(piece, false, now),
+            Change::Backlog(piece) => self.add(piece, true, now),
             Change::Done(tasks) => {
                 for id in tasks {
                     let first = self
@@ -80,6 +84,9 @@ impl QueueCopy {
             }
             Change::Gone(tasks) | Change::HandedOff(tasks) => {
                 tasks.iter().for_each(|id| drop(self.store.remove(*id)));
+                if matches!(change, Change::HandedOff(_)) {
+                    self.store.clear_held();
+                }
             }
             Change::Attempt { id, attempt, dead } => {
                 self.store.set_attempt(*id, *attempt);
@@ -98,7 +105,7 @@ impl QueueCopy {
         }
     }
 
-    fn add(&mut self, piece: &Piece, now: Time) {
+    fn add(&mut self, piece: &Piece, is_merged: bool, now: Time) {
         for ids in &piece.finished {
             self.finished.merge(ids, now);
         }
@@ -114,7 +121,7 @@ impl QueueCopy {
                 Standing::Dead => State::Dead,
                 Standing::Ready | Standing::Given | Standing::Alone => State::Uncommitted,
             };
-            self.store.add(entry, state, Entered::at(now));
+            self.store.add(entry, state, Entered::at(now), is_merged);
         }
         for (id, note) in piece.notes.iter() {
             self.store.note(*id, note, now);
@@ -147,7 +154,7 @@ impl QueueCopy {
             } else {
                 State::Uncommitted
             };
-            self.store.add(&task.entry(id), state, task.entered);
+            self.store.add(&task.entry(id), state, task.entered, false);
             for note in store.export_notes(id, now) {
                 self.store.note(id, &note, now);
             }
@@ -173,23 +180,26 @@ impl QueueCopy {
         tasks.filter_map(|id| self.deduplication.key_of(id))
     }
 
-    /// The whole copy, in at least one piece. The finished ids come first, so that the receiver
-    /// does not deliver such tasks while it gets the rest.
-    pub(super) fn pieces(&self, now: Time) -> Vec<Piece> {
-        let finished = self.finished.export(now).into_iter();
-        let mut pieces: Vec<Piece> = finished.map(Piece::of_finished).collect();
-        let mut ids = self.deduplication.export(now).map(|mut id: MessageId| {
-            id.tasks.sort_by_key(|task| !self.store.contains(*task));
-            id
-        });
-        let batch = || Some(ids.by_ref().take(BATCH).collect::<Vec<_>>());
-        let ids = std::iter::from_fn(batch).take_while(|batch| !batch.is_empty());
-        pieces.extend(ids.map(Piece::of_message_ids));
-        pieces.extend(pieces_of(&self.store, now));
-        if pieces.is_empty() {
-            pieces.push(Piece::default());
-        }
-        pieces
+    /// Adds one of its tasks to a piece, with its notes and its message id.
+    pub(super) fn export(&self, id: TaskId, task: &Task, piece: &mut Piece, now: Time) {
+        piece.tasks.push(task.entry(id));
+        piece
+            .notes
+            .extend(self.store.export_notes(id, now).map(|it| (id, it)));
+        piece
+            .ages
+            .extend(task.entered.age_ms(now).map(|ms| (id, ms)));
+        let key = self.deduplication.key_of(id);
+        piece
+            .message_ids
+            .extend(key.and_then(|it| self.message_id(it, now)));
+    }
+
+    /// A message id, for another copy.
+    fn message_id(&self, key: u128, now: Time) -> Option<MessageId> {
+        let mut id = self.deduplication.get(key, now)?;
+        id.tasks.sort_by_key(|task| !self.store.contains(*task));
+        Some(id)
     }
 
     /// Whether a message with this id adds nothing, because it has a task here or is done.
@@ -198,23 +208,6 @@ impl QueueCopy {
         let is_known = |id: &TaskId| self.store.contains(*id) || self.finished.contains(*id);
         self.deduplication.is_recent(key) && tasks.iter().any(is_known)
     }
-}
-
-/// The tasks of a store, in pieces.
-pub(super) fn pieces_of(store: &Store, now: Time) -> impl Iterator<Item = Piece> {
-    let entries = store.iter().map(|(id, task)| task.entry(id));
-    let batches = batches(entries, |entry: &Entry| entry.task.body.len());
-    batches.into_iter().map(move |tasks| {
-        let mut piece = Piece::of_tasks(tasks);
-        for id in piece.tasks.iter().map(|it| it.task.id) {
-            piece
-                .notes
-                .extend(store.export_notes(id, now).map(|it| (id, it)));
-            let age = store.get(id).and_then(|it| it.entered.age_ms(now));
-            piece.ages.extend(age.map(|ms| (id, ms)));
-        }
-        piece
-    })
 }
 
 /// Forgets old finished ids and message ids. If a node still has too many, the copies with the most

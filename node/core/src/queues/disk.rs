@@ -4,23 +4,24 @@ mod journal;
 mod parked;
 mod replaced;
 mod rows;
+mod stored;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use self::journal::Copies;
-pub(super) use self::journal::Journal;
+pub(super) use self::journal::{Copies, Journal};
 pub(super) use self::parked::Parked;
 pub(crate) use self::replaced::Replaced;
 pub(super) use self::replaced::origin_of_moved;
 pub(super) use self::rows::{task_pieces, task_row};
+pub(super) use self::stored::{MAX_TRANSIT, Stored};
 use super::Queues;
 use super::owner::QueueOwner;
 use super::replica::Replicas;
+use crate::copies::Amount;
 use crate::disk::{Clocks, MessageIdRow, QueueRows, RecentIds, Rows};
 use crate::mesh::Time;
-use crate::wire::queues::TaskId;
 
 impl Queues {
     /// This node has a disk.
@@ -48,23 +49,30 @@ impl Queues {
         self.context.take_forgotten()
     }
 
-    /// Merges a queue from this node's disk.
+    /// Merges so many rows of a queue from this node's disk. Returns whether these were its last.
     pub(crate) fn restore(
         &mut self,
         queue: &Bytes,
-        (stored, ids): (QueueRows, Vec<MessageIdRow>),
-        clocks: Clocks,
-        now: Time,
-    ) {
+        (stored, ids): (&mut QueueRows, &mut VecDeque<MessageIdRow>),
+        most: usize,
+        (clocks, now): (Clocks, Time),
+    ) -> bool {
         self.enter(now);
-        let tasks = stored.tasks.iter().map(|it| it.0);
-        let tasks = Vec::from_iter(tasks.map(|(origin, number)| TaskId { origin, number }));
-        let pieces = rows::queue_pieces(stored, ids, clocks, now);
-        self.context.journal_mut().begin_restore();
-        let store = self.owner.merge_stored(&mut self.context, queue, pieces);
-        let finished = Vec::from_iter(tasks.into_iter().filter(|id| !store.contains(*id)));
-        self.context.journal_mut().end_restore(queue, finished);
+        let (context, owner) = (&mut self.context, &mut self.owner);
+        owner.expect_copy(context, context.me, queue, Amount::default());
+        for piece in rows::take_pieces(stored, ids, most, clocks) {
+            owner.merge_own(context, queue, piece);
+        }
+        let is_complete = stored.tasks.is_empty() && ids.is_empty();
+        if is_complete {
+            // Its rows of finished ids are not counted yet.
+            context.note_dropped(queue);
+        }
+        if is_complete && !self.replicas.spares().is_merging(queue) {
+            owner.end_own_merge(context, queue);
+        }
         self.dispatch_local();
+        is_complete
     }
 
     /// Adds all changes to a batch.
@@ -96,16 +104,19 @@ impl Queues {
     }
 }
 
-fn copies_of<'a>(
+/// All copies of a queue at this node.
+pub(super) fn copies_of<'a>(
     queue: &Bytes,
     owner: &'a QueueOwner,
     replicas: &'a Replicas,
     parked: &'a Parked,
 ) -> Copies<'a> {
-    let (owned, replicas) = (owner.copy_of(queue), replicas.of_queue(queue));
+    let (owned, spares) = (owner.copy_of(queue), replicas.spares().of_queue(queue));
+    let mut replicas = replicas.of_queue(queue);
+    replicas.extend(spares);
     let copies = Vec::from_iter(owned.into_iter().chain(replicas.iter().map(|it| it.0)));
     let stores = copies.iter().map(|it| &it.store);
-    let stores = stores.chain(replicas.iter().filter_map(|it| it.1));
+    let stores = stores.chain(replicas.iter().flat_map(|it| it.1.stores()));
     let stores = stores.chain(parked.store_of(queue)).collect();
     (copies, stores)
 }

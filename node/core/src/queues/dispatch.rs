@@ -7,19 +7,25 @@ use super::Queues;
 use super::failure::Failure;
 use super::pusher::Outcome;
 use crate::mesh::Instance;
-use crate::wire::queues::{FinishedIds, Inquiry, Job, Message, Piece, Verdict};
+use crate::wire::queues::{FinishedIds, Inquiry, Job, Message, Verdict};
 
 impl Queues {
-    /// Handles the messages between the roles of this node.
+    /// Handles the messages between the roles of this node, and fills the windows.
     pub(super) fn dispatch_local(&mut self) {
         let me = self.context.me;
-        while let Some(message) = self.take_message(me) {
-            self.dispatch(me, message);
+        loop {
+            if let Some(message) = self.take_message(me) {
+                self.dispatch(me, message);
+            } else if let Some(queue) = self.context.windows.next_turn() {
+                self.owner.send_pieces(&mut self.context, &queue);
+            } else {
+                return;
+            }
         }
     }
 
     pub(super) fn dispatch(&mut self, from: Instance, message: Message) {
-        let (context, owner, replicas) = (&mut self.context, &mut self.owner, &mut self.replicas);
+        let (context, owner) = (&mut self.context, &mut self.owner);
         let (pushes, workers) = (&mut self.pushes, &mut self.workers);
         match message {
             Message::Tasks {
@@ -34,14 +40,6 @@ impl Queues {
             }
             Message::Committed { queue, number, .. } => self.handle_committed(&queue, number),
             Message::Unreplicated { queue, number } => self.handle_unreplicated(&queue, number),
-            Message::Replicate {
-                queue,
-                after,
-                seq,
-                change,
-            } => replicas.handle_change(context, (from, queue), after, seq, &change),
-            Message::Replicated { queue, seq } => owner.handle_ack(context, from, &queue, seq),
-            Message::Replicas(queues) => self.handle_replicas(from, &queues),
             Message::Registrations(all) => owner.handle_registrations(context, from, all),
             Message::Registration(one) => owner.handle_registration(context, from, one),
             Message::TellRegistrations => self.handle_linked_back(from),
@@ -66,6 +64,40 @@ impl Queues {
                 let failure = Failure { why, reason };
                 owner.handle_failed(context, from, &queue, worker, tasks, &failure);
             }
+            Message::Relayed(relayed) => workers.handle_relayed(context, from, relayed),
+            Message::Job(job) => self.dispatch_job(from, job),
+            Message::Inquire {
+                queue,
+                ticket,
+                inquiry,
+            } => self.handle_inquiry((from, ticket), &queue, inquiry),
+            Message::Verdict { ticket, verdict } => self.handle_verdict(from, ticket, verdict),
+            Message::Replicate { .. }
+            | Message::Replicated { .. }
+            | Message::Replicas(_)
+            | Message::Handoff { .. }
+            | Message::Moved { .. }
+            | Message::AskFinished { .. }
+            | Message::FinishedIds { .. }
+            | Message::Park
+            | Message::Announce { .. }
+            | Message::Has { .. }
+            | Message::AskPieces { .. } => self.dispatch_copy(from, message),
+        }
+    }
+
+    /// The messages between the copies of a queue.
+    fn dispatch_copy(&mut self, from: Instance, message: Message) {
+        let (context, owner) = (&mut self.context, &mut self.owner);
+        match message {
+            Message::Replicate {
+                queue,
+                after,
+                seq,
+                change,
+            } => self.handle_change((from, queue), (after, seq), change),
+            Message::Replicated { queue, seq } => owner.handle_ack(context, from, &queue, seq),
+            Message::Replicas(queues) => self.handle_replicas(from, &queues),
             Message::Handoff {
                 queue,
                 seq,
@@ -73,34 +105,22 @@ impl Queues {
                 piece,
             } => self.handle_piece((from, seq), &queue, last, piece),
             Message::Moved { queue, seq } => owner.handle_moved(context, from, &queue, seq),
-            Message::Relayed(relayed) => workers.handle_relayed(context, from, relayed),
-            Message::Job(job) => self.dispatch_job(from, job),
             Message::AskFinished { queue } => owner.tell_finished(context, from, &queue),
             Message::FinishedIds { queue, ids } => self.handle_finished(&queue, ids),
             Message::Park => context.parked.require(),
-            Message::Inquire {
+            Message::Announce {
                 queue,
-                ticket,
-                inquiry,
-            } => self.handle_inquiry((from, ticket), &queue, inquiry),
-            Message::Verdict { ticket, verdict } => self.handle_verdict(from, ticket, verdict),
+                tasks,
+                bytes,
+            } => self.handle_announce(from, &queue, (tasks, bytes)),
+            Message::Has { queue, ids } => owner.handle_has(from, &queue, ids),
+            Message::AskPieces { queue } => owner.handle_ask(context, from, &queue),
+            _ => {}
         }
     }
 
     fn handle_unreplicated(&mut self, queue: &Bytes, number: u64) {
         (self.pushes).release(&mut self.context, queue, number, Outcome::Unreplicated);
-    }
-
-    fn handle_piece(
-        &mut self,
-        (from, seq): (Instance, u64),
-        queue: &Bytes,
-        last: bool,
-        piece: Piece,
-    ) {
-        let (context, owner) = (&mut self.context, &mut self.owner);
-        owner.adopt_finished(context, &self.replicas, queue, &piece);
-        owner.handle_piece(context, from, queue, seq, last, piece);
     }
 
     /// A node has a new link to this one.
@@ -132,8 +152,8 @@ impl Queues {
     }
 
     fn handle_replicas(&mut self, from: Instance, queues: &[Compat<Bytes>]) {
-        let unlisted = self.replicas.handle_list(&mut self.context, from, queues);
-        self.owner.promote(&mut self.context, unlisted);
+        self.replicas.handle_list(&mut self.context, from, queues);
+        self.advance_spares();
     }
 
     fn handle_finished(&mut self, queue: &Bytes, ids: Vec<FinishedIds>) {

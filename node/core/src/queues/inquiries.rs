@@ -8,7 +8,7 @@ use foldhash::fast::FixedState;
 use super::context::Context;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Inner, InquiryError, Output, PushId};
-use crate::wire::queues::{INQUIRY_PROTOCOL, Inquiry, Message, Verdict};
+use crate::wire::queues::{Inquiry, Message, Verdict};
 
 /// Long enough for a failover, and shorter than the timeout of the commands for HTTP.
 const TIMEOUT: Time = Time::from_secs(10);
@@ -139,14 +139,12 @@ impl Inquiries {
 
     fn ask(&mut self, context: &mut Context, mut open: Open, round: Round) {
         let (mesh, owner) = (&context.mesh, context.owner_of(&open.queue));
-        if !mesh.supports(owner, INQUIRY_PROTOCOL) {
-            return self.end(context, open, Err(InquiryError::OldOwner));
-        }
+
         let (inquiry, asked) = match round {
             Round::Owner | Round::OwnerAgain => (open.inquiry, BTreeSet::from([owner])),
             Round::Others => {
                 let all = mesh.live().iter().copied().chain([context.me]);
-                let others = all.filter(|it| *it != owner && mesh.supports(*it, INQUIRY_PROTOCOL));
+                let others = all.filter(|it| *it != owner);
                 (Inquiry::Leftovers, others.collect())
             }
         };

@@ -43,6 +43,9 @@ pub struct Limits {
     pub uncommitted_bytes: usize,
     /// Bytes that wait for one worker.
     pub client_bytes: usize,
+    /// Unacked bytes of hand-offs to one node, and likewise of new replicas there. The sizes of
+    /// pieces and steps follow from it.
+    pub window_bytes: usize,
 }
 
 impl Limits {
@@ -52,6 +55,16 @@ impl Limits {
     /// The least bytes that a task takes of `all_bytes`.
     pub(super) fn min_task_bytes(&self) -> usize {
         self.all_bytes.saturating_mul(OVERHEAD_BYTES) / self.shared_bytes.max(1)
+    }
+
+    /// The size of a piece of a copy.
+    pub(super) fn piece_bytes(&self) -> usize {
+        (self.window_bytes / 16).max(1)
+    }
+
+    /// How many tasks one step merges, marks or drops. By default, that takes a few milliseconds.
+    pub(super) fn step_tasks(&self) -> usize {
+        (self.window_bytes / 2048).max(1)
     }
 
     /// The limits for restricted pushers. They reach those of all pushers at half of them.
@@ -77,6 +90,7 @@ impl Default for Limits {
             pusher_bytes: 4 << 20,
             uncommitted_bytes: 256 << 20,
             client_bytes: 256 << 20,
+            window_bytes: 4 << 20,
         }
     }
 }

@@ -18,6 +18,7 @@ mod queue;
 mod registry;
 mod releases;
 mod reports;
+mod schedule;
 mod strays;
 
 use bytes::Bytes;
@@ -26,7 +27,7 @@ use self::admission::Admission;
 pub(crate) use self::backup::Cursor;
 use self::groups::Groups;
 use self::inquiries::Unconfirmed;
-use self::queue::OwnedQueue;
+use self::queue::{OwnedQueue, Source};
 use self::registry::Registry;
 use super::Limits;
 use super::context::Context;
@@ -36,7 +37,7 @@ use crate::mesh::{Instance, Time};
 use crate::names::MESSAGES_OUTBOX;
 use crate::names::groups::GROUP;
 use crate::settings::Shares;
-use crate::wire::queues::{AckedTask, NewEntry, Piece};
+use crate::wire::queues::{AckedTask, NewEntry};
 
 /// This node in its role as an owner.
 ///
@@ -48,6 +49,8 @@ pub(super) struct QueueOwner {
     admission: Admission,
     groups: Groups,
     unconfirmed: Unconfirmed,
+    /// The last queue for which it has asked a former owner for pieces.
+    asked: Bytes,
 }
 
 impl QueueOwner {
@@ -57,6 +60,7 @@ impl QueueOwner {
             admission: Admission::new(limits),
             groups: Groups::default(),
             unconfirmed: Unconfirmed::default(),
+            asked: Bytes::new(),
         }
     }
 
@@ -75,15 +79,12 @@ impl QueueOwner {
         all.any(|it| it.store().len() > 0 && !it.feeds().is_complete())
     }
 
-    pub(super) fn moving(&self, context: &Context) -> Moving {
+    pub(super) fn moving(&self) -> Moving {
         let mut moving = Moving::default();
-        for (name, owned) in self.queues.all() {
-            if !context.owns(name) {
-                moving.handing_off = moving.handing_off + owned.store().amount();
-            } else if context.replica_of(name).is_some() && !owned.feeds().is_complete() {
-                moving.unreplicated = moving.unreplicated + owned.store().amount();
-            }
-        }
+        self.queues
+            .all()
+            .values()
+            .for_each(|it| it.add_moving(&mut moving));
         moving
     }
 
@@ -152,15 +153,26 @@ impl QueueOwner {
         }
     }
 
+    /// Continues the work that an earlier step has left in a queue.
+    pub(super) fn resume(&mut self, context: &mut Context, queue: &Bytes) {
+        if let Some(owned) = self.queues.get_mut(queue) {
+            owned.end_pauses(context);
+            self.advance(context, queue);
+            self.send_pieces(context, queue);
+        }
+    }
+
     /// Marks the tasks that a replica or a pusher's node may have passed on without this node.
-    pub(super) fn mark_cut_off(&mut self, context: &Context) {
+    pub(super) fn mark_cut_off(&mut self, context: &mut Context) {
         for (_, owned) in self.queues.iter_mut() {
             owned.mark_cut_off(context);
         }
     }
 
-    pub(super) fn mark_all(&mut self) {
-        self.queues.iter_mut().for_each(|(_, it)| it.mark_all());
+    pub(super) fn mark_all(&mut self, context: &mut Context) {
+        self.queues
+            .iter_mut()
+            .for_each(|(_, it)| it.mark_all(context));
     }
 
     /// Moves replicas and queues to the nodes where they belong after the mesh has changed, and
@@ -177,27 +189,28 @@ impl QueueOwner {
     /// that are no longer used.
     pub(super) fn check(&mut self, context: &mut Context, replica_bytes: usize) {
         self.groups.observe(context);
-        for (_, owned) in self.queues.iter_mut() {
-            owned.observe(context);
-        }
+        let mut due = self.queues.begin_check(context, self.admission.refused());
         self.admission.limit_dead_letters(context, &mut self.queues);
         self.admission
             .count_usage(context, &self.queues, replica_bytes);
         let victim = self.groups.victim(context, &self.queues, &self.admission);
-        for queue in self.queues.due() {
+        due.extend(victim.iter().chain(self.groups.in_review()).cloned());
+        due.sort();
+        due.dedup();
+        for queue in due {
             if let Some(owned) = self.queues.get_mut(&queue) {
                 owned.check(context);
             }
             self.drop_abandoned(context, &queue, victim.as_ref() == Some(&queue));
             self.advance(context, &queue);
             self.report_full_group(context, &queue);
-            if let Some(owned) = self.queues.get_mut(&queue) {
-                owned.hand_off(context);
-            }
+            self.send_pieces(context, &queue);
             self.queues.drop_moved(context, &queue);
             let refused = self.admission.refused();
             self.queues.retire_if_unused(context, &queue, refused);
+            self.queues.end_visit(context, &queue);
         }
+        self.ask_for_pieces(context);
         self.check_unconfirmed(context);
         self.queues.limit_unused(context);
         self.admission.ask_refused(context, &self.queues);
@@ -219,27 +232,28 @@ impl QueueOwner {
     /// Moves the messages of a group without members to members of another prefix. Drops the others
     /// if their time is over, or other queues need the room.
     fn drop_abandoned(&mut self, context: &mut Context, queue: &Bytes, needs_room: bool) {
-        let Some(abandoned) = self
-            .groups
-            .abandoned(context, &self.queues, queue, needs_room)
-        else {
+        let Some(mut review) = self.groups.review(context, &self.queues, queue, needs_room) else {
             return;
         };
         if needs_room {
             self.admission.note_eviction(context, &self.queues);
         }
         let mut gone = Vec::new();
-        for (fallback, tasks) in abandoned {
+        for (fallback, tasks) in review.next(context, &self.queues, queue) {
             if let Some(fallback) = fallback {
                 let copy = self.queues.all()[queue].copy();
                 let pieces = self.groups.renumber(context, copy, &tasks);
-                self.merge(context, &fallback, pieces);
+                for piece in pieces {
+                    self.merge(context, &fallback, |context, it| {
+                        it.merge(context, piece, Source::Paced)
+                    });
+                }
                 self.advance(context, &fallback);
             } else if !self.groups.give_up(
                 context,
                 &self.queues.all()[queue],
                 tasks.len(),
-                needs_room,
+                &mut review,
             ) {
                 continue;
             }
@@ -248,9 +262,13 @@ impl QueueOwner {
         // This comes last, so that there is always a replica of each message.
         if let Some(owned) = self.queues.get_mut(queue) {
             owned.forget(context, &gone);
+            if !gone.is_empty() {
+                review.change = owned.feeds().last_change();
+            }
+            self.groups.end_review(context, owned, review);
             owned.activity_mut().note_review(context.awake_time());
         }
-        if needs_room && self.queues.all()[queue].is_empty(false) {
+        if review.needs_room && self.queues.all()[queue].is_empty(false) {
             self.queues.evict(context, queue);
         }
     }
@@ -260,10 +278,10 @@ impl QueueOwner {
         &mut self,
         context: &mut Context,
         queue: &Bytes,
-        pieces: impl IntoIterator<Item = Piece>,
+        merge: impl FnOnce(&mut Context, &mut OwnedQueue),
     ) -> &mut OwnedQueue {
         let was_active = self.queues.get_active(queue).is_some();
-        let owned = self.queues.merge(context, queue, pieces);
+        let owned = self.queues.merge(context, queue, merge);
         if !was_active {
             self.admission.note_arrived(queue, owned.store());
         }

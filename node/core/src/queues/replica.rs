@@ -1,16 +1,19 @@
 //! Replicas of other nodes' queues, from which a new owner continues if the old one dies.
 
+mod spares;
+
 use std::collections::{BTreeMap, HashSet};
 
 use bincode::serde::Compat;
 use bytes::Bytes;
 
+use self::spares::Spares;
 use super::context::Context;
-use super::copy::{Ids, QueueCopy, Store, pieces_of};
+use super::copy::{Former, Ids, QueueCopy, Store};
 use crate::copies::Amount;
 use crate::mesh::{Instance, Time};
 use crate::settings::Scope;
-use crate::wire::queues::{Change, Piece, ReportedTask, TaskId};
+use crate::wire::queues::{Change, Piece, ReportedTask};
 
 /// The ack of a node that has no replica. The owner then sends everything.
 pub(super) const NO_REPLICA: u64 = 0;
@@ -28,17 +31,17 @@ const MAX_CLAIMS: usize = 256;
 /// The replica of one queue.
 ///
 /// **Invariant:** it includes its owner's changes up to `seq` without a gap, and acks no others.
-/// While it is rebuilt, it keeps the tasks of the last complete replica.
+/// While it is rebuilt, it keeps all earlier tasks.
 #[derive(Debug, Default)]
-pub(super) struct Replica {
+struct Replica {
     copy: QueueCopy,
     /// Whether the owner has sent all its tasks.
     is_complete: bool,
     /// The last change that is included, and when it came.
     seq: u64,
     changed_at: Time,
-    /// The tasks of the last complete replica, in case the owner dies before this one is complete.
-    former: Option<Store>,
+    /// Its earlier tasks, in case the owner dies before it is complete.
+    former: Former,
     /// Whether the owner has got an ack for it, if only [`NO_REPLICA`].
     is_reported: bool,
 }
@@ -47,19 +50,54 @@ pub(super) struct Replica {
 #[derive(Debug, Default)]
 pub(super) struct Replicas {
     queues: BTreeMap<(Instance, Bytes), Replica>,
+    spares: Spares,
 }
 
 impl Replicas {
     pub(super) fn is_empty(&self) -> bool {
-        self.queues.is_empty()
+        self.queues.is_empty() && self.spares.is_empty()
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.queues.values().map(|it| it.copy.bytes()).sum()
+        let former = self
+            .queues
+            .values()
+            .flat_map(|it| it.former.stores())
+            .map(Store::bytes);
+        let current = self.queues.values().map(|it| it.copy.bytes());
+        current.chain(former).sum::<usize>() + self.spares.bytes()
     }
 
     pub(super) fn amount(&self) -> Amount {
-        self.queues.values().map(|it| it.copy.store.amount()).sum()
+        self.queues.values().map(Replica::amount).sum()
+    }
+
+    pub(super) fn spares(&self) -> &Spares {
+        &self.spares
+    }
+
+    pub(super) fn spares_mut(&mut self) -> &mut Spares {
+        &mut self.spares
+    }
+
+    /// Works on the spare copies, until there is a piece to merge or the step is over.
+    pub(super) fn advance_spares(&mut self, context: &mut Context) -> Option<(Bytes, Piece)> {
+        let replica_of =
+            |owner, queue: &Bytes| Some(&self.queues.get(&(owner, queue.clone()))?.copy);
+        self.spares.advance(context, replica_of)
+    }
+
+    pub(super) fn is_complete(&self, key: &(Instance, Bytes)) -> bool {
+        self.queues.get(key).is_some_and(|it| it.is_complete)
+    }
+
+    /// The copies of a queue no longer claim to have any bodies.
+    pub(super) fn clear_held(&mut self, queue: &Bytes) {
+        for (_, replica) in self.queues.iter_mut().filter(|((_, it), _)| it == queue) {
+            replica.copy.store.clear_held();
+            replica.former.clear_held();
+        }
+        self.spares.clear_held(queue);
     }
 
     /// The ids of all replicas, to forget old ones.
@@ -69,14 +107,14 @@ impl Replicas {
     }
 
     /// The replicas of a queue from any owner, each with its former tasks.
-    pub(super) fn of_queue(&self, queue: &Bytes) -> Vec<(&QueueCopy, Option<&Store>)> {
+    pub(super) fn of_queue(&self, queue: &Bytes) -> Vec<(&QueueCopy, &Former)> {
         let next_owner = |from: u64| {
             let mut later = self.queues.range((Instance(from), Bytes::new())..);
             later.next().map(|((owner, _), _)| *owner)
         };
         let owners = std::iter::successors(next_owner(0), |it| next_owner(it.0.checked_add(1)?));
         let replicas = owners.filter_map(|owner| self.queues.get(&(owner, queue.clone())));
-        replicas.map(|it| (&it.copy, it.former.as_ref())).collect()
+        replicas.map(|it| (&it.copy, &it.former)).collect()
     }
 
     /// A worker claims tasks. If their owner has died, this may be the only report that survives.
@@ -103,27 +141,33 @@ impl Replicas {
     /// Whether a replica's owner has gone.
     pub(super) fn has_orphans(&self, context: &Context) -> bool {
         let mut owners = self.queues.keys().map(|(owner, _)| *owner);
-        owners.any(|owner| !context.mesh.is_live(owner))
+        owners.any(|owner| !context.mesh.is_live(owner)) || self.spares.merging().next().is_some()
     }
 
     /// Whether no owner needs this node any more. An owner releases a replica when the next one is
     /// complete.
     pub(super) fn are_released(&self) -> bool {
-        self.queues.is_empty()
+        self.queues.is_empty() && self.spares.is_empty()
     }
 
     /// Whether this node has tasks of a queue as the replica of another node than its owner.
     pub(super) fn has_former(&self, context: &Context, queue: &Bytes) -> bool {
         let owner = context.owner_of(queue);
         let mut all = self.queues.iter();
-        all.any(|((of, name), it)| name == queue && *of != owner && it.copy.store.len() > 0)
+        all.any(|((of, name), it)| name == queue && *of != owner && it.amount().items > 0)
+            || self.spares.is_merging(queue)
     }
 
     /// The number of tasks whose owners cannot be reached, so that these may be their only copies.
     pub(super) fn tasks_at_risk(&self, context: &Context) -> usize {
         let replicas = self.queues.iter();
         let at_risk = replicas.filter(|((owner, _), _)| !context.mesh.is_reachable(*owner));
-        at_risk.map(|(_, it)| it.copy.store.len()).sum()
+        let merging = self.spares.merging().map(|it| it.1);
+        at_risk
+            .map(|(_, it)| it.amount())
+            .chain(merging)
+            .sum::<Amount>()
+            .items
     }
 
     /// Sends all acks again, because the owner may have missed some with the old link.
@@ -133,16 +177,16 @@ impl Replicas {
         context.wake_link(peer);
     }
 
-    /// An owner lists the replicas that belong here. Returns its other ones, to be merged: it may
+    /// An owner lists the replicas that belong here. Its other ones are promoted, because it may
     /// have considered this node dead, and have no other replica.
     pub(super) fn handle_list(
         &mut self,
         context: &mut Context,
         from: Instance,
         queues: &[Compat<Bytes>],
-    ) -> Vec<(Bytes, Replica)> {
+    ) {
         let listed: HashSet<&Bytes> = queues.iter().map(|it| &it.0).collect();
-        let others = self.take(|(owner, queue), _| *owner == from && !listed.contains(queue));
+        self.promote(|(owner, queue), _| *owner == from && !listed.contains(queue));
         for Compat(queue) in queues {
             let key = (from, queue.clone());
             if !self.queues.contains_key(&key) {
@@ -150,7 +194,6 @@ impl Replicas {
             }
         }
         context.wake_link(from);
-        others
     }
 
     /// An owner sends a change, with the sequence number of the previous one.
@@ -165,15 +208,19 @@ impl Replicas {
         let ack = if matches!(change, Change::Forget) {
             let replica = self.queues.remove(&key).unwrap_or_default();
             context.note_change(key.0, &key.1, change, &replica.copy);
-            for store in replica.former.iter().chain([&replica.copy.store]) {
-                release(context, &key, store, &replica.copy, |_| true);
-            }
+            self.spares
+                .release(context, key.clone(), replica.copy, replica.former);
             FORGOTTEN
         } else {
             let replica = self.queues.entry(key.clone()).or_default();
             if matches!(change, Change::Reset) || after == replica.seq {
                 replica.apply(context, &key, change);
                 replica.seq = seq;
+                if replica.is_complete && !replica.former.stores().is_empty() {
+                    let former = std::mem::take(&mut replica.former);
+                    self.spares
+                        .release(context, key.clone(), QueueCopy::default(), former);
+                }
             } else if replica.seq != NO_REPLICA || replica.is_reported {
                 return;
             }
@@ -185,44 +232,49 @@ impl Replicas {
         context.start_ticking();
     }
 
-    /// Removes and returns the replicas of owners that have just gone.
-    pub(super) fn take_of(&mut self, gone: &[Instance]) -> Vec<(Bytes, Replica)> {
-        self.take(|(owner, _), _| gone.contains(owner))
+    /// A change lacks bodies that this node does not have, so the owner must begin again.
+    pub(super) fn refuse_change(&mut self, context: &mut Context, key: (Instance, Bytes)) {
+        let replica = self.queues.entry(key.clone()).or_default();
+        if replica.seq != NO_REPLICA || !replica.is_reported {
+            (replica.seq, replica.is_reported) = (NO_REPLICA, true);
+            confirm(context, key, NO_REPLICA);
+        }
     }
 
-    /// Removes and returns the replicas that arrived after their owner was reported dead, once that
+    /// Promotes the replicas of owners that have just gone.
+    pub(super) fn promote_of(&mut self, gone: &[Instance]) {
+        self.promote(|(owner, _), _| gone.contains(owner))
+    }
+
+    /// Promotes the replicas that arrived after their owner was reported dead, once that
     /// owner has stopped. As long as it answers, it may deliver these tasks without a mark.
-    pub(super) fn take_orphans(&mut self, context: &Context) -> Vec<(Bytes, Replica)> {
+    pub(super) fn promote_orphans(&mut self, context: &Context) {
         let mesh = &context.mesh;
-        self.take(|(owner, _), replica| {
+        self.promote(|(owner, _), replica| {
             let is_quiet = context.now >= replica.changed_at + ORPHANED_AFTER;
             is_quiet && !mesh.is_live(*owner) && !mesh.is_answering(*owner)
         })
     }
 
-    fn take(
-        &mut self,
-        is_due: impl Fn(&(Instance, Bytes), &Replica) -> bool,
-    ) -> Vec<(Bytes, Replica)> {
+    fn promote(&mut self, is_due: impl Fn(&(Instance, Bytes), &Replica) -> bool) {
         let due = self.queues.iter().filter(|(key, it)| is_due(key, it));
         let due: Vec<(Instance, Bytes)> = due.map(|(key, _)| key.clone()).collect();
-        let take = |key: (Instance, Bytes)| Some((key.1.clone(), self.queues.remove(&key)?));
-        due.into_iter().filter_map(take).collect()
+        for key in due {
+            if let Some(replica) = self.queues.remove(&key) {
+                self.spares.promote(key.1, replica.copy, replica.former);
+            }
+        }
     }
 }
 
 impl Replica {
-    /// Everything that it has. The former tasks may include some that were handed off.
-    pub(super) fn into_pieces(self, now: Time) -> Vec<Piece> {
-        let mut pieces = self.copy.pieces(now);
-        pieces.extend(self.former.iter().flat_map(|it| pieces_of(it, now)));
-        pieces
-    }
-
-    /// It is about to be dropped, or merged into the owner's copy.
-    pub(super) fn note_dropped(&self, context: &mut Context, queue: &Bytes) {
-        let stores = self.former.iter().chain([&self.copy.store]);
-        stores.for_each(|store| context.note_dropped(queue, store));
+    fn amount(&self) -> Amount {
+        self.former
+            .stores()
+            .iter()
+            .chain([&self.copy.store])
+            .map(Store::amount)
+            .sum()
     }
 
     fn apply(&mut self, context: &mut Context, key: &(Instance, Bytes), change: &Change) {
@@ -231,25 +283,15 @@ impl Replica {
         context.note_change(*owner, queue, change, &self.copy);
         match change {
             Change::Reset => {
-                let tasks = std::mem::take(&mut self.copy.store);
-                match std::mem::take(&mut self.is_complete) {
-                    true => self.former = Some(tasks),
-                    false => context.note_dropped(queue, &tasks),
-                }
+                self.is_complete = false;
+                self.former.take_from(&mut self.copy);
             }
-            Change::Seen(_) => {
-                self.is_complete = true;
-                let QueueCopy {
-                    store, finished, ..
-                } = &self.copy;
-                if let Some(former) = self.former.take() {
-                    release(context, key, &former, &self.copy, |id| {
-                        !store.contains(id) && !finished.contains(id)
-                    });
-                }
-            }
-            change => self.copy.apply(change, context.now),
+            Change::Seen(_) => self.is_complete = true,
+            Change::Merge(piece) | Change::Backlog(piece) => self.former.remove(piece.ids()),
+            Change::Done(tasks) => self.former.remove(tasks.iter().copied()),
+            _ => {}
         }
+        self.copy.apply(change, context.now);
     }
 }
 
@@ -259,22 +301,5 @@ impl Replica {
 fn confirm(context: &mut Context, key: (Instance, Bytes), seq: u64) {
     if matches!(seq, NO_REPLICA | FORGOTTEN) || context.mesh.is_awaited(key.0) {
         context.ack_replicated(key, seq);
-    }
-}
-
-/// A replica drops a store at its owner's request. Some tasks may have moved to other nodes.
-fn release(
-    context: &mut Context,
-    (owner, queue): &(Instance, Bytes),
-    store: &Store,
-    replica: &QueueCopy,
-    has_moved: impl Fn(TaskId) -> bool,
-) {
-    if let Some(journal) = &mut context.journal {
-        let moved = store.iter().map(|(id, _)| id).filter(|id| has_moved(*id));
-        let moved = Vec::from_iter(moved);
-        journal.note_gone(*owner, queue, replica, &moved);
-        context.park(queue, (store, &replica.deduplication), &moved);
-        context.note_dropped(queue, store);
     }
 }

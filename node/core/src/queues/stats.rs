@@ -187,8 +187,10 @@ impl Queues {
 
     /// The bodies of a queue's tasks in all its copies at this node.
     pub fn stored_tasks(&self, name: &Bytes) -> Vec<Bytes> {
-        let replicas = self.replicas.of_queue(name).into_iter();
-        let stores = replicas.flat_map(|(copy, former)| former.into_iter().chain([&copy.store]));
+        let spares = self.replicas.spares().of_queue(name);
+        let replicas = self.replicas.of_queue(name).into_iter().chain(spares);
+        let stores =
+            replicas.flat_map(|(copy, former)| former.stores().iter().chain([&copy.store]));
         let stores = stores.chain(self.owner.copy_of(name).map(|it| &it.store));
         let tasks = stores.flat_map(|it| it.iter());
         tasks.map(|(_, task)| task.body.clone()).collect()
@@ -198,6 +200,10 @@ impl Queues {
     pub fn stats(&self) -> Stats {
         let mut stats = self.owner.stats();
         stats.workers = self.workers.len();
+        let merging = self.replicas.spares().merging();
+        stats.unreplicated += merging
+            .filter(|it| self.owner.copy_of(it.0).is_none())
+            .count();
         stats.limit_bytes = self.context.limits.all_bytes;
         stats.counts.add(self.context.drops.counts());
         self.pushes.add_to(&mut stats);
@@ -206,10 +212,16 @@ impl Queues {
 
     /// The tasks that are not yet where they belong.
     pub fn moving(&self) -> Moving {
-        Moving {
-            replicas: self.replicas.amount(),
-            ..self.owner.moving(&self.context)
+        let mut moving = self.owner.moving();
+        moving.replicas = self.replicas.amount();
+        for (queue, left) in self.replicas.spares().merging() {
+            if !self.context.owns(queue) {
+                moving.handing_off = moving.handing_off + left;
+            } else if self.context.replica_of(queue).is_some() {
+                moving.unreplicated = moving.unreplicated + left;
+            }
         }
+        moving
     }
 
     /// The number of tasks in the queues of this node.

@@ -1,7 +1,7 @@
 //! The start of a node with a disk: it waits for the members, sets aside what is stale, and
 //! merges the rest. Only then does it join.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
@@ -11,10 +11,13 @@ use crate::disk::{Clocks, Header, KeyRow, MessageIdRow, PartitionRows, Rows};
 use crate::mesh::{Absences, Awake, Instance, Mesh, Time};
 use crate::patterns::Patterns;
 
+/// Opening a queue takes about as long as merging so many rows.
+const ROWS_PER_QUEUE: usize = 8;
+
 /// How long a node waits for the members that it remembers.
 pub const START_WAIT: Time = Time::from_secs(10);
 
-/// One step merges about this many tasks or topics, or one larger queue. In between, the node
+/// One step merges about this many tasks or topics. In between, the node
 /// answers its peers.
 const STEP: usize = 2000;
 
@@ -27,7 +30,7 @@ const IDS_PER_ROW: usize = 8;
 pub(super) struct Start {
     /// What is not merged yet.
     rows: Rows,
-    message_ids: BTreeMap<Bytes, Vec<MessageIdRow>>,
+    message_ids: BTreeMap<Bytes, VecDeque<MessageIdRow>>,
     keys: BTreeMap<u16, Vec<KeyRow>>,
     /// The end of the wait, until it is over.
     waits_until: Option<Awake>,
@@ -170,10 +173,14 @@ impl Start {
         }
         let mut merged = self.sort_some_ids();
         while merged < STEP {
-            if let Some((queue, rows)) = self.rows.queues.pop_first() {
-                let ids = self.message_ids.remove(&queue).unwrap_or_default();
-                merged += 1 + rows.tasks.len() + ids.len();
-                patterns.queues.restore(&queue, (rows, ids), clocks, now);
+            if let Some((queue, mut rows)) = self.rows.queues.pop_first() {
+                let mut ids = self.message_ids.remove(&queue).unwrap_or_default();
+                let (queues, most) = (&mut patterns.queues, STEP - merged);
+                merged += ROWS_PER_QUEUE + rows.tasks.len() + ids.len();
+                if !queues.restore(&queue, (&mut rows, &mut ids), most, (clocks, now)) {
+                    self.message_ids.insert(queue.clone(), ids);
+                    self.rows.queues.insert(queue, rows);
+                }
             } else if let Some((partition, rows)) = self.rows.partitions.pop_first() {
                 let keys = self.keys.remove(&partition).unwrap_or_default();
                 merged += 1 + work_of(&rows) + keys.len();

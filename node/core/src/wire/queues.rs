@@ -9,15 +9,17 @@ use bincode::serde::Compat;
 use bincode::{Decode, Encode};
 use bytes::Bytes;
 
-pub(crate) use self::inquiries::INQUIRY_PROTOCOL;
 pub use self::inquiries::{Inquiry, Verdict};
 pub use self::jobs::{AckedTask, Job, Note};
-pub use self::piece::{Entry, FinishedIds, MessageId, NewEntry, Piece};
+pub use self::piece::{Entry, FinishedIds, IdRange, MessageId, NewEntry, Piece};
 pub use self::relayed::{Outcome, Relayed, ReportedTask};
 use super::{Body, Frame, Retired, Trailing};
 use crate::memory::compact;
 use crate::mesh::{ClientId, WorkerId};
 use crate::names::id;
+
+/// The first link version in which replicas keep incomplete copies, and pieces can omit bodies.
+pub(crate) const BACKLOG_PROTOCOL: u16 = 15;
 
 /// Set in the attempts of a task that may have been given to a worker although it has not failed.
 pub(crate) const AGAIN: u8 = 0x80;
@@ -210,6 +212,8 @@ pub enum Change {
     Done(Vec<TaskId>),
     /// Tasks that the owner has forgotten, because the next owner has them.
     HandedOff(Vec<TaskId>),
+    /// Like [`Change::Merge`], but its tasks precede the pushed ones. Since version 15.
+    Backlog(Piece),
 }
 
 /// A message from one node to another. The wire format numbers the variants in this order.
@@ -355,7 +359,7 @@ pub enum Message {
     },
     /// Owner → draining node with a disk: there is no replica, so it must park what it releases.
     Park,
-    /// Client's node → owner or any node: asks for a [`Message::Verdict`]. Since version 14.
+    /// Client's node → owner or any node: asks for a [`Message::Verdict`].
     Inquire {
         /// The queue.
         #[bincode(with_serde)]
@@ -373,13 +377,37 @@ pub enum Message {
         verdict: Verdict,
     },
     /// Owner → draining node: it has that node's tasks up to this number, but cannot commit them
-    /// without a replica. Since version 14.
+    /// without a replica.
     Unreplicated {
         /// The queue.
         #[bincode(with_serde)]
         queue: Bytes,
         /// The number.
         number: u64,
+    },
+    /// Former owner → new owner: more pieces of a hand-off will follow. Since version 15.
+    Announce {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// The number of its open tasks.
+        tasks: u64,
+        /// The bytes that they count as.
+        bytes: u64,
+    },
+    /// New owner or replica → sender of a copy: these tasks need no bodies. Since version 15.
+    Has {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// Tasks that the node has, or knows to be finished.
+        ids: Vec<IdRange>,
+    },
+    /// New owner → former owner: asks for some pieces beyond the window. Since version 15.
+    AskPieces {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
     },
 }
 
@@ -393,7 +421,7 @@ impl Message {
             Self::Give { tasks, .. } => carried = tasks,
             Self::Handoff { piece, .. }
             | Self::Replicate {
-                change: Change::Merge(piece),
+                change: Change::Merge(piece) | Change::Backlog(piece),
                 ..
             } => entries = &piece.tasks,
             _ => {}
@@ -410,7 +438,7 @@ impl Message {
             Self::Tasks { tasks, .. } => tasks.iter_mut().for_each(|it| compact(&mut it.task.body)),
             Self::Handoff { piece, .. }
             | Self::Replicate {
-                change: Change::Merge(piece),
+                change: Change::Merge(piece) | Change::Backlog(piece),
                 ..
             } => (piece.tasks.iter_mut()).for_each(|it| compact(&mut it.task.body)),
             _ => {}

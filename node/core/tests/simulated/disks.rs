@@ -1,6 +1,7 @@
 //! Cores with disks: what acks wait for, and what happens over days and weeks.
 
 mod answers;
+mod backlogs;
 mod backups;
 mod clocks;
 mod full;
@@ -49,6 +50,8 @@ struct Stored {
     refused: BTreeMap<u64, Batch>,
     /// The number of stale tasks and topics.
     set_aside: usize,
+    /// The rows of tasks that each batch has written and erased.
+    task_rows: Vec<[usize; 2]>,
 }
 
 impl Stored {
@@ -80,6 +83,7 @@ impl Stored {
             is_full: false,
             refused: BTreeMap::new(),
             set_aside: 0,
+            task_rows: Vec::new(),
         };
         (0..count).for_each(|_| _ = it.start(Table::new()));
         it
@@ -165,6 +169,7 @@ impl Stored {
             self.refused.insert(node, batch);
         } else {
             write(table, &batch.rows);
+            self.task_rows.push(backlogs::task_rows(&batch.rows));
             self.mesh.at(node, |it, now| it.handle_synced(now));
         }
     }

@@ -1,5 +1,6 @@
 //! Random pushers and workers. No committed task is lost, and a redelivery has a mark.
 
+mod backlogs;
 mod capacity;
 mod credit;
 mod cut_off;
@@ -28,7 +29,9 @@ use crate::support::{messages, span};
 use crate::{each_seed, support};
 
 /// Runs a seed. Returns the number of tasks, of tasks done twice, and of killed nodes.
-fn run(seed: u64, scenario: Scenario, limits: Limits) -> [u64; 3] {
+fn run(seed: u64, scenario: Scenario, mut limits: Limits) -> [u64; 3] {
+    // In a small window, a few tasks are a backlog.
+    limits.window_bytes = [limits.window_bytes, 4 << 10, 32 << 10][seed as usize % 3];
     let mut world = World::new(seed, 2 + seed % 4, limits);
     for _ in 0..1500 {
         world.step(scenario);

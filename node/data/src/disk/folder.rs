@@ -122,6 +122,7 @@ impl Folder {
         if folder.stamp.commits < commits {
             rows.note_loss(folder.is_replicated);
         }
+        rows.put_in_order();
         Ok((folder, rows))
     }
 

@@ -7,17 +7,14 @@
 //! Two attempts on two sides of a network partition meet only after it. So ids are held beyond
 //! their time meanwhile. They then match no new message, only an id of about the same age.
 
-use std::collections::HashMap;
+use std::collections::BTreeSet;
 
-use foldhash::fast::FixedState;
-use hashbrown::HashTable;
-use hashbrown::hash_table::Entry;
 use smallvec::SmallVec;
 use zmesh_zmtp::frames::frames;
 
-use super::table::hash;
-use crate::copies::{KeyOrder, REMEMBERED};
-use crate::memory::{Shrink, fewer};
+use super::index::Index;
+use super::sharded::Sharded;
+use crate::copies::{KeyCursor, KeyOrder, REMEMBERED};
 use crate::mesh::Time;
 use crate::pubsub::{Mark, marked};
 use crate::wire::queues::{MessageId, TaskId};
@@ -33,14 +30,19 @@ const SAME_AGE: Time = Time::from_secs(60);
 /// A node holds ids only while it has at most this many, because a lost host looks like a cut.
 pub(super) const MOST_HELD: usize = 100_000;
 
+/// How many ids one call forgets. The others match no new message while they wait.
+const MAX_EXPIRED: usize = 20_000;
+
 /// Ids can be older than this node, so their times begin this long before its start.
 const PAST: Time = Time::from_millis(u32::MAX as u64);
 
 /// The ids of a queue's recent messages, each with its tasks.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Deduplication {
-    ids: HashMap<u128, Tasks, FixedState>,
-    keys: HashTable<(TaskId, u128)>,
+    ids: Sharded<Tasks>,
+    keys: Index<u128>,
+    /// The ids with several tasks.
+    shared: BTreeSet<u128>,
     /// It can also list earlier uses of an id.
     by_age: KeyOrder<u128>,
     /// The ids that were created up to this time have expired.
@@ -90,19 +92,18 @@ impl Deduplication {
 
     /// The id that a task belongs to.
     pub(super) fn key_of(&self, task: TaskId) -> Option<u128> {
-        let found = self.keys.find(hash(task), |it| it.0 == task);
-        found.map(|it| it.1)
+        self.keys.get(task)
     }
 
     /// The tasks of an id.
     pub(in crate::queues) fn tasks(&self, key: u128) -> &[TaskId] {
-        self.ids.get(&key).map_or(&[], |it| &it.tasks)
+        self.ids.get(key).map_or(&[], |it| &it.tasks)
     }
 
     /// Whether a new message with this id is a resend, as of the last [`Self::expire`].
     pub(in crate::queues) fn is_recent(&self, key: u128) -> bool {
         self.ids
-            .get(&key)
+            .get(key)
             .is_some_and(|it| it.created > self.expired)
     }
 
@@ -115,7 +116,7 @@ impl Deduplication {
         if is_old(created) && now >= self.held_until || is_unknown {
             return;
         }
-        if let Some(known) = self.ids.get(&other.key).map(|it| it.created)
+        if let Some(known) = self.ids.get(other.key).map(|it| it.created)
             && is_old(known.min(created))
             && known.abs_diff(created) >= SAME_AGE
         {
@@ -125,7 +126,7 @@ impl Deduplication {
             }
             self.remove(other.key);
         }
-        let id = self.ids.entry(other.key).or_insert_with(|| {
+        let id = self.ids.get_or_insert_with(other.key, || {
             self.by_age.push(created, other.key);
             Tasks {
                 created,
@@ -133,20 +134,18 @@ impl Deduplication {
             }
         });
         for task in &other.tasks {
-            if id.tasks.len() < MAX_TASKS
-                && let Entry::Vacant(entry) =
-                    self.keys
-                        .entry(hash(*task), |it| it.0 == *task, |it| hash(it.0))
-            {
-                entry.insert((*task, other.key));
+            if id.tasks.len() < MAX_TASKS && self.keys.get(*task).is_none() {
+                self.keys.insert(*task, other.key);
                 id.tasks.push(*task);
             }
         }
+        self.shared
+            .extend((id.tasks.len() > 1).then_some(other.key));
     }
 
     /// One id, for another copy.
     pub(in crate::queues) fn get(&self, key: u128, now: Time) -> Option<MessageId> {
-        self.ids.get(&key).map(|it| MessageId {
+        self.ids.get(key).map(|it| MessageId {
             key,
             age_ms: age_ms(it.created, now),
             is_closed: false,
@@ -154,10 +153,13 @@ impl Deduplication {
         })
     }
 
-    /// All ids.
-    pub(super) fn export(&self, now: Time) -> impl Iterator<Item = MessageId> {
-        let keys = self.by_age.iter();
-        keys.filter_map(move |key| self.get(key, now))
+    pub(super) fn next_key(&self, cursor: &mut KeyCursor<u128>) -> Option<u128> {
+        self.by_age.next(cursor)
+    }
+
+    /// The ids with several tasks.
+    pub(in crate::queues) fn shared(&self) -> impl Iterator<Item = u128> {
+        self.shared.iter().copied()
     }
 
     /// The message id of a task that moves to another queue, where it is the task `new`.
@@ -169,7 +171,7 @@ impl Deduplication {
     ) -> Option<MessageId> {
         let key = self.key_of(task)?;
         Some(MessageId {
-            age_ms: age_ms(self.ids.get(&key)?.created, now),
+            age_ms: age_ms(self.ids.get(key)?.created, now),
             ..MessageId::new(key, new)
         })
     }
@@ -183,7 +185,7 @@ impl Deduplication {
     pub(in crate::queues) fn expire(&mut self, now: Time) {
         self.expired = now + PAST - REMEMBERED;
         if now >= self.held_until {
-            self.forget(usize::MAX, self.expired);
+            self.forget(MAX_EXPIRED, self.expired);
         }
     }
 
@@ -197,21 +199,16 @@ impl Deduplication {
             let Some((created, key)) = self.by_age.pop(until) else {
                 break;
             };
-            if self.ids.get(&key).is_some_and(|it| it.created == created) {
+            if self.ids.get(key).is_some_and(|it| it.created == created) {
                 self.remove(key);
             }
-        }
-        self.ids.shrink();
-        if let Some(capacity) = fewer(self.keys.len(), self.keys.capacity()) {
-            self.keys.shrink_to(capacity, |it| hash(it.0));
         }
     }
 
     fn remove(&mut self, key: u128) {
-        for task in self.ids.remove(&key).unwrap_or_default().tasks {
-            if let Ok(entry) = self.keys.find_entry(hash(task), |it| it.0 == task) {
-                entry.remove();
-            }
+        self.shared.remove(&key);
+        for task in self.ids.remove(key).unwrap_or_default().tasks {
+            self.keys.remove(task);
         }
     }
 }
@@ -230,7 +227,9 @@ mod tests {
         let second_of = Time::from_secs;
         first.merge(&MessageId::new(7, task(1)), second_of(1000));
         first.merge(&MessageId::new(7, task(2)), second_of(1050));
-        for id in first.export(second_of(1100)) {
+        let mut cursor = KeyCursor::Start;
+        while let Some(key) = first.next_key(&mut cursor) {
+            let id = first.get(key, second_of(1100)).unwrap();
             second.merge(&id, Time::ZERO);
         }
         second.expire(second_of(19));
@@ -248,7 +247,7 @@ mod tests {
         paused.merge(&MessageId::new(7, task(1)), Time::ZERO);
         let now = REMEMBERED + Time::from_secs(5);
         owner.merge(&MessageId::new(7, task(2)), now);
-        paused.export(now).for_each(|id| owner.merge(&id, now));
+        owner.merge(&paused.get(7, now).unwrap(), now);
         assert_eq!(owner.tasks(7), [task(2)]);
     }
 }

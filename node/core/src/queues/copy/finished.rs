@@ -3,10 +3,11 @@
 //! Only tasks that are not finished separate the ranges, so there are few. Forgetting ids can cause
 //! a duplicate, but never a loss.
 
+use super::held::ranges_of;
 use super::pause::{self, Switch};
 use crate::copies::Ids;
 use crate::mesh::{Instance, Time};
-use crate::wire::queues::{FinishedIds, TaskId};
+use crate::wire::queues::{FinishedIds, IdRange, TaskId};
 
 /// The ids of an origin are remembered for this long after its last task was done.
 const REMEMBERED: Time = Time::from_secs(7 * 24 * 3600);
@@ -78,24 +79,43 @@ impl Finished {
         self.ids.newest().max(switch).map(|it| age(it, now))
     }
 
+    pub(in crate::queues) fn ranges(&self) -> impl Iterator<Item = IdRange> {
+        ranges_of(&self.ids)
+    }
+
     /// All ids, in lists of moderate size.
     pub(in crate::queues) fn export(&self, now: Time) -> Vec<Vec<FinishedIds>> {
-        let mut lists = vec![Vec::<FinishedIds>::new(); self.len().div_ceil(BATCH)];
-        for (index, (Instance(origin), range, expires_at)) in self.ids.iter().enumerate() {
-            let (list, range) = (&mut lists[index / BATCH], range.into_inner());
+        let first = (!self.is_empty()).then(|| self.export_from((0, 0), BATCH, now));
+        let lists = std::iter::successors(first, |it| Some(self.export_from(it.1?, BATCH, now)));
+        lists.map(|it| it.0).collect()
+    }
+
+    /// At most so many ranges from an origin and a number on, and where the next ones begin.
+    pub(super) fn export_from(
+        &self,
+        (origin, number): (u64, u64),
+        most: usize,
+        now: Time,
+    ) -> (Vec<FinishedIds>, Option<(u64, u64)>) {
+        let switch = self.switch.filter(|_| origin == pause::ORIGIN);
+        let mut list = Vec::from_iter(switch.map(|it| it.export(age(it.expires_at(), now))));
+        let mut ranges = self.ids.from((Instance(origin), number));
+        for (Instance(origin), range, expires_at) in ranges.by_ref().take(most) {
             match list.last_mut() {
-                Some(ids) if ids.origin == origin => ids.ranges.push(range),
+                Some(ids) if ids.origin == origin => ids.ranges.push(range.into_inner()),
                 _ => list.push(FinishedIds {
                     origin,
                     age_ms: age(expires_at, now).as_millis() as u64,
-                    ranges: vec![range],
+                    ranges: vec![range.into_inner()],
                 }),
             }
         }
-        if let Some(switch) = self.switch {
-            lists.insert(0, vec![switch.export(age(switch.expires_at(), now))]);
-        }
-        lists
+        (
+            list,
+            ranges
+                .next()
+                .map(|(origin, range, _)| (origin.0, *range.start())),
+        )
     }
 
     /// Forgets the origins whose time is over. Returns their age, if there are any.

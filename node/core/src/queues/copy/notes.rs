@@ -1,18 +1,15 @@
 //! What few tasks of a queue have: a delay, reports of progress, or earlier workers. It is stored
 //! apart, so that it takes no memory in the others.
 
-use std::collections::HashMap;
-
-use foldhash::fast::FixedState;
+use std::collections::BTreeMap;
 
 use crate::command::MAX_DELAY;
-use crate::memory::Shrink;
 use crate::mesh::Time;
 use crate::wire::queues::{Note, TaskId};
 
 /// The notes of one queue.
 #[derive(Debug, Default)]
-pub(in crate::queues) struct Notes(HashMap<TaskId, TaskNotes, FixedState>);
+pub(in crate::queues) struct Notes(BTreeMap<TaskId, TaskNotes>);
 
 /// The notes of one task: see [`Note`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -59,7 +56,7 @@ impl Notes {
         self.0.get(&id).copied().unwrap_or_default()
     }
 
-    pub(super) fn add(&mut self, id: TaskId, note: &Note, now: Time) {
+    pub(in crate::queues) fn add(&mut self, id: TaskId, note: &Note, now: Time) {
         let mut notes = self.of(id);
         match *note {
             Note::Delay(0) => notes.due_at = None,
@@ -86,9 +83,7 @@ impl Notes {
     }
 
     pub(super) fn remove(&mut self, id: TaskId) {
-        if !self.0.is_empty() && self.0.remove(&id).is_some() {
-            self.0.shrink();
-        }
+        self.0.remove(&id);
     }
 
     /// The notes of a task, for another copy.

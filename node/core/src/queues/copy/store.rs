@@ -1,17 +1,19 @@
 //! The tasks of one queue, in their order.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod order;
+
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
 use super::notes::Notes;
 use super::table::{Positions, Table};
 use super::task::PUSHED;
-use super::{Entered, Lane, Order, State, Task, Topics};
+use super::{Entered, Held, Lane, Order, State, Task, Topics};
 use crate::copies::Amount;
 use crate::memory::compact;
 use crate::mesh::{Awake, Time, WorkerId};
-use crate::wire::queues::{AGAIN, Entry, FailureKind, Note, TaskId};
+use crate::wire::queues::{AGAIN, Entry, FailureKind, IdRange, Note, TaskId};
 
 /// How many workers of a task are remembered.
 const MAX_TRIED: usize = 8;
@@ -19,6 +21,9 @@ const MAX_TRIED: usize = 8;
 /// How many tasks at the front are compared by their age. One that was delayed is ahead of older
 /// ones.
 const COMPARED: usize = 16;
+
+/// How many failed tasks become ready at once when an outage ends.
+const FIRST_RETRIES: usize = 4096;
 
 /// The tasks of one queue, with an index for each [`State`].
 ///
@@ -47,6 +52,10 @@ pub(in crate::queues) struct Store {
     topics: Option<Box<Topics>>,
     /// Dead letters often have the same reason, and then share it.
     last_reason: Bytes,
+    /// The tasks that it has had since it was last empty or handed some off.
+    held: Held,
+    /// Failed tasks that wait until this time at most are due already.
+    later_until: Time,
 }
 
 impl Store {
@@ -92,22 +101,47 @@ impl Store {
         self.fresh.len() + self.redelivered.len() > 0
     }
 
-    /// Makes failed and delayed tasks ready when their time has come.
-    pub(in crate::queues) fn end_pauses(&mut self, now: Time) {
-        self.end_later(now, now);
-        while let Some((_, id)) = self.delayed.first().copied().filter(|(at, _)| *at <= now) {
-            self.notes.add(id, &Note::Delay(0), now);
+    /// Makes at most so many failed and delayed tasks ready whose time has come. Returns how many.
+    pub(in crate::queues) fn end_pauses(&mut self, most: usize, now: Time) -> usize {
+        for count in 0..most {
+            let later = self
+                .later
+                .first()
+                .filter(|it| it.0 <= now.max(self.later_until));
+            let delayed = self.delayed.first().filter(|it| it.0 <= now);
+            let Some(&(_, id)) = later.or(delayed) else {
+                self.later_until = Time::ZERO;
+                return count;
+            };
+            if later.is_none() {
+                self.notes.add(id, &Note::Delay(0), now);
+            }
             self.set(id, State::Ready);
             self.note_due(id, now);
         }
+        most
     }
 
-    /// Makes the failed tasks ready that wait until this time at most.
-    pub(in crate::queues) fn end_later(&mut self, until: Time, now: Time) {
-        while let Some((_, id)) = self.later.first().copied().filter(|it| it.0 <= until) {
-            self.set(id, State::Ready);
-            self.note_due(id, now);
-        }
+    /// When the next failed or delayed task becomes ready.
+    pub(in crate::queues) fn next_due(&self) -> Option<Time> {
+        let later = self.later.first().map(|it| it.0);
+        let later = later.map(|at| {
+            if at <= self.later_until {
+                Time::ZERO
+            } else {
+                at
+            }
+        });
+        later
+            .into_iter()
+            .chain(self.delayed.first().map(|it| it.0))
+            .min()
+    }
+
+    /// Ends the wait of all failed tasks. [`Store::end_pauses`] does the rest of a long line.
+    pub(in crate::queues) fn end_later(&mut self, now: Time) {
+        self.later_until = self.last_later().unwrap_or_default();
+        self.end_pauses(FIRST_RETRIES, now);
     }
 
     /// Until when the last failed task waits.
@@ -221,14 +255,16 @@ impl Store {
         self.get(id).map(Task::state)
     }
 
-    /// Adds a task at the end. A known one stays as it is.
-    pub(super) fn add(&mut self, entry: &Entry, state: State, entered: Entered) {
+    /// Adds a task at the end of the merged ones, or of all. A known one stays as it is.
+    pub(super) fn add(&mut self, entry: &Entry, state: State, entered: Entered, is_merged: bool) {
         let id = entry.task.id;
         if self.contains(id) {
             return;
         }
         self.last += 1;
-        let task = Task::new(entry, PUSHED | self.last, entered);
+        self.held.add(entry);
+        let part = if is_merged { 0 } else { PUSHED };
+        let task = Task::new(entry, part | self.last, entered);
         self.bytes += task.cost();
         self.uncommitted += 1;
         self.uncommitted_bytes += task.cost();
@@ -238,66 +274,37 @@ impl Store {
         }
     }
 
-    /// Moves a task from another copy before those that were pushed here.
-    pub(in crate::queues) fn move_forward(&mut self, id: TaskId) {
-        if self.get(id).is_some_and(|task| task.order >= PUSHED) {
-            self.move_to_end(id, 0);
-        }
-    }
-
-    /// Moves each task behind the earlier ones of its origin. A copy can lack those, and replicas
-    /// and disks have the order of arrival, in which a push can precede a hand-off.
-    ///
-    /// Positions only rise, so a reader with a cursor misses no task.
-    pub(in crate::queues) fn restore_order(&mut self) {
-        let mut last = BTreeMap::new();
-        let is_next = |id: TaskId| last.insert(id.origin, id.number) < Some(id.number);
-        if self.iter().map(|(id, _)| id).all(is_next) {
-            return;
-        }
-        let mut tasks = Vec::from_iter(self.iter().map(|(id, task)| (task.order, id)));
-        tasks.sort_unstable_by_key(|(_, id)| *id);
-        for of_origin in tasks.chunk_by_mut(|a, b| a.1.origin == b.1.origin) {
-            let mut highest = 0;
-            for (order, _) in of_origin {
-                highest = highest.max(*order);
-                *order = highest;
-            }
-        }
-        tasks.sort_unstable();
-        for (_, id) in tasks {
-            self.move_to_end(id, PUSHED);
-        }
-    }
-
-    /// Makes a task the last of the merged ones, or with [`PUSHED`] the last of all.
-    fn move_to_end(&mut self, id: TaskId, part: Order) {
-        let Some(state) = self.state(id) else {
-            return;
-        };
-        self.set(id, State::Uncommitted);
-        self.last += 1;
-        if let Some(mut task) = self.tasks.remove(id) {
-            task.order = part | self.last;
-            self.tasks.insert(task);
-        }
-        self.set(id, state);
-    }
-
     /// Panics unless each task is in the index of its state.
     pub(in crate::queues) fn assert_indexed(&self) {
         let indexed = self.ready() + self.delayed() + self.given() + self.dead() + self.uncommitted;
         assert_eq!(indexed, self.len());
     }
 
-    /// Marks all tasks as redelivered.
-    pub(in crate::queues) fn mark_all(&mut self) {
-        self.mark_if(|_| true);
+    /// Marks a task as redelivered.
+    pub(in crate::queues) fn mark(&mut self, id: TaskId) {
+        if let Some(task) = self.tasks.get_mut(id) {
+            task.attempt |= AGAIN;
+        }
     }
 
-    pub(in crate::queues) fn mark_if(&mut self, is_meant: impl Fn(TaskId) -> bool) {
-        let tasks = self.tasks.iter_mut().filter(|task| is_meant(task.id));
-        tasks.for_each(|task| task.attempt |= AGAIN);
+    pub(in crate::queues) fn held(&self) -> &Held {
+        &self.held
+    }
+
+    /// Some tasks that it had may be neither here nor finished.
+    pub(in crate::queues) fn clear_held(&mut self) {
+        self.held = Held::default();
+    }
+
+    /// The tasks in a range, by their ids.
+    pub(in crate::queues) fn within(&self, range: IdRange) -> impl Iterator<Item = TaskId> {
+        let ids = self.tasks.index().from(range.start()).map(|it| it.0);
+        ids.take_while(move |it| it.number <= range.last)
+    }
+
+    /// The highest id of each origin.
+    pub(in crate::queues) fn highest(&self) -> impl Iterator<Item = TaskId> {
+        self.tasks.index().highest()
     }
 
     /// Changes the state of a task. One with a delay becomes delayed instead of ready.
@@ -381,6 +388,9 @@ impl Store {
         self.set(id, State::Uncommitted);
         let task = self.tasks.remove(id)?;
         self.notes.remove(id);
+        if self.len() == 0 {
+            self.clear_held();
+        }
         self.bytes -= task.cost();
         self.uncommitted -= 1;
         self.uncommitted_bytes -= task.cost();

@@ -4,11 +4,10 @@
 //! queue that empties frees whole pages.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
-use std::hash::BuildHasher;
 
 use foldhash::fast::FixedState;
-use hashbrown::HashTable;
 
+use super::index::Index;
 use super::{Order, Task};
 use crate::memory::Shrink;
 use crate::wire::queues::TaskId;
@@ -16,19 +15,9 @@ use crate::wire::queues::TaskId;
 /// The positions of a page: one for each bit of its mask.
 const PAGE: u64 = u64::BITS as u64;
 
-/// An index with room for this many tasks does not shrink.
-const SMALL_INDEX: usize = 512;
-
 /// The page of a position, and its bit there.
 fn place(order: Order) -> (u64, u64) {
     (order / PAGE, 1 << (order % PAGE))
-}
-
-/// Tasks come and go in the order of their numbers, so neighbours share a cache line of a hash
-/// table. It takes the bucket from the low bits, and tells entries apart by the highest seven.
-pub(super) fn hash(id: TaskId) -> u64 {
-    let (run, place) = (id.number / 8, id.number % 8);
-    FixedState::default().hash_one((id.origin, run)) ^ place ^ (place << 61)
 }
 
 /// The tasks of one queue.
@@ -37,8 +26,8 @@ pub(super) struct Table {
     pages: HashMap<u64, Page, FixedState>,
     /// The keys of `pages`.
     numbers: BTreeSet<u64>,
-    /// The positions, by the hash of their task's id.
-    index: HashTable<Order>,
+    /// The position of each task.
+    index: Index<Order>,
 }
 
 #[derive(Debug, Default)]
@@ -66,26 +55,24 @@ impl Table {
         page.tasks.get(page.rank(bit))
     }
 
+    pub(super) fn index(&self) -> &Index<Order> {
+        &self.index
+    }
+
     pub(super) fn get(&self, id: TaskId) -> Option<&Task> {
-        let mut candidates = self.index.iter_hash(hash(id));
-        candidates.find_map(|order| self.at(*order).filter(|task| task.id == id))
+        self.at(self.index.get(id)?)
     }
 
     pub(super) fn get_mut(&mut self, id: TaskId) -> Option<&mut Task> {
-        let (number, bit) = place(self.get(id)?.order);
+        let (number, bit) = place(self.index.get(id)?);
         let page = self.pages.get_mut(&number)?;
         let rank = page.rank(bit);
         page.tasks.get_mut(rank)
     }
 
-    /// Adds a task whose id and position are both new.
+    /// Adds a task at a new position.
     pub(super) fn insert(&mut self, task: Task) {
-        if self.index.len() == self.index.capacity() {
-            self.rebuild_index();
-        }
-        let has_room = |_: &Order| unreachable!("the index has room");
-        self.index
-            .insert_unique(hash(task.id), task.order, has_room);
+        self.index.insert(task.id, task.order);
         let (number, bit) = place(task.order);
         let page = self.pages.entry(number).or_default();
         if page.mask == 0 {
@@ -97,9 +84,19 @@ impl Table {
     }
 
     pub(super) fn remove(&mut self, id: TaskId) -> Option<Task> {
-        let order = self.get(id)?.order;
-        let entry = self.index.find_entry(hash(id), |it| *it == order);
-        entry.ok()?.remove();
+        let order = self.index.remove(id)?;
+        self.take(order)
+    }
+
+    /// Gives a task a new position.
+    pub(super) fn move_to(&mut self, id: TaskId, order: Order) {
+        if let Some(mut task) = self.index.get(id).and_then(|it| self.take(it)) {
+            task.order = order;
+            self.insert(task);
+        }
+    }
+
+    fn take(&mut self, order: Order) -> Option<Task> {
         let (number, bit) = place(order);
         let page = self.pages.get_mut(&number)?;
         page.mask &= !bit;
@@ -112,21 +109,8 @@ impl Table {
             // A dead letter must not keep the memory of its former neighbours.
             page.tasks.shrink_to_fit();
         }
-        if self.index.capacity() > SMALL_INDEX.max(8 * self.len()) {
-            self.rebuild_index();
-        }
-        task
-    }
 
-    /// Leaves room for half as many tasks again. The index could resize itself, but it would read
-    /// the tasks in random order, which takes several times as long.
-    fn rebuild_index(&mut self) {
-        let mut index = HashTable::with_capacity(self.len() + self.len() / 2 + 1);
-        for task in self.from(0) {
-            let has_room = |_: &Order| unreachable!("the index has room");
-            index.insert_unique(hash(task.id), task.order, has_room);
-        }
-        self.index = index;
+        task
     }
 
     /// The tasks from a position on, in order.
@@ -134,11 +118,6 @@ impl Table {
         let numbers = self.numbers.range(place(order).0..);
         let tasks = numbers.flat_map(|number| &self.pages[number].tasks);
         tasks.skip_while(move |task| task.order < order)
-    }
-
-    /// All tasks, in any order.
-    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Task> {
-        self.pages.values_mut().flat_map(|page| &mut page.tasks)
     }
 }
 

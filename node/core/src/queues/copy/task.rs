@@ -171,6 +171,11 @@ impl Task {
         self.order & !PUSHED
     }
 
+    /// Whether it comes from another copy, and so precedes the tasks that were pushed here.
+    pub(in crate::queues) fn is_merged(&self) -> bool {
+        self.order < PUSHED
+    }
+
     /// Workers that had it and have not done it.
     pub(in crate::queues) fn tried_by(&self) -> &[WorkerId] {
         self.tried.as_ref().map_or(&[], |tried| &tried.by)

@@ -1,25 +1,34 @@
 //! What has changed in the queues since the disk last got a batch, and the acks that wait for it.
 //!
 //! The journal only names tasks. Their rows are built from the copies when the disk is ready for
-//! the next batch, so a slow disk lets nothing grow.
+//! the next batch, so a slow disk lets nothing grow. No ack waits for an erasure, so those of a
+//! whole backlog are spread over many batches.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::ops::Range;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
-use super::{Replaced, rows};
+use super::stored::is_disputed;
+use super::{Replaced, Stored, rows};
 use crate::copies::SyncBarrier;
-use crate::disk::{QueueRows, RecentIds, Rows};
+use crate::disk::{QueueRows, RecentIds, Rows, TaskRow};
 use crate::mesh::{Instance, Mesh, Time};
 use crate::queues::context::Acks;
 use crate::queues::copy::{Finished, QueueCopy, Store};
-use crate::wire::queues::{Change, TaskId};
+use crate::wire::queues::{Change, Piece, TaskId};
 
 /// Each batch adds a row with its finished ids. A queue's rows are replaced by one when there are
 /// this many, plus one for every so many ranges.
 const MIN_FINISHED_ROWS: usize = 32;
 const RANGES_PER_ROW: usize = 256;
+
+/// A batch erases this many tasks, and one more for each that it writes, so that it keeps up.
+const MIN_ERASURES: usize = 4096;
+
+/// How many positions a queue reserves at a time for the rows of a backlog.
+const BACKLOG_POSITIONS: u64 = 1 << 22;
 
 /// The journal of a node with a disk.
 ///
@@ -33,8 +42,18 @@ pub(in crate::queues) struct Journal {
     /// How many rows of finished ids each queue has on the disk.
     finished_rows: BTreeMap<Bytes, usize>,
     replaced: Replaced,
-    /// The changes come from the disk.
-    is_restoring: bool,
+    /// What the disk has of the piece that is being merged.
+    stored: Stored,
+    /// Tasks that have left a copy. Their rows are erased unless another copy has them.
+    removed: BTreeMap<Bytes, VecDeque<TaskId>>,
+    /// Queues whose rows of finished ids must be replaced, once their tasks are erased.
+    forgetful: HashSet<Bytes, FixedState>,
+    /// Tasks whose rows have the state of only one of their copies.
+    disputed: HashSet<TaskId, FixedState>,
+    /// The positions for merged tasks, which precede the tasks that are pushed while they arrive.
+    positions: BTreeMap<Bytes, Range<u64>>,
+    /// The last batch has left erasures.
+    is_behind: bool,
 }
 
 /// The changes of one batch.
@@ -56,13 +75,12 @@ struct Changed {
     tasks: Vec<TaskId>,
     listed: HashSet<TaskId, FixedState>,
     finished: Finished,
-    /// Finished ids were forgotten, so that all rows of them must be replaced.
-    has_forgotten: bool,
+
     message_ids: HashSet<u128, FixedState>,
 }
 
 /// All copies of a queue in memory, and all stores with its tasks. The owner's come first.
-pub(super) type Copies<'a> = (Vec<&'a QueueCopy>, Vec<&'a Store>);
+pub(in crate::queues) type Copies<'a> = (Vec<&'a QueueCopy>, Vec<&'a Store>);
 
 impl Journal {
     pub(in crate::queues) fn synced(&self) -> u64 {
@@ -72,8 +90,8 @@ impl Journal {
     /// Whether there are changes for the disk, and if so, whether someone waits for them.
     pub(super) fn unsynced(&self) -> Option<bool> {
         let next = self.batches.next();
-        let has_changes = next.is_urgent || !next.queues.is_empty() || !next.acks.is_empty();
-        has_changes.then_some(next.is_urgent)
+        let is_urgent = next.is_urgent || self.is_behind;
+        (is_urgent || !next.queues.is_empty() || !next.acks.is_empty()).then_some(is_urgent)
     }
 
     /// Notes a change that is about to be applied to a copy with these tasks.
@@ -84,45 +102,80 @@ impl Journal {
         store: &Store,
         now: Time,
     ) {
-        if self.is_restoring && matches!(change, Change::Merge(_)) {
-            return;
-        }
         self.batches.next_mut().is_urgent |= match change {
             Change::Merge(piece) => !piece.tasks.is_empty() || piece.notes.is_empty(),
-            Change::Seen(_) | Change::Forget => true,
+            Change::Backlog(_) | Change::Seen(_) | Change::Forget => true,
             _ => false,
         };
         let changed = self.queue(queue);
         match change {
-            Change::Merge(piece) => {
-                changed.note_tasks(piece.tasks.iter().map(|it| it.task.id));
-                changed.note_tasks(piece.notes.iter().map(|it| it.0));
-                let keys = piece.message_ids.iter().map(|it| it.key);
-                changed.message_ids.extend(keys);
-                let finished = piece.finished.iter();
-                finished.for_each(|ids| changed.finished.merge(ids, now));
-            }
+            Change::Merge(piece) | Change::Backlog(piece) => self.note_piece(queue, piece, now),
             Change::Done(tasks) => {
                 for id in tasks {
                     let first = store.get(*id).map_or(id.number, |task| task.first());
                     changed.finished.insert(first, *id, now);
                 }
-                changed.note_tasks(tasks.iter().copied());
+                self.note_removed(queue, tasks);
             }
             Change::Gone(tasks) | Change::HandedOff(tasks) => {
-                changed.note_tasks(tasks.iter().copied());
+                self.note_removed(queue, tasks);
             }
             Change::Attempt { id, .. } => changed.note_tasks([*id]),
-            Change::Reset | Change::Seen(_) | Change::Forget => {}
+            Change::Reset => drop(self.positions.remove(queue)),
+            Change::Seen(_) | Change::Forget => {}
             Change::Add(retired) => match *retired {},
         }
     }
 
-    /// Notes that a whole store is dropped, or merged into another one.
-    pub(in crate::queues) fn note_dropped(&mut self, queue: &Bytes, store: &Store) {
+    fn note_piece(&mut self, queue: &Bytes, piece: &Piece, now: Time) {
+        let stored = std::mem::take(&mut self.stored);
         let changed = self.queue(queue);
-        changed.note_tasks(store.iter().map(|(id, _)| id));
-        changed.has_forgotten = true;
+        let ids = piece.ids().filter(|id| !stored.tasks.contains(id));
+        changed.note_tasks(ids);
+        if !piece.notes.is_empty() {
+            // A note without its task changes a task that the copy had before.
+            let new = HashSet::<_, FixedState>::from_iter(piece.ids());
+            changed.note_tasks(
+                piece
+                    .notes
+                    .iter()
+                    .map(|it| it.0)
+                    .filter(|id| !new.contains(id)),
+            );
+        }
+        let keys = piece.message_ids.iter().map(|it| it.key);
+        changed
+            .message_ids
+            .extend(keys.filter(|it| !stored.keys.contains(it)));
+        piece
+            .finished
+            .iter()
+            .for_each(|ids| changed.finished.merge(ids, now));
+        self.stored = stored;
+    }
+
+    /// Notes that tasks leave a copy.
+    pub(in crate::queues) fn note_removed(&mut self, queue: &Bytes, tasks: &[TaskId]) {
+        let listed = &self
+            .batches
+            .next_mut()
+            .queues
+            .entry(queue.clone())
+            .or_default()
+            .listed;
+        let mut others = tasks.iter().filter(|id| !listed.contains(id)).peekable();
+        if others.peek().is_some() {
+            self.removed
+                .entry(queue.clone())
+                .or_default()
+                .extend(others);
+        }
+    }
+
+    /// Notes that a copy is dropped, or has forgotten finished ids.
+    pub(in crate::queues) fn note_dropped(&mut self, queue: &Bytes) {
+        self.queue(queue);
+        self.forgetful.insert(queue.clone());
     }
 
     /// Notes that unfinished tasks leave a copy of an owner's queue.
@@ -161,17 +214,8 @@ impl Journal {
         }
     }
 
-    /// The next merges come from the disk, so they need not be written.
-    pub(super) fn begin_restore(&mut self) {
-        self.is_restoring = true;
-    }
-
-    /// A queue is restored. These of its stored tasks have turned out to be finished.
-    pub(super) fn end_restore(&mut self, queue: &Bytes, finished: Vec<TaskId>) {
-        self.is_restoring = false;
-        let changed = self.queue(queue);
-        changed.note_tasks(finished);
-        changed.has_forgotten = true;
+    pub(in crate::queues) fn set_stored(&mut self, stored: Stored) {
+        self.stored = stored;
     }
 
     /// Adds all changes up to `seq` to a batch.
@@ -185,17 +229,23 @@ impl Journal {
     ) {
         let mut next = std::mem::take(self.batches.next_mut());
         next.seq = seq;
+        let mut removed = self.take_removed(&mut next);
         for (queue, changed) in &mut next.queues {
             let mut changed = std::mem::take(changed);
             let mut rows = QueueRows::default();
             let (copies, stores) = copies_of(queue);
             self.take_finished(queue, &copies, &mut changed, &mut rows, batch, now);
             let clocks = batch.header.clocks;
+            let removed = removed.remove(queue).unwrap_or_default().into_iter();
+            changed.note_tasks(removed.filter(|id| {
+                self.disputed.contains(id) || !stores.iter().any(|it| it.contains(*id))
+            }));
             for id in changed.tasks {
-                let position = batch.next_sequence();
-                let row = |store: &&Store| rows::task_row(store, id, position, (clocks, now));
-                let task = stores.iter().find_map(row);
+                let task = self.task_row(queue, &stores, id, batch, now);
                 rows.tasks.push(((id.origin, id.number), task));
+            }
+            if stores.iter().all(|it| it.len() == 0) {
+                self.positions.remove(queue);
             }
             let ids = changed.message_ids.iter().flat_map(|key| {
                 let ids = copies
@@ -216,6 +266,51 @@ impl Journal {
         self.batches.note_batch();
     }
 
+    /// The removed tasks that a batch looks at. Their queues become a part of it.
+    fn take_removed(&mut self, batch: &mut Unsynced) -> BTreeMap<Bytes, Vec<TaskId>> {
+        let written: usize = batch.queues.values().map(|it| it.tasks.len()).sum();
+        let (mut left, mut taken) = (MIN_ERASURES + written, BTreeMap::new());
+        while left > 0
+            && let Some(mut entry) = self.removed.first_entry()
+        {
+            let (queue, count) = (entry.key().clone(), left.min(entry.get().len()));
+            batch.queues.entry(queue.clone()).or_default();
+            taken.insert(queue, entry.get_mut().drain(..count).collect());
+            left -= count;
+            if entry.get().is_empty() {
+                entry.remove();
+            }
+        }
+        self.is_behind = !self.removed.is_empty();
+        taken
+    }
+
+    /// The row of a task, from the first store that has it.
+    fn task_row(
+        &mut self,
+        queue: &Bytes,
+        stores: &[&Store],
+        id: TaskId,
+        batch: &mut Rows,
+        now: Time,
+    ) -> Option<TaskRow> {
+        match is_disputed(stores, id, now) {
+            true => self.disputed.insert(id),
+            false => self.disputed.remove(&id),
+        };
+        let (store, task) = stores.iter().find_map(|it| Some((it, it.get(id)?)))?;
+        let mut position = batch.next_sequence();
+        if task.is_merged() {
+            let reserved = self.positions.entry(queue.clone()).or_default();
+            position = reserved.next().unwrap_or_else(|| {
+                batch.header.sequence += BACKLOG_POSITIONS;
+                *reserved = position + 1..batch.header.sequence;
+                position
+            });
+        }
+        rows::task_row(store, id, position, (batch.header.clocks, now))
+    }
+
     /// Adds a row with the new finished ids of a queue, or one with all that replaces the others.
     fn take_finished(
         &mut self,
@@ -226,12 +321,15 @@ impl Journal {
         batch: &mut Rows,
         now: Time,
     ) {
-        if changed.finished.is_empty() && !changed.has_forgotten {
+        // The row of a finished task must not outlast its id.
+        let may_replace = !self.removed.contains_key(queue);
+        let has_forgotten = may_replace && self.forgetful.remove(queue);
+        if changed.finished.is_empty() && !has_forgotten {
             return;
         }
         let mut count = self.finished_rows.remove(queue).unwrap_or(0);
         let ranges: usize = copies.iter().map(|it| it.finished.len()).sum();
-        if changed.has_forgotten || count >= MIN_FINISHED_ROWS + ranges / RANGES_PER_ROW {
+        if has_forgotten || may_replace && count >= MIN_FINISHED_ROWS + ranges / RANGES_PER_ROW {
             (rows.replaces_finished, count) = (true, 0);
             changed.finished = Finished::default();
             let all = copies.iter().flat_map(|it| it.finished.export(now));

@@ -3,15 +3,15 @@
 //! Their owners tell which of them are finished. The others are merged again when a node has gone,
 //! because it may have had the last copy in memory, and when enough nodes have disks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
 use super::Journal;
 use crate::copies::Parking;
 use crate::mesh::{Mesh, Time};
-use crate::queues::copy::{Deduplication, Finished, QueueCopy, Store};
-use crate::wire::queues::{Change, FinishedIds, TaskId};
+use crate::queues::copy::{Deduplication, QueueCopy, Store};
+use crate::wire::queues::{BATCH_IDS, Change, FinishedIds, TaskId};
 
 /// How often owners are asked for their finished ids.
 const ASK_EVERY: Time = Time::from_secs(10);
@@ -23,6 +23,8 @@ const ASK_EVERY: Time = Time::from_secs(10);
 pub(in crate::queues) struct Parked {
     /// The tasks with their message ids. Without these, a resend would be a second task.
     queues: BTreeMap<Bytes, QueueCopy>,
+    /// Queues with more finished tasks than one step has dropped.
+    behind: BTreeSet<Bytes>,
     parking: Parking,
 }
 
@@ -31,8 +33,15 @@ impl Parked {
         self.queues.is_empty()
     }
 
-    pub(super) fn store_of(&self, queue: &Bytes) -> Option<&Store> {
+    pub(in crate::queues) fn store_of(&self, queue: &Bytes) -> Option<&Store> {
         self.queues.get(queue).map(|it| &it.store)
+    }
+
+    pub(in crate::queues) fn clear_held(&mut self, queue: &Bytes) {
+        self.queues
+            .get_mut(queue)
+            .into_iter()
+            .for_each(|it| it.store.clear_held());
     }
 
     /// An owner asks this node to park what it hands off.
@@ -59,7 +68,7 @@ impl Parked {
     /// Returns the queues whose owners are asked for their finished ids now.
     pub(in crate::queues) fn check(&mut self, now: Time) -> Vec<Bytes> {
         if !self.parking.take_ask_due(ASK_EVERY, now) {
-            return Vec::new();
+            return Vec::from_iter(std::mem::take(&mut self.behind));
         }
         for parked in self.queues.values_mut() {
             parked.deduplication.expire(now);
@@ -78,10 +87,14 @@ impl Parked {
         let Some(parked) = self.queues.get_mut(queue) else {
             return;
         };
-        let mut finished = Finished::default();
-        ids.iter().for_each(|it| finished.merge(it, now));
-        let tasks = parked.store.iter().map(|(id, _)| id);
-        let done = Vec::from_iter(tasks.filter(|id| finished.contains(*id)));
+        let ranges = ids.iter().flat_map(FinishedIds::id_ranges);
+        let done = Vec::from_iter(
+            ranges
+                .flat_map(|it| parked.store.within(it))
+                .take(BATCH_IDS),
+        );
+        self.behind
+            .extend((done.len() == BATCH_IDS).then(|| queue.clone()));
         if !done.is_empty() {
             let change = Change::Gone(done);
             journal.note(queue, &change, &parked.store, now);

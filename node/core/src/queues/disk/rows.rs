@@ -1,8 +1,10 @@
 //! Converts between the copy of a queue and its rows on a disk.
 
+use std::collections::VecDeque;
+
 use crate::disk::{Clocks, FinishedRow, MessageIdRow, NotesRow, QueueRows, TaskRow};
 use crate::mesh::Time;
-use crate::queues::copy::{QueueCopy, State, Store, millis_until};
+use crate::queues::copy::{State, Store, millis_until};
 use crate::wire::queues::{
     AGAIN, Carried, Entry, FinishedIds, MessageId, Note, Piece, Standing, TaskId, batches,
 };
@@ -35,21 +37,24 @@ pub(in crate::queues) fn task_row(
     })
 }
 
-/// A stored queue and its message ids as pieces of a copy.
-pub(super) fn queue_pieces(
-    mut stored: QueueRows,
-    ids: Vec<MessageIdRow>,
+/// Takes the next part of a stored queue: its finished ids, so many tasks, or so many message ids.
+pub(super) fn take_pieces(
+    stored: &mut QueueRows,
+    ids: &mut VecDeque<MessageIdRow>,
+    most: usize,
     clocks: Clocks,
-    now: Time,
 ) -> Vec<Piece> {
     let finished = std::mem::take(&mut stored.finished).into_values().flatten();
-    let finished = finished.map(|it| finished_ids(it, clocks));
-    let ids = ids.into_iter().map(|it| message_id(it, clocks));
-    let mut copy = QueueCopy::default();
-    finished.for_each(|it| copy.finished.merge(&it, now));
-    ids.for_each(|it| copy.deduplication.merge(&it, now));
-    let mut pieces: Vec<Piece> = copy.pieces(now);
-    pieces.extend(task_pieces(stored.take_tasks(), clocks));
+    let mut pieces = vec![Piece::of_finished(
+        finished.map(|it| finished_ids(it, clocks)).collect(),
+    )];
+    let left = most.saturating_sub(stored.tasks.len());
+    pieces.extend(task_pieces(stored.take_next(most), clocks));
+    let ids = ids
+        .drain(..left.min(ids.len()))
+        .map(|it| message_id(it, clocks));
+    pieces.push(Piece::of_message_ids(ids.collect()));
+    pieces.retain(|it| *it != Piece::default());
     pieces
 }
 

@@ -160,14 +160,18 @@ impl Admission {
             true => limits.all_bytes / OUTBOX_SHARE,
             false => usize::MAX,
         };
+        let reserved = context.incoming.reserved(queue);
+        let tasks = rule
+            .tasks
+            .unwrap_or(limits.queue_tasks)
+            .min(most / limits.min_task_bytes().max(1));
+        let bytes = rule.bytes.unwrap_or(limits.queue_bytes).min(most);
+        let share = shared_bytes / queues.active_len().saturating_sub(extra).max(1);
         Capacity {
-            tasks: rule
-                .tasks
-                .unwrap_or(limits.queue_tasks)
-                .min(most / limits.min_task_bytes().max(1)),
-            bytes: rule.bytes.unwrap_or(limits.queue_bytes).min(most),
+            tasks: tasks.saturating_sub(reserved.items),
+            bytes: bytes.saturating_sub(reserved.bytes),
             free: self.free_bytes,
-            share: shared_bytes / queues.active_len().saturating_sub(extra).max(1),
+            share: share.saturating_sub(reserved.bytes),
             min_task_bytes: limits.min_task_bytes(),
             taken: 0,
         }
@@ -206,10 +210,11 @@ impl Admission {
         let mut shared = vec![0; self.shared.len()];
         let shares = queues
             .active()
+            .take_while(|_| !self.shared.is_empty())
             .filter_map(|it| context.shares.find(it.name()));
         shares.for_each(|share| shared[share] += 1);
         self.shared = shared;
-        let open = queues.open_bytes(context);
+        let open = queues.usage().open_bytes + context.incoming.all_reserved().bytes;
         if open < context.limits.all_bytes {
             self.ceiling_bytes = context.limits.all_bytes;
         }
@@ -284,8 +289,10 @@ impl Admission {
     pub(super) fn limit_dead_letters(&mut self, context: &mut Context, queues: &mut Registry) {
         let (limits, new) = (context.limits, std::mem::take(&mut self.new_bytes));
         let stores = || queues.active().map(|it| it.store());
-        let dead = stores().map(Store::dead_bytes).sum::<usize>();
-        let mut evictable = dead.saturating_sub(limits.all_dead_bytes);
+        let mut evictable = queues
+            .usage()
+            .dead_bytes
+            .saturating_sub(limits.all_dead_bytes);
         let limit = limits.all_bytes.saturating_add(limits.all_dead_bytes);
         if evictable == 0 {
             return self.room_bytes = limit;

@@ -23,7 +23,9 @@ impl QueueOwner {
     /// Whether no queue here has tasks that belong to another owner.
     pub(in crate::queues) fn is_settled(&self, context: &Context) -> bool {
         let mut queues = self.queues.all().iter();
-        queues.all(|(name, it)| it.store().len() == 0 || context.owns(name))
+        queues.all(|(name, it)| {
+            it.store().len() == 0 || context.owns(name) && !it.has_chores(context)
+        })
     }
 
     /// Adds the tasks after a cursor to a page, up to these bytes. Returns the next cursor, unless
@@ -66,7 +68,7 @@ impl QueueOwner {
         restored: &mut Restored,
     ) -> Option<u64> {
         let owned = self.queues.get(queue);
-        if !context.owns(queue) || context.is_arriving(queue) {
+        if !context.owns(queue) || context.awaits_tasks(queue) {
             return None;
         }
         let (copy, mut new) = (owned.map(|it| it.copy()), Vec::new());

@@ -3,13 +3,43 @@
 use bytes::Bytes;
 
 use super::QueueOwner;
+use super::queue::Source;
+use crate::copies::Amount;
 use crate::mesh::Instance;
 use crate::queues::context::Context;
-use crate::queues::copy::{Finished, Store};
-use crate::queues::replica::{Replica, Replicas};
-use crate::wire::queues::{FinishedIds, Message, Piece};
+use crate::queues::copy::Held;
+use crate::queues::disk::Stored;
+use crate::queues::replica::Replicas;
+use crate::wire::queues::{FinishedIds, IdRange, Message, Piece};
+
+/// How many arriving queues one check searches for one that needs pieces.
+const MAX_SEARCHED: usize = 4096;
 
 impl QueueOwner {
+    /// A node, which can be this one, has more of a copy with about these open tasks.
+    pub(in crate::queues) fn expect_copy(
+        &self,
+        context: &mut Context,
+        from: Instance,
+        queue: &Bytes,
+        amount: Amount,
+    ) {
+        if !context.mesh.is_live(from) {
+            return;
+        }
+        let precedes = from == context.me
+            || context.mesh.is_peer_draining(from)
+            || !context.owns(queue)
+            || context.awaits_tasks(queue);
+        let (items, bytes) = self.copy_of(queue).map_or((0, 0), |it| it.store.open());
+        let progress = context.incoming.open(queue, from, context.awake_time());
+        progress.precedes |= precedes;
+        if amount.items > 0 {
+            progress.reserved = amount.less(Amount { items, bytes });
+        }
+        context.start_ticking();
+    }
+
     /// A former owner hands off a piece of a queue.
     pub(in crate::queues) fn handle_piece(
         &mut self,
@@ -23,11 +53,19 @@ impl QueueOwner {
         if context.mesh.is_apart_from(from) {
             piece.mark();
         }
-        let owned = self.merge(context, queue, [piece]);
-        if last {
-            owned.end_merge();
+        let (tasks, now) = (Vec::from_iter(piece.ids()), context.awake_time());
+        if !last {
+            self.expect_copy(context, from, queue, Amount::default());
+            context.incoming.note_arrived(queue, from, &tasks);
         }
-        owned.note_piece(from, seq, context.now);
+        self.merge(context, queue, |context, owned| {
+            owned.note_sender(from, &piece);
+            owned.merge(context, piece, Source::Paced);
+            owned.note_piece(context, (from, seq), tasks);
+        });
+        if last {
+            context.incoming.close(queue, from, now);
+        }
         self.advance(context, queue);
     }
 
@@ -46,8 +84,9 @@ impl QueueOwner {
                 replica.finished.contains(id) && own.is_none_or(|it| !it.finished.contains(id))
             };
             if piece.tasks.iter().map(|it| it.task.id).any(would_return) {
-                let finished = replica.finished.export(context.now).into_iter();
-                self.merge(context, queue, finished.map(Piece::of_finished));
+                for ids in replica.finished.export(context.now) {
+                    self.merge_finished(context, queue, ids);
+                }
             }
         }
     }
@@ -67,31 +106,114 @@ impl QueueOwner {
         }
     }
 
-    /// Continues with replicas that have no owner. The next check hands off those of other owners.
-    pub(in crate::queues) fn promote(
-        &mut self,
-        context: &mut Context,
-        orphans: Vec<(Bytes, Replica)>,
-    ) {
-        for (queue, replica) in orphans {
-            replica.note_dropped(context, &queue);
-            let pieces = marked(replica.into_pieces(context.now));
-            let owned = self.merge(context, &queue, pieces);
-            owned.end_merge();
-            owned.note_promoted();
-        }
-    }
-
-    /// Merges a copy from this node's disk. Returns the tasks that the queue has then.
-    pub(in crate::queues) fn merge_stored(
+    /// Merges a piece of a replica without an owner, or of this node's disk. These do not know
+    /// whether workers have had their tasks.
+    pub(in crate::queues) fn merge_own(
         &mut self,
         context: &mut Context,
         queue: &Bytes,
-        pieces: Vec<Piece>,
-    ) -> &Store {
-        let owned = self.merge(context, queue, marked(pieces));
-        owned.end_merge();
-        owned.store()
+        mut piece: Piece,
+    ) {
+        piece.mark();
+        let mut tasks = Vec::from_iter(piece.ids());
+        let stored = context
+            .journal
+            .as_ref()
+            .map(|_| Stored::all(&piece))
+            .unwrap_or_default();
+        let owned = self.merge(context, queue, |context, owned| {
+            context.with_stored(stored, |it| owned.merge(it, piece, Source::Own));
+        });
+        if let Some(journal) = &mut context.journal {
+            tasks.retain(|id| !owned.store().contains(*id));
+            journal.note_removed(queue, &tasks);
+        }
+    }
+
+    /// All such pieces are merged. The next step replicates the queue, or hands it off.
+    pub(in crate::queues) fn end_own_merge(&mut self, context: &mut Context, queue: &Bytes) {
+        context
+            .incoming
+            .close(queue, context.me, context.awake_time());
+        context.steps.defer(queue, context.now);
+    }
+
+    fn merge_finished(&mut self, context: &mut Context, queue: &Bytes, ids: Vec<FinishedIds>) {
+        self.merge(context, queue, |context, it| {
+            it.merge(context, Piece::of_finished(ids), Source::Paced)
+        });
+    }
+
+    /// Sends the next owner or the replica of a queue what their windows admit.
+    pub(in crate::queues) fn send_pieces(&mut self, context: &mut Context, queue: &Bytes) {
+        if let Some(owned) = self.queues.get_mut(queue) {
+            owned.send_pieces(context);
+        }
+    }
+
+    /// A node has the bodies of these tasks.
+    pub(in crate::queues) fn handle_has(
+        &mut self,
+        from: Instance,
+        queue: &Bytes,
+        ids: Vec<IdRange>,
+    ) {
+        if let Some(owned) = self.queues.get_mut(queue) {
+            owned.handle_has(from, Held::of(ids));
+        }
+    }
+
+    pub(in crate::queues) fn clear_held(&mut self, queue: &Bytes) {
+        self.queues
+            .get_mut(queue)
+            .into_iter()
+            .for_each(|it| it.clear_held());
+    }
+
+    /// Asks for the pieces of one queue. More at a time would defeat the window.
+    pub(super) fn ask_for_pieces(&mut self, context: &mut Context) {
+        let wanted = context
+            .incoming
+            .in_turn(&self.asked)
+            .take(MAX_SEARCHED)
+            .find(|(queue, from)| {
+                let is_wanted = self
+                    .queues
+                    .get(queue)
+                    .is_some_and(|it| it.wants_pieces(context));
+                is_wanted
+                    && *from != context.me
+                    && context.knows_backlogs(*from)
+                    && context.owns(queue)
+            });
+        if let Some((queue, from)) = wanted.map(|it| (it.0.clone(), it.1)) {
+            self.asked = queue.clone();
+            context.send(from, Message::AskPieces { queue });
+        }
+    }
+
+    /// An owner waits for pieces. If the queue has gone to another node, an empty one ends its wait.
+    pub(in crate::queues) fn handle_ask(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        queue: &Bytes,
+    ) {
+        match self.queues.get_mut(queue).filter(|it| !it.has_handed_off()) {
+            Some(owned) => owned.handle_ask(context, from),
+            None => {
+                let (queue, seq) = (queue.clone(), context.next_seq());
+                context.send(
+                    from,
+                    Message::Handoff {
+                        queue,
+                        seq,
+                        last: true,
+                        piece: Piece::default(),
+                    },
+                );
+            }
+        }
     }
 
     /// A replica includes all changes up to this one.
@@ -128,10 +250,12 @@ impl QueueOwner {
         let Some(copy) = self.copy_of(queue).filter(|_| !context.owns(queue)) else {
             return;
         };
-        let mut finished = Finished::default();
-        ids.iter().for_each(|it| finished.merge(it, context.now));
-        if copy.store.iter().any(|(id, _)| finished.contains(id)) {
-            self.merge(context, queue, [Piece::of_finished(ids)]);
+        if ids
+            .iter()
+            .flat_map(FinishedIds::id_ranges)
+            .any(|it| copy.store.within(it).next().is_some())
+        {
+            self.merge_finished(context, queue, ids);
             self.advance(context, queue);
         }
     }
@@ -149,10 +273,4 @@ impl QueueOwner {
             context.send(to, Message::FinishedIds { queue, ids });
         }
     }
-}
-
-/// Marks the tasks of a copy that does not know whether workers have had them.
-fn marked(mut pieces: Vec<Piece>) -> Vec<Piece> {
-    pieces.iter_mut().for_each(Piece::mark);
-    pieces
 }

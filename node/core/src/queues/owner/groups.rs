@@ -13,9 +13,9 @@ use crate::names::groups::{GROUP, name, parts};
 use crate::output::Output;
 use crate::pubsub::PrefixIndex;
 use crate::queues::context::Context;
-use crate::queues::copy::{QueueCopy, State, topic_of};
+use crate::queues::copy::{Order, QueueCopy, State, topic_of};
 use crate::queues::disk::origin_of_moved;
-use crate::wire::queues::{Entry, Piece, Standing, TaskId, batches};
+use crate::wire::queues::{BATCH_IDS, Entry, Piece, Standing, TaskId, batches};
 
 /// After this time without members, a queue's messages may move to another prefix of its group.
 const ABANDONED_AFTER: Time = Time::from_secs(30);
@@ -40,6 +40,19 @@ pub(super) struct Groups {
     keep_until: Time,
     /// See [`Counts::unclaimed`](crate::queues::Counts::unclaimed).
     unclaimed: u64,
+    reviews: BTreeMap<Bytes, Review>,
+}
+
+/// A look at all messages of a group. A long backlog takes several checks.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Review {
+    /// The last message that it has looked at.
+    after: Order,
+    /// Other queues wait for the room of these messages.
+    pub(super) needs_room: bool,
+    dropped: usize,
+    /// The change with which messages have last left the queue.
+    pub(super) change: u64,
 }
 
 /// Messages by the queue that takes them instead, if there is one.
@@ -87,37 +100,57 @@ impl Groups {
         admission: &Admission,
     ) -> Option<Bytes> {
         let is_abandoned = |it: &&OwnedQueue| self.is_abandoned(context, it);
+        let mut others = queues.awake().filter(|it| !is_abandoned(it));
+        let is_needed = admission.lacks_slots(context, queues)
+            || others.any(|it| admission.lacks_room(context, queues, it.name()));
+        // An eviction that is under way will make room.
+        if !is_needed
+            || self.may_return(context.now)
+            || self.reviews.values().any(|it| it.needs_room)
+        {
+            return None;
+        }
         let backlogs = queues.active().filter(|it| it.store().open().0 > 0);
         let oldest = backlogs
             .filter(is_abandoned)
             .max_by_key(|it| it.activity().unattended_for(context.awake_time()))?;
-        let mut others = queues.active().filter(|it| !is_abandoned(it));
-        let is_needed = admission.lacks_slots(context, queues)
-            || others.any(|it| admission.lacks_room(context, queues, it.name()));
-        (is_needed && !self.may_return(context.now)).then(|| oldest.name().clone())
+        Some(oldest.name().clone())
     }
 
-    /// The waiting messages of a group that has had no members for long, if a look at them is due.
-    pub(super) fn abandoned(
-        &self,
-        context: &Context,
+    /// The review of a group that has had no members for long, if one is due or under way.
+    pub(super) fn review(
+        &mut self,
+        context: &mut Context,
         queues: &Registry,
         queue: &Bytes,
         needs_room: bool,
-    ) -> Option<Fallbacks> {
-        let owned = queues
-            .get(queue)
-            .filter(|it| self.is_abandoned(context, it))?;
+    ) -> Option<Review> {
+        let begun = self.reviews.remove(queue);
+        let owned = queues.get(queue).filter(|it| it.store().open().0 > 0);
+        let Some(owned) = owned.filter(|it| self.is_abandoned(context, it)) else {
+            begun.inspect(|it| it.report(context, queue));
+            return None;
+        };
         let may_move = context.awake_time() >= owned.activity().reviewed_at() + ABANDONED_AFTER
             && attended_siblings(queues, queue).next().is_some();
-        if !may_move && !needs_room && !self.has_ended(context, owned) {
-            return None;
+        let is_due = may_move || needs_room || self.has_ended(context, owned);
+        begun.or(is_due.then_some(Review {
+            needs_room,
+            ..Review::default()
+        }))
+    }
+
+    /// Keeps a review for the next check, unless it is over.
+    pub(super) fn end_review(&mut self, context: &mut Context, owned: &OwnedQueue, review: Review) {
+        match owned.store().after(review.after).next() {
+            None => review.report(context, owned.name()),
+            Some(_) => drop(self.reviews.insert(owned.name().clone(), review)),
         }
-        let tasks = owned.store().iter();
-        let committed =
-            tasks.filter(|(_, task)| !matches!(task.state(), State::Uncommitted | State::Dead));
-        let waiting: Vec<TaskId> = committed.map(|(id, _)| id).collect();
-        (!waiting.is_empty()).then(|| by_fallback(queues, owned, &waiting))
+    }
+
+    /// The groups with a review under way.
+    pub(super) fn in_review(&self) -> impl Iterator<Item = &Bytes> {
+        self.reviews.keys()
     }
 
     /// Whether the time for the return of a member is over.
@@ -130,23 +163,18 @@ impl Groups {
             && !self.may_return(context.now)
     }
 
-    /// Reports messages that no other queue takes as dropped. Returns `false` if they must stay.
+    /// Counts messages that no other queue takes as dropped. Returns `false` if they must stay.
     pub(super) fn give_up(
         &mut self,
         context: &mut Context,
         owned: &OwnedQueue,
         messages: usize,
-        needs_room: bool,
+        review: &mut Review,
     ) -> bool {
-        let is_due = needs_room || self.has_ended(context, owned);
+        let is_due = review.needs_room || self.has_ended(context, owned);
         if is_due {
             self.unclaimed += messages as u64;
-            let queue = owned.name().clone();
-            context.outputs.push_back(Output::BacklogDropped {
-                queue,
-                messages,
-                needs_room,
-            });
+            review.dropped += messages;
         }
         is_due
     }
@@ -183,6 +211,45 @@ impl Groups {
             pieces.push(piece);
         }
         pieces
+    }
+}
+
+impl Review {
+    /// The next waiting messages. If they may move, that is one window, and only when the replica
+    /// has the last one.
+    pub(super) fn next(
+        &mut self,
+        context: &Context,
+        queues: &Registry,
+        queue: &Bytes,
+    ) -> Fallbacks {
+        let owned = &queues.all()[queue];
+        let is_replicated = owned.feeds().is_replicated(context, self.change);
+        let mut left = match attended_siblings(queues, queue).next() {
+            None => usize::MAX,
+            Some(_) if self.change == 0 || is_replicated => context.limits.window_bytes.div_ceil(4),
+            Some(_) => 0,
+        };
+        let mut waiting = Vec::new();
+        for (id, task) in owned.store().after(self.after).take(BATCH_IDS) {
+            if left == 0 {
+                break;
+            }
+            (self.after, left) = (task.order, left.saturating_sub(task.cost()));
+            waiting
+                .extend((!matches!(task.state(), State::Uncommitted | State::Dead)).then_some(id));
+        }
+        by_fallback(queues, owned, &waiting)
+    }
+
+    fn report(self, context: &mut Context, queue: &Bytes) {
+        if self.dropped > 0 {
+            context.outputs.push_back(Output::BacklogDropped {
+                queue: queue.clone(),
+                messages: self.dropped,
+                needs_room: self.needs_room,
+            });
+        }
     }
 }
 

@@ -28,7 +28,7 @@ impl QueueOwner {
         match self.queues.get_mut(queue) {
             Some(owned) if is_owner => operated = owned.operate(context, operation),
             Some(owned) => operated.is_partial = owned.store().len() > 0,
-            None => operated.is_partial = is_owner && context.is_arriving(queue),
+            None => operated.is_partial = is_owner && context.awaits_tasks(queue),
         }
         if is_owner && operation == Operation::Delete {
             self.queues.retire_if_empty(context, queue);

@@ -15,8 +15,11 @@ impl QueueOwner {
     }
 
     pub(in crate::queues) fn may_deliver(&self, context: &Context, queue: &Bytes) -> bool {
-        let is_paused = self.queues.get(queue).is_some_and(|it| it.is_paused());
-        context.owns(queue) && !is_paused && !context.is_arriving(queue)
+        let is_held = self
+            .queues
+            .get(queue)
+            .is_some_and(|it| it.is_paused() || it.has_chores(context));
+        context.owns(queue) && !is_held && !context.awaits_tasks(queue)
     }
 
     pub(in crate::queues) fn usage_of(&self, context: &Context, queue: &Bytes) -> f64 {

@@ -2,11 +2,13 @@
 //!
 //! `commits` accepts a task into the `replicated` copy, `delivery` gives it to one of the
 //! `consumers`, and `redelivery` takes it back if that one fails. A queue comes with an `arrival`
-//! and a `merge`, and goes with a `handoff`.
+//! and a `merge`, and goes with a `handoff`. `moving` has the inputs for these.
 
 mod activity;
 mod arrival;
+mod backfill;
 mod cancelling;
+mod chores;
 mod claims;
 mod commits;
 mod consumers;
@@ -17,6 +19,7 @@ mod handoff;
 mod marks;
 mod max_age;
 mod merge;
+mod moving;
 mod operations;
 mod outage;
 mod redelivery;
@@ -25,6 +28,7 @@ mod retry;
 mod stats;
 mod sticky;
 mod time_limit;
+mod transfer;
 mod worker_pool;
 
 use bytes::Bytes;
@@ -32,24 +36,25 @@ use bytes::Bytes;
 use self::activity::Activity;
 use self::arrival::Arrival;
 pub(super) use self::cancelling::Cancellation;
+use self::chores::Chores;
 use self::commits::Commits;
 use self::consumers::{Consumers, Lost};
 use self::feed::Feeds;
 use self::handoff::Handoff;
 use self::max_age::Sweep;
-use self::merge::merge_piece;
 pub(super) use self::operations::{running, waiting};
 pub(super) use self::redelivery::FailureReport;
 use self::redelivery::Redelivery;
 use self::replicated::ReplicatedCopy;
+pub(super) use self::replicated::Source;
 use self::worker_pool::WorkerPool;
 use super::capacity::Capacity;
 use super::releases::Releases;
-use crate::mesh::{Awake, Instance, Time, WorkerId};
+use super::schedule::Watch;
+use crate::mesh::{Awake, Instance, WorkerId};
 use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::copy::{Ids, QueueCopy, State, Store};
-use crate::queues::replica::NO_REPLICA;
 use crate::wire::queues::{AckedTask, NewEntry, Piece, Registration, ReportedTask, TaskId};
 
 /// A queue at the node that owns it, or that still has to hand it off.
@@ -65,6 +70,8 @@ pub(super) struct OwnedQueue {
     handoff: Handoff,
     activity: Activity,
     sweep: Sweep,
+    chores: Chores,
+    watch: Watch,
     /// Without those of dead letters.
     counts: Counts,
 }
@@ -80,6 +87,8 @@ impl OwnedQueue {
             handoff: Handoff::default(),
             activity: Activity::new(now),
             sweep: Sweep::default(),
+            chores: Chores::default(),
+            watch: Watch::default(),
             counts: Counts::default(),
         }
     }
@@ -116,6 +125,11 @@ impl OwnedQueue {
         &mut self.activity
     }
 
+    /// Its name, and its entry in the schedule.
+    pub(super) fn watch(&mut self) -> (&Bytes, &mut Watch) {
+        (self.copy.name(), &mut self.watch)
+    }
+
     pub(super) fn has_failed_early(&self, id: TaskId) -> bool {
         self.redelivery.has_failed_early(id)
     }
@@ -150,11 +164,23 @@ impl OwnedQueue {
 
     /// Whether it was handed off, and no worker's node reports its tasks here any more.
     pub(super) fn is_vacated(&self) -> bool {
-        if !self.handoff.is_complete(&self.copy) {
-            return false;
-        }
-        assert_eq!(self.store().len(), 0, "all tasks were handed off");
-        self.workers().is_empty() && self.commits.len() == 0
+        self.handoff.is_complete(&self.copy) && self.workers().is_empty() && self.commits.len() == 0
+    }
+
+    /// Whether only an input or the end of a delay can change much in it.
+    pub(super) fn may_rest(&self, context: &Context) -> bool {
+        let (store, name) = (self.store(), self.name());
+        let is_moving =
+            self.arrival.has_unacked() || context.incoming.contains(name) || !context.owns(name);
+        let has_work = store.given() > 0
+            || store.has_ready() && !self.workers().is_empty() && !self.is_paused();
+        // An edge learns from the checks which queues have tasks for its hub.
+        let is_outbox = store.len() > store.dead() && context.is_for_hub(name);
+        !is_moving
+            && !has_work
+            && !is_outbox
+            && self.commits.len() == 0
+            && self.redelivery.outage().is_calm()
     }
 
     /// A pusher's node sends tasks. Returns `false` if tasks before them are missing.
@@ -171,6 +197,8 @@ impl OwnedQueue {
 
     /// Acks what the replica has, as far as there is room, and gives tasks to workers.
     pub(super) fn advance(&mut self, context: &mut Context, capacity: &mut Capacity) {
+        self.chores.advance(context, &mut self.copy);
+        self.fill_replica(context);
         let (acked, before) = (self.feeds().acked_change(context), self.store().open());
         if context.mesh.needs_replica() && self.feeds().replica().is_none() {
             self.commits.release_stopping(context, &self.copy, acked);
@@ -183,7 +211,7 @@ impl OwnedQueue {
             self.evict_dead_letters(context, count);
         }
         if self.arrival.has_unacked() && context.owns(self.name()) {
-            self.handoff.stop(&mut self.copy);
+            self.handoff.stop(context);
             let is_alone = self.feeds().replica().is_none();
             self.arrival.ack(context, self.copy.name(), acked, is_alone);
         }
@@ -201,10 +229,15 @@ impl OwnedQueue {
         if is_idle || context.cached_owner_of(self.name()) != context.me {
             return;
         }
-        if !context.is_arriving(self.name()) {
+        if !context.is_arriving(self.name()) && !self.has_chores(context) {
             let outage = self.redelivery.outage();
-            self.consumers
-                .give(context, &mut self.copy, outage, &mut self.counts);
+            self.consumers.give(
+                context,
+                &mut self.copy,
+                outage,
+                &self.chores,
+                &mut self.counts,
+            );
         }
     }
 
@@ -287,146 +320,17 @@ impl OwnedQueue {
         is_claimed
     }
 
-    /// Merges a piece of another copy.
-    pub(super) fn merge(&mut self, context: &mut Context, piece: Piece) {
-        let (copy, workers) = (&mut self.copy, self.consumers.pool());
-        merge_piece(context, copy, workers, &mut self.redelivery, piece);
-        // A group's members may not have registered here yet.
-        self.activity.attend(context.awake_time());
-    }
-
-    /// All pieces of another copy are merged.
-    pub(super) fn end_merge(&mut self) {
-        self.copy.states().restore_order();
-    }
-
     /// Adds tasks of a backup.
     pub(super) fn append(&mut self, context: &mut Context, piece: Piece) {
         merge::append(context, &mut self.copy, piece);
         self.activity.attend(context.awake_time());
     }
 
-    /// A piece of a hand-off was just merged.
-    pub(super) fn note_piece(&mut self, from: Instance, seq: u64, now: Time) {
-        let change = self.feeds().last_change();
-        self.arrival.note_piece(from, seq, change, now);
-    }
-
-    /// The replica of a dead owner was just merged.
-    pub(super) fn note_promoted(&mut self) {
-        self.copy.extend_replica();
-    }
-
-    /// Hands the queue off if it has another owner.
-    pub(super) fn hand_off(&mut self, context: &mut Context) {
-        self.handoff.advance(context, &mut self.copy, &self.arrival);
-    }
-
-    /// Whether the queue belongs to a node from which it has just arrived, and still stays here.
-    pub(super) fn delays_handoff(&self, context: &Context, to: Instance) -> bool {
-        self.arrival.has_unacked()
-            && self.handoff.is_staying()
-            && context.owner_of(self.name()) == to
-    }
-
-    /// Begins a hand-off to this node again, if one waits for acks.
-    pub(super) fn repeat_handoff(&mut self, context: &mut Context, to: Instance) {
-        if self.handoff.is_moving_to(to) {
-            self.handoff.stop(&mut self.copy);
-            self.hand_off(context);
-        }
-    }
-
-    /// The next owner and its replica have a piece. Returns whether the hand-off waited for it.
-    pub(super) fn handle_moved(&mut self, context: &mut Context, from: Instance, seq: u64) -> bool {
-        let was_awaited = self.handoff.handle_ack(context, &mut self.copy, from, seq);
-        if was_awaited {
-            self.arrival.abandon();
-            self.hand_off(context);
-        }
-        was_awaited
-    }
-
-    /// Begins a new replica if it now belongs to another node.
-    pub(super) fn choose_replica(&mut self, context: &mut Context, releases: &mut Releases) {
-        if self.feeds().replica() != context.replica_of(self.name()) {
-            self.begin_replica(context, releases);
-        }
-    }
-
-    fn begin_replica(&mut self, context: &mut Context, releases: &mut Releases) {
-        if let Some(change) = self.copy.begin_replica(context, releases) {
-            self.commits.wait_for(change);
-            self.arrival.wait_for(change);
-        }
-    }
-
-    /// A replica includes all changes up to this one. Returns whether that counts for the queue.
-    pub(super) fn handle_ack(
-        &mut self,
-        context: &mut Context,
-        releases: &mut Releases,
-        from: Instance,
-        seq: u64,
-    ) -> bool {
-        if seq == NO_REPLICA && self.feeds().replica() == Some(from) {
-            // The node has continued with its replica, and may have delivered the tasks.
-            self.copy.states().mark_all();
-            self.begin_replica(context, releases);
-            return false;
-        }
-        self.copy.handle_ack(context, releases, from, seq)
-    }
-
-    /// Moves the replica and the queue to where they belong, and removes the workers of nodes that
-    /// have gone.
-    pub(super) fn rebalance(&mut self, context: &mut Context, releases: &mut Releases) {
-        self.choose_replica(context, releases);
-        for lost in self.consumers.remove_lost(context) {
-            self.handle_lost(context, lost);
-        }
-        self.give(context);
-        self.hand_off(context);
-    }
-
-    /// Marks the tasks that a replica or a pusher's node may have passed on without this node.
-    pub(super) fn mark_cut_off(&mut self, context: &Context) {
-        let is_cut_off = |node| context.mesh.was_away() || context.mesh.is_cut_off_from(node);
-        if self.feeds().nodes().any(is_cut_off) {
-            self.copy.states().mark_all();
-        } else if context.mesh.is_split() {
-            self.commits.mark_unconfirmed(context, self.copy.states());
-        }
-    }
-
-    pub(super) fn mark_all(&mut self) {
-        self.copy.states().mark_all();
-    }
-
-    /// There is a new link to a node. Messages on the old one may be lost.
-    pub(super) fn handle_link_up(
-        &mut self,
-        context: &mut Context,
-        releases: &mut Releases,
-        peer: Instance,
-    ) {
-        self.commits.answer_again(context, peer, self.copy.name());
-        self.consumers.handle_link_up(peer);
-        if self.handoff.is_moving_to(peer) {
-            self.handoff.stop(&mut self.copy);
-        }
-        if self.feeds().replica() == Some(peer) {
-            self.begin_replica(context, releases);
-        }
-        self.hand_off(context);
-    }
-
     /// Notes whether it has a replica and workers now.
     pub(super) fn observe(&mut self, context: &Context) {
         self.copy.observe(context);
-        if self.consumers.is_any_active() {
-            self.activity.attend(context.awake_time());
-        }
+        self.activity
+            .observe(self.consumers.is_any_active(), context.awake_time());
     }
 
     /// Ends everything whose time has passed.
@@ -435,8 +339,20 @@ impl OwnedQueue {
         self.commits.expire(context);
         self.redelivery
             .check(context, &mut self.copy, &mut self.consumers);
+        self.end_pauses(context);
+        self.handoff.check(context, &self.copy);
         if context.owns(self.name()) && !context.is_arriving(self.name()) {
             self.sweep.check(context, &mut self.copy);
+        }
+    }
+
+    /// Makes failed and delayed tasks ready when their time has come.
+    pub(super) fn end_pauses(&mut self, context: &mut Context) {
+        let most = context.steps.allowance();
+        let count = self.copy.states().end_pauses(most, context.now);
+        context.steps.spend(count);
+        if count == most {
+            context.steps.defer(self.name(), context.now);
         }
     }
 
@@ -465,7 +381,8 @@ impl OwnedQueue {
     }
 
     /// Ends the queue at this node, with its replicas.
-    pub(super) fn close(self, context: &mut Context, releases: &mut Releases) {
+    pub(super) fn close(mut self, context: &mut Context, releases: &mut Releases) {
+        self.handoff.stop(context);
         self.copy.release_all(context, releases);
     }
 
@@ -475,7 +392,7 @@ impl OwnedQueue {
         store.assert_indexed();
         let is_awaited = store.uncommitted() <= self.commits.len();
         assert!(is_awaited, "each uncommitted task waits for its ack");
-        assert_eq!(self.feeds().replica(), context.replica_of(self.name()));
+        assert!(self.is_replica_in_place(context));
         let next_owner = self.handoff.next_owner();
         assert!(next_owner.is_none_or(|it| it == context.owner_of(self.name())));
         assert!(!self.activity.is_dormant() || self.is_empty(false));

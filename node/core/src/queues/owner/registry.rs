@@ -1,16 +1,18 @@
 //! The queues at an owner, from their creation until they become dormant and are dropped.
 
 use std::collections::{BTreeMap, btree_map};
+use std::ops::Bound::{Excluded, Unbounded};
 
 use bincode::serde::Compat;
 use bytes::Bytes;
 
 use super::queue::OwnedQueue;
 use super::releases::Releases;
+use super::schedule::{Schedule, Usage};
 use crate::mesh::{Instance, Time};
 use crate::queues::Counts;
 use crate::queues::context::Context;
-use crate::wire::queues::{Message, Piece};
+use crate::wire::queues::Message;
 
 /// When an empty queue becomes dormant.
 const DORMANT_AFTER: Time = Time::from_secs(600);
@@ -18,8 +20,10 @@ const DORMANT_AFTER: Time = Time::from_secs(600);
 /// When it does so if the node has many queues.
 const DORMANT_AFTER_IF_MANY: Time = Time::from_secs(60);
 
-/// Each check includes one in so many idle queues, because a node can have thousands of them.
-const IDLE_SHARE: usize = 10;
+/// Each check also visits this many resting queues in turn, for all that is not urgent, such as
+/// their `max-age`. It visits more of them while new queues wait for slots.
+const RESTING_VISITS: usize = 50;
+const RESTING_VISITS_IF_FULL: usize = 1000;
 
 /// The queues that this node owns, or still has to hand off.
 ///
@@ -34,8 +38,9 @@ pub(super) struct Registry {
     releases: Releases,
     /// Counts of queues that are no longer active.
     past: Counts,
-    /// Which idle queues are checked next, below [`IDLE_SHARE`].
-    turn: usize,
+    schedule: Schedule,
+    /// The last queue that was visited in its turn.
+    turn: Bytes,
 }
 
 impl Registry {
@@ -52,8 +57,11 @@ impl Registry {
         self.queues.get(queue)
     }
 
+    /// The queue may change, so the next check visits it.
     pub(super) fn get_mut(&mut self, queue: &[u8]) -> Option<&mut OwnedQueue> {
-        self.queues.get_mut(queue)
+        let owned = self.queues.get_mut(queue)?;
+        self.schedule.wake(owned.watch());
+        Some(owned)
     }
 
     pub(super) fn past_counts(&self) -> Counts {
@@ -86,9 +94,20 @@ impl Registry {
 
     /// The bytes that count against the budget for tasks.
     pub(super) fn open_bytes(&self, context: &Context) -> usize {
-        let min = context.limits.min_task_bytes();
-        let open = self.queues.values().map(|it| it.store().open());
-        open.map(|(tasks, bytes)| bytes.max(tasks * min)).sum()
+        self.queues
+            .values()
+            .map(|it| usage_of(context, it).open_bytes)
+            .sum()
+    }
+
+    /// What all queues took at the start of this check.
+    pub(super) fn usage(&self) -> Usage {
+        self.schedule.usage()
+    }
+
+    /// The queues that this check visits.
+    pub(super) fn awake(&self) -> impl Iterator<Item = &OwnedQueue> {
+        self.schedule.awake().iter().map(|it| &self.queues[it])
     }
 
     /// Whether everything is handed over, so that no other node needs this one as an owner.
@@ -110,6 +129,7 @@ impl Registry {
             }
         };
         self.dormant -= usize::from(owned.activity_mut().wake(context.awake_time()));
+        self.schedule.wake(owned.watch());
         context.start_ticking();
         owned
     }
@@ -119,13 +139,11 @@ impl Registry {
         &mut self,
         context: &mut Context,
         queue: &Bytes,
-        pieces: impl IntoIterator<Item = Piece>,
+        merge: impl FnOnce(&mut Context, &mut OwnedQueue),
     ) -> &mut OwnedQueue {
         let was_active = self.get_active(queue).is_some();
         let owned = self.open(context, queue);
-        for piece in pieces {
-            owned.merge(context, piece);
-        }
+        merge(context, owned);
         let age = owned.copy().finished.age(context.now);
         let is_old = age.is_some_and(|age| age >= DORMANT_AFTER_IF_MANY);
         let is_dormant = !was_active && is_old && owned.store().len() == 0;
@@ -165,6 +183,7 @@ impl Registry {
     pub(super) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
         for owned in self.queues.values_mut() {
             owned.handle_link_up(context, &mut self.releases, peer);
+            self.schedule.wake(owned.watch());
         }
         self.releases.repeat(context, peer);
         // This must come after the new replicas above, so that the peer only reports those that it
@@ -192,12 +211,44 @@ impl Registry {
         context.send(to, Message::Replicas(queues));
     }
 
-    /// The queues to check now.
-    pub(super) fn due(&mut self) -> Vec<Bytes> {
-        self.turn = (self.turn + 1) % IDLE_SHARE;
-        let queues = self.queues.values().enumerate();
-        let due = queues.filter(|(index, it)| !it.is_idle() || index % IDLE_SHARE == self.turn);
-        due.map(|(_, it)| it.name().clone()).collect()
+    /// Begins a check, and returns the queues to visit. `refused` queues wait for a slot.
+    pub(super) fn begin_check(&mut self, context: &Context, refused: usize) -> Vec<Bytes> {
+        while let Some(queue) = self.schedule.next_alarm(context.now) {
+            self.get_mut(&queue).expect("a dropped queue has no alarm");
+        }
+        let count = if refused > 0 {
+            RESTING_VISITS_IF_FULL
+        } else {
+            RESTING_VISITS
+        };
+        let later = self
+            .queues
+            .range::<Bytes, _>((Excluded(&self.turn), Unbounded));
+        let in_turn = later.chain(self.queues.range::<Bytes, _>(..=&self.turn));
+        for queue in Vec::from_iter(in_turn.take(count).map(|it| it.0.clone())) {
+            self.get_mut(&queue);
+            self.turn = queue;
+        }
+        let due = Vec::from_iter(self.schedule.awake().iter().cloned());
+        for queue in &due {
+            let owned = self
+                .queues
+                .get_mut(queue)
+                .expect("a dropped queue is not awake");
+            let usage = usage_of(context, owned);
+            self.schedule.count(owned.watch().1, usage);
+            owned.observe(context);
+        }
+        due
+    }
+
+    /// A check has visited a queue.
+    pub(super) fn end_visit(&mut self, context: &Context, queue: &Bytes) {
+        if let Some(owned) = self.queues.get_mut(queue).filter(|it| it.may_rest(context)) {
+            let (usage, until) = (usage_of(context, owned), owned.store().next_due());
+            self.schedule.count(owned.watch().1, usage);
+            self.schedule.rest(owned.watch(), until);
+        }
     }
 
     /// Forgets a queue that was handed off, once no worker's node reports its tasks here any more.
@@ -302,10 +353,19 @@ impl Registry {
         if let Some(mut owned) = self.queues.remove(queue) {
             assert_eq!(owned.store().len(), 0, "no task is dropped unnoticed");
             self.dormant -= usize::from(owned.activity().is_dormant());
-            context.note_dropped(queue, owned.store());
+            self.schedule.remove(owned.watch());
+            context.note_dropped(queue);
             self.past.add(owned.clear(context));
             owned.close(context, &mut self.releases);
         }
+    }
+}
+
+fn usage_of(context: &Context, owned: &OwnedQueue) -> Usage {
+    let (tasks, bytes) = owned.store().open();
+    Usage {
+        open_bytes: bytes.max(tasks * context.limits.min_task_bytes()),
+        dead_bytes: owned.store().dead_bytes(),
     }
 }
 
@@ -313,7 +373,7 @@ impl Registry {
 mod tests {
     use super::*;
     use crate::queues::Limits;
-    use crate::wire::queues::{Carried, Entry, Standing, TaskId};
+    use crate::wire::queues::{Carried, Entry, Note, Piece, Standing, TaskId};
 
     #[test]
     fn a_release_is_repeated_when_its_ack_may_be_lost() {
@@ -327,32 +387,36 @@ mod tests {
     }
 
     #[test]
-    fn idle_queues_are_checked_in_turn() {
-        let limits = Limits::default();
-        let mut context = Context::new(Instance(1), limits);
-        context.now = Time::from_secs(10);
-        let mut queues = Registry::default();
-        for number in 0..2 * IDLE_SHARE as u8 {
-            queues.open(&mut context, &Bytes::from(vec![number]));
+    fn a_check_visits_only_a_few_queues_in_which_nothing_is_due() {
+        let (mut context, mut queues) = (
+            Context::new(Instance(1), Limits::default()),
+            Registry::default(),
+        );
+        for number in 1..=10 * RESTING_VISITS as u64 {
+            let id = TaskId { origin: 1, number };
+            let task = Carried {
+                id,
+                attempt: 0,
+                standing: Standing::Ready,
+                body: Bytes::new().into(),
+            };
+            let mut piece = Piece::of_tasks(vec![Entry::alone(task)]);
+            piece.notes.push((id, Note::Delay(1000 * number)));
+            queues
+                .open(&mut context, &number.to_string().into())
+                .append(&mut context, piece);
         }
-        let busy = Bytes::from_static(&[7]);
-        let task = Carried {
-            id: TaskId {
-                origin: 1,
-                number: 1,
-            },
-            attempt: 0,
-            standing: Standing::Ready,
-            body: Bytes::new().into(),
+        let mut check = |now| {
+            context.now = Time::from_secs(now);
+            let due = queues.begin_check(&context, 0);
+            due.iter().for_each(|it| queues.end_visit(&context, it));
+            due
         };
-        let piece = Piece::of_tasks(vec![Entry::alone(task)]);
-        queues.merge(&mut context, &busy, [piece]);
-        let mut checks: BTreeMap<Bytes, usize> = BTreeMap::new();
-        for queue in (0..IDLE_SHARE).flat_map(|_| queues.due()) {
-            *checks.entry(queue).or_default() += 1;
-        }
-        assert_eq!(checks.remove(&busy), Some(IDLE_SHARE));
-        assert_eq!(checks.len(), 2 * IDLE_SHARE - 1);
-        assert!(checks.values().all(|count| *count == 1));
+        let all = check(0);
+        let mut visited = Vec::from_iter((0..10).flat_map(|_| check(0)));
+        visited.sort();
+        assert_eq!(visited, all);
+        let due = check(1);
+        assert!(due.len() == RESTING_VISITS + 1 && due.contains(&"1".into()));
     }
 }

@@ -4,9 +4,6 @@ use bincode::{Decode, Encode};
 
 use super::TaskId;
 
-/// The first version of the link protocol with inquiries.
-pub(crate) const INQUIRY_PROTOCOL: u16 = 14;
-
 /// A question about a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[non_exhaustive]

@@ -22,12 +22,17 @@ pub struct Piece {
     pub notes: Trailing<(TaskId, Note)>,
     /// How many milliseconds ago tasks were first due. New and delayed ones have no age yet.
     pub ages: Trailing<(TaskId, u64)>,
+    /// The places in `tasks` of those whose bodies the receiver has. Since version 15.
+    pub omitted: Trailing<u16>,
 }
 
 impl Encode for Piece {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
         (&self.finished, &self.message_ids, &self.tasks).encode(encoder)?;
-        self.notes.encode_before(&self.ages, encoder)
+        match self.omitted.is_empty() {
+            true => self.notes.encode_before(&self.ages, encoder),
+            false => (Some(&self.notes.0), Some(&self.ages.0), &self.omitted).encode(encoder),
+        }
     }
 }
 
@@ -40,6 +45,17 @@ pub struct FinishedIds {
     pub age_ms: u64,
     /// The first and the last number of each range.
     pub ranges: Vec<(u64, u64)>,
+}
+
+/// Consecutive numbers of one origin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct IdRange {
+    /// [`TaskId::origin`].
+    pub origin: u64,
+    /// The first number.
+    pub first: u64,
+    /// The last number.
+    pub last: u64,
 }
 
 /// The id of an acked message or push, and the tasks that it has created. They count as one.
@@ -76,6 +92,43 @@ pub struct NewEntry {
     pub task: Pushed,
 }
 
+impl IdRange {
+    pub(crate) fn up_to(first: u64, last: TaskId) -> Self {
+        Self {
+            origin: last.origin,
+            first,
+            last: last.number,
+        }
+    }
+
+    pub(crate) fn start(self) -> TaskId {
+        TaskId {
+            origin: self.origin,
+            number: self.first,
+        }
+    }
+}
+
+impl FinishedIds {
+    /// A task that has just been finished, with the numbers from `first` on that it stands for.
+    pub(crate) fn of_task(first: u64, id: TaskId) -> Self {
+        Self {
+            origin: id.origin,
+            age_ms: 0,
+            ranges: vec![(first, id.number)],
+        }
+    }
+
+    pub(crate) fn id_ranges(&self) -> impl Iterator<Item = IdRange> {
+        let origin = self.origin;
+        self.ranges.iter().map(move |&(first, last)| IdRange {
+            origin,
+            first,
+            last,
+        })
+    }
+}
+
 impl Piece {
     pub(crate) fn of_tasks(tasks: Vec<Entry>) -> Self {
         Self {
@@ -103,6 +156,10 @@ impl Piece {
             notes: Trailing(notes),
             ..Self::default()
         }
+    }
+
+    pub(crate) fn ids(&self) -> impl Iterator<Item = TaskId> + Clone {
+        self.tasks.iter().map(|it| it.task.id)
     }
 
     /// Sets the redelivery flag of all tasks.

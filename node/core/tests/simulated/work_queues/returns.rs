@@ -383,7 +383,7 @@ fn messages_that_go_to_members_with_another_prefix_always_have_a_replica() {
         while let Some(message) = net.at(owner, |it, _| it.take_message(Instance(replica))) {
             if let Message::Replicate { queue, change, .. } = &message {
                 match change {
-                    Change::Merge(Piece { tasks, .. }) if *queue == group() => {
+                    Change::Backlog(Piece { tasks, .. }) if *queue == group() => {
                         assert!(tasks.len() < 1000, "{} in one message", tasks.len());
                         added += tasks.len();
                     }

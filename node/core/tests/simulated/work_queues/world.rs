@@ -353,7 +353,9 @@ impl World {
             }
             self.deliver_all();
             let left = |it: &Node| it.stats().ready + it.stats().given + it.stats().uncommitted;
-            if self.mesh.nodes.values().all(|it| left(it) == 0) {
+            if self.mesh.nodes.values().all(|it| {
+                left(it) + it.moving().handing_off.items == 0 && it.moving().unreplicated.items == 0
+            }) {
                 return;
             }
             let stats: Vec<_> = self.mesh.nodes.values().map(|it| it.stats()).collect();

@@ -12,6 +12,8 @@ pub(in crate::queues::owner) struct Activity {
     used_at: Awake,
     /// When it last had a worker, or when it came here.
     attended_at: Awake,
+    /// It had a worker when it was last observed.
+    is_attended: bool,
     /// Whether any of its workers acks, if one has registered with this owner.
     has_acks: Option<bool>,
     /// When the messages of a group without members were last examined.
@@ -24,6 +26,7 @@ impl Activity {
             is_dormant: false,
             used_at: now,
             attended_at: now,
+            is_attended: false,
             has_acks: None,
             reviewed_at: now,
         }
@@ -39,7 +42,10 @@ impl Activity {
 
     /// For how long it has had no worker.
     pub(in crate::queues::owner) fn unattended_for(&self, now: Awake) -> Time {
-        now.since(self.attended_at)
+        match self.is_attended {
+            true => Time::ZERO,
+            false => now.since(self.attended_at),
+        }
     }
 
     /// Whether its workers ack. A new owner that has met none must assume so.
@@ -76,5 +82,12 @@ impl Activity {
     /// Its time without workers begins again.
     pub(super) fn attend(&mut self, now: Awake) {
         self.attended_at = now;
+    }
+
+    /// A resting queue is not observed, but a worker that leaves wakes it.
+    pub(super) fn observe(&mut self, is_attended: bool, now: Awake) {
+        if std::mem::replace(&mut self.is_attended, is_attended) {
+            self.attend(now);
+        }
     }
 }

@@ -4,13 +4,18 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use super::operations::is_waiting;
 use crate::mesh::{Instance, Time};
 use crate::queues::context::Context;
-use crate::wire::queues::Message;
+use crate::queues::copy::Store;
+use crate::wire::queues::{Message, TaskId};
 
 /// The delay before a queue is handed back to its sender. That probably has the newer ring, and a
 /// needless hand-off would mark the tasks.
 const RETURN_DELAY: Time = Time::from_secs(1);
+
+/// If a piece gets no ack for this long, a disk may be full. Only finished tasks make room there.
+const STALLED_AFTER: Time = Time::from_secs(1);
 
 /// What has arrived from former owners.
 ///
@@ -28,6 +33,7 @@ struct UnackedPiece {
     from: Instance,
     seq: u64,
     at: Time,
+    tasks: Vec<TaskId>,
     /// The change that the replica must include.
     change: u64,
 }
@@ -35,6 +41,23 @@ struct UnackedPiece {
 impl Arrival {
     pub(super) fn has_unacked(&self) -> bool {
         !self.unacked.is_empty()
+    }
+
+    /// The tasks of the unacked pieces.
+    pub(super) fn tasks(&self) -> impl Iterator<Item = TaskId> {
+        self.unacked.iter().flat_map(|it| &it.tasks).copied()
+    }
+
+    /// Whether the acks have stopped, and workers have taken most tasks of the last piece.
+    pub(super) fn is_starving(&self, store: &Store, now: Time) -> bool {
+        let Some((first, last)) = self.unacked.front().zip(self.unacked.back()) else {
+            return false;
+        };
+        let waiting = last
+            .tasks
+            .iter()
+            .filter(|id| store.state(**id).is_some_and(is_waiting));
+        now >= first.at + STALLED_AFTER && waiting.count() <= last.tasks.len() / 2
     }
 
     /// Whether an unacked piece has just arrived from this node.
@@ -50,11 +73,18 @@ impl Arrival {
     }
 
     /// A piece of a hand-off was just merged, with this `change`.
-    pub(super) fn note_piece(&mut self, from: Instance, seq: u64, change: u64, now: Time) {
+    pub(super) fn note_piece(
+        &mut self,
+        (from, seq): (Instance, u64),
+        tasks: Vec<TaskId>,
+        change: u64,
+        now: Time,
+    ) {
         self.unacked.push_back(UnackedPiece {
             from,
             seq,
             at: now,
+            tasks,
             change,
         });
     }

@@ -10,11 +10,11 @@ use crate::mesh::{Instance, Time};
 use crate::names::groups::GROUP;
 use crate::names::{MESSAGES_OUTBOX, VALUES_OUTBOX};
 use crate::queues::context::Context;
-use crate::queues::copy::{State, Store, key_in};
+use crate::queues::copy::{QueueCopy, State, key_in};
 use crate::queues::owner::capacity::Capacity;
 use crate::wire::queues::{
-    AGAIN, AckedTask, Carried, Change, Entry, Message, MessageId, NewEntry, Note, Piece, Standing,
-    TaskId,
+    AGAIN, AckedTask, Carried, Change, Entry, IdRange, Message, MessageId, NewEntry, Note, Piece,
+    Standing, TaskId,
 };
 
 /// How long an owner remembers a pusher's node that is gone. If it returns later, it begins a new
@@ -25,9 +25,6 @@ const REMEMBERED: Time = Time::from_secs(600);
 /// half this time.
 const CONFIRMED_AFTER: Time = Time::from_secs(4);
 
-/// The first link version with [`Message::Unreplicated`].
-const MIN_COPIES_PROTOCOL: u16 = 14;
-
 /// What the pushers' nodes have sent to a queue.
 ///
 /// **Invariant:** an ack includes all earlier tasks of its node. So tasks are accepted without gaps
@@ -36,7 +33,7 @@ const MIN_COPIES_PROTOCOL: u16 = 14;
 pub(super) struct Commits {
     origins: BTreeMap<Instance, Origin>,
     /// Tasks without an ack, in order, each with the change that the replica must include.
-    /// The last id is that in the queue. It differs for the task of an edge.
+    /// The last id is that in the queue. It differs for the task of an edge, and for a duplicate.
     unacked: VecDeque<(TaskId, u64, TaskId)>,
 }
 
@@ -84,14 +81,24 @@ impl Commits {
         }
     }
 
-    /// Marks the last tasks of nodes that are cut off. These may have missed the acks, and then
-    /// send the tasks to the next owner.
-    pub(super) fn mark_unconfirmed(&self, context: &Context, store: &mut Store) {
-        for (node, origin) in &self.origins {
-            if context.mesh.is_cut_off_from(*node) && origin.confirmed < origin.received {
-                store.mark_if(|id| id.origin == node.0 && id.number > origin.confirmed);
-            }
-        }
+    /// The tasks without an ack.
+    pub(super) fn tasks(&self) -> impl Iterator<Item = TaskId> {
+        self.unacked.iter().map(|it| it.2)
+    }
+
+    /// The last tasks of nodes that are cut off. These may have missed the acks, and then send the
+    /// tasks to the next owner.
+    pub(super) fn unconfirmed(&self, context: &Context) -> impl Iterator<Item = IdRange> {
+        let origins = self
+            .origins
+            .iter()
+            .filter(|(_, it)| it.confirmed < it.received);
+        let cut_off = origins.filter(|(node, _)| context.mesh.is_cut_off_from(**node));
+        cut_off.map(|(node, it)| IdRange {
+            origin: node.0,
+            first: it.confirmed + 1,
+            last: u64::MAX,
+        })
     }
 
     /// Adds the tasks that are not here or finished yet. All of them get an ack. Returns
@@ -131,6 +138,7 @@ impl Commits {
             let key = is_group.then(|| key_in(&task.body)).flatten();
             if let Some(key) = key.or(acked.filter(|_| id == pushed).map(|it| it.key)) {
                 if copy.has_message(key) || !keys.insert(key) {
+                    self.follow_twin(copy, key);
                     continue;
                 }
                 is_again |= copy.deduplication.is_recent(key);
@@ -148,6 +156,12 @@ impl Commits {
             };
             piece.tasks.push(Entry { previous, task });
         }
+        // The replica may still lack the tasks that were here before.
+        copy.send_early(
+            context,
+            self.unacked.range(first..).map(|it| it.2),
+            Change::Merge,
+        );
         if !piece.tasks.is_empty() {
             copy.change(context, Change::Merge(piece));
         }
@@ -155,6 +169,18 @@ impl Commits {
         let new = self.unacked.range_mut(first..);
         new.for_each(|it| it.1 = seq);
         true
+    }
+
+    /// The last task is a duplicate, so its ack waits for the one that the queue has.
+    fn follow_twin(&mut self, copy: &QueueCopy, key: u128) {
+        let twin = copy
+            .deduplication
+            .tasks(key)
+            .iter()
+            .find(|id| copy.store.contains(**id));
+        if let Some((last, twin)) = self.unacked.back_mut().zip(twin) {
+            last.2 = *twin;
+        }
     }
 
     /// Commits the tasks up to the `acked` change, as far as there is capacity.
@@ -202,7 +228,7 @@ impl Commits {
         for (node, origin) in &mut self.origins {
             let mesh = &context.mesh;
             let is_new = origin.received > origin.committed.max(origin.released);
-            if is_new && mesh.is_stopping(*node) && mesh.supports(*node, MIN_COPIES_PROTOCOL) {
+            if is_new && mesh.is_stopping(*node) {
                 origin.released = origin.received;
                 let (queue, number) = (copy.name().clone(), origin.received);
                 context.send(*node, Message::Unreplicated { queue, number });

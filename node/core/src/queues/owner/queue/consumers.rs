@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use bytes::Bytes;
 
+use super::chores::Chores;
 use super::delivery;
 use super::outage::Outage;
 use super::replicated::ReplicatedCopy;
@@ -194,6 +195,7 @@ impl Consumers {
         context: &mut Context,
         copy: &mut ReplicatedCopy,
         outage: &Outage,
+        chores: &Chores,
         counts: &mut Counts,
     ) {
         delivery::give(
@@ -201,7 +203,7 @@ impl Consumers {
             copy,
             &mut self.pool,
             &mut self.sticky,
-            outage,
+            (outage, chores),
             counts,
         );
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::chores::Chores;
 use super::outage::Outage;
 use super::replicated::ReplicatedCopy;
 use super::retry::{MAX_EXAMINED, MAX_SEARCHED, Retry};
@@ -23,7 +24,7 @@ pub(super) fn give(
     copy: &mut ReplicatedCopy,
     workers: &mut WorkerPool,
     sticky: &mut Sticky,
-    outage: &Outage,
+    (outage, chores): (&Outage, &Chores),
     counts: &mut Counts,
 ) {
     let mut given: BTreeMap<WorkerId, Vec<Carried>> = BTreeMap::new();
@@ -32,10 +33,11 @@ pub(super) fn give(
         context.rule(copy.name()).attempts,
         max_age::limit(context, copy),
     );
-    let mut dropped = 0;
+    let (mut dropped, is_arriving) = (0, context.incoming.precedes(copy.name()));
     sticky.end_turn();
     while dropped < MAX_DROPPED
         && let Some((id, worker_id)) = next(copy.store(), workers, sticky, outage, attempts)
+        && !(is_arriving && must_wait(context, copy, chores, id))
     {
         let age = || copy.store().get(id).map(|it| it.age(context.now));
         if max_age.is_some() && age() >= max_age {
@@ -78,6 +80,12 @@ pub(super) fn give(
             context.send(worker_id.0, message);
         }
     }
+}
+
+/// Whether a task would overtake one of a copy that is still arriving.
+fn must_wait(context: &Context, copy: &ReplicatedCopy, chores: &Chores, id: TaskId) -> bool {
+    let is_fresh = copy.store().get(id).is_some_and(|it| it.tried.is_none());
+    is_fresh && (context.incoming.holds_back(copy.name(), id) || chores.is_misplaced(id))
 }
 
 /// The next task and its worker. A task has these `attempts`.

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::backfill::Backfill;
 use crate::mesh::{Instance, Time};
-use crate::queues::context::Context;
-use crate::wire::queues::{Change, Message};
+use crate::queues::context::{Context, Route};
+use crate::queues::copy::{Held, QueueCopy, Reader, Store};
+use crate::wire::queues::{Change, Message, Piece};
 
 /// The replica of a queue, and the former ones.
 ///
@@ -23,7 +25,7 @@ pub(in crate::queues::owner) struct Feeds {
 }
 
 /// The changes that a replica gets.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Feed {
     to: Instance,
     /// The first change, the last one, and the last one that was acked.
@@ -32,12 +34,18 @@ struct Feed {
     acked: u64,
     /// The change with which the replica is complete.
     begun: u64,
+    /// Acks below this change confirm nothing. A node of link version 14 drops a replica that was
+    /// never complete when it begins again.
+    kept_from: u64,
+    backfill: Option<Box<Backfill>>,
+    /// The tasks whose bodies its node has.
+    held: Held,
 }
 
 impl Feeds {
     /// The node with the current replica.
     pub(super) fn replica(&self) -> Option<Instance> {
-        self.current.map(|feed| feed.to)
+        self.current.as_ref().map(|feed| feed.to)
     }
 
     /// The nodes with the current replica or a former one.
@@ -54,13 +62,23 @@ impl Feeds {
             first: context.last_seq() + 1,
             seq: 0,
             acked: 0,
-            begun: 0,
+            begun: u64::MAX,
+            kept_from: if context.knows_backlogs(to) {
+                0
+            } else {
+                u64::MAX
+            },
+            backfill: None,
+            held: Held::default(),
         });
     }
 
     /// The current replica becomes a former one.
-    pub(super) fn end(&mut self) {
-        self.former.extend(self.current.take().map(|feed| feed.to));
+    pub(super) fn end(&mut self, context: &mut Context) {
+        if let Some(feed) = self.current.take() {
+            self.former.insert(feed.to);
+            feed.backfill.into_iter().for_each(|it| it.abandon(context));
+        }
     }
 
     pub(super) fn take_former(&mut self) -> BTreeSet<Instance> {
@@ -72,6 +90,7 @@ impl Feeds {
         let seq = context.next_seq();
         self.last = seq;
         if let Some(feed) = &mut self.current {
+            let change = feed.adapt(context, change);
             let message = Message::Replicate {
                 queue: queue.clone(),
                 after: std::mem::replace(&mut feed.seq, seq),
@@ -83,25 +102,97 @@ impl Feeds {
     }
 
     /// Notes an ack. Returns `false` if it belongs to a replica before the current one.
-    pub(super) fn handle_ack(&mut self, from: Instance, seq: u64) -> bool {
+    pub(super) fn handle_ack(&mut self, context: &mut Context, from: Instance, seq: u64) -> bool {
         match &mut self.current {
             Some(feed) if feed.to == from && (feed.first..=feed.seq).contains(&seq) => {
                 feed.acked = feed.acked.max(seq);
+                if let Some(backfill) = &mut feed.backfill {
+                    backfill.handle_ack(context, seq);
+                }
+                feed.backfill.take_if(|it| it.is_over());
                 true
             }
             _ => false,
         }
     }
 
-    /// The changes so far make the replica complete.
-    pub(super) fn set_begun(&mut self) {
+    pub(super) fn backfill(&self) -> Option<&Backfill> {
+        self.current.as_ref()?.backfill.as_deref()
+    }
+
+    pub(super) fn backfill_mut(&mut self) -> Option<&mut Backfill> {
+        self.current.as_mut()?.backfill.as_deref_mut()
+    }
+
+    /// Whether some pieces of the copy are not sent yet.
+    pub(super) fn is_filling(&self) -> bool {
+        self.backfill().is_some_and(|it| it.reader.is_some())
+    }
+
+    /// The replica lacks what this reader reads.
+    pub(super) fn fill_from(&mut self, reader: Reader) {
         if let Some(feed) = &mut self.current {
-            feed.begun = feed.seq;
+            feed.backfill.get_or_insert_default().reader = Some(reader);
+            feed.begun = u64::MAX;
         }
     }
 
+    /// The replica will lack the tasks and ids that a store is about to get.
+    pub(super) fn extend(&mut self, store: &Store) {
+        let reader = self.backfill_mut().and_then(|it| it.reader.take());
+        if let Some(feed) = self
+            .current
+            .as_mut()
+            .filter(|_| reader.is_none() && store.len() > 0)
+        {
+            feed.held = store.held().clone();
+        }
+        let mut reader = reader.unwrap_or_else(|| Reader::after(store));
+        reader.lift_limit();
+        reader.rewind_ids();
+        self.fill_from(reader);
+    }
+
+    /// Sends as many pieces as the window admits.
+    pub(super) fn fill(&mut self, context: &mut Context, queue: &Bytes, copy: &QueueCopy) {
+        while let Some(route) = self.replica().map(Route::Replica)
+            && let Some(reader) = self.backfill_mut().and_then(|it| it.reader.as_mut())
+            && context.windows.admits(route, queue)
+        {
+            // Later tasks reach the replica as they are pushed.
+            reader.limit(&copy.store);
+            let read = reader.read(copy, context.limits.piece_bytes(), context.now);
+            self.send(context, queue, Change::Backlog(read.piece));
+            if read.is_last {
+                self.complete(context, queue);
+            }
+            let (change, permit) = (
+                self.last,
+                context.windows.take(route, read.weight, context.now),
+            );
+            let backfill = self.backfill_mut().expect("only an ack ends it");
+            backfill.note_sent(change, read.amount, permit);
+        }
+    }
+
+    /// The changes so far make the replica complete.
+    pub(super) fn complete(&mut self, context: &mut Context, queue: &Bytes) {
+        self.send(context, queue, Change::Seen(Vec::new()));
+        if let Some(feed) = &mut self.current {
+            (feed.begun, feed.kept_from) = (feed.seq, feed.kept_from.min(feed.seq));
+            feed.backfill.iter_mut().for_each(|it| it.reader = None);
+        }
+    }
+
+    /// The bodies that a node has, if it has the current replica.
+    pub(super) fn held_by(&mut self, node: Instance) -> Option<&mut Held> {
+        Some(&mut self.current.as_mut().filter(|it| it.to == node)?.held)
+    }
+
     pub(in crate::queues::owner) fn is_complete(&self) -> bool {
-        self.current.is_some_and(|feed| feed.acked >= feed.begun)
+        self.current
+            .as_ref()
+            .is_some_and(|feed| feed.acked >= feed.begun)
     }
 
     /// Notes whether a complete replica is missing now.
@@ -117,7 +208,7 @@ impl Feeds {
 
     /// The change with which the current replica has begun.
     pub(super) fn first_change(&self) -> Option<u64> {
-        self.current.map(|feed| feed.first)
+        self.current.as_ref().map(|feed| feed.first)
     }
 
     /// The sequence number of the last change.
@@ -132,7 +223,39 @@ impl Feeds {
 
     /// The last change that the replica has acked and this node's disk has, if there are these.
     pub(super) fn acked_change(&self, context: &Context) -> u64 {
-        let acked = self.current.map_or(u64::MAX, |feed| feed.acked);
+        let acked = self.current.as_ref().map_or(u64::MAX, |feed| {
+            if feed.acked >= feed.kept_from {
+                feed.acked
+            } else {
+                0
+            }
+        });
         acked.min(context.synced())
+    }
+}
+
+impl Feed {
+    /// Omits the bodies that the replica's node has, if its version allows that.
+    fn adapt(&mut self, context: &Context, mut change: Change) -> Change {
+        match &mut change {
+            Change::Backlog(piece) if !context.knows_backlogs(self.to) => {
+                return Change::Merge(std::mem::take(piece));
+            }
+            Change::Backlog(piece) => {
+                self.held.omit(piece);
+                self.note_sent(piece);
+            }
+            Change::Merge(piece) => self.note_sent(piece),
+            Change::HandedOff(_) => self.held = Held::default(),
+            _ => {}
+        }
+        change
+    }
+
+    /// The backfill can come to a task that was sent before.
+    fn note_sent(&mut self, piece: &Piece) {
+        if self.backfill.is_some() {
+            piece.tasks.iter().for_each(|it| self.held.add(it));
+        }
     }
 }

@@ -4,31 +4,22 @@
 //! Only a node that owns the queue acks a piece, and only when its replica has the piece, too. So
 //! two nodes that take each other for the owner both keep their tasks.
 
-use std::collections::BTreeMap;
-
 use super::arrival::Arrival;
 use super::replicated::ReplicatedCopy;
-use crate::mesh::{Instance, Time};
+use super::transfer::Transfer;
+use crate::copies::Amount;
+use crate::mesh::Instance;
 use crate::queues::context::Context;
-use crate::wire::queues::{AGAIN, Change, Message, TaskId};
-
-/// A hand-off is repeated after this time without an ack. The time doubles with each repetition,
-/// because the links may be slow.
-const REPEAT_AFTER: Time = Time::from_secs(5);
-const MAX_REPEAT_AFTER: Time = Time::from_secs(80);
-
-/// How often a hand-off that waits for disks asks which tasks are finished. Full disks can only
-/// sync it once all copies have dropped these.
-const ASK_EVERY: Time = Time::from_secs(2);
+use crate::queues::copy::Reader;
 
 /// How far a queue has moved to another owner.
 ///
-/// **Invariant:** a task is only forgotten when the next owner has acked its piece. If a hand-off
-/// ends before, the task is marked, because that owner may have delivered it.
+/// **Invariant:** tasks are only forgotten when the next owner has acked all pieces. So a hand-off
+/// that ends early leaves the whole queue here, in its order.
 #[derive(Debug, Default)]
 pub(super) struct Handoff {
     phase: Phase,
-    /// [`ReplicatedCopy::merges`] when the pieces were sent. Later merges need another hand-off.
+    /// [`ReplicatedCopy::merges`] when it began. Later merges need another hand-off.
     merges: u64,
 }
 
@@ -37,22 +28,9 @@ enum Phase {
     /// No hand-off has begun.
     #[default]
     Staying,
-    /// A hand-off waits for acks.
-    Moving(Transfer),
-    /// This owner has acked all pieces.
+    Moving(Box<Transfer>),
+    /// This owner has acked all pieces, and their tasks are forgotten.
     Acked(Instance),
-}
-
-/// The pieces on their way to another owner.
-#[derive(Debug)]
-struct Transfer {
-    to: Instance,
-    /// The tasks of each piece that the new owner has not acked. There is at least one piece.
-    pieces: BTreeMap<u64, Vec<TaskId>>,
-    /// When the last piece was sent or acked, and for how long the next ack may be missing.
-    progress_at: Time,
-    patience: Time,
-    asked_at: Time,
 }
 
 impl Handoff {
@@ -60,7 +38,8 @@ impl Handoff {
     pub(super) fn next_owner(&self) -> Option<Instance> {
         match &self.phase {
             Phase::Staying => None,
-            Phase::Moving(Transfer { to, .. }) | Phase::Acked(to) => Some(*to),
+            Phase::Moving(transfer) => Some(transfer.to()),
+            Phase::Acked(to) => Some(*to),
         }
     }
 
@@ -68,112 +47,82 @@ impl Handoff {
         matches!(&self.phase, Phase::Staying)
     }
 
-    pub(super) fn is_moving_to(&self, node: Instance) -> bool {
-        matches!(&self.phase, Phase::Moving(transfer) if transfer.to == node)
+    /// The transfer to this node, if one is under way.
+    pub(super) fn transfer_to(&mut self, node: Instance) -> Option<&mut Transfer> {
+        match &mut self.phase {
+            Phase::Moving(transfer) if transfer.to() == node => Some(transfer),
+            _ => None,
+        }
+    }
+
+    /// The tasks that are still here, although the next owner has acked them.
+    pub(super) fn acked(&self) -> Amount {
+        match &self.phase {
+            Phase::Moving(transfer) => transfer.acked(),
+            _ => Amount::default(),
+        }
     }
 
     /// Whether the next owner has the whole copy.
     pub(super) fn is_complete(&self, copy: &ReplicatedCopy) -> bool {
-        matches!(self.phase, Phase::Acked(_)) && self.merges == copy.merges()
+        matches!(self.phase, Phase::Acked(_))
+            && self.merges == copy.merges()
+            && copy.store().len() == 0
     }
 
-    /// Hands the queue off if it has another owner, unless that is under way or done.
+    /// Hands the queue off if it has another owner. A copy that is not `ready` is only announced.
     pub(super) fn advance(
         &mut self,
         context: &mut Context,
         copy: &mut ReplicatedCopy,
-        arrival: &Arrival,
+        arrival: &mut Arrival,
+        is_ready: bool,
     ) {
-        let (to, now, mut patience) = (context.owner_of(copy.name()), context.now, REPEAT_AFTER);
-        match &mut self.phase {
-            Phase::Moving(transfer) if transfer.to == to => {
-                // No ack can reach an unreachable node, so a repetition would gain nothing.
-                if context.outbox.is_handing_off(to) || context.mesh.is_unreachable() {
-                    transfer.progress_at = now;
-                }
-                let is_waiting = now >= transfer.progress_at.max(transfer.asked_at) + ASK_EVERY;
-                if is_waiting && context.mesh.knows_disks() && copy.store().len() > 0 {
-                    transfer.asked_at = now;
-                    let queue = copy.name().clone();
-                    context.send(to, Message::AskFinished { queue });
-                }
-                if now < transfer.progress_at + transfer.patience {
-                    return;
-                }
-                patience = MAX_REPEAT_AFTER.min(2 * transfer.patience);
+        let (to, now) = (context.cached_owner_of(copy.name()), context.now);
+        if let Some(transfer) = self.transfer_to(to).filter(|it| it.is_acked()) {
+            arrival.abandon();
+            if !transfer.forget_some(context, copy) {
+                return context.steps.defer(copy.name(), now);
             }
-            Phase::Acked(owner) if *owner == to && self.merges == copy.merges() => return,
-            _ => {}
+            self.phase = Phase::Acked(to);
         }
-        self.stop(copy);
-        // A node that has just handed the queue over probably has the newer ring.
-        if to != context.me && !arrival.is_recent_from(to, now) {
-            self.merges = copy.merges();
-            self.phase = Phase::Moving(Transfer {
-                to,
-                pieces: send_pieces(context, copy, to),
-                progress_at: now,
-                patience,
-                asked_at: now,
-            });
-        }
-    }
-
-    /// The next owner and its replica have a piece. Returns whether the hand-off waited for it.
-    pub(super) fn handle_ack(
-        &mut self,
-        context: &mut Context,
-        copy: &mut ReplicatedCopy,
-        from: Instance,
-        seq: u64,
-    ) -> bool {
-        let transfer = match &mut self.phase {
-            Phase::Moving(transfer) if transfer.to == from => transfer,
-            _ => return false,
-        };
-        let Some(tasks) = transfer.pieces.remove(&seq) else {
-            return false;
-        };
-        transfer.progress_at = context.now;
-        if transfer.pieces.is_empty() {
-            self.phase = Phase::Acked(from);
-        }
-        assert!(!context.owns(copy.name()), "an owner forgets no task");
-        if !tasks.is_empty() {
-            copy.change(context, Change::HandedOff(tasks));
-        }
-        true
-    }
-
-    /// Ends a hand-off. The other owner may have received its tasks, and given them to workers.
-    pub(super) fn stop(&mut self, copy: &mut ReplicatedCopy) {
-        if let Phase::Moving(transfer) = std::mem::take(&mut self.phase) {
-            let store = copy.states();
-            for id in transfer.pieces.into_values().flatten() {
-                let attempt = store.get(id).map_or(0, |task| task.attempt);
-                store.set_attempt(id, attempt | AGAIN);
+        let has_ids =
+            matches!(self.phase, Phase::Acked(it) if it == to) && self.merges == copy.merges();
+        if self.transfer_to(to).is_none() && !(has_ids && self.is_complete(copy)) {
+            self.stop(context);
+            // A node that has just handed the queue over probably has the newer ring.
+            if to != context.me && !arrival.is_recent_from(to, now) {
+                let reader = if has_ids {
+                    Reader::of_tasks()
+                } else {
+                    Reader::new()
+                };
+                self.phase = Phase::Moving(Box::new(Transfer::new(to, reader, now)));
+                self.merges = copy.merges();
             }
         }
+        if let Phase::Moving(transfer) = &mut self.phase {
+            if transfer.is_unread() {
+                self.merges = copy.merges();
+            }
+            if is_ready {
+                transfer.send(context, copy);
+            }
+            transfer.announce(context, copy);
+        }
     }
-}
 
-fn send_pieces(
-    context: &mut Context,
-    copy: &ReplicatedCopy,
-    to: Instance,
-) -> BTreeMap<u64, Vec<TaskId>> {
-    let pieces = copy.content().pieces(context.now);
-    let (mut unacked, count) = (BTreeMap::new(), pieces.len());
-    for (number, piece) in (1..).zip(pieces) {
-        let seq = context.next_seq();
-        unacked.insert(seq, piece.tasks.iter().map(|it| it.task.id).collect());
-        let message = Message::Handoff {
-            queue: copy.name().clone(),
-            seq,
-            last: number == count,
-            piece,
-        };
-        context.send(to, message);
+    /// Repeats pieces whose acks are late.
+    pub(super) fn check(&mut self, context: &mut Context, copy: &ReplicatedCopy) {
+        if let Phase::Moving(transfer) = &mut self.phase {
+            transfer.check(context, copy);
+        }
     }
-    unacked
+
+    /// Ends a hand-off.
+    pub(super) fn stop(&mut self, context: &mut Context) {
+        if let Phase::Moving(mut transfer) = std::mem::take(&mut self.phase) {
+            transfer.rewind(context);
+        }
+    }
 }

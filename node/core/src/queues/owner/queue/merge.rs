@@ -3,21 +3,20 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use super::chores::Chores;
 use super::claims::reservation;
 use super::operations::is_waiting;
 use super::redelivery::Redelivery;
-use super::replicated::ReplicatedCopy;
+use super::replicated::{ReplicatedCopy, Source};
 use super::worker_pool::WorkerPool;
 use crate::mesh::{Time, WorkerId};
 use crate::queues::context::Context;
 use crate::queues::copy::{QueueCopy, State, Task};
+use crate::queues::disk::MAX_TRANSIT;
 use crate::wire::queues::{
     AGAIN, Carried, Change, Entry, FailureKind, FinishedIds, Note, Piece, Standing, TaskId,
     failures, merge,
 };
-
-/// A delay seems longer by the time that its piece was in transit, which must reorder no tasks.
-const MAX_TRANSIT: Time = Time::from_secs(60);
 
 /// Merges a piece of another copy. Its tasks come before those that were pushed here. Workers
 /// can get them at once, because the sender keeps them until the replica has them.
@@ -26,15 +25,15 @@ pub(super) fn merge_piece(
     copy: &mut ReplicatedCopy,
     workers: &WorkerPool,
     redelivery: &mut Redelivery,
-    mut piece: Piece,
+    chores: &mut Chores,
+    (mut piece, source): (Piece, Source),
 ) {
     let mut keys: BTreeSet<u128> = piece.message_ids.iter().map(|it| it.key).collect();
     if !piece.finished.is_empty() {
-        merge_finished(context, copy, std::mem::take(&mut piece.finished));
-        let tasks = copy.store().iter().map(|(id, _)| id);
-        keys.extend(copy.content().keys_of(tasks));
+        merge_finished(context, copy, chores, std::mem::take(&mut piece.finished));
+        keys.extend(copy.content().deduplication.shared());
     }
-    let mut arrived: Vec<Carried> = Vec::new();
+    let (mut arrived, mut known) = (Vec::new(), Vec::new());
     let (retries, mut revived) = (retries_of(&piece), BTreeSet::new());
     let marks = marks_of(&piece);
     let mut outdated = due_too_early(copy.content(), &piece, &retries, context.now);
@@ -46,6 +45,7 @@ pub(super) fn merge_piece(
         }
         let mut task = entry.task.clone();
         if copy.store().contains(id) {
+            known.push(id);
             let retries = retries.get(&id).copied().unwrap_or(0);
             revived.extend(follow_retries(context, copy, &mut task, retries).then_some(id));
             let mark = marks.get(&id).copied();
@@ -68,10 +68,31 @@ pub(super) fn merge_piece(
         Note::Delay(_) if outdated.contains(id) => true,
         _ => !store.contains(*id) || revived.contains(id),
     });
-    // Even an empty change is sent. Its ack shows that the replica still exists.
-    copy.change(context, Change::Merge(piece));
-    let holders = holders(workers, copy.content(), &arrived);
-    for task in &arrived {
+    copy.merge(context, piece, &known, source);
+    take_over_all(context, copy, workers, redelivery, chores, &arrived);
+    for (id, reason) in reasons {
+        if copy.store().state(id) == Some(State::Dead) {
+            copy.note(context, id, reason);
+        }
+    }
+    keys.extend(copy.content().keys_of(arrived.iter().map(|it| it.id)));
+    deduplicate(context, copy, keys);
+}
+
+/// Gives the tasks of a piece their states and places.
+fn take_over_all(
+    context: &mut Context,
+    copy: &mut ReplicatedCopy,
+    workers: &WorkerPool,
+    redelivery: &mut Redelivery,
+    chores: &mut Chores,
+    arrived: &[Carried],
+) {
+    let holders = holders(workers, copy.content(), arrived);
+    for task in arrived {
+        if let Some(misplaced) = copy.states().move_forward(task.id) {
+            chores.note_misplaced(misplaced);
+        }
         take_over(
             context,
             copy,
@@ -80,13 +101,6 @@ pub(super) fn merge_piece(
             holders.get(&task.id).copied(),
         );
     }
-    for (id, reason) in reasons {
-        if copy.store().state(id) == Some(State::Dead) {
-            copy.note(context, id, reason);
-        }
-    }
-    keys.extend(copy.content().keys_of(arrived.iter().map(|it| it.id)));
-    deduplicate(context, copy, keys);
 }
 
 /// Adds tasks of a backup that this copy lacks, behind those that it has.
@@ -100,11 +114,18 @@ pub(super) fn append(context: &mut Context, copy: &mut ReplicatedCopy, piece: Pi
     }
 }
 
-fn merge_finished(context: &mut Context, copy: &mut ReplicatedCopy, finished: Vec<FinishedIds>) {
+fn merge_finished(
+    context: &mut Context,
+    copy: &mut ReplicatedCopy,
+    chores: &mut Chores,
+    finished: Vec<FinishedIds>,
+) {
+    chores.finish(
+        copy.store(),
+        finished.iter().flat_map(FinishedIds::id_ranges),
+    );
     copy.change(context, Change::Merge(Piece::of_finished(finished)));
-    let tasks = copy.store().iter().map(|(id, _)| id);
-    let done = tasks.filter(|id| copy.content().finished.contains(*id));
-    copy.finish(context, done.collect());
+    chores.finish_some(context, copy);
 }
 
 /// Resets the attempts of a task in the copy that has missed its retry. Returns whether this
@@ -201,9 +222,9 @@ fn take_over(
     };
     let (mut state, attempt) = (task.state(), task.attempt);
     // Its pusher has resent it to this owner, while the former one gave it to a worker.
-    let is_new_here =
-        state == State::Ready && attempt & !AGAIN == 0 && context.is_new_owner(copy.name());
-    if is_new_here && theirs.standing == Standing::Given {
+    let is_resent =
+        theirs.standing == Standing::Given && state == State::Ready && failures(attempt) == 0;
+    if is_resent && (context.is_new_owner(copy.name()) || context.incoming.precedes(copy.name())) {
         state = State::Uncommitted;
     }
     let failed = redelivery.take_early_failure(id);
@@ -238,12 +259,13 @@ fn take_over(
     let is_continued = state == State::Uncommitted && next != State::Ready;
     let is_again = theirs.standing == Standing::Given && !is_continued;
     let merged = merge(attempt, theirs.attempt) | if is_again { AGAIN } else { 0 };
-    if merged != attempt || next == State::Dead && state != State::Dead {
+    if failures(merged) != failures(attempt) || next == State::Dead && state != State::Dead {
         let (attempt, dead) = (merged, next == State::Dead);
         copy.change(context, Change::Attempt { id, attempt, dead });
     }
+    // A mark alone needs no change, because replicas and disks mark all their tasks.
+    copy.states().set_attempt(id, merged);
     copy.states().set(id, next);
-    copy.states().move_forward(id);
     if failures(merged) > 0 {
         // Its delays so far were no wait for a worker.
         copy.states().note_due(id, context.now);
@@ -256,6 +278,9 @@ fn deduplicate(context: &mut Context, copy: &mut ReplicatedCopy, keys: BTreeSet<
     for key in keys {
         let content = copy.content();
         let all = content.deduplication.tasks(key);
+        if all.len() < 2 {
+            continue;
+        }
         let here = all
             .iter()
             .filter_map(|id| Some((*id, content.store.get(*id)?)));
@@ -273,21 +298,19 @@ fn deduplicate(context: &mut Context, copy: &mut ReplicatedCopy, keys: BTreeSet<
         }
     }
     copy.finish(context, done);
+    // The replica must have the task that stays before it forgets the others.
+    copy.send_early(context, duplicates.iter().copied(), Change::Merge);
     copy.forget(context, &duplicates);
 }
 
 /// The other numbers that a finished task stands for, if it was done before it arrived here.
 fn rest_of(copy: &QueueCopy, entry: &Entry) -> Option<FinishedIds> {
-    let (TaskId { origin, number }, first) = (entry.task.id, entry.first());
+    let (origin, first) = (entry.task.id.origin, entry.first());
     let is_known = copy.finished.contains(TaskId {
         origin,
         number: first,
     });
-    (!is_known).then(|| FinishedIds {
-        origin,
-        age_ms: 0,
-        ranges: vec![(first, number)],
-    })
+    (!is_known).then(|| FinishedIds::of_task(first, entry.task.id))
 }
 
 fn retries_of(piece: &Piece) -> HashMap<TaskId, u8> {

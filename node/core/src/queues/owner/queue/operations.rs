@@ -11,7 +11,7 @@ use crate::queues::{Operated, Operation, RunningTask, WaitingTask};
 use crate::wire::queues::{Change, Note, Piece, TaskId, failures};
 
 /// How many tasks one call removes, so that it delays messages only for a moment.
-const MAX_REMOVED: usize = 50_000;
+const MAX_REMOVED: usize = 20_000;
 
 impl OwnedQueue {
     pub(in crate::queues::owner) fn operate(
@@ -38,7 +38,7 @@ impl OwnedQueue {
         Operated {
             tasks: count,
             exists,
-            is_partial: count == MAX_REMOVED || context.is_arriving(self.name()),
+            is_partial: count == MAX_REMOVED || !self.is_whole(context),
             owner: Some(context.me),
             change: self.feeds().last_change(),
         }

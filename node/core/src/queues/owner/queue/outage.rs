@@ -86,6 +86,11 @@ impl Outage {
             .map(|it| it.began_at)
     }
 
+    /// Whether no time can begin or end an outage.
+    pub(super) fn is_calm(&self) -> bool {
+        self.episode.is_none() && self.streak.tasks.is_empty()
+    }
+
     /// Whether several tasks have failed since any task was done.
     pub(super) fn is_suspected(&self) -> bool {
         self.failed.is_some_and(|it| it.1)
@@ -183,7 +188,7 @@ impl Outage {
                 return self.end(copy.states(), workers, now);
             }
             Some(_) => copy.store().open().0 == 0,
-            None if self.episode.is_none() && self.streak.tasks.is_empty() => return,
+            None if self.is_calm() => return,
             None => now >= self.failed_at + MAX_GAP + rule.time,
         };
         if is_over || !context.owns(copy.name()) {
@@ -196,7 +201,7 @@ impl Outage {
     /// Ends the outage, if there is one, and with it the line of failed tasks.
     fn end(&mut self, store: &mut Store, workers: &mut WorkerPool, now: Time) {
         if std::mem::take(&mut self.is_active) {
-            store.end_later(Time::MAX, now);
+            store.end_later(now);
             workers.excuse_all(now);
         }
     }

@@ -171,7 +171,7 @@ impl Redelivery {
         copy: &mut ReplicatedCopy,
         consumers: &mut Consumers,
     ) {
-        if context.mesh.is_agreed() {
+        if context.mesh.is_agreed() && !context.incoming.contains(copy.name()) {
             // Unlike `HashMap::clear`, this frees its memory.
             self.failed_early = HashMap::default();
         }
@@ -184,9 +184,11 @@ impl Redelivery {
             let workers = consumers.pool_mut();
             self.redeliver(context, copy, workers, (task.id, Some(by)), &failure);
         }
-        self.redeliver_late(context, copy, consumers);
-        self.end_reservations(context, copy, consumers.pool_mut());
-        copy.states().end_pauses(context.now);
+        // During a hand-off, only the next owner gets the workers' reports.
+        if copy.store().given() > 0 && context.owns(copy.name()) {
+            self.redeliver_late(context, copy, consumers);
+            self.end_reservations(context, copy, consumers.pool_mut());
+        }
     }
 
     /// Redelivers tasks that workers have had for too long.

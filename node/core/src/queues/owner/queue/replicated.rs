@@ -1,24 +1,36 @@
 //! The owner's copy of a queue, whose changes also go to the replica and the disk.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::feed::Feeds;
+use crate::copies::Amount;
 use crate::mesh::{Instance, Time};
 use crate::queues::context::Context;
-use crate::queues::copy::{Ids, QueueCopy, Store};
+use crate::queues::copy::{Held, Ids, QueueCopy, Reader, Store};
 use crate::queues::owner::releases::Releases;
-use crate::wire::queues::{BATCH_IDS, Change, Note, Piece, TaskId};
+use crate::wire::queues::{BATCH_IDS, Change, FinishedIds, Note, Piece, TaskId, batches};
 
 /// The owner's copy of a queue.
 ///
-/// **Invariant:** only [`ReplicatedCopy::change`] adds or removes a task. So the replica and the
-/// journal get the same changes in the same order.
+/// **Invariant:** only [`ReplicatedCopy::change`] and [`ReplicatedCopy::merge`] add or remove a task.
+/// So the journal gets each change, and the replica gets it at once or with the backfill.
 #[derive(Debug)]
 pub(super) struct ReplicatedCopy {
     name: Bytes,
     copy: QueueCopy,
     feeds: Feeds,
     merges: u64,
+}
+
+/// Where a piece of another copy comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::queues::owner) enum Source {
+    /// Its sender limits the pace, and forgets the tasks when the replica has them.
+    Paced,
+    /// A replica or the disk of this node. Only the backfill can limit its pace.
+    Own,
 }
 
 impl ReplicatedCopy {
@@ -57,19 +69,120 @@ impl ReplicatedCopy {
         &self.feeds
     }
 
-    /// How many pieces were merged into it. While this stays the same, it has not grown.
+    /// While this stays the same, it has got no ids but those of new tasks.
     pub(super) fn merges(&self) -> u64 {
         self.merges
     }
 
     /// Applies a change, and sends it to the replica.
     pub(super) fn change(&mut self, context: &mut Context, change: Change) {
-        context.note_change(context.me, &self.name, &change, &self.copy);
-        self.copy.apply(&change, context.now);
-        if matches!(change, Change::Merge(_)) {
-            self.merges += 1;
+        match &change {
+            Change::Merge(it)
+                if !it.finished.is_empty() || it.message_ids.len() > it.tasks.len() =>
+            {
+                self.merges += 1;
+            }
+            Change::Done(tasks) if self.feeds.is_filling() => self.send_ranges(context, tasks),
+            _ => {}
         }
+        self.apply(context, &change);
         self.feeds.send(context, &self.name, change);
+    }
+
+    fn apply(&mut self, context: &mut Context, change: &Change) {
+        context.note_change(context.me, &self.name, change, &self.copy);
+        self.copy.apply(change, context.now);
+    }
+
+    /// A replica that lacks finished tasks would not know which numbers they stand for.
+    fn send_ranges(&mut self, context: &mut Context, tasks: &[TaskId]) {
+        let firsts = tasks
+            .iter()
+            .filter_map(|id| Some((self.store().get(*id)?.first(), *id)));
+        let wide = firsts.filter(|(first, id)| *first < id.number);
+        let ids = Vec::from_iter(wide.map(|(first, id)| FinishedIds::of_task(first, id)));
+        if !ids.is_empty() {
+            self.feeds
+                .send(context, &self.name, Change::Merge(Piece::of_finished(ids)));
+        }
+    }
+
+    /// Adds what is new in a piece of another copy. The piece also had these `known` tasks.
+    pub(super) fn merge(
+        &mut self,
+        context: &mut Context,
+        piece: Piece,
+        known: &[TaskId],
+        source: Source,
+    ) {
+        match source {
+            Source::Paced => self.send_early(context, known.iter().copied(), Change::Backlog),
+            Source::Own => self.feeds.extend(&self.copy.store),
+        }
+        let (before, change) = (self.store().amount(), Change::Merge(piece));
+        self.merges += 1;
+        self.apply(context, &change);
+        let Change::Merge(mut piece) = change else {
+            unreachable!("it was just built");
+        };
+        let added = self.store().amount().less(before);
+        context.incoming.note_added(&self.name, added);
+        if source == Source::Own {
+            self.feeds
+                .backfill_mut()
+                .into_iter()
+                .for_each(|it| it.add(added));
+            let new = BTreeSet::from_iter(piece.ids().filter(|_| !piece.notes.is_empty()));
+            piece.notes.retain(|(id, _)| !new.contains(id));
+            if piece.notes.is_empty() {
+                return;
+            }
+            piece = Piece::of_notes(piece.notes.0);
+        }
+        // Even an empty change is sent. Its ack shows that the replica still exists.
+        self.feeds.send(context, &self.name, Change::Backlog(piece));
+    }
+
+    /// Sends the replica those of these tasks that it lacks, because something waits for them. A
+    /// task with the same message id may stand for one of them.
+    pub(super) fn send_early(
+        &mut self,
+        context: &mut Context,
+        tasks: impl Iterator<Item = TaskId>,
+        as_change: fn(Piece) -> Change,
+    ) {
+        let Some(backfill) = self.feeds.backfill_mut().filter(|it| it.reader.is_some()) else {
+            return;
+        };
+        let copy = &self.copy;
+        let twins = |id| {
+            copy.keys_of([id].into_iter())
+                .flat_map(|it| copy.deduplication.tasks(it))
+        };
+        let tasks = tasks.flat_map(|id| twins(id).copied().filter(move |it| *it != id).chain([id]));
+        let tasks = tasks.filter_map(|id| Some((id, copy.store.get(id)?)));
+        let tasks = Vec::from_iter(tasks.filter(|it| backfill.lacks(it.1)));
+        let bytes = tasks.iter().map(|it| it.1.cost()).sum();
+        backfill.note_early(Amount {
+            items: tasks.len(),
+            bytes,
+        });
+        for tasks in batches(tasks, |it| it.1.body.len()) {
+            let mut piece = Piece::default();
+            tasks
+                .into_iter()
+                .for_each(|(id, it)| copy.export(id, it, &mut piece, context.now));
+            self.feeds.send(context, &self.name, as_change(piece));
+        }
+    }
+
+    /// Moves a task behind the previous one of its origin.
+    pub(super) fn move_behind_previous(&mut self, id: TaskId) {
+        if self.copy.store.move_behind_previous(id)
+            && let Some(reader) = self.feeds.backfill_mut().and_then(|it| it.reader.as_mut())
+        {
+            reader.lift_limit();
+        }
     }
 
     pub(super) fn note(&mut self, context: &mut Context, id: TaskId, note: Note) {
@@ -117,36 +230,39 @@ impl ReplicatedCopy {
         }
     }
 
-    /// Sends the whole queue to the node where its replica belongs. Returns the change that
-    /// completes the replica. Former replicas stay until then.
-    pub(super) fn begin_replica(
-        &mut self,
-        context: &mut Context,
-        releases: &mut Releases,
-    ) -> Option<u64> {
-        self.feeds.end();
+    /// Begins a replica at the node where it belongs. Former replicas stay until it is complete.
+    pub(super) fn begin_replica(&mut self, context: &mut Context, releases: &mut Releases) {
+        self.feeds.end(context);
         let Some(to) = context.replica_of(&self.name) else {
-            self.release_former(context, releases);
-            return None;
+            return self.release_former(context, releases);
         };
         let (name, copy, feeds) = (&self.name, &self.copy, &mut self.feeds);
         releases.cancel(to, name);
         feeds.begin(context, to);
         feeds.send(context, name, Change::Reset);
-        if !copy.is_empty() {
-            for piece in copy.pieces(context.now) {
-                feeds.send(context, name, Change::Merge(piece));
-            }
+        if copy.is_empty() {
+            return feeds.complete(context, name);
         }
-        // This comes last, because it marks the replica as complete and the link may end before.
-        feeds.send(context, name, Change::Seen(Vec::new()));
-        feeds.set_begun();
-        Some(feeds.last_change())
+        feeds.fill_from(Reader::new());
+        feeds
+            .backfill_mut()
+            .into_iter()
+            .for_each(|it| it.add(copy.store.amount()));
     }
 
-    /// The replica is only complete with all changes so far.
-    pub(super) fn extend_replica(&mut self) {
-        self.feeds.set_begun();
+    /// Sends the replica more of what it lacks.
+    pub(super) fn fill_replica(&mut self, context: &mut Context) {
+        self.feeds.fill(context, &self.name, &self.copy);
+    }
+
+    /// The next owner has the whole copy, so the replica needs none of it.
+    pub(super) fn end_backfill(&mut self, context: &mut Context) {
+        self.feeds.complete(context, &self.name);
+    }
+
+    /// The bodies that a node has, if it has the replica.
+    pub(super) fn held_by(&mut self, node: Instance) -> Option<&mut Held> {
+        self.feeds.held_by(node)
     }
 
     /// Notes whether a complete replica is missing now.
@@ -162,7 +278,7 @@ impl ReplicatedCopy {
         from: Instance,
         seq: u64,
     ) -> bool {
-        let is_current = self.feeds.handle_ack(from, seq);
+        let is_current = self.feeds.handle_ack(context, from, seq);
         if is_current && self.feeds.is_complete() {
             self.release_former(context, releases);
         }
@@ -171,7 +287,7 @@ impl ReplicatedCopy {
 
     /// Removes all replicas. Their nodes would continue with them when this one stops.
     pub(super) fn release_all(mut self, context: &mut Context, releases: &mut Releases) {
-        self.feeds.end();
+        self.feeds.end(context);
         self.release_former(context, releases);
     }
 

@@ -9,7 +9,7 @@ use crate::queues::{QueueStats, Stats};
 impl OwnedQueue {
     /// Ready tasks, if there are no workers and the queue is not paused.
     fn unattended(&self) -> usize {
-        match self.workers().is_empty() && !self.is_paused() {
+        match self.workers().is_empty() && !self.is_paused() && self.handoff.is_staying() {
             true => self.store().ready(),
             false => 0,
         }
@@ -40,8 +40,13 @@ impl OwnedQueue {
         if self.copy.name().starts_with(GROUP) {
             stats.of_groups += self.store().ready() + self.store().given();
         }
-        stats.ready += self.store().ready();
-        stats.delayed += self.store().delayed();
+        // The next owner counts what it has acked.
+        let (acked, ready) = (self.handoff.acked(), self.store().ready());
+        stats.ready += ready.saturating_sub(acked.items);
+        stats.delayed += self
+            .store()
+            .delayed()
+            .saturating_sub(acked.items.saturating_sub(ready));
         stats.unattended += self.unattended();
         stats.given += self.store().given();
         stats.dead += self.store().dead();

@@ -1,0 +1,35 @@
+//! Lets a starting node merge its stored tasks a few at a time.
+
+use super::{QueueRows, Rows, TaskRow};
+
+impl Rows {
+    /// Sorts the tasks of a disk. That takes long for a backlog, so a driver does it before the
+    /// node starts.
+    pub fn put_in_order(&mut self) {
+        self.queues.values_mut().for_each(QueueRows::put_in_order);
+    }
+}
+
+impl QueueRows {
+    fn put_in_order(&mut self) {
+        if !std::mem::replace(&mut self.is_in_order, true) {
+            self.tasks = self.take_tasks().map(|(id, row)| (id, Some(row))).collect();
+            self.tasks.reverse();
+        }
+    }
+
+    /// Takes the first tasks of the queue, so many at most.
+    pub(crate) fn take_next(
+        &mut self,
+        most: usize,
+    ) -> impl Iterator<Item = ((u64, u64), TaskRow)> + use<> {
+        self.put_in_order();
+        let next = self.tasks.split_off(self.tasks.len().saturating_sub(most));
+        if self.tasks.len() < self.tasks.capacity() / 2 {
+            self.tasks.shrink_to_fit();
+        }
+        next.into_iter()
+            .rev()
+            .filter_map(|(id, row)| Some((id, row?)))
+    }
+}

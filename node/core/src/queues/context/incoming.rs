@@ -1,0 +1,154 @@
+//! The copies that are on their way into this node's queues, and the tasks that must wait for them.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+
+use bytes::Bytes;
+
+use crate::copies::Amount;
+use crate::mesh::{Awake, Instance, Mesh, Time};
+use crate::wire::queues::TaskId;
+
+/// Deliveries wait this long for a node that sends no piece of any queue. Only their order is at
+/// stake, because marks make a delivery without the other copy safe.
+const MAX_SILENCE: Time = Time::from_secs(10);
+
+/// Unfinished hand-offs to this node, and its own copies that it merges in steps.
+///
+/// **Invariant:** each queue has at least one sender.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Incoming {
+    queues: BTreeMap<Bytes, BTreeMap<Instance, Progress>>,
+    heard_at: BTreeMap<Instance, Awake>,
+}
+
+/// How much of one copy has arrived.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Progress {
+    /// Its tasks come first. That is not so for an outdated copy of a queue that is in service.
+    pub(in crate::queues) precedes: bool,
+    /// The room that the queue keeps free for it.
+    pub(in crate::queues) reserved: Amount,
+    /// The highest number of each origin that has arrived.
+    arrived: BTreeMap<u64, u64>,
+}
+
+impl Incoming {
+    pub(in crate::queues) fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    /// More of a copy will follow.
+    pub(in crate::queues) fn open(
+        &mut self,
+        queue: &Bytes,
+        from: Instance,
+        now: Awake,
+    ) -> &mut Progress {
+        self.heard_at.insert(from, now);
+        self.queues
+            .entry(queue.clone())
+            .or_default()
+            .entry(from)
+            .or_default()
+    }
+
+    pub(in crate::queues) fn note_arrived(
+        &mut self,
+        queue: &[u8],
+        from: Instance,
+        tasks: &[TaskId],
+    ) {
+        if let Some(progress) = self.queues.get_mut(queue).and_then(|it| it.get_mut(&from)) {
+            for id in tasks {
+                let highest = progress.arrived.entry(id.origin).or_default();
+                *highest = id.number.max(*highest);
+            }
+        }
+    }
+
+    /// The last piece of a copy has arrived.
+    pub(in crate::queues) fn close(&mut self, queue: &Bytes, from: Instance, now: Awake) {
+        self.heard_at.entry(from).and_modify(|at| *at = now);
+        if let Some(senders) = self.queues.get_mut(queue) {
+            senders.remove(&from);
+            if senders.is_empty() {
+                self.queues.remove(queue);
+            }
+        }
+    }
+
+    /// Stops waiting for nodes that have gone or send nothing.
+    pub(in crate::queues) fn expire(&mut self, mesh: &Mesh, now: Awake) {
+        let (before, heard_at) = (self.heard_at.len(), &mut self.heard_at);
+        heard_at.retain(|it, at| *it == mesh.me() || mesh.is_live(*it) && now < *at + MAX_SILENCE);
+        if heard_at.len() < before {
+            self.queues.retain(|_, senders| {
+                senders.retain(|it, _| heard_at.contains_key(it));
+                !senders.is_empty()
+            });
+        }
+    }
+
+    pub(in crate::queues) fn contains(&self, queue: &[u8]) -> bool {
+        self.queues.contains_key(queue)
+    }
+
+    pub(in crate::queues) fn is_from(&self, queue: &[u8], node: Instance) -> bool {
+        self.queues
+            .get(queue)
+            .is_some_and(|it| it.contains_key(&node))
+    }
+
+    /// All queues with their senders, beginning after this one.
+    pub(in crate::queues) fn in_turn(
+        &self,
+        last: &Bytes,
+    ) -> impl Iterator<Item = (&Bytes, Instance)> {
+        let later = self.queues.range::<Bytes, _>((Excluded(last), Unbounded));
+        let all = later.chain(self.queues.range::<Bytes, _>(..=last));
+        all.flat_map(|(queue, senders)| senders.keys().map(move |it| (queue, *it)))
+    }
+
+    /// Whether earlier tasks of a queue are on their way.
+    pub(in crate::queues) fn precedes(&self, queue: &[u8]) -> bool {
+        self.preceding(queue).next().is_some()
+    }
+
+    /// Whether a task must wait, because a copy may still bring earlier ones.
+    pub(in crate::queues) fn holds_back(&self, queue: &[u8], id: TaskId) -> bool {
+        self.preceding(queue)
+            .any(|it| it.arrived.get(&id.origin) < Some(&id.number))
+    }
+
+    /// The room that a queue keeps free. Several copies of it have mostly the same tasks.
+    pub(in crate::queues) fn reserved(&self, queue: &[u8]) -> Amount {
+        let all = self.preceding(queue).map(|it| it.reserved);
+        all.max_by_key(|it| it.bytes).unwrap_or_default()
+    }
+
+    /// The same for all queues.
+    pub(in crate::queues) fn all_reserved(&self) -> Amount {
+        self.queues.keys().map(|it| self.reserved(it)).sum()
+    }
+
+    /// A merge has added these tasks to a queue.
+    pub(in crate::queues) fn note_added(&mut self, queue: &[u8], added: Amount) {
+        for it in self
+            .queues
+            .get_mut(queue)
+            .into_iter()
+            .flat_map(BTreeMap::values_mut)
+        {
+            it.reserved = it.reserved.less(added);
+        }
+    }
+
+    fn preceding(&self, queue: &[u8]) -> impl Iterator<Item = &Progress> {
+        self.queues
+            .get(queue)
+            .into_iter()
+            .flat_map(BTreeMap::values)
+            .filter(|it| it.precedes)
+    }
+}

@@ -1,0 +1,31 @@
+//! Queues that wait for their turn.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use bytes::Bytes;
+
+/// **Invariant:** both fields have the same names, each once.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Line {
+    order: VecDeque<Bytes>,
+    names: BTreeSet<Bytes>,
+}
+
+impl Line {
+    pub(in crate::queues) fn is_empty(&self) -> bool {
+        self.order.is_empty()
+    }
+
+    /// A queue that waits already keeps its place.
+    pub(in crate::queues) fn push(&mut self, queue: &Bytes) {
+        if self.names.insert(queue.clone()) {
+            self.order.push_back(queue.clone());
+        }
+    }
+
+    pub(in crate::queues) fn pop(&mut self) -> Option<Bytes> {
+        self.order
+            .pop_front()
+            .inspect(|it| _ = self.names.remove(it))
+    }
+}

@@ -1,0 +1,138 @@
+//! Limits the unacked pieces of copies for each node, and gives the queues turns.
+//!
+//! Acks follow the receiver's sync, so copies move at the pace of its disk. The acks of all other
+//! queues wait for the same link and disk. So a window shrinks when its own acks become slow.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::line::Line;
+use crate::mesh::{Instance, Time};
+
+/// How much longer than two of the fastest round trips an ack may take in a window that grows.
+const TARGET_DELAY: Time = Time::from_millis(100);
+
+/// Where pieces go. The acks of a hand-off wait for a replica, so the two cannot share a window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::queues) enum Route {
+    Owner(Instance),
+    Replica(Instance),
+}
+
+/// The room that one piece takes in its window.
+#[derive(Debug)]
+#[must_use = "it must be acked or released"]
+pub(in crate::queues) struct Permit {
+    route: Route,
+    weight: usize,
+    sent_at: Time,
+}
+
+/// **Invariant:** the `used` of a window is the weight of its permits.
+#[derive(Debug)]
+pub(in crate::queues) struct Windows {
+    max_bytes: usize,
+    routes: BTreeMap<Route, Window>,
+    /// The queue whose turn it is.
+    turn: Option<(Route, Bytes)>,
+}
+
+#[derive(Debug)]
+struct Window {
+    used: usize,
+    size: usize,
+    fastest: Time,
+    acked_at: Time,
+    waiting: Line,
+}
+
+impl Permit {
+    pub(in crate::queues) fn sent_at(&self) -> Time {
+        self.sent_at
+    }
+}
+
+impl Windows {
+    pub(super) fn new(max_bytes: usize) -> Self {
+        Self {
+            max_bytes,
+            routes: BTreeMap::new(),
+            turn: None,
+        }
+    }
+
+    /// Whether a queue may send a piece now. If not, it gets a turn later.
+    pub(in crate::queues) fn admits(&mut self, route: Route, queue: &Bytes) -> bool {
+        let has_turn = self
+            .turn
+            .take_if(|it| (it.0, &it.1) == (route, queue))
+            .is_some();
+        let window = self.window(route);
+        let admits = has_turn || window.used < window.size && window.waiting.is_empty();
+        if !admits {
+            window.waiting.push(queue);
+        }
+        admits
+    }
+
+    /// The next waiting queue for which there is room. Call it until there is none.
+    pub(in crate::queues) fn next_turn(&mut self) -> Option<Bytes> {
+        let mut open = self.routes.iter_mut().filter(|(_, it)| it.used < it.size);
+        self.turn = open.find_map(|(route, it)| Some((*route, it.waiting.pop()?)));
+        if self.turn.is_none() && !self.routes.is_empty() {
+            self.routes.retain(|_, it| it.used > 0);
+        }
+        self.turn.as_ref().map(|it| it.1.clone())
+    }
+
+    /// A piece is sent.
+    pub(in crate::queues) fn take(&mut self, route: Route, weight: usize, now: Time) -> Permit {
+        self.window(route).used += weight;
+        Permit {
+            route,
+            weight,
+            sent_at: now,
+        }
+    }
+
+    /// A piece is acked.
+    pub(in crate::queues) fn ack(&mut self, permit: Permit, now: Time) {
+        let (max, time) = (self.max_bytes, now.saturating_sub(permit.sent_at));
+        let window = self.window(permit.route);
+        (window.fastest, window.acked_at) = (window.fastest.min(time), now);
+        window.size = match time <= 2 * window.fastest + TARGET_DELAY {
+            true => (window.size + permit.weight.div_ceil(2)).min(max),
+            false => window
+                .size
+                .saturating_sub(permit.weight / 2)
+                .max(min_size(max)),
+        };
+        self.release(permit);
+    }
+
+    /// Nobody waits for the ack of a piece any more.
+    pub(in crate::queues) fn release(&mut self, permit: Permit) {
+        self.window(permit.route).used -= permit.weight;
+    }
+
+    /// When a piece of any queue was last acked.
+    pub(in crate::queues) fn acked_at(&self, route: Route) -> Time {
+        self.routes.get(&route).map_or(Time::ZERO, |it| it.acked_at)
+    }
+
+    fn window(&mut self, route: Route) -> &mut Window {
+        self.routes.entry(route).or_insert_with(|| Window {
+            used: 0,
+            size: min_size(self.max_bytes),
+            fastest: Time::MAX,
+            acked_at: Time::ZERO,
+            waiting: Line::default(),
+        })
+    }
+}
+
+/// A window begins with two pieces, and never has less room.
+fn min_size(max_bytes: usize) -> usize {
+    (max_bytes / 8).max(1)
+}

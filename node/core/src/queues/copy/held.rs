@@ -1,0 +1,69 @@
+//! The ids of tasks whose bodies a node has already, so that another one need not send them.
+//!
+//! This is only a hint. A receiver that lacks an omitted body refuses the piece, and withdraws its
+//! hint.
+
+use bytes::Bytes;
+
+use crate::copies::Ids;
+use crate::mesh::{Instance, Time};
+use crate::wire::queues::{Entry, IdRange, Piece};
+
+/// Beyond this many ranges, the older half is forgotten.
+pub(in crate::queues) const MAX_HELD: usize = 4096;
+
+/// Tasks that a node has, or knows to be finished.
+#[derive(Clone, Debug, Default)]
+pub(in crate::queues) struct Held {
+    ids: Ids,
+    /// Counts the insertions, which orders the origins by their last use.
+    inserted: u64,
+}
+
+impl Held {
+    pub(in crate::queues) fn of(ranges: impl IntoIterator<Item = IdRange>) -> Self {
+        let mut held = Self::default();
+        ranges.into_iter().for_each(|it| held.insert(it));
+        held
+    }
+
+    pub(in crate::queues) fn add(&mut self, entry: &Entry) {
+        self.insert(IdRange::up_to(entry.first(), entry.task.id));
+    }
+
+    fn insert(&mut self, range: IdRange) {
+        self.inserted += 1;
+        let at = Time::from_secs(self.inserted);
+        self.ids
+            .insert(Instance(range.origin), range.first..=range.last, at);
+        if self.ids.len() > MAX_HELD {
+            self.ids.forget_oldest(MAX_HELD / 2);
+        }
+    }
+
+    pub(in crate::queues) fn ranges(&self) -> impl Iterator<Item = IdRange> {
+        ranges_of(&self.ids)
+    }
+
+    /// Takes the bodies of these tasks out of a piece.
+    pub(in crate::queues) fn omit(&self, piece: &mut Piece) {
+        for (at, Entry { task, .. }) in (0..=u16::MAX).zip(&mut piece.tasks) {
+            let id = (Instance(task.id.origin), task.id.number);
+            if !task.body.is_empty() && self.ids.contains(id) {
+                task.body = Bytes::new().into();
+                piece.omitted.push(at);
+            }
+        }
+    }
+}
+
+pub(super) fn ranges_of(ids: &Ids) -> impl Iterator<Item = IdRange> {
+    ids.iter().map(|(Instance(origin), range, _)| {
+        let (first, last) = range.into_inner();
+        IdRange {
+            origin,
+            first,
+            last,
+        }
+    })
+}

@@ -1,0 +1,167 @@
+//! A map from the ids of tasks, in their order.
+//!
+//! A hash table would have to be rebuilt in one step when a backlog grows, and could not list the
+//! tasks in a range of ids. A tree would take three times the memory.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::memory::Shrink;
+use crate::wire::queues::TaskId;
+
+/// The most entries of a chunk.
+const CHUNK: usize = 256;
+
+/// Some numbers of one origin, each with its value.
+type Chunk<V> = VecDeque<(u64, V)>;
+
+/// **Invariant:** the numbers of an origin rise through its chunks. No chunk or origin is empty.
+#[derive(Debug, Default)]
+pub(super) struct Index<V> {
+    origins: BTreeMap<u64, VecDeque<Chunk<V>>>,
+    len: usize,
+}
+
+impl<V: Copy> Index<V> {
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn get(&self, id: TaskId) -> Option<V> {
+        let chunks = self.origins.get(&id.origin)?;
+        let (chunk, at) = find(chunks, id.number);
+        Some(chunks[chunk][at.ok()?].1)
+    }
+
+    /// Adds an id, or replaces its value.
+    pub(super) fn insert(&mut self, id: TaskId, value: V) {
+        let (chunks, entry) = (
+            self.origins.entry(id.origin).or_default(),
+            (id.number, value),
+        );
+        match (!chunks.is_empty()).then(|| find(chunks, id.number)) {
+            Some((chunk, Ok(at))) => return chunks[chunk][at] = entry,
+            Some((chunk, Err(at))) if chunks[chunk].len() < CHUNK => {
+                chunks[chunk].insert(at, entry)
+            }
+            Some((chunk, Err(CHUNK))) => chunks.insert(chunk + 1, [entry].into()),
+            Some((chunk, Err(at))) => {
+                let later = chunks[chunk].split_off(at);
+                chunks[chunk].push_back(entry);
+                chunks[chunk].shrink_to_fit();
+                chunks.insert(chunk + 1, later);
+            }
+            None => chunks.push_back([entry].into()),
+        }
+        self.len += 1;
+    }
+
+    pub(super) fn remove(&mut self, id: TaskId) -> Option<V> {
+        let chunks = self.origins.get_mut(&id.origin)?;
+        let (number, at) = find(chunks, id.number);
+        let chunk = &mut chunks[number];
+        let (_, value) = chunk.remove(at.ok()?)?;
+        self.len -= 1;
+        if chunk.is_empty() {
+            chunks.remove(number);
+            chunks.shrink();
+        } else if chunk.len() * 16 <= chunk.capacity() {
+            chunk.shrink_to_fit();
+        }
+        if chunks.is_empty() {
+            self.origins.remove(&id.origin);
+        }
+        Some(value)
+    }
+
+    /// The ids of one origin from this one on.
+    pub(super) fn from(&self, id: TaskId) -> impl Iterator<Item = (TaskId, V)> {
+        let entries = self
+            .origins
+            .get(&id.origin)
+            .into_iter()
+            .flat_map(move |chunks| {
+                let (chunk, Ok(at) | Err(at)) = find(chunks, id.number);
+                chunks[chunk]
+                    .range(at..)
+                    .chain(chunks.range(chunk + 1..).flatten())
+            });
+        entries.map(move |&(number, value)| (TaskId { number, ..id }, value))
+    }
+
+    /// The value of the same origin's last id before this one.
+    pub(super) fn before(&self, id: TaskId) -> Option<V> {
+        let chunks = self.origins.get(&id.origin)?;
+        let (chunk, Ok(at) | Err(at)) = find(chunks, id.number);
+        match at.checked_sub(1) {
+            Some(at) => Some(chunks[chunk][at].1),
+            None => Some(chunks[chunk.checked_sub(1)?].back()?.1),
+        }
+    }
+
+    /// The highest id of each origin.
+    pub(super) fn highest(&self) -> impl Iterator<Item = TaskId> {
+        self.origins.iter().filter_map(|(&origin, chunks)| {
+            let number = chunks.back()?.back()?.0;
+            Some(TaskId { origin, number })
+        })
+    }
+
+    #[cfg(test)]
+    pub(super) fn allocation_size(&self) -> usize {
+        let bytes = |it: &Chunk<V>| size_of_val(it) + it.capacity() * size_of::<(u64, V)>();
+        self.origins.values().flatten().map(bytes).sum()
+    }
+}
+
+/// The chunk of a number, and where the number is or belongs in it. Most numbers are near an end of
+/// the queue and have no gaps, and then need no search.
+fn find<V>(chunks: &VecDeque<Chunk<V>>, number: u64) -> (usize, Result<usize, usize>) {
+    let has_begun = |it: &Chunk<V>| it[0].0 <= number;
+    let chunk = match chunks.len() - 1 {
+        last if last == 0 || has_begun(&chunks[last]) => last,
+        _ if !has_begun(&chunks[1]) => 0,
+        _ => chunks.partition_point(has_begun) - 1,
+    };
+    let entries = &chunks[chunk];
+    let guess = number.wrapping_sub(entries[0].0) as usize;
+    match entries.get(guess) {
+        Some(it) if it.0 == number => (chunk, Ok(guess)),
+        _ if entries[entries.len() - 1].0 < number => (chunk, Err(entries.len())),
+        _ => (chunk, entries.binary_search_by_key(&number, |it| it.0)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn it_behaves_like_an_ordered_map(
+            runs in prop::collection::vec((0u64..1500, 0u64..700, 1usize..4, 0..3), 0..12),
+            probes in prop::collection::vec(0u64..2300, 8),
+        ) {
+            let (mut index, mut model) = (Index::default(), BTreeMap::new());
+            let id = |number| TaskId { origin: 7, number };
+            for (first, count, step, action) in runs {
+                for number in (first..first + count).step_by(step) {
+                    if action == 0 {
+                        prop_assert_eq!(index.remove(id(number)), model.remove(&id(number)));
+                    } else {
+                        index.insert(id(number), (number, first));
+                        model.insert(id(number), (number, first));
+                    }
+                }
+            }
+            prop_assert_eq!(index.len(), model.len());
+            prop_assert!(index.highest().eq(model.keys().copied().next_back()));
+            for id in probes.into_iter().map(id) {
+                prop_assert_eq!(index.get(id), model.get(&id).copied());
+                prop_assert_eq!(index.before(id), model.range(..id).next_back().map(|it| *it.1));
+                prop_assert!(index.from(id).eq(model.range(id..).map(|it| (*it.0, *it.1))));
+            }
+        }
+    }
+}

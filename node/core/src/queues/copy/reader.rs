@@ -1,0 +1,163 @@
+//! Reads a copy piece by piece while it changes. Each piece has the current state of its tasks.
+
+use super::task::PUSHED;
+use super::{Order, QueueCopy, Store, Task};
+use crate::copies::{Amount, KeyCursor};
+use crate::mesh::Time;
+use crate::wire::queues::{Piece, TaskId};
+
+/// What a task, a message id and a range of finished ids count as in a piece, besides bodies. These
+/// weights stand for the work of merging them, so that a window limits that, too.
+const TASK_BYTES: usize = 512;
+const KEY_BYTES: usize = 256;
+const RANGE_BYTES: usize = 64;
+
+/// The same for a piece itself, which may create its queue.
+const PIECE_BYTES: usize = 4096;
+
+/// How far a copy has been read. The finished ids come first, so that the receiver does not deliver
+/// such tasks. The tasks follow in order with their message ids, and then all other message ids.
+///
+/// **Invariant:** positions only rise, so a task that moves or arrives is never behind the reader.
+#[derive(Clone, Debug)]
+pub(in crate::queues) struct Reader {
+    /// The next finished id, unless all are read.
+    finished: Option<(u64, u64)>,
+    /// The last task that was read among the merged ones, and among the pushed ones.
+    merged: Order,
+    pushed: Order,
+    /// Tasks with a higher position are left out.
+    until: Option<u64>,
+    keys: KeyCursor<u128>,
+}
+
+/// A piece that was read.
+#[derive(Debug)]
+pub(in crate::queues) struct Read {
+    pub(in crate::queues) piece: Piece,
+    /// Its tasks.
+    pub(in crate::queues) amount: Amount,
+    /// What it takes of a window.
+    pub(in crate::queues) weight: usize,
+    pub(in crate::queues) is_last: bool,
+}
+
+impl Reader {
+    /// Reads a whole copy.
+    pub(in crate::queues) fn new() -> Self {
+        Self {
+            finished: Some((0, 0)),
+            merged: 0,
+            pushed: PUSHED,
+            until: None,
+            keys: KeyCursor::default(),
+        }
+    }
+
+    /// Reads only the tasks, with their message ids.
+    pub(in crate::queues) fn of_tasks() -> Self {
+        Self {
+            finished: None,
+            keys: KeyCursor::End,
+            ..Self::new()
+        }
+    }
+
+    /// Reads only the tasks that a store gets from now on.
+    pub(in crate::queues) fn after(store: &Store) -> Self {
+        let last = store.last_position();
+        Self {
+            merged: last,
+            pushed: PUSHED | last,
+            ..Self::of_tasks()
+        }
+    }
+
+    /// Leaves out the tasks that a store gets from now on, unless there is an earlier limit.
+    pub(in crate::queues) fn limit(&mut self, store: &Store) {
+        self.until.get_or_insert(store.last_position());
+    }
+
+    pub(in crate::queues) fn lift_limit(&mut self) {
+        self.until = None;
+    }
+
+    pub(in crate::queues) fn is_at_start(&self) -> bool {
+        self.finished == Some((0, 0))
+    }
+
+    /// Reads all finished ids and message ids again.
+    pub(in crate::queues) fn rewind_ids(&mut self) {
+        (self.finished, self.keys) = (Some((0, 0)), KeyCursor::default());
+    }
+
+    /// Whether it has yet to read a task.
+    pub(in crate::queues) fn will_read(&self, task: &Task) -> bool {
+        let last = if task.is_merged() {
+            self.merged
+        } else {
+            self.pushed
+        };
+        task.order > last && self.until.is_none_or(|it| task.position() <= it)
+    }
+
+    /// The tasks that it has read.
+    pub(in crate::queues) fn behind(&self, store: &Store) -> impl Iterator<Item = TaskId> {
+        let merged = store.iter().take_while(|it| it.1.order <= self.merged);
+        let pushed = store
+            .after(PUSHED)
+            .take_while(|it| it.1.order <= self.pushed);
+        merged.chain(pushed).map(|it| it.0)
+    }
+
+    /// The next piece. Only its last item can take it beyond these bytes.
+    pub(in crate::queues) fn read(&mut self, copy: &QueueCopy, bytes: usize, now: Time) -> Read {
+        let (mut piece, mut amount, mut weight) = (Piece::default(), Amount::default(), 0);
+        if let Some(from) = self.finished {
+            let most = bytes.div_ceil(RANGE_BYTES);
+            (piece.finished, self.finished) = copy.finished.export_from(from, most, now);
+            weight += piece
+                .finished
+                .iter()
+                .map(|it| it.ranges.len() * RANGE_BYTES)
+                .sum::<usize>();
+        }
+        let start = self.clone();
+        let is_unread = |it: &(TaskId, &Task)| start.will_read(it.1);
+        let merged = copy
+            .store
+            .after(self.merged)
+            .take_while(|it| it.1.is_merged());
+        let pushed = copy.store.after(self.pushed).take_while(is_unread);
+        let mut tasks = merged.take_while(is_unread).chain(pushed).peekable();
+        while let Some((id, task)) = tasks.next_if(|_| weight < bytes) {
+            copy.export(id, task, &mut piece, now);
+            *if task.is_merged() {
+                &mut self.merged
+            } else {
+                &mut self.pushed
+            } = task.order;
+            (amount.items, amount.bytes) = (amount.items + 1, amount.bytes + task.cost());
+            weight += TASK_BYTES + task.body.len();
+        }
+        while weight < bytes
+            && let Some(key) = copy.deduplication.next_key(&mut self.keys)
+        {
+            let is_sent = matches!(copy.deduplication.tasks(key), [id] if copy.store.contains(*id));
+            if !is_sent {
+                piece.message_ids.extend(copy.message_id(key, now));
+            }
+            weight += if is_sent { RANGE_BYTES } else { KEY_BYTES };
+        }
+        let has_keys = copy
+            .deduplication
+            .next_key(&mut self.keys.clone())
+            .is_some();
+        Read {
+            piece,
+            amount,
+            weight: weight.max(PIECE_BYTES.min(bytes)),
+            is_last: self.finished.is_none() && tasks.peek().is_none() && !has_keys,
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! Moves merged tasks to their places. Each origin's tasks must follow their numbers.
+
+use super::Store;
+use crate::queues::copy::task::PUSHED;
+use crate::queues::copy::{Order, State};
+use crate::wire::queues::TaskId;
+
+impl Store {
+    /// Moves a task from another copy before those that were pushed here. If its origin's tasks are
+    /// out of order now, it returns the one that comes too early.
+    pub(in crate::queues) fn move_forward(&mut self, id: TaskId) -> Option<TaskId> {
+        if self.tasks.index().get(id)? >= PUSHED {
+            self.move_to_end(id, 0);
+        }
+        let mut later = self.tasks.index().from(id);
+        let (_, order) = later.next()?;
+        if self.tasks.index().before(id) > Some(order) {
+            return Some(id);
+        }
+        later.next().filter(|it| it.1 < order).map(|it| it.0)
+    }
+
+    /// Moves a task behind the previous one of its origin. Returns whether that was necessary.
+    pub(in crate::queues) fn move_behind_previous(&mut self, id: TaskId) -> bool {
+        let index = self.tasks.index();
+        let previous = index.before(id).filter(|it| Some(*it) > index.get(id));
+        previous
+            .inspect(|it| self.move_to_end(id, it & PUSHED))
+            .is_some()
+    }
+
+    /// Makes a task the last of the merged ones, or with [`PUSHED`] the last of all.
+    fn move_to_end(&mut self, id: TaskId, part: Order) {
+        let Some(state) = self.state(id) else {
+            return;
+        };
+        self.set(id, State::Uncommitted);
+        self.last += 1;
+        self.tasks.move_to(id, part | self.last);
+        self.set(id, state);
+    }
+}

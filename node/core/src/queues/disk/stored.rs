@@ -1,0 +1,96 @@
+//! Tells whether the disk already has the row of a task that enters another copy at this node.
+
+use std::collections::HashSet;
+
+use foldhash::fast::FixedState;
+
+use crate::mesh::Time;
+use crate::queues::copy::{Notes, QueueCopy, State, Store, TaskNotes};
+use crate::wire::queues::{Piece, Standing, TaskId, failures};
+
+/// A delay seems longer in another copy by the time that its piece was in transit.
+pub(in crate::queues) const MAX_TRANSIT: Time = Time::from_secs(60);
+
+/// The tasks and message ids of a piece that are on the disk, or listed for its next batch.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Stored {
+    pub(super) tasks: HashSet<TaskId, FixedState>,
+    pub(super) keys: HashSet<u128, FixedState>,
+}
+
+impl Stored {
+    /// For a piece that comes from this node.
+    pub(in crate::queues) fn all(piece: &Piece) -> Self {
+        Self {
+            tasks: piece.ids().collect(),
+            keys: piece.message_ids.iter().map(|it| it.key).collect(),
+        }
+    }
+
+    /// What this node's copies of the queue have in the same state.
+    pub(in crate::queues) fn of(
+        piece: &Piece,
+        copies: &[&QueueCopy],
+        stores: &[&Store],
+        now: Time,
+    ) -> Self {
+        let mut notes = Notes::default();
+        piece
+            .notes
+            .iter()
+            .for_each(|(id, note)| notes.add(*id, note, now));
+        let tasks = piece.tasks.iter().map(|it| &it.task).filter(|task| {
+            let theirs = RowState {
+                failures: failures(task.attempt),
+                is_dead: task.standing == Standing::Dead,
+                notes: notes.of(task.id),
+            };
+            let own = stores.iter().find_map(|it| RowState::of(it, task.id));
+            own.is_some_and(|it| it.equals(theirs, now))
+        });
+        let keys = piece.message_ids.iter().filter(|id| {
+            !id.tasks.is_empty()
+                && copies
+                    .iter()
+                    .any(|it| it.deduplication.tasks(id.key) == id.tasks)
+        });
+        Self {
+            tasks: tasks.map(|it| it.id).collect(),
+            keys: keys.map(|it| it.key).collect(),
+        }
+    }
+}
+
+/// Whether several of these stores have a task, and would write different rows for it.
+pub(super) fn is_disputed(stores: &[&Store], id: TaskId, now: Time) -> bool {
+    let mut states = stores.iter().filter_map(|it| RowState::of(it, id));
+    stores.len() > 1
+        && states
+            .next()
+            .is_some_and(|first| states.any(|it| !it.equals(first, now)))
+}
+
+/// What can change in the row of a task. Its mark does not count, because a restart marks all.
+#[derive(Clone, Copy)]
+struct RowState {
+    failures: u8,
+    is_dead: bool,
+    notes: TaskNotes,
+}
+
+impl RowState {
+    fn of(store: &Store, id: TaskId) -> Option<Self> {
+        store.get(id).map(|task| Self {
+            failures: failures(task.attempt),
+            is_dead: task.state() == State::Dead,
+            notes: store.notes().of(id),
+        })
+    }
+
+    fn equals(self, other: Self, now: Time) -> bool {
+        let notes = |it: TaskNotes| (it.progress, it.is_suspect, it.free_mark, it.retries);
+        let exact = |it: Self| (it.failures, it.is_dead, notes(it.notes));
+        let due_at = |it: Self| it.notes.due_at.unwrap_or(now).max(now);
+        exact(self) == exact(other) && due_at(self).abs_diff(due_at(other)) <= MAX_TRANSIT
+    }
+}

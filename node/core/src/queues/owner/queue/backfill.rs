@@ -1,0 +1,77 @@
+//! The part of a queue that its replica still lacks. It follows through a window, between the
+//! current changes.
+
+use std::collections::VecDeque;
+
+use crate::copies::Amount;
+use crate::queues::context::{Context, Permit};
+use crate::queues::copy::{Reader, Task};
+
+/// **Invariant:** each task of the queue was sent to the replica, or the reader will read it.
+#[derive(Debug, Default)]
+pub(super) struct Backfill {
+    /// `None` when all pieces are sent.
+    pub(super) reader: Option<Reader>,
+    unacked: VecDeque<UnackedPiece>,
+    /// The tasks that were to be sent, and those of them that are acked.
+    total: Amount,
+    acked: Amount,
+}
+
+#[derive(Debug)]
+struct UnackedPiece {
+    change: u64,
+    amount: Amount,
+    permit: Permit,
+}
+
+impl Backfill {
+    pub(super) fn lacks(&self, task: &Task) -> bool {
+        self.reader.as_ref().is_some_and(|it| it.will_read(task))
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.reader.is_none() && self.unacked.is_empty()
+    }
+
+    /// These tasks must be sent, too.
+    pub(super) fn add(&mut self, amount: Amount) {
+        self.total = self.total + amount;
+    }
+
+    /// About the tasks that the replica has not acked. It is never none before the end.
+    pub(super) fn left(&self) -> Amount {
+        let left = self.total.less(self.acked);
+        Amount {
+            items: left.items.max(self.total.items.min(1)),
+            ..left
+        }
+    }
+
+    /// These tasks were sent ahead of their turn.
+    pub(super) fn note_early(&mut self, amount: Amount) {
+        self.acked = self.acked + amount;
+    }
+
+    pub(super) fn note_sent(&mut self, change: u64, amount: Amount, permit: Permit) {
+        self.unacked.push_back(UnackedPiece {
+            change,
+            amount,
+            permit,
+        });
+    }
+
+    pub(super) fn handle_ack(&mut self, context: &mut Context, change: u64) {
+        let count = self.unacked.partition_point(|it| it.change <= change);
+        for piece in self.unacked.drain(..count) {
+            self.acked = self.acked + piece.amount;
+            context.windows.ack(piece.permit, context.now);
+        }
+    }
+
+    pub(super) fn abandon(self, context: &mut Context) {
+        self.unacked
+            .into_iter()
+            .for_each(|it| context.windows.release(it.permit));
+    }
+}

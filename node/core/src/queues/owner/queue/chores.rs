@@ -1,0 +1,141 @@
+//! Work on many tasks of a queue, which takes several steps for a backlog.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::replicated::ReplicatedCopy;
+use crate::queues::context::Context;
+use crate::queues::copy::Store;
+use crate::wire::queues::{IdRange, TaskId};
+
+/// Marking so many tasks takes as long as moving one.
+const MARKS_PER_TASK: usize = 8;
+
+/// The ranges of ids whose tasks must still be marked, dropped or put in order.
+///
+/// **Invariant:** the queue delivers and hands off nothing while any of this is due.
+#[derive(Debug, Default)]
+pub(super) struct Chores {
+    /// By origin.
+    unmarked: BTreeMap<u64, IdRange>,
+    /// Another copy has finished these.
+    finished: VecDeque<IdRange>,
+    /// From which number on the tasks of an origin may be out of order.
+    misplaced: BTreeMap<u64, u64>,
+}
+
+impl Chores {
+    /// Marks all present tasks as redelivered.
+    pub(super) fn mark_all(&mut self, store: &Store) {
+        store
+            .highest()
+            .for_each(|id| self.mark(IdRange::up_to(0, id)));
+    }
+
+    pub(super) fn mark(&mut self, range: IdRange) {
+        let known = self.unmarked.entry(range.origin).or_insert(range);
+        (known.first, known.last) = (known.first.min(range.first), known.last.max(range.last));
+    }
+
+    /// Drops the tasks in these ranges of finished ids.
+    pub(super) fn finish(&mut self, store: &Store, ranges: impl Iterator<Item = IdRange>) {
+        self.finished
+            .extend(ranges.filter(|it| store.within(*it).next().is_some()));
+    }
+
+    /// A task comes before an earlier one of its origin.
+    pub(super) fn note_misplaced(&mut self, id: TaskId) {
+        let first = self.misplaced.entry(id.origin).or_insert(id.number);
+        *first = id.number.min(*first);
+    }
+
+    pub(super) fn is_misplaced(&self, id: TaskId) -> bool {
+        self.misplaced
+            .get(&id.origin)
+            .is_some_and(|first| *first <= id.number)
+    }
+
+    pub(super) fn are_due(&self, context: &Context, queue: &[u8]) -> bool {
+        !self.unmarked.is_empty() || !self.finished.is_empty() || self.may_reorder(context, queue)
+    }
+
+    /// Each further piece of a copy could upset the order again.
+    fn may_reorder(&self, context: &Context, queue: &[u8]) -> bool {
+        let is_arriving =
+            || context.is_merging(queue) || context.incoming.contains(queue) && context.owns(queue);
+        !self.misplaced.is_empty() && !is_arriving()
+    }
+
+    /// Does as much as this step allows.
+    pub(super) fn advance(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
+        if !self.are_due(context, copy.name()) {
+            return;
+        }
+        self.mark_some(context, copy.states());
+        self.finish_some(context, copy);
+        if self.may_reorder(context, copy.name()) {
+            self.reorder_some(context, copy);
+        }
+        if self.are_due(context, copy.name()) {
+            context.steps.defer(copy.name(), context.now);
+        }
+    }
+
+    fn mark_some(&mut self, context: &mut Context, store: &mut Store) {
+        let mut left = context.steps.allowance() * MARKS_PER_TASK;
+        while left > 0
+            && let Some((origin, range)) = self.unmarked.pop_first()
+        {
+            let (tasks, rest) = split(store, range, &mut left);
+            context.steps.spend(tasks.len() / MARKS_PER_TASK);
+            tasks.into_iter().for_each(|id| store.mark(id));
+            self.unmarked.extend(rest.map(|it| (origin, it)));
+        }
+    }
+
+    pub(super) fn finish_some(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
+        let (mut left, mut done) = (context.steps.allowance(), Vec::new());
+        while left > 0
+            && let Some(range) = self.finished.pop_front()
+        {
+            let (tasks, rest) = split(copy.store(), range, &mut left);
+            done.extend(tasks);
+            self.finished.extend(rest);
+        }
+        context.steps.spend(done.len());
+        done.retain(|id| copy.content().finished.contains(*id));
+        copy.finish(context, done);
+    }
+
+    fn reorder_some(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
+        let mut left = context.steps.allowance();
+        while left > 0
+            && let Some((origin, first)) = self.misplaced.pop_first()
+        {
+            let range = IdRange {
+                origin,
+                first,
+                last: u64::MAX,
+            };
+            let (tasks, rest) = split(copy.store(), range, &mut left);
+            context.steps.spend(tasks.len());
+            tasks
+                .into_iter()
+                .for_each(|id| copy.move_behind_previous(id));
+            self.misplaced.extend(rest.map(|it| (origin, it.first)));
+        }
+    }
+}
+
+/// The first tasks of a range, which count against those that are `left`, and the rest of it.
+fn split(store: &Store, range: IdRange, left: &mut usize) -> (Vec<TaskId>, Option<IdRange>) {
+    let mut all = store.within(range);
+    let tasks = Vec::from_iter(all.by_ref().take(*left));
+    *left -= tasks.len();
+    (
+        tasks,
+        all.next().map(|id| IdRange {
+            first: id.number,
+            ..range
+        }),
+    )
+}

@@ -1,0 +1,265 @@
+//! The inputs with which a queue arrives, gets a replica, and goes to another owner.
+
+use super::merge::merge_piece;
+use super::{OwnedQueue, Source};
+use crate::copies::{Amount, Moving};
+use crate::mesh::Instance;
+use crate::queues::context::Context;
+use crate::queues::copy::Held;
+use crate::queues::owner::releases::Releases;
+use crate::queues::replica::NO_REPLICA;
+use crate::wire::queues::{Change, Piece, TaskId};
+
+impl OwnedQueue {
+    /// Whether some tasks must still be marked, dropped or put in order.
+    pub(in crate::queues::owner) fn has_chores(&self, context: &Context) -> bool {
+        self.chores.are_due(context, self.name())
+    }
+
+    /// Whether it has all earlier tasks, each in its place.
+    pub(in crate::queues::owner) fn is_whole(&self, context: &Context) -> bool {
+        !context.awaits_tasks(self.name()) && !self.has_chores(context)
+    }
+
+    /// Whether its tasks can be sent with their final marks and in their final order.
+    fn may_send(&self, context: &Context) -> bool {
+        !context.is_merging(self.name()) && !self.has_chores(context)
+    }
+
+    /// Adds the tasks that are not where they belong.
+    pub(in crate::queues::owner) fn add_moving(&self, moving: &mut Moving) {
+        let all = self.store().amount();
+        if !self.handoff.is_staying() {
+            let left = all.less(self.handoff.acked());
+            let items = left.items.max(all.items.min(1));
+            moving.handing_off = moving.handing_off + Amount { items, ..left };
+        } else if let Some(left) = self.feeds().backfill().map(|it| it.left()) {
+            moving.unreplicated =
+                moving.unreplicated + if left.items < all.items { left } else { all };
+        }
+    }
+
+    /// Merges a piece of another copy.
+    pub(in crate::queues::owner) fn merge(
+        &mut self,
+        context: &mut Context,
+        piece: Piece,
+        source: Source,
+    ) {
+        let (copy, workers) = (&mut self.copy, self.consumers.pool());
+        merge_piece(
+            context,
+            copy,
+            workers,
+            &mut self.redelivery,
+            &mut self.chores,
+            (piece, source),
+        );
+        // A group's members may not have registered here yet.
+        self.activity.attend(context.awake_time());
+    }
+
+    /// A node hands off a piece. If it is the replica's node, it need not get the bodies back.
+    pub(in crate::queues::owner) fn note_sender(&mut self, from: Instance, piece: &Piece) {
+        if let Some(held) = self.copy.held_by(from) {
+            piece.tasks.iter().for_each(|it| held.add(it));
+        }
+    }
+
+    /// A piece of a hand-off was just merged.
+    pub(in crate::queues::owner) fn note_piece(
+        &mut self,
+        context: &Context,
+        piece: (Instance, u64),
+        tasks: Vec<TaskId>,
+    ) {
+        let change = self.feeds().last_change();
+        self.arrival.note_piece(piece, tasks, change, context.now);
+    }
+
+    /// Whether its workers or an operator wait for pieces that the sender's window holds back.
+    pub(in crate::queues::owner) fn wants_pieces(&self, context: &Context) -> bool {
+        match self.arrival.has_unacked() {
+            true => self.arrival.is_starving(self.store(), context.now),
+            false => self.workers().free().next().is_some(),
+        }
+    }
+
+    /// A node has the bodies of these tasks.
+    pub(in crate::queues::owner) fn handle_has(&mut self, from: Instance, held: Held) {
+        if let Some(transfer) = self.handoff.transfer_to(from) {
+            transfer.set_held(held.clone());
+        }
+        if let Some(known) = self.copy.held_by(from) {
+            *known = held;
+        }
+    }
+
+    pub(in crate::queues::owner) fn clear_held(&mut self) {
+        self.copy.states().clear_held();
+    }
+
+    /// The next owner asks for pieces.
+    pub(in crate::queues::owner) fn handle_ask(&mut self, context: &mut Context, from: Instance) {
+        if self.may_send(context)
+            && let Some(transfer) = self.handoff.transfer_to(from)
+        {
+            transfer.send_asked(context, &mut self.copy);
+        }
+    }
+
+    /// Hands the queue off if it has another owner, and else fills its replica.
+    pub(in crate::queues::owner) fn send_pieces(&mut self, context: &mut Context) {
+        let is_ready = self.may_send(context);
+        self.handoff
+            .advance(context, &mut self.copy, &mut self.arrival, is_ready);
+        self.fill_replica(context);
+    }
+
+    /// Tasks that go to another owner get their next two copies there. The former replica keeps
+    /// them until then, and a new one gets only the current changes.
+    pub(super) fn fill_replica(&mut self, context: &mut Context) {
+        if !self.feeds().is_filling() {
+            return;
+        }
+        if self.handoff.is_complete(&self.copy) && !context.owns(self.name()) {
+            self.copy.end_backfill(context);
+        } else if (self.store().len() == 0 || context.owns(self.name())) && self.may_send(context) {
+            self.copy.fill_replica(context);
+        }
+    }
+
+    /// Whether the queue belongs to a node that does not know of this copy yet.
+    pub(in crate::queues::owner) fn delays_handoff(&self, context: &Context, to: Instance) -> bool {
+        (self.arrival.has_unacked() || self.store().len() > 0)
+            && self.handoff.is_staying()
+            && context.owner_of(self.name()) == to
+    }
+
+    /// Repeats the unacked pieces of a hand-off to this node.
+    pub(in crate::queues::owner) fn repeat_handoff(&mut self, context: &mut Context, to: Instance) {
+        if let Some(transfer) = self.handoff.transfer_to(to) {
+            transfer.rewind(context);
+            self.send_pieces(context);
+        }
+    }
+
+    /// The next owner and its replica have a piece. Returns whether the hand-off waited for it.
+    pub(in crate::queues::owner) fn handle_moved(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        seq: u64,
+    ) -> bool {
+        let was_awaited = self
+            .handoff
+            .transfer_to(from)
+            .is_some_and(|it| it.handle_ack(context, seq));
+        if was_awaited {
+            self.send_pieces(context);
+        }
+        was_awaited
+    }
+
+    /// The tasks that wait for acks reach a new replica ahead of the backlog.
+    fn begin_replica(&mut self, context: &mut Context, releases: &mut Releases) {
+        self.copy.begin_replica(context, releases);
+        self.fill_replica(context);
+        self.copy
+            .send_early(context, self.arrival.tasks(), Change::Merge);
+        self.copy
+            .send_early(context, self.commits.tasks(), Change::Merge);
+        if self.feeds().replica().is_some() {
+            self.commits.wait_for(self.feeds().last_change());
+            self.arrival.wait_for(self.feeds().last_change());
+        }
+    }
+
+    /// Begins a new replica if it now belongs to another node.
+    pub(in crate::queues::owner) fn choose_replica(
+        &mut self,
+        context: &mut Context,
+        releases: &mut Releases,
+    ) {
+        if !self.is_replica_in_place(context) {
+            self.begin_replica(context, releases);
+        }
+    }
+
+    /// A queue that goes to another owner keeps its replica, if that node stays.
+    pub(super) fn is_replica_in_place(&self, context: &Context) -> bool {
+        let (mesh, replica) = (&context.mesh, self.feeds().replica());
+        let stays = |node| mesh.is_reachable(node) && mesh.ring().members().any(|it| it == node);
+        replica == context.replica_of(self.name())
+            || replica.is_some_and(stays) && !context.owns(self.name())
+    }
+
+    /// A replica includes all changes up to this one. Returns whether that counts for the queue.
+    pub(in crate::queues::owner) fn handle_ack(
+        &mut self,
+        context: &mut Context,
+        releases: &mut Releases,
+        from: Instance,
+        seq: u64,
+    ) -> bool {
+        if seq == NO_REPLICA && self.feeds().replica() == Some(from) {
+            // The node has continued with its replica, and may have delivered the tasks.
+            self.mark_all(context);
+            self.begin_replica(context, releases);
+            return false;
+        }
+        self.copy.handle_ack(context, releases, from, seq)
+    }
+
+    /// Moves the replica and the queue to where they belong, and removes the workers of nodes that
+    /// have gone.
+    pub(in crate::queues::owner) fn rebalance(
+        &mut self,
+        context: &mut Context,
+        releases: &mut Releases,
+    ) {
+        self.chores.advance(context, &mut self.copy);
+        self.choose_replica(context, releases);
+        for lost in self.consumers.remove_lost(context) {
+            self.handle_lost(context, lost);
+        }
+        self.give(context);
+        self.send_pieces(context);
+    }
+
+    /// There is a new link to a node. Messages on the old one may be lost.
+    pub(in crate::queues::owner) fn handle_link_up(
+        &mut self,
+        context: &mut Context,
+        releases: &mut Releases,
+        peer: Instance,
+    ) {
+        self.commits.answer_again(context, peer, self.copy.name());
+        self.consumers.handle_link_up(peer);
+        if let Some(transfer) = self.handoff.transfer_to(peer) {
+            transfer.rewind(context);
+        }
+        if self.feeds().replica() == Some(peer) {
+            self.begin_replica(context, releases);
+        }
+        self.send_pieces(context);
+    }
+
+    /// Marks the tasks that a replica or a pusher's node may have passed on without this node.
+    pub(in crate::queues::owner) fn mark_cut_off(&mut self, context: &mut Context) {
+        let is_cut_off = |node| context.mesh.was_away() || context.mesh.is_cut_off_from(node);
+        if self.feeds().nodes().any(is_cut_off) {
+            self.mark_all(context);
+        } else if context.mesh.is_split() {
+            self.commits
+                .unconfirmed(context)
+                .for_each(|it| self.chores.mark(it));
+            self.chores.advance(context, &mut self.copy);
+        }
+    }
+
+    pub(in crate::queues::owner) fn mark_all(&mut self, context: &mut Context) {
+        self.chores.mark_all(self.copy.store());
+        self.chores.advance(context, &mut self.copy);
+    }
+}

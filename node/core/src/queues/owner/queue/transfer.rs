@@ -1,0 +1,234 @@
+//! The pieces of one hand-off, on their way to the next owner.
+
+use std::collections::BTreeMap;
+
+use super::replicated::ReplicatedCopy;
+use crate::copies::Amount;
+use crate::mesh::{Instance, Time};
+use crate::queues::context::{Context, Permit, Route};
+use crate::queues::copy::{Held, Reader};
+use crate::wire::queues::{Change, Message};
+
+/// Pieces are repeated after this time without an ack. The time doubles with each repetition,
+/// because the links may be slow.
+const REPEAT_AFTER: Time = Time::from_secs(5);
+const MAX_REPEAT_AFTER: Time = Time::from_secs(80);
+
+/// How often a hand-off that waits for disks asks which tasks are finished. Full disks can only
+/// sync it once all copies have dropped these.
+const ASK_EVERY: Time = Time::from_secs(2);
+
+/// How many pieces the next owner gets beyond the window when it asks for them.
+const ASKED_PIECES: usize = 4;
+
+/// **Invariant:** each task behind the reader is marked, and is acked or in an unacked piece.
+#[derive(Debug)]
+pub(super) struct Transfer {
+    to: Instance,
+    reader: Reader,
+    /// The last piece is sent.
+    is_sent: bool,
+    is_announced: bool,
+    unacked: BTreeMap<u64, UnackedPiece>,
+    /// The acked tasks that are still here.
+    acked: Amount,
+    /// The tasks whose bodies the next owner has.
+    held: Held,
+    /// When some piece was acked, it may not have had two disks.
+    must_park: bool,
+    /// When the last piece was sent or acked, and for how long the next ack may be missing.
+    progress_at: Time,
+    patience: Time,
+    asked_at: Time,
+}
+
+#[derive(Debug)]
+struct UnackedPiece {
+    /// Where it begins.
+    start: Reader,
+    amount: Amount,
+    permit: Permit,
+}
+
+impl Transfer {
+    pub(super) fn new(to: Instance, reader: Reader, now: Time) -> Self {
+        Self {
+            to,
+            reader,
+            is_sent: false,
+            is_announced: false,
+            unacked: BTreeMap::new(),
+            acked: Amount::default(),
+            held: Held::default(),
+            must_park: false,
+            progress_at: now,
+            patience: REPEAT_AFTER,
+            asked_at: now,
+        }
+    }
+
+    pub(super) fn to(&self) -> Instance {
+        self.to
+    }
+
+    pub(super) fn acked(&self) -> Amount {
+        self.acked
+    }
+
+    pub(super) fn is_acked(&self) -> bool {
+        self.is_sent && self.unacked.is_empty()
+    }
+
+    /// Whether the whole copy is still to be sent.
+    pub(super) fn is_unread(&self) -> bool {
+        self.reader.is_at_start()
+    }
+
+    pub(super) fn set_held(&mut self, held: Held) {
+        self.held = held;
+    }
+
+    /// Sends as many pieces as the window admits.
+    pub(super) fn send(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
+        while !self.is_sent && context.windows.admits(Route::Owner(self.to), copy.name()) {
+            self.send_piece(context, copy);
+        }
+    }
+
+    /// The next owner has run out of tasks.
+    pub(super) fn send_asked(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
+        for _ in 0..ASKED_PIECES {
+            if !self.is_sent {
+                self.send_piece(context, copy);
+            }
+        }
+    }
+
+    fn send_piece(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
+        let (start, seq, now) = (self.reader.clone(), context.next_seq(), context.now);
+        let mut read = self
+            .reader
+            .read(copy.content(), context.limits.piece_bytes(), now);
+        if !read.is_last {
+            self.announce(context, copy);
+        }
+        // If these tasks stay here or are sent again, the next owner may have delivered them.
+        read.piece.ids().for_each(|id| copy.states().mark(id));
+        self.held.omit(&mut read.piece);
+        let permit = context
+            .windows
+            .take(Route::Owner(self.to), read.weight, now);
+        self.unacked.insert(
+            seq,
+            UnackedPiece {
+                start,
+                amount: read.amount,
+                permit,
+            },
+        );
+        (self.is_sent, self.progress_at) = (read.is_last, now);
+        let message = Message::Handoff {
+            queue: copy.name().clone(),
+            seq,
+            last: read.is_last,
+            piece: read.piece,
+        };
+        context.send(self.to, message);
+    }
+
+    /// Tells the next owner that more will follow, so that new tasks neither overtake these nor take
+    /// their room.
+    pub(super) fn announce(&mut self, context: &mut Context, copy: &ReplicatedCopy) {
+        if self.is_sent || self.is_announced || !context.knows_backlogs(self.to) {
+            return;
+        }
+        self.is_announced = true;
+        let (queue, (items, bytes)) = (copy.name().clone(), copy.store().open());
+        let all = Amount { items, bytes } + context.incoming.reserved(&queue);
+        let (tasks, bytes) = (all.items as u64, all.bytes as u64);
+        context.send(
+            self.to,
+            Message::Announce {
+                queue,
+                tasks,
+                bytes,
+            },
+        );
+    }
+
+    /// Returns whether the piece was unacked.
+    pub(super) fn handle_ack(&mut self, context: &mut Context, seq: u64) -> bool {
+        let Some(piece) = self.unacked.remove(&seq) else {
+            return false;
+        };
+        context.windows.ack(piece.permit, context.now);
+        (self.acked, self.progress_at) = (self.acked + piece.amount, context.now);
+        self.must_park |= context.parked.is_needed(&context.mesh);
+        // Acks come in order, so an earlier piece will get none.
+        if self.unacked.range(..seq).next().is_some() {
+            self.rewind(context);
+        }
+        true
+    }
+
+    /// Goes back if acks have been missing for long.
+    pub(super) fn check(&mut self, context: &mut Context, copy: &ReplicatedCopy) {
+        let (to, now) = (self.to, context.now);
+        self.progress_at = self
+            .progress_at
+            .max(context.windows.acked_at(Route::Owner(to)));
+        // No ack can reach an unreachable node, so a repetition would gain nothing.
+        if self.unacked.is_empty()
+            || context.outbox.is_handing_off(to)
+            || context.mesh.is_unreachable()
+        {
+            self.progress_at = now;
+        }
+        let is_waiting = self
+            .unacked
+            .values()
+            .next()
+            .is_some_and(|it| now >= it.permit.sent_at().max(self.asked_at) + ASK_EVERY);
+        if is_waiting && context.mesh.knows_disks() && copy.store().len() > 0 {
+            self.asked_at = now;
+            let queue = copy.name().clone();
+            context.send(to, Message::AskFinished { queue });
+        }
+        if now >= self.progress_at + self.patience {
+            self.patience = MAX_REPEAT_AFTER.min(2 * self.patience);
+            self.rewind(context);
+        }
+    }
+
+    /// Goes back to the first unacked piece, because messages may be lost.
+    pub(super) fn rewind(&mut self, context: &mut Context) {
+        (self.is_announced, self.held) = (false, Held::default());
+        while let Some((_, piece)) = self.unacked.pop_last() {
+            context.windows.release(piece.permit);
+            (self.reader, self.is_sent) = (piece.start, false);
+        }
+    }
+
+    /// Forgets some acked tasks. Returns whether these were the last.
+    pub(super) fn forget_some(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) -> bool {
+        assert!(!context.owns(copy.name()), "an owner forgets no task");
+        let tasks = self
+            .reader
+            .behind(copy.store())
+            .take(context.steps.allowance());
+        let (tasks, before) = (Vec::from_iter(tasks), copy.store().amount());
+        context.steps.spend(tasks.len());
+        if self.must_park {
+            context.park(
+                copy.name(),
+                (copy.store(), &copy.content().deduplication),
+                &tasks,
+            );
+        }
+        if !tasks.is_empty() {
+            copy.change(context, Change::HandedOff(tasks));
+        }
+        self.acked = self.acked.less(before.less(copy.store().amount()));
+        self.reader.behind(copy.store()).next().is_none()
+    }
+}

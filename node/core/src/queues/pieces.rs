@@ -1,0 +1,140 @@
+//! Receives the pieces of copies. A task that this node has in another copy needs neither the link,
+//! nor memory or a row for a second body.
+
+use bytes::Bytes;
+
+use super::Queues;
+use super::copy::{Held, MAX_HELD};
+use super::disk::{Stored, copies_of};
+use crate::copies::Amount;
+use crate::mesh::Instance;
+use crate::wire::queues::{Change, FinishedIds, Message, Piece};
+
+impl Queues {
+    /// A former owner will hand off more of a queue with these tasks and bytes.
+    pub(super) fn handle_announce(&mut self, from: Instance, queue: &Bytes, size: (u64, u64)) {
+        // No sum of such amounts overflows.
+        let [items, bytes] = [size.0, size.1].map(|it| it.min(1 << 40) as usize);
+        self.owner
+            .expect_copy(&mut self.context, from, queue, Amount { items, bytes });
+        self.tell_held(from, queue);
+    }
+
+    /// A former owner hands off a piece. It repeats one that gets no ack.
+    pub(super) fn handle_piece(
+        &mut self,
+        (from, seq): (Instance, u64),
+        queue: &Bytes,
+        last: bool,
+        mut piece: Piece,
+    ) {
+        let Some(stored) = self.complete(queue, &mut piece) else {
+            return;
+        };
+        let (context, owner) = (&mut self.context, &mut self.owner);
+        owner.adopt_finished(context, &self.replicas, queue, &piece);
+        context.with_stored(stored, |it| {
+            owner.handle_piece(it, from, queue, seq, last, piece)
+        });
+    }
+
+    /// An owner sends a change, with the sequence number of the previous one and its own.
+    pub(super) fn handle_change(
+        &mut self,
+        key: (Instance, Bytes),
+        (after, seq): (u64, u64),
+        mut change: Change,
+    ) {
+        let stored = match &mut change {
+            // New tasks are in no other copy.
+            Change::Merge(it) if it.omitted.is_empty() && self.replicas.is_complete(&key) => {
+                Some(Stored::default())
+            }
+            Change::Merge(piece) | Change::Backlog(piece) => self.complete(&key.1, piece),
+            _ => Some(Stored::default()),
+        };
+        let Some(stored) = stored else {
+            return self.replicas.refuse_change(&mut self.context, key);
+        };
+        if change == Change::Reset {
+            self.tell_held(key.0, &key.1);
+        }
+        let replicas = &mut self.replicas;
+        self.context.with_stored(stored, |it| {
+            replicas.handle_change(it, key, after, seq, &change)
+        });
+        if matches!(change, Change::Seen(_) | Change::Forget) {
+            self.advance_spares();
+        }
+    }
+
+    /// Tells the sender of a copy which bodies it can omit.
+    fn tell_held(&mut self, to: Instance, queue: &Bytes) {
+        let (copies, stores) = copies_of(queue, &self.owner, &self.replicas, &self.context.parked);
+        let finished = copies
+            .iter()
+            .flat_map(|it| it.finished.ranges().take(MAX_HELD / 2));
+        let held = Held::of(
+            stores
+                .iter()
+                .flat_map(|it| it.held().ranges())
+                .chain(finished),
+        );
+        let ids = Vec::from_iter(held.ranges());
+        if !ids.is_empty() && self.context.knows_backlogs(to) {
+            let queue = queue.clone();
+            self.context.send(to, Message::Has { queue, ids });
+        }
+    }
+
+    /// Gives a piece the bodies that this node has. Returns what the disk has of the piece, or
+    /// `None` if an omitted body is missing.
+    fn complete(&mut self, queue: &Bytes, piece: &mut Piece) -> Option<Stored> {
+        let (copies, stores) = copies_of(queue, &self.owner, &self.replicas, &self.context.parked);
+        let mut omitted = std::mem::take(&mut piece.omitted.0).into_iter().peekable();
+        for (at, mut entry) in std::mem::take(&mut piece.tasks).into_iter().enumerate() {
+            let (id, is_omitted) = (
+                entry.task.id,
+                omitted.next_if(|it| at == (*it).into()).is_some(),
+            );
+            match stores.iter().find_map(|it| it.get(id)) {
+                Some(own) if is_omitted || own.body == entry.task.body.0 => {
+                    entry.task.body = own.body.clone().into();
+                }
+                _ if !is_omitted => {}
+                _ if copies.iter().any(|it| it.finished.contains(id)) => {
+                    piece.finished.push(FinishedIds::of_task(entry.first(), id));
+                    continue;
+                }
+                _ => {
+                    self.owner.clear_held(queue);
+                    self.replicas.clear_held(queue);
+                    self.context.parked.clear_held(queue);
+                    return None;
+                }
+            }
+            piece.tasks.push(entry);
+        }
+        omitted
+            .next()
+            .is_none()
+            .then(|| match self.context.journal {
+                Some(_) => Stored::of(piece, &copies, &stores, self.context.now),
+                None => Stored::default(),
+            })
+    }
+
+    /// Merges and drops spare copies, as far as this step allows.
+    pub(super) fn advance_spares(&mut self) {
+        let (context, owner) = (&mut self.context, &mut self.owner);
+        for (queue, amount) in self.replicas.spares_mut().take_promoted() {
+            owner.expect_copy(context, context.me, &queue, amount);
+        }
+        while let Some((queue, piece)) = self.replicas.advance_spares(context) {
+            owner.merge_own(context, &queue, piece);
+            if !self.replicas.spares().is_merging(&queue) {
+                owner.end_own_merge(context, &queue);
+            }
+        }
+    }
+}

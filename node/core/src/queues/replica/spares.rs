@@ -1,0 +1,241 @@
+//! Copies that no owner changes any more. In steps, they are merged into this node's queues, or
+//! dropped.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::copies::Amount;
+use crate::mesh::Instance;
+use crate::queues::context::{Context, Line};
+use crate::queues::copy::{Former, QueueCopy, Reader, Store};
+use crate::wire::queues::{Change, Piece};
+
+/// **Invariant:** each queue has a spare, and waits for its turn. A task counts for the disk until
+/// it has left its spare.
+#[derive(Debug, Default)]
+pub(in crate::queues) struct Spares {
+    queues: BTreeMap<Bytes, Vec<Spare>>,
+    turns: Line,
+    /// The merges that the owner does not expect yet.
+    promoted: Vec<(Bytes, Amount)>,
+}
+
+#[derive(Debug)]
+struct Spare {
+    copy: QueueCopy,
+    former: Former,
+    fate: Fate,
+}
+
+#[derive(Debug)]
+enum Fate {
+    /// Its owner has died, or it was parked.
+    Merge(Reader),
+    /// This owner has released it. Whether its tasks must be parked was decided then.
+    Drop { owner: Instance, parks: bool },
+}
+
+impl Spares {
+    pub(in crate::queues) fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    /// Merges a copy into this node's queue.
+    pub(in crate::queues) fn promote(&mut self, queue: Bytes, copy: QueueCopy, former: Former) {
+        let spare = Spare {
+            copy,
+            former,
+            fate: Fate::Merge(Reader::new()),
+        };
+        self.promoted.push((queue.clone(), spare.open()));
+        self.add(queue, spare);
+    }
+
+    /// Drops a copy at its owner's request. Its tasks may have moved to other nodes.
+    pub(super) fn release(
+        &mut self,
+        context: &Context,
+        (owner, queue): (Instance, Bytes),
+        copy: QueueCopy,
+        former: Former,
+    ) {
+        let parks = context.journal.is_some() && context.parked.is_needed(&context.mesh);
+        let mut spare = Spare {
+            copy,
+            former,
+            fate: Fate::Drop { owner, parks },
+        };
+        spare.clear_held();
+        self.add(queue, spare);
+    }
+
+    fn add(&mut self, queue: Bytes, spare: Spare) {
+        self.turns.push(&queue);
+        self.queues
+            .entry(queue)
+            .or_insert_with(|| Vec::with_capacity(1))
+            .push(spare);
+    }
+
+    /// Parked tasks are merged again, and so are those that were about to be parked.
+    pub(in crate::queues) fn promote_parked(&mut self) {
+        for (queue, spares) in &mut self.queues {
+            for spare in spares {
+                if let Fate::Drop { parks: true, .. } = spare.fate {
+                    spare.fate = Fate::Merge(Reader::new());
+                    self.promoted.push((queue.clone(), spare.open()));
+                }
+            }
+        }
+    }
+
+    /// The queues with new copies to merge, and the open tasks of these.
+    pub(in crate::queues) fn take_promoted(&mut self) -> Vec<(Bytes, Amount)> {
+        std::mem::take(&mut self.promoted)
+    }
+
+    pub(in crate::queues) fn of_queue(
+        &self,
+        queue: &Bytes,
+    ) -> impl Iterator<Item = (&QueueCopy, &Former)> + use<'_> {
+        self.queues
+            .get(queue)
+            .into_iter()
+            .flatten()
+            .map(|it| (&it.copy, &it.former))
+    }
+
+    pub(in crate::queues) fn is_merging(&self, queue: &Bytes) -> bool {
+        self.queues
+            .get(queue)
+            .into_iter()
+            .flatten()
+            .any(Spare::is_merged)
+    }
+
+    /// The queues with copies to merge, and what is left of these.
+    pub(in crate::queues) fn merging(&self) -> impl Iterator<Item = (&Bytes, Amount)> {
+        self.queues.iter().flat_map(|(queue, spares)| {
+            let merged = spares.iter().filter(|it| it.is_merged());
+            merged.map(move |it| (queue, it.stores().map(Store::amount).sum()))
+        })
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.queues
+            .values()
+            .flatten()
+            .flat_map(Spare::stores)
+            .map(Store::bytes)
+            .sum()
+    }
+
+    pub(super) fn clear_held(&mut self, queue: &Bytes) {
+        self.queues
+            .get_mut(queue)
+            .into_iter()
+            .flatten()
+            .for_each(Spare::clear_held);
+    }
+
+    /// Drops tasks until there is a piece to merge, or the step is over. `replica_of` finds the
+    /// current replica of an owner's queue.
+    pub(super) fn advance<'a>(
+        &mut self,
+        context: &mut Context,
+        replica_of: impl Fn(Instance, &Bytes) -> Option<&'a QueueCopy>,
+    ) -> Option<(Bytes, Piece)> {
+        while !context.steps.is_spent() {
+            let queue = self.turns.pop()?;
+            let spares = self.queues.get_mut(&queue)?;
+            context.steps.spend_visit();
+            let (piece, is_over) = spares[0].advance(context, &queue, &replica_of);
+            if is_over {
+                spares.remove(0);
+            }
+            match spares.is_empty() {
+                true => drop(self.queues.remove(&queue)),
+                false => self.turns.push(&queue),
+            }
+            if let Some(piece) = piece {
+                return Some((queue, piece));
+            }
+        }
+        if !self.is_empty() {
+            context.steps.ask(context.now);
+        }
+        None
+    }
+}
+
+impl Spare {
+    fn is_merged(&self) -> bool {
+        matches!(self.fate, Fate::Merge(_))
+    }
+
+    fn stores(&self) -> impl Iterator<Item = &Store> {
+        self.former.stores().iter().chain([&self.copy.store])
+    }
+
+    /// Its tasks without dead letters.
+    fn open(&self) -> Amount {
+        let dead = |it: &Store| Amount {
+            items: it.dead(),
+            bytes: it.dead_bytes(),
+        };
+        self.stores().map(|it| it.amount().less(dead(it))).sum()
+    }
+
+    fn clear_held(&mut self) {
+        self.copy.store.clear_held();
+        self.former.clear_held();
+    }
+
+    /// Takes some tasks out. Returns their piece if they are merged, and whether nothing is left.
+    fn advance<'a>(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        replica_of: impl Fn(Instance, &Bytes) -> Option<&'a QueueCopy>,
+    ) -> (Option<Piece>, bool) {
+        let Self { copy, former, fate } = self;
+        let is_refilled = former.refill(copy);
+        match fate {
+            Fate::Merge(reader) => {
+                if is_refilled {
+                    *reader = Reader::new();
+                }
+                let read = reader.read(copy, context.limits.piece_bytes(), context.now);
+                context
+                    .steps
+                    .spend(read.piece.tasks.len() + read.piece.message_ids.len() / 2);
+                copy.apply(&Change::Gone(read.piece.ids().collect()), context.now);
+                (Some(read.piece), read.is_last && former.stores().is_empty())
+            }
+            Fate::Drop { owner, parks } => {
+                let tasks = copy.store.iter().take(context.steps.allowance());
+                let tasks = Vec::from_iter(tasks.map(|it| it.0));
+                context.steps.spend(tasks.len());
+                // The ids of former tasks have stayed with the replica.
+                let ids = replica_of(*owner, queue).filter(|_| copy.deduplication.is_empty());
+                let ids = ids.unwrap_or(copy);
+                let moved = tasks.iter().filter(|id| !ids.finished.contains(**id));
+                let moved = Vec::from_iter(moved.copied());
+                if let Some(journal) = &mut context.journal {
+                    journal.note_gone(*owner, queue, ids, &moved);
+                    journal.note_removed(queue, &tasks);
+                }
+                if *parks {
+                    context.park(queue, (&copy.store, &ids.deduplication), &moved);
+                }
+                copy.apply(&Change::Gone(tasks), context.now);
+                let is_over = copy.store.len() == 0 && former.stores().is_empty();
+                if is_over {
+                    context.note_dropped(queue);
+                }
+                (None, is_over)
+            }
+        }
+    }
+}
