@@ -2,6 +2,8 @@
 
 #[path = "simulation/absences.rs"]
 mod absences;
+#[path = "simulation/backlogs.rs"]
+mod backlogs;
 #[path = "simulation/disks.rs"]
 mod disks;
 #[path = "simulation/edges.rs"]

@@ -1,5 +1,5 @@
 //! Runs the suites in Python: the scenarios of the three clients, a short test of ordinary
-//! operation, and the findings. The first two use the examples of zmesh-client.
+//! operation, a full mesh, and the findings. The first two use the examples of zmesh-client.
 
 use std::path::Path;
 use std::process::Command;
@@ -41,6 +41,14 @@ fn the_three_clients_behave_alike() {
 #[test]
 fn programs_do_not_notice_what_operators_do() {
     passes(suite("operations").arg("--short"));
+}
+
+/// A disk needs longer for this backlog than it may go without progress.
+#[test]
+fn a_backlog_moves_to_a_slow_disk_that_never_counts_as_failing() {
+    let sizes = "--tasks=450 --task-bytes=120000 --values=300 --queues=30 --disk-rate=4";
+    let phases = ["--limit=60", "--phases", "death", "backup"];
+    passes(suite("full").args(sizes.split(' ')).args(phases));
 }
 
 #[test]

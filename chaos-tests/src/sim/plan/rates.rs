@@ -16,7 +16,7 @@ impl Plan {
         let dice = &mut Dice::new(self.seed ^ 0x4a7e_5000);
         self.disks.rate = dice.pick(&[RATE, 40 * RATE]);
         self.bandwidth = dice.pick(&[RATE, 10 * RATE, 100 * RATE]);
-        match self.nodes <= BACKLOG_NODES && dice.chance(0.0) {
+        match self.nodes <= BACKLOG_NODES && dice.chance(0.05) {
             true => self.with_backlog(),
             false => self,
         }
