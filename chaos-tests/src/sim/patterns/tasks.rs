@@ -43,6 +43,8 @@ pub struct TaskPlan {
     pub failures: f64,
     /// Whether queues have so little memory that pushers are throttled.
     pub is_small: bool,
+    /// The unacked bytes of copies for each peer, unless that is the default.
+    pub window_bytes: Option<usize>,
     /// Whether there are acked and delayed pushes, long jobs and purges.
     pub has_jobs: bool,
     /// Whether workers are slow with tasks that were finished before.
@@ -65,6 +67,7 @@ impl TaskPlan {
             work: dice.time(ms(1), ms(200)),
             failures: dice.pick(&[0.0, 0.0, 0.1]).unwrap_or(0.0),
             is_small: dice.chance(0.2),
+            window_bytes: None,
             has_slow_repeats: dice.chance(0.7),
             has_jobs: false,
             control: None,
@@ -83,6 +86,7 @@ impl TaskPlan {
             work: Duration::from_millis(5),
             failures: 0.0,
             is_small: false,
+            window_bytes: None,
             has_slow_repeats: false,
             has_jobs: false,
             control: None,
@@ -108,6 +112,7 @@ impl TaskPlan {
     /// Limits of the cores.
     pub fn limits(&self) -> Limits {
         let mut limits = Limits::default();
+        limits.window_bytes = self.window_bytes.unwrap_or(limits.window_bytes);
         if self.is_small {
             (limits.queue_tasks, limits.pusher_tasks) = (10, 5);
         }

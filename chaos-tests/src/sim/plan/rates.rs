@@ -16,6 +16,8 @@ impl Plan {
         let dice = &mut Dice::new(self.seed ^ 0x4a7e_5000);
         self.disks.rate = dice.pick(&[RATE, 40 * RATE]);
         self.bandwidth = dice.pick(&[RATE, 10 * RATE, 100 * RATE]);
+        // With a small window, even the queues of an ordinary run move in many pieces.
+        self.tasks.window_bytes = dice.pick(&[None, Some(4 << 10), Some(32 << 10)]).flatten();
         match self.nodes <= BACKLOG_NODES && dice.chance(0.05) {
             true => self.with_backlog(),
             false => self,
@@ -28,6 +30,7 @@ impl Plan {
             let dice = &mut Dice::new(self.seed ^ 0xbac_c109);
             let values = dice.between(10, 30) as usize;
             self.set_backlog(Backlog::of_seconds(60 - values, values));
+            self.tasks.window_bytes = dice.chance(0.5).then_some(512 << 10);
             for fault in [Fault::Kill, Fault::Leave, Fault::PowerFailure] {
                 let mean = dice.time(Time::from_secs(15), Time::from_secs(60));
                 self.faults.push((fault, mean));
