@@ -7,6 +7,7 @@ mod clocks;
 mod full;
 mod jobs;
 mod memory;
+mod moves;
 mod parking;
 mod repairs;
 mod rules;
