@@ -80,7 +80,7 @@ fn a_copy_that_arrives_before_the_disk_is_merged_is_not_written_again() {
         .take_rows(Clocks::new(DAY), NOW)
         .0
         .pop_first()
-        .unwrap();
+        .expect("the partition has changed");
     write(&mut before, (1, 2), TOPICS[1], "new", 2);
     after.merge(partition(), export(&before), NOW);
     after.restore(partition(), (rows, Vec::new()), Clocks::new(DAY), NOW);
