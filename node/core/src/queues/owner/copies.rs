@@ -192,7 +192,7 @@ impl QueueOwner {
         }
     }
 
-    /// An owner waits for pieces. If the queue has gone to another node, an empty one ends its wait.
+    /// An owner waits for pieces. If the queue has gone elsewhere, an empty one ends its wait.
     pub(in crate::queues) fn handle_ask(
         &mut self,
         context: &mut Context,

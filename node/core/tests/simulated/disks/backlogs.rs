@@ -58,13 +58,14 @@ fn a_move_writes_only_the_missing_rows_in_small_batches() {
     // A promotion, a start and a merge of two disks add no row.
     let node = stored.owner();
     let table = stored.kill(node);
-    let node = stored.boot(table);
-    stored.pass(5);
-    stored.mesh.input(node, Input::Joined);
-    stored.mesh.open(node, CLIENT, ClientKind::Dealer);
+    stored.boot(table);
     stored.pass(20);
     assert_eq!(stored.written_tasks(), TASKS);
-    assert_eq!(stored.state(stored.owner()).0, [TASKS, 0]);
+    let queue = stored.mesh.nodes[&stored.owner()]
+        .queues()
+        .queue(b"jobs")
+        .unwrap();
+    assert!(queue.ready == TASKS && queue.replica.unwrap().1);
 }
 
 #[test]

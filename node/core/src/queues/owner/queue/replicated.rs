@@ -14,7 +14,7 @@ use crate::wire::queues::{BATCH_IDS, Change, FinishedIds, Note, Piece, TaskId, b
 
 /// The owner's copy of a queue.
 ///
-/// **Invariant:** only [`ReplicatedCopy::change`] and [`ReplicatedCopy::merge`] add or remove a task.
+/// **Invariant:** only [`Self::change`] and [`Self::merge`] add or remove a task.
 /// So the journal gets each change, and the replica gets it at once or with the backfill.
 #[derive(Debug)]
 pub(super) struct ReplicatedCopy {

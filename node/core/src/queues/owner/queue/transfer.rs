@@ -136,8 +136,8 @@ impl Transfer {
         context.send(self.to, message);
     }
 
-    /// Tells the next owner that more will follow, so that new tasks neither overtake these nor take
-    /// their room.
+    /// Tells the next owner that more will follow, so that new tasks neither overtake these nor
+    /// take their room.
     pub(super) fn announce(&mut self, context: &mut Context, copy: &ReplicatedCopy) {
         if self.is_sent || self.is_announced || !context.knows_backlogs(self.to) {
             return;
