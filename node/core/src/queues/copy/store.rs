@@ -74,6 +74,11 @@ impl Store {
         self.topics.as_deref()
     }
 
+    /// The lanes that may have another next message than at the last call.
+    pub(in crate::queues) fn take_changed_lanes(&mut self) -> Option<BTreeSet<Lane>> {
+        self.topics.as_mut().map(|it| it.take_changed())
+    }
+
     /// The next message of each topic in a lane, in order.
     pub(in crate::queues) fn in_lane(&self, lane: Lane) -> impl Iterator<Item = (TaskId, &Task)> {
         self.at(self.topics.iter().flat_map(move |it| it.heads(lane)))

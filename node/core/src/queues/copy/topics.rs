@@ -1,7 +1,6 @@
 //! An index of a group's messages by their topics, for members that want them in order.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
 use zmesh_zmtp::frames::frames;
 
@@ -44,6 +43,8 @@ pub(in crate::queues) struct Topics {
     /// How many messages each member has. `None` is an unknown member, or a delay.
     holders: BTreeMap<(Topic, Option<WorkerId>), u32>,
     heads: BTreeSet<(Lane, Order)>,
+    /// The lanes whose heads have changed since the last delivery.
+    changed: BTreeSet<Lane>,
 }
 
 impl Topics {
@@ -52,6 +53,7 @@ impl Topics {
         let topic = hash(task);
         if let Some(head) = self.head(topic) {
             self.heads.remove(&head);
+            self.changed.insert(head.0);
         }
         if before == State::Ready {
             self.ready.remove(&(topic, task.order));
@@ -65,17 +67,14 @@ impl Topics {
         } else if let Some(holder) = holder_in(after) {
             *self.holders.entry((topic, holder)).or_default() += 1;
         }
-        self.heads.extend(self.head(topic));
+        if let Some(head) = self.head(topic) {
+            self.heads.insert(head);
+            self.changed.insert(head.0);
+        }
     }
 
-    /// The first lane with messages from this bound on.
-    pub(in crate::queues) fn first_lane(&self, from: Bound<Lane>) -> Option<Lane> {
-        let from = match from {
-            Included(lane) => Included((lane, 0)),
-            Excluded(lane) => Excluded((lane, Order::MAX)),
-            Unbounded => Unbounded,
-        };
-        self.heads.range((from, Unbounded)).next().map(|it| it.0)
+    pub(super) fn take_changed(&mut self) -> BTreeSet<Lane> {
+        std::mem::take(&mut self.changed)
     }
 
     /// The positions of the messages in a lane, in order. Each has another topic.

@@ -36,7 +36,7 @@ pub(super) fn give(
     let (mut dropped, is_arriving) = (0, context.incoming.precedes(copy.name()));
     sticky.end_turn();
     while dropped < MAX_DROPPED
-        && let Some((id, worker_id)) = next(copy.store(), workers, sticky, outage, attempts)
+        && let Some((id, worker_id)) = next(copy.states(), workers, sticky, outage, attempts)
         && !(is_arriving && must_wait(context, copy, chores, id))
     {
         let age = || copy.store().get(id).map(|it| it.age(context.now));
@@ -90,16 +90,21 @@ fn must_wait(context: &Context, copy: &ReplicatedCopy, chores: &Chores, id: Task
 
 /// The next task and its worker. A task has these `attempts`.
 fn next(
-    store: &Store,
+    store: &mut Store,
     workers: &mut WorkerPool,
     sticky: &mut Sticky,
     outage: &Outage,
     attempts: u8,
 ) -> Option<(TaskId, WorkerId)> {
     workers.free().next()?;
-    if let Some(topics) = store.topics().filter(|_| workers.is_any_sticky()) {
-        return sticky.next((store, topics), workers, attempts);
+    if let Some(changed) = store
+        .take_changed_lanes()
+        .filter(|_| workers.is_any_sticky())
+    {
+        sticky.reopen(changed, workers);
+        return sticky.next((store, store.topics()?), workers, attempts);
     }
+    let store = &*store;
     // New tasks show whether the workers are broken, and must not wait behind bad ones.
     if outage.is_suspected()
         && let Some((id, _)) = store.fresh().next()

@@ -1,7 +1,7 @@
 //! Keeps a topic's messages together, for groups whose members ask for this. The next message of a
 //! topic can only go to another member if no member has an earlier one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use super::retry::{MAX_EXAMINED, Retry};
@@ -12,20 +12,43 @@ use crate::wire::queues::TaskId;
 
 /// Which member gets the messages of each topic.
 ///
-/// **Invariant:** an idle topic keeps its member for new messages until the pool changes.
+/// **Invariant:** an idle topic keeps its member for new messages until the pool changes. A lane
+/// that is not open has no message that its member takes.
 #[derive(Debug, Default)]
 pub(super) struct Sticky {
     /// The lane of the last message, and whether its turn is over.
     last: Option<(Lane, bool)>,
     /// The member of each bucket, for this version of the worker pool.
     chosen: BTreeMap<Bucket, WorkerId>,
+    buckets: BTreeSet<(WorkerId, Bucket)>,
     chosen_among: u64,
+    /// The lanes to search. Without this, each report would cost a look at all members.
+    open: BTreeSet<Lane>,
 }
 
 impl Sticky {
     /// The next message comes from another lane, so that each gets its turn.
     pub(super) fn end_turn(&mut self) {
         self.last = self.last.map(|(lane, _)| (lane, true));
+    }
+
+    /// Opens the lanes whose messages have `changed`, and those whose members have.
+    pub(super) fn reopen(&mut self, changed: BTreeSet<Lane>, workers: &mut WorkerPool) {
+        if self.chosen_among != workers.version() {
+            self.chosen_among = workers.version();
+            (self.chosen, self.buckets) = Default::default();
+            self.open.extend((0..=Bucket::MAX).map(Lane::Idle));
+            self.open.extend(workers.iter().map(|it| Lane::Held(*it.0)));
+        }
+        for worker_id in workers.take_changed() {
+            let buckets = self
+                .buckets
+                .range((worker_id, 0)..=(worker_id, Bucket::MAX));
+            self.open.extend(buckets.map(|it| Lane::Idle(it.1)));
+            self.open.insert(Lane::Held(worker_id));
+        }
+        self.open
+            .extend(changed.into_iter().chain([Lane::Redelivered]));
     }
 
     /// The next message and its member. A message has these `attempts`.
@@ -40,28 +63,30 @@ impl Sticky {
             Some((lane, false)) => Included(lane),
             None => Unbounded,
         };
-        let from = |bound| topics.first_lane(bound).or(topics.first_lane(Unbounded));
-        let first = from(start)?;
-        let after = |lane: &Lane| from(Excluded(*lane)).filter(|it| *it != first);
-        std::iter::successors(Some(first), after).find_map(|lane| {
+        loop {
+            let lane = *self
+                .open
+                .range((start, Unbounded))
+                .next()
+                .or(self.open.first())?;
             let next = match lane {
+                _ if store.in_lane(lane).next().is_none() => None,
                 Lane::Redelivered => redelivered((store, topics), workers, attempts),
                 Lane::Idle(bucket) => {
                     first_for(store, workers, lane, self.choose(workers, bucket)?)
                 }
                 Lane::Held(holder) => first_for(store, workers, lane, holder),
-            }?;
-            self.last = Some((lane, false));
-            Some(next)
-        })
+            };
+            if next.is_some() {
+                self.last = Some((lane, false));
+                return next;
+            }
+            self.open.remove(&lane);
+        }
     }
 
     /// The member for the idle topics of a bucket.
     fn choose(&mut self, workers: &WorkerPool, bucket: Bucket) -> Option<WorkerId> {
-        if self.chosen_among != workers.version() {
-            self.chosen_among = workers.version();
-            self.chosen.clear();
-        }
         if let Some(worker_id) = self.chosen.get(&bucket) {
             return Some(*worker_id);
         }
@@ -70,6 +95,7 @@ impl Sticky {
             .max_by_key(|(id, it)| (!it.is_late(), rank(**id, bucket)));
         let worker_id = *ranked?.0;
         self.chosen.insert(bucket, worker_id);
+        self.buckets.insert((worker_id, bucket));
         Some(worker_id)
     }
 }

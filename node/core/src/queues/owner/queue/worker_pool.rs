@@ -172,6 +172,8 @@ pub(in crate::queues::owner) struct WorkerPool {
     picked: u64,
     /// Increases when a worker is added, removed, becomes late or is on time again.
     version: u64,
+    /// In a sticky group: the workers with credit left that have changed since the last delivery.
+    changed: BTreeSet<WorkerId>,
 }
 
 impl WorkerPool {
@@ -182,6 +184,10 @@ impl WorkerPool {
     /// Changes whenever the workers do.
     pub(super) fn version(&self) -> u64 {
         self.version
+    }
+
+    pub(super) fn take_changed(&mut self) -> BTreeSet<WorkerId> {
+        std::mem::take(&mut self.changed)
     }
 
     pub(super) fn is_any_sticky(&self) -> bool {
@@ -218,6 +224,7 @@ impl WorkerPool {
         self.free.remove(&rank(*worker_id, &worker));
         self.version += 1;
         self.sticky -= usize::from(worker.sticky);
+        self.changed.remove(worker_id);
         Some(worker)
     }
 
@@ -228,6 +235,7 @@ impl WorkerPool {
             change(worker);
             if worker.has_credit() {
                 self.free.insert(rank(*worker_id, worker));
+                self.changed.extend((self.sticky > 0).then_some(*worker_id));
             }
         }
     }
@@ -262,10 +270,15 @@ impl WorkerPool {
     pub(super) fn give(&mut self, worker_id: &WorkerId, id: TaskId, number: u64, load: Load) {
         self.picked += 1;
         let picked = self.picked;
+        let was_settled = self.sticky > 0 && !self.changed.contains(worker_id);
         self.change(worker_id, |worker| {
             worker.picked = picked;
             worker.give(id, number, load);
         });
+        // With one more task, a worker takes none that it has refused before.
+        if was_settled {
+            self.changed.remove(worker_id);
+        }
     }
 
     /// A worker has done these tasks. That counts against those that have failed them, unless it
