@@ -180,7 +180,7 @@ impl QueueCopy {
         tasks.filter_map(|id| self.deduplication.key_of(id))
     }
 
-    /// Adds one of its tasks to a piece, with its notes and its message id.
+    /// Adds one of its tasks to a piece, with its notes.
     pub(super) fn export(&self, id: TaskId, task: &Task, piece: &mut Piece, now: Time) {
         piece.tasks.push(task.entry(id));
         piece
@@ -189,10 +189,11 @@ impl QueueCopy {
         piece
             .ages
             .extend(task.entered.age_ms(now).map(|ms| (id, ms)));
-        let key = self.deduplication.key_of(id);
-        piece
-            .message_ids
-            .extend(key.and_then(|it| self.message_id(it, now)));
+    }
+
+    /// The message id of a task, for another copy.
+    pub(super) fn message_id_of(&self, id: TaskId, now: Time) -> Option<MessageId> {
+        self.message_id(self.deduplication.key_of(id)?, now)
     }
 
     /// A message id, for another copy.

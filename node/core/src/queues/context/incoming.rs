@@ -6,7 +6,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use bytes::Bytes;
 
 use crate::copies::Amount;
-use crate::mesh::{Awake, Instance, Mesh, Time};
+use crate::mesh::{AGREEMENT_TIMEOUT, Awake, Instance, Mesh, Time};
 use crate::wire::queues::TaskId;
 
 /// Deliveries wait this long for a node that sends no piece of any queue. Only their order is at
@@ -19,7 +19,7 @@ const MAX_SILENCE: Time = Time::from_secs(10);
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Incoming {
     queues: BTreeMap<Bytes, BTreeMap<Instance, Progress>>,
-    heard_at: BTreeMap<Instance, Awake>,
+    awaited_until: BTreeMap<Instance, Awake>,
 }
 
 /// How much of one copy has arrived.
@@ -45,7 +45,7 @@ impl Incoming {
         from: Instance,
         now: Awake,
     ) -> &mut Progress {
-        self.heard_at.insert(from, now);
+        self.awaited_until.insert(from, now + MAX_SILENCE);
         self.queues
             .entry(queue.clone())
             .or_default()
@@ -69,7 +69,9 @@ impl Incoming {
 
     /// The last piece of a copy has arrived.
     pub(in crate::queues) fn close(&mut self, queue: &Bytes, from: Instance, now: Awake) {
-        self.heard_at.entry(from).and_modify(|at| *at = now);
+        self.awaited_until
+            .entry(from)
+            .and_modify(|at| *at = now + MAX_SILENCE);
         if let Some(senders) = self.queues.get_mut(queue) {
             senders.remove(&from);
             if senders.is_empty() {
@@ -80,11 +82,17 @@ impl Incoming {
 
     /// Stops waiting for nodes that have gone or send nothing.
     pub(in crate::queues) fn expire(&mut self, mesh: &Mesh, now: Awake) {
-        let (before, heard_at) = (self.heard_at.len(), &mut self.heard_at);
-        heard_at.retain(|it, at| *it == mesh.me() || mesh.is_live(*it) && now < *at + MAX_SILENCE);
-        if heard_at.len() < before {
+        let (before, awaited_until) = (self.awaited_until.len(), &mut self.awaited_until);
+        awaited_until.retain(|it, until| {
+            if !mesh.is_live(*it) {
+                // The node with its replica needs a moment to announce the rest.
+                *until = (now + AGREEMENT_TIMEOUT).min(*until);
+            }
+            *it == mesh.me() || now < *until
+        });
+        if awaited_until.len() < before {
             self.queues.retain(|_, senders| {
-                senders.retain(|it, _| heard_at.contains_key(it));
+                senders.retain(|it, _| awaited_until.contains_key(it));
                 !senders.is_empty()
             });
         }
@@ -119,6 +127,11 @@ impl Incoming {
     pub(in crate::queues) fn holds_back(&self, queue: &[u8], id: TaskId) -> bool {
         self.preceding(queue)
             .any(|it| it.arrived.get(&id.origin) < Some(&id.number))
+    }
+
+    /// Whether the finished ids and message ids of a copy may still be on their way.
+    pub(in crate::queues) fn lacks_ids(&self, queue: &[u8]) -> bool {
+        self.preceding(queue).any(|it| it.arrived.is_empty())
     }
 
     /// The room that a queue keeps free. Several copies of it have mostly the same tasks.

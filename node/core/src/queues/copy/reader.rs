@@ -16,7 +16,7 @@ const RANGE_BYTES: usize = 64;
 const PIECE_BYTES: usize = 4096;
 
 /// How far a copy has been read. The finished ids come first, so that the receiver does not deliver
-/// such tasks. The tasks follow in order with their message ids, and then all other message ids.
+/// such tasks. The message ids follow, so that it recognizes resends, and then the tasks in order.
 ///
 /// **Invariant:** positions only rise, so a task that moves or arrives is never behind the reader.
 #[derive(Clone, Debug)]
@@ -29,6 +29,8 @@ pub(in crate::queues) struct Reader {
     /// Tasks with a higher position are left out.
     until: Option<u64>,
     keys: KeyCursor<u128>,
+    /// Tasks with a higher position came too late for `keys`, and take their message ids along.
+    keyed: u64,
 }
 
 /// A piece that was read.
@@ -51,6 +53,7 @@ impl Reader {
             pushed: PUSHED,
             until: None,
             keys: KeyCursor::default(),
+            keyed: 0,
         }
     }
 
@@ -122,6 +125,15 @@ impl Reader {
                 .map(|it| it.ranges.len() * RANGE_BYTES)
                 .sum::<usize>();
         }
+        if matches!(self.keys, KeyCursor::Start) {
+            self.keyed = copy.store.last_position();
+        }
+        while weight < bytes
+            && let Some(key) = copy.deduplication.next_key(&mut self.keys)
+        {
+            piece.message_ids.extend(copy.message_id(key, now));
+            weight += KEY_BYTES;
+        }
         let start = self.clone();
         let is_unread = |it: &(TaskId, &Task)| start.will_read(it.1);
         let merged = copy
@@ -132,6 +144,9 @@ impl Reader {
         let mut tasks = merged.take_while(is_unread).chain(pushed).peekable();
         while let Some((id, task)) = tasks.next_if(|_| weight < bytes) {
             copy.export(id, task, &mut piece, now);
+            if task.position() > self.keyed {
+                piece.message_ids.extend(copy.message_id_of(id, now));
+            }
             *if task.is_merged() {
                 &mut self.merged
             } else {
@@ -140,15 +155,7 @@ impl Reader {
             (amount.items, amount.bytes) = (amount.items + 1, amount.bytes + task.cost());
             weight += TASK_BYTES + task.body.len();
         }
-        while weight < bytes
-            && let Some(key) = copy.deduplication.next_key(&mut self.keys)
-        {
-            let is_sent = matches!(copy.deduplication.tasks(key), [id] if copy.store.contains(*id));
-            if !is_sent {
-                piece.message_ids.extend(copy.message_id(key, now));
-            }
-            weight += if is_sent { RANGE_BYTES } else { KEY_BYTES };
-        }
+
         let has_keys = copy
             .deduplication
             .next_key(&mut self.keys.clone())

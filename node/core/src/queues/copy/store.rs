@@ -50,6 +50,8 @@ pub(in crate::queues) struct Store {
     last: u64,
     /// Only for groups whose members want the messages of a topic together.
     topics: Option<Box<Topics>>,
+    /// They have the tasks up to this position.
+    indexed: Order,
     /// Dead letters often have the same reason, and then share it.
     last_reason: Bytes,
     /// The tasks that it has had since it was last empty or handed some off.
@@ -59,15 +61,18 @@ pub(in crate::queues) struct Store {
 }
 
 impl Store {
-    /// Indexes a group's messages by their topics, from now on.
-    pub(in crate::queues) fn index_topics(&mut self) {
-        if self.topics.is_none() {
-            let mut topics = Box::<Topics>::default();
-            for task in self.tasks.from(0) {
-                topics.change(task, State::Uncommitted, task.state());
-            }
-            self.topics = Some(topics);
+    /// Indexes so many more messages of a group by their topics, and returns how many. If there
+    /// were fewer, all are indexed from now on.
+    pub(in crate::queues) fn index_topics(&mut self, most: usize) -> usize {
+        let (topics, mut count) = (self.topics.get_or_insert_default(), 0);
+        for task in self.tasks.from(self.indexed.saturating_add(1)).take(most) {
+            topics.change(task, State::Uncommitted, task.state());
+            (self.indexed, count) = (task.order, count + 1);
         }
+        if count < most {
+            self.indexed = Order::MAX;
+        }
+        count
     }
 
     pub(in crate::queues) fn topics(&self) -> Option<&Topics> {
@@ -319,7 +324,7 @@ impl Store {
         };
         let due_at = (state == State::Ready).then(|| self.notes.of(id).due_at);
         let state = due_at.flatten().map_or(state, State::Delayed);
-        if let Some(topics) = &mut self.topics {
+        if let Some(topics) = self.topics.as_mut().filter(|_| task.order <= self.indexed) {
             topics.change(task, task.state(), state);
         }
         let ready = match task.tried {

@@ -44,7 +44,9 @@ impl QueueOwner {
             (_, None) => Verdict::Unknown,
             (Inquiry::Identify { key, task }, Some(owned)) => owned.identify(key, task),
             _ if self.unconfirmed.len >= MAX_UNCONFIRMED => Verdict::Later,
-            (_, Some(owned)) if owned.has_chores(context) => Verdict::Later,
+            (_, Some(owned)) if owned.has_chores(context) || context.incoming.lacks_ids(queue) => {
+                Verdict::Later
+            }
             (Inquiry::Cancel(task), Some(owned)) => match owned.cancel(context, task) {
                 Ok(cancellation) => {
                     self.unconfirmed.add(queue, asker, cancellation);

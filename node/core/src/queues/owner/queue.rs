@@ -52,6 +52,7 @@ use super::capacity::Capacity;
 use super::releases::Releases;
 use super::schedule::Watch;
 use crate::mesh::{Awake, Instance, WorkerId};
+use crate::names::groups::GROUP;
 use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::copy::{Ids, QueueCopy, State, Store};
@@ -181,6 +182,7 @@ impl OwnedQueue {
             && !is_outbox
             && self.commits.len() == 0
             && self.redelivery.outage().is_calm()
+            && !self.sweep.is_behind()
     }
 
     /// A pusher's node sends tasks. Returns `false` if tasks before them are missing.
@@ -245,6 +247,10 @@ impl OwnedQueue {
     pub(super) fn register(&mut self, context: &mut Context, node: Instance, new: Registration) {
         if new.credit > 0 {
             self.activity.note_worker(!new.silent);
+        }
+        if new.sticky && self.name().starts_with(GROUP) {
+            self.chores.index_topics();
+            self.chores.advance(context, &mut self.copy);
         }
         let lost = self.consumers.register(context, &mut self.copy, node, new);
         self.handle_lost(context, lost);
@@ -340,7 +346,8 @@ impl OwnedQueue {
         self.redelivery
             .check(context, &mut self.copy, &mut self.consumers);
         self.end_pauses(context);
-        self.handoff.check(context, &self.copy);
+        let is_ready = self.may_send(context);
+        self.handoff.check(context, &mut self.copy, is_ready);
         if context.owns(self.name()) && !context.is_arriving(self.name()) {
             self.sweep.check(context, &mut self.copy);
         }

@@ -22,10 +22,12 @@ impl Store {
 
     /// The keys of a partition that the disk lacks.
     pub(super) fn take_keys(&mut self, partition: u16, clocks: Clocks, now: Time) -> Vec<KeyRow> {
-        let new = self.keys.new.iter_mut();
-        let new =
-            new.flat_map(|it| it.extract_if((partition, 0)..=(partition, u128::MAX), |_| true));
-        let keys = Vec::from_iter(new).into_iter().filter_map(|(_, key)| {
+        let Some(new) = &mut self.keys.new else {
+            return Vec::new();
+        };
+        let taken = Vec::from_iter(new.range((partition, 0)..=(partition, u128::MAX)).copied());
+        taken.iter().for_each(|it| _ = new.remove(it));
+        let keys = taken.into_iter().filter_map(|(_, key)| {
             let it = self.keys.get(partition, key)?;
             Some(KeyRow {
                 partition,

@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use zmesh_core::mesh::{ClientId, Instance, Time};
+use zmesh_core::names::groups;
+use zmesh_core::output::Grouped;
 use zmesh_core::queues::Limits;
 use zmesh_core::wire::queues::{Change, Message};
 
 use super::net::{Net, nodes, owners};
-use crate::support::{member, topology};
+use crate::support::{member, message, topology};
 
 const TASKS: usize = 600;
 const BODY: usize = 500;
@@ -372,4 +374,52 @@ fn a_node_of_link_version_14_gets_only_its_own_messages_and_confirms_only_a_whol
         it.settle();
     }
     it.assert_order(it.third);
+}
+
+#[test]
+fn new_tasks_wait_for_the_replica_of_a_sender_that_dies() {
+    let mut it = Backlog::new();
+    it.drain_owner();
+    it.settle();
+    it.set_ring(&[1, 2, 3]);
+    it.net.send(it.third, WORKER, &["$zmesh.work", "q", "1000"]);
+    it.push(it.third);
+    it.rounds(4);
+    it.kill(it.replica);
+    it.assert_order(it.third);
+}
+
+#[test]
+fn a_sticky_member_gets_a_backlog_that_is_indexed_in_steps() {
+    let mut net = Net::new(
+        1,
+        Limits {
+            window_bytes: WINDOW,
+            ..Limits::default()
+        },
+    );
+    let (queue, bodies) = (
+        groups::name(b"g", b""),
+        Vec::from_iter((0..TASKS).map(|it| it.to_string())),
+    );
+    for body in &bodies {
+        let grouped = Grouped {
+            queue: queue.clone(),
+            body: message(&[b"A", body.as_bytes()]),
+            receipt: None,
+        };
+        net.at(1, |it, now| it.handle_grouped(&[grouped], now));
+    }
+    net.at(1, |it, now| {
+        it.handle_member(ClientId(WORKER), queue, Some(1000), true, now)
+    });
+    assert_eq!(net.nodes[&1].stats().given, 0);
+    net.pass(Time::from_secs(3));
+    let received = net.read(1, ClientId(WORKER));
+    assert!(
+        received
+            .iter()
+            .map(|it| &it[2][..])
+            .eq(bodies.iter().map(String::as_bytes))
+    );
 }

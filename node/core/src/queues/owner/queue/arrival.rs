@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::operations::is_waiting;
 use crate::mesh::{Instance, Time};
 use crate::queues::context::Context;
-use crate::queues::copy::Store;
+use crate::queues::copy::{State, Store};
 use crate::wire::queues::{Message, TaskId};
 
 /// The delay before a queue is handed back to its sender. That probably has the newer ring, and a
@@ -53,10 +53,11 @@ impl Arrival {
         let Some((first, last)) = self.unacked.front().zip(self.unacked.back()) else {
             return false;
         };
-        let waiting = last
-            .tasks
-            .iter()
-            .filter(|id| store.state(**id).is_some_and(is_waiting));
+        let waiting = last.tasks.iter().filter(|id| {
+            store
+                .state(**id)
+                .is_some_and(|it| is_waiting(it) || it == State::Dead)
+        });
         now >= first.at + STALLED_AFTER && waiting.count() <= last.tasks.len() / 2
     }
 

@@ -10,7 +10,7 @@ use crate::wire::queues::{IdRange, TaskId};
 /// Marking so many tasks takes as long as moving one.
 const MARKS_PER_TASK: usize = 8;
 
-/// The ranges of ids whose tasks must still be marked, dropped or put in order.
+/// The tasks that must still be marked, dropped, indexed or put in order.
 ///
 /// **Invariant:** the queue delivers and hands off nothing while any of this is due.
 #[derive(Debug, Default)]
@@ -21,6 +21,8 @@ pub(super) struct Chores {
     finished: VecDeque<IdRange>,
     /// From which number on the tasks of an origin may be out of order.
     misplaced: BTreeMap<u64, u64>,
+    /// A member of a group wants the messages of each topic together.
+    is_indexing: bool,
 }
 
 impl Chores {
@@ -34,6 +36,10 @@ impl Chores {
     pub(super) fn mark(&mut self, range: IdRange) {
         let known = self.unmarked.entry(range.origin).or_insert(range);
         (known.first, known.last) = (known.first.min(range.first), known.last.max(range.last));
+    }
+
+    pub(super) fn index_topics(&mut self) {
+        self.is_indexing = true;
     }
 
     /// Drops the tasks in these ranges of finished ids.
@@ -55,7 +61,10 @@ impl Chores {
     }
 
     pub(super) fn are_due(&self, context: &Context, queue: &[u8]) -> bool {
-        !self.unmarked.is_empty() || !self.finished.is_empty() || self.may_reorder(context, queue)
+        self.is_indexing
+            || !self.unmarked.is_empty()
+            || !self.finished.is_empty()
+            || self.may_reorder(context, queue)
     }
 
     /// Each further piece of a copy could upset the order again.
@@ -72,6 +81,12 @@ impl Chores {
         }
         self.mark_some(context, copy.states());
         self.finish_some(context, copy);
+        if self.is_indexing {
+            let most = context.steps.allowance();
+            let count = copy.states().index_topics(most);
+            context.steps.spend(count);
+            self.is_indexing = count == most;
+        }
         if self.may_reorder(context, copy.name()) {
             self.reorder_some(context, copy);
         }

@@ -11,7 +11,6 @@ use super::replicated::ReplicatedCopy;
 use super::sticky::Sticky;
 use super::worker_pool::{Load, Record, Worker, WorkerPool};
 use crate::mesh::{Instance, WorkerId};
-use crate::names::groups::GROUP;
 use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::copy::State;
@@ -114,9 +113,7 @@ impl Consumers {
         let before = self.pool.remove(&worker_id);
         worker.record = before.as_ref().map_or(Record::new(now), |it| it.record);
         let before = before.unwrap_or_default();
-        if registration.sticky && copy.name().starts_with(GROUP) {
-            copy.states().index_topics();
-        }
+
         let mut lost: Vec<TaskId> = had.difference(&holding).copied().collect();
         for (id, number) in before.tasks().filter(|(id, _)| !holding.contains(id)) {
             match before.is_link_new || number <= registration.heard {

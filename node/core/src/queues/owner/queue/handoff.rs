@@ -47,6 +47,11 @@ impl Handoff {
         matches!(&self.phase, Phase::Staying)
     }
 
+    /// Whether pieces for this node wait for the window.
+    pub(super) fn is_sending_to(&self, node: Instance) -> bool {
+        matches!(&self.phase, Phase::Moving(it) if it.to() == node && !it.is_sent())
+    }
+
     /// The transfer to this node, if one is under way.
     pub(super) fn transfer_to(&mut self, node: Instance) -> Option<&mut Transfer> {
         match &mut self.phase {
@@ -113,9 +118,17 @@ impl Handoff {
     }
 
     /// Repeats pieces whose acks are late.
-    pub(super) fn check(&mut self, context: &mut Context, copy: &ReplicatedCopy) {
+    pub(super) fn check(
+        &mut self,
+        context: &mut Context,
+        copy: &mut ReplicatedCopy,
+        is_ready: bool,
+    ) {
         if let Phase::Moving(transfer) = &mut self.phase {
             transfer.check(context, copy);
+            if is_ready && context.mesh.is_unreachable() {
+                transfer.send_blindly(context, copy);
+            }
         }
     }
 

@@ -18,17 +18,25 @@ const SWEPT_TASKS: usize = 4096;
 pub(super) struct Sweep {
     after: Order,
     due_at: Time,
+    is_behind: bool,
 }
 
 impl Sweep {
+    /// Whether the last check has left old tasks at the front.
+    pub(super) fn is_behind(&self) -> bool {
+        self.is_behind
+    }
+
     /// Drops the old tasks at the front, and those in the next part of the queue.
     pub(super) fn check(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
+        self.is_behind = false;
         let (Some(max), now) = (limit(context, copy), context.now) else {
             return;
         };
         let is_old = |it: &(TaskId, &Task)| is_waiting(it.1.state()) && it.1.age(now) >= max;
         let front = copy.store().fresh().take_while(is_old).take(BATCH_IDS);
-        let front = front.map(|it| it.0).collect();
+        let front = Vec::from_iter(front.map(|it| it.0));
+        self.is_behind = front.len() == BATCH_IDS;
         drop_tasks(context, copy, front);
         if now >= self.due_at {
             let part = Vec::from_iter(copy.store().after(self.after).take(SWEPT_TASKS));

@@ -22,7 +22,7 @@ impl OwnedQueue {
     }
 
     /// Whether its tasks can be sent with their final marks and in their final order.
-    fn may_send(&self, context: &Context) -> bool {
+    pub(super) fn may_send(&self, context: &Context) -> bool {
         !context.is_merging(self.name()) && !self.has_chores(context)
     }
 
@@ -131,9 +131,10 @@ impl OwnedQueue {
 
     /// Whether the queue belongs to a node that does not know of this copy yet.
     pub(in crate::queues::owner) fn delays_handoff(&self, context: &Context, to: Instance) -> bool {
-        (self.arrival.has_unacked() || self.store().len() > 0)
+        let is_waiting = (self.arrival.has_unacked() || self.store().len() > 0)
             && self.handoff.is_staying()
-            && context.owner_of(self.name()) == to
+            && context.owner_of(self.name()) == to;
+        is_waiting || self.handoff.is_sending_to(to) && !context.knows_backlogs(to)
     }
 
     /// Repeats the unacked pieces of a hand-off to this node.

@@ -169,9 +169,12 @@ impl ReplicatedCopy {
         });
         for tasks in batches(tasks, |it| it.1.body.len()) {
             let mut piece = Piece::default();
-            tasks
-                .into_iter()
-                .for_each(|(id, it)| copy.export(id, it, &mut piece, context.now));
+            for (id, task) in tasks {
+                copy.export(id, task, &mut piece, context.now);
+                piece
+                    .message_ids
+                    .extend(copy.message_id_of(id, context.now));
+            }
             self.feeds.send(context, &self.name, as_change(piece));
         }
     }

@@ -79,6 +79,10 @@ impl Transfer {
         self.is_sent && self.unacked.is_empty()
     }
 
+    pub(super) fn is_sent(&self) -> bool {
+        self.is_sent
+    }
+
     /// Whether the whole copy is still to be sent.
     pub(super) fn is_unread(&self) -> bool {
         self.reader.is_at_start()
@@ -101,6 +105,13 @@ impl Transfer {
             if !self.is_sent {
                 self.send_piece(context, copy);
             }
+        }
+    }
+
+    /// No ack can reach an unreachable node, so only the link limits its pace.
+    pub(super) fn send_blindly(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
+        if self.unacked.is_empty() || !context.outbox.is_handing_off(self.to) {
+            self.send_asked(context, copy);
         }
     }
 
