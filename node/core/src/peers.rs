@@ -53,6 +53,10 @@ pub(crate) struct Peers<T, A> {
 
 /// What a message means for the session that it arrives in.
 #[derive(Debug)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "a box would cost each message an allocation"
+)]
 pub(crate) enum Arrival {
     /// A new session begins. Messages of the last one may be lost.
     Began,

@@ -100,8 +100,9 @@ impl Owner {
         replicas: &mut Replicas,
         claims: &Claims,
     ) {
-        let free = self.held.extract_if(.., |key, _| !claims.contains(key.1));
-        let mut held = stamping::sorted(free.map(|it| it.1));
+        let free = self.held.keys().filter(|key| !claims.contains(key.1));
+        let free = Vec::from_iter(free.copied());
+        let mut held = stamping::sorted(free.iter().filter_map(|it| self.held.remove(it)));
         // An origin that is gone may have had its records acked elsewhere, so they are older.
         held.sort_by_key(|it| context.mesh.is_live(it.record.origin));
         for arrival in held {
