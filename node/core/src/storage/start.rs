@@ -19,7 +19,7 @@ pub const START_WAIT: Time = Time::from_secs(10);
 
 /// One step merges about this many tasks or topics. In between, the node
 /// answers its peers.
-const STEP: usize = 2000;
+const STEP: usize = 1000;
 
 /// A value counts once more for so many of its bytes, and so many ids count as one row.
 const BYTES_PER_ROW: usize = 2048;

@@ -6,6 +6,7 @@ use tokio::sync::{Notify, oneshot};
 use zmesh_core::disk::Rows;
 
 use super::Driver;
+use super::turn::USUAL;
 use crate::disk::Writer;
 use crate::report;
 
@@ -75,9 +76,16 @@ async fn follow_loss(driver: &Driver, writer: &Writer) {
 
 /// Changes accumulate while a batch is being written.
 async fn write_batches(driver: &Driver, writer: &Writer, due: &Notify) {
+    let mut was_long = false;
     loop {
         due.notified().await;
+        if was_long {
+            // The acks of the last batch go out, and new requests come in, before the next one.
+            tokio::task::yield_now().await;
+        }
+        let start = driver.now();
         let mut next = driver.input(|core, now| core.take_batch(now));
+        was_long = driver.now() >= start + USUAL;
         while let Some(batch) = next {
             let Some(written) = writer.write(batch).await else {
                 return tracing::error!("the disk thread has ended: this is a bug");

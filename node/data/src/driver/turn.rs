@@ -20,6 +20,10 @@ const WRITE_BYTES: u64 = 8 << 10;
 /// A turn ends after this time in any case. One read can contain ten thousand subscriptions.
 const LONGEST: Time = Time::from_millis(20);
 
+/// A turn that saves no writes by going on ends after this time. Reads with pieces of copies take
+/// long, and an ack waits for several turns at each node.
+pub(super) const USUAL: Time = Time::from_millis(4);
+
 /// So many subscriptions of closed connections end in a turn, which takes a few milliseconds.
 const ENDING_PREFIXES: usize = 2048;
 
@@ -61,13 +65,21 @@ impl ReadTurn {
         self.count_read(Totals::of(driver))
     }
 
+    /// Whether the sockets should be polled before the connection goes on.
+    pub(crate) fn is_long(&self, driver: &Driver) -> bool {
+        driver.now() >= self.start.time + USUAL
+    }
+
     fn count_read(&mut self, now: Totals) -> bool {
         self.reads += 1;
         let woken = now.woken_clients - self.start.woken_clients;
         let bytes = now.matched_bytes - self.start.matched_bytes;
         let has_small_writes = bytes > 0 && bytes < woken * WRITE_BYTES;
-        let most = if has_small_writes { MOST_READS } else { READS };
-        self.reads < most && now.time < self.start.time + LONGEST
+        let (most, time) = match has_small_writes {
+            true => (MOST_READS, LONGEST),
+            false => (READS, USUAL),
+        };
+        self.reads < most && now.time < self.start.time + time
     }
 }
 
@@ -149,7 +161,7 @@ mod tests {
 
     #[test]
     fn slow_reads_end_a_turn() {
-        assert_eq!(reads(LONGEST, 0, 0), 1);
+        assert_eq!(reads(USUAL, 0, 0), 1);
         assert_eq!(reads(LONGEST / 10, READ_BYTES, 10_000), 10);
     }
 }

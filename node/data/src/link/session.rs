@@ -313,7 +313,10 @@ impl<'a> Link<'a> {
                 }
             }
             if self.pipe.is_drained() {
-                after_woken_tasks().await;
+                match turn.is_long(self.driver) {
+                    true => tokio::task::yield_now().await,
+                    false => after_woken_tasks().await,
+                }
                 return Ok(());
             }
             if !turn.continues(self.driver) {
