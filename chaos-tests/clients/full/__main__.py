@@ -21,6 +21,7 @@ def main() -> int:
         ("values", 900_000, "last values of 100 bytes"),
         ("queues", 9000, "queues with one delayed task"),
         ("disk-rate", 40, "MB that a disk writes in a second, or 0 for no limit"),
+        ("drain", 120, "seconds of drain-timeout; with 30, as by default, drains end early"),
         ("limit", 240, "seconds after which a phase has failed, and the next one begins"),
     ]:
         parser.add_argument(f"--{name}", type=int, default=default, help=f"{text} ({default})")
@@ -32,7 +33,7 @@ def main() -> int:
     place = lab.Lab(options)
     hosts.prepare(place)
     data = Data(options.tasks, options.task_bytes, options.values, options.queues)
-    mesh = Mesh(place, data, int(options.disk_rate * MB), options.limit)
+    mesh = Mesh(place, data, int(options.disk_rate * MB), options.limit, options.drain)
     try:
         phases.run(mesh, options.phases, options.older)
     finally:

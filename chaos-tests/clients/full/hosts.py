@@ -66,10 +66,10 @@ class Host(lab.Node):
         self._note_last_sight()
         self.process.popen.kill()
 
-    def drain(self) -> int:
+    def drain(self, seconds: float) -> int:
         """Returns the exit code. Like systemd, it kills a node that does not end."""
         self.process.popen.terminate()
-        deadline = time.monotonic() + lab.TIMEOUT
+        deadline = time.monotonic() + seconds
         while self.process.runs() and time.monotonic() < deadline:
             self._note_last_sight()
             time.sleep(0.05)

@@ -48,7 +48,9 @@ class Phase:
 
 
 class Mesh:
-    def __init__(self, place: lab.Lab, data: Data, disk_rate: int, limit_seconds: float) -> None:
+    def __init__(
+        self, place: lab.Lab, data: Data, disk_rate: int, limit_seconds: float, drain_seconds: int
+    ) -> None:
         self.lab, self.data, self.traffic = place, data, Traffic()
         self.nodes: list[Host] = []
         self.failures: list[str] = []
@@ -58,6 +60,7 @@ class Mesh:
         self._hosts: dict[str, Host] = {}
         self._disk_rate, self._limit_seconds = disk_rate, limit_seconds
         self._settings = {**_settings_of_init(place), **ADDED_SETTINGS}
+        self.drain_seconds, self._settings["drain-timeout"] = drain_seconds, f"{drain_seconds}s"
         self._password = place.run("key", "--http-password", KEY)
         self._phase = Phase("start", time.time(), 0)
 

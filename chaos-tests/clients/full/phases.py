@@ -68,7 +68,7 @@ def restart_owner(mesh: Mesh) -> None:
 
 def _restart(mesh: Mesh, node: hosts.Host) -> None:
     mesh.do_without(node)
-    start, code = time.monotonic(), node.drain()
+    start, code = time.monotonic(), node.drain(mesh.drain_seconds + 15)
     print(f"  {node.name} has drained for {time.monotonic() - start:.1f} s, exit code {code}")
     node.start()
 

@@ -290,7 +290,7 @@ pub(super) fn failure_text(report: &report::Drain, circumstances: Circumstances)
     }
     if report.topics > 0 {
         let topics = counted(report.topics, "topic");
-        left.push(format!("{topics} whose last values no other node has"));
+        left.push(format!("{topics} whose last values are not handed off"));
     }
     if report.unsynced {
         left.push("changes that its disk has not synced".into());
