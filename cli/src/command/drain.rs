@@ -188,7 +188,7 @@ fn left(report: &Drain) -> String {
         (
             report.topics,
             "topic",
-            "whose last values no other node has",
+            "whose last values are not handed off",
         ),
     ];
     let counts = counts.into_iter().filter(|(count, ..)| *count > 0);
