@@ -3,6 +3,7 @@
 mod clients;
 
 use zmesh_core::settings::TopicRule;
+use zmesh_core::wire::{self, Carried};
 
 use self::clients::{Reader, Sender, Worker};
 use super::Time;
@@ -23,7 +24,7 @@ pub const RATE: u64 = 1 << 20;
 /// The last frame of each task and value. Few large ones are cheaper to simulate than many.
 static BALLAST: [u8; 32 << 10] = [0x5a; 32 << 10];
 
-/// A move is over when links and disks have been almost idle for this time.
+/// A move is over when links and disks have had no piece of it for this time.
 const REST: Time = Time::from_secs(5);
 
 /// The backlog of a run. Most runs have an empty one.
@@ -95,14 +96,13 @@ impl World {
 
     /// Waits while a backlog moves. No node is asked, so a move that is stuck excuses no loss.
     pub fn await_move(&mut self) {
-        let moved = |world: &Self| world.sent_bytes() + world.watch.counts.disk_bytes;
         let end = self.now + self.plan.backlog.convergence();
         while !self.plan.backlog.is_empty() {
-            let before = moved(self);
+            let before = self.watch.counts.pieces;
             self.run(REST);
             let mut disks = self.processes.values().flat_map(|it| &it.data);
             let is_writing = disks.any(|it| it.disk.iter().any(|it| it.batch_bytes() > RATE));
-            if moved(self) - before < RATE && !is_writing {
+            if self.watch.counts.pieces == before && !is_writing {
                 return;
             } else if self.now > end {
                 return (self.watch).report(Kind::NotConverged, "the backlog keeps moving".into());
@@ -123,5 +123,30 @@ impl World {
         }) {
             (self.watch).report(Kind::Unanswered, "the get of the backlog has failed".into());
         }
+    }
+}
+
+/// Whether a batch of this size has more than the ordinary traffic of a run.
+pub(super) fn is_bulk(bytes: u64) -> bool {
+    bytes >= RATE / 4
+}
+
+/// Whether a message carries tasks or values of a backlog to another copy.
+pub(super) fn is_piece(message: &Carried) -> bool {
+    use wire::queues::{Change, Message};
+    match message {
+        Carried::Queue(
+            Message::Handoff { .. }
+            | Message::Replicate {
+                change: Change::Backlog(_),
+                ..
+            },
+        ) => true,
+        Carried::Kept(_) => {
+            let mut bytes = 0;
+            wire::encode_carried(message, |part| bytes += part.len());
+            bytes >= BALLAST.len()
+        }
+        _ => false,
     }
 }

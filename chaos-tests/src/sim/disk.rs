@@ -114,7 +114,7 @@ impl Disk {
             return;
         };
         let bytes = volume::written_bytes(&batch.rows) as u64;
-        outside.watch.counts.disk_bytes += bytes;
+        outside.watch.counts.pieces += u64::from(super::backlog::is_bulk(bytes));
         let synced_at = now + self.time_for(bytes) + outside.dice.time(Time::ZERO, self.sync);
         (self.writing, self.part_from) = (Some((batch, synced_at)), now);
     }

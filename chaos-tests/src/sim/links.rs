@@ -309,6 +309,7 @@ impl Links {
                 Some(peer) => {
                     let message = wire::decode(&chunk, &span).ok()?;
                     outside.watch.trace_link(self.process, peer, &message);
+                    outside.watch.counts.pieces += u64::from(super::backlog::is_piece(&message));
                     if let Err(error) = core.handle_message(peer, message, now) {
                         outside.watch.rejected_message(peer, error);
                         return None;

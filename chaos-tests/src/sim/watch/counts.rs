@@ -84,8 +84,8 @@ pub struct Counts {
     pub failed_requests: u64,
     /// Operations that had to succeed in their usual time beside a fault, by kind.
     pub judged: BTreeMap<Operation, u64>,
-    /// Bytes that nodes have passed to their disks.
-    pub disk_bytes: u64,
+    /// Pieces of copies on links, and batches for disks with a part of a backlog.
+    pub pieces: u64,
     /// Events of the simulation.
     pub events: u64,
 }
@@ -138,7 +138,7 @@ impl Counts {
         self.gets += other.gets;
         self.requests += other.requests;
         self.failed_requests += other.failed_requests;
-        self.disk_bytes += other.disk_bytes;
+        self.pieces += other.pieces;
         self.events += other.events;
     }
 }
