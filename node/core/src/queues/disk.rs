@@ -3,6 +3,7 @@
 mod journal;
 mod parked;
 mod replaced;
+mod rewrites;
 mod rows;
 mod stored;
 

@@ -10,6 +10,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
+use super::rewrites::Rewrites;
 use super::stored::is_disputed;
 use super::{Replaced, Stored, rows};
 use crate::copies::SyncBarrier;
@@ -17,7 +18,7 @@ use crate::disk::{QueueRows, RecentIds, Rows, TaskRow};
 use crate::mesh::{Instance, Mesh, Time};
 use crate::queues::context::Acks;
 use crate::queues::copy::{Finished, QueueCopy, Store};
-use crate::wire::queues::{Change, Piece, TaskId};
+use crate::wire::queues::{Change, Note, Piece, TaskId};
 
 /// Each batch adds a row with its finished ids. A queue's rows are replaced by one when there are
 /// this many, plus one for every so many ranges.
@@ -32,8 +33,8 @@ const BACKLOG_POSITIONS: u64 = 1 << 22;
 
 /// The journal of a node with a disk.
 ///
-/// **Invariant:** each change after `synced` is in one of the `batches`. An ack stays with the
-/// batch that has its change, and only leaves when that is synced.
+/// **Invariant:** each new task and finished id after `synced` is in one of the `batches`. An ack
+/// stays with the batch that has its change, and only leaves when that is synced.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Journal {
     batches: SyncBarrier<Unsynced>,
@@ -52,7 +53,8 @@ pub(in crate::queues) struct Journal {
     disputed: HashSet<TaskId, FixedState>,
     /// The positions for merged tasks, which precede the tasks that are pushed while they arrive.
     positions: BTreeMap<Bytes, Range<u64>>,
-    /// The last batch has left erasures.
+    rewrites: Rewrites,
+    /// The last batch has left erasures or rewrites.
     is_behind: bool,
 }
 
@@ -120,7 +122,7 @@ impl Journal {
             Change::Gone(tasks) | Change::HandedOff(tasks) => {
                 self.note_removed(queue, tasks);
             }
-            Change::Attempt { id, .. } => changed.note_tasks([*id]),
+            Change::Attempt { id, .. } => self.rewrites.add(queue, *id),
             Change::Reset => drop(self.positions.remove(queue)),
             Change::Seen(_) | Change::Forget => {}
             Change::Add(retired) => match *retired {},
@@ -128,20 +130,20 @@ impl Journal {
     }
 
     fn note_piece(&mut self, queue: &Bytes, piece: &Piece, now: Time) {
-        let stored = std::mem::take(&mut self.stored);
-        let changed = self.queue(queue);
+        let (stored, queues) = (&self.stored, &mut self.batches.next_mut().queues);
+        let changed = queues.entry(queue.clone()).or_default();
         let ids = piece.ids().filter(|id| !stored.tasks.contains(id));
         changed.note_tasks(ids);
         if !piece.notes.is_empty() {
             // A note without its task changes a task that the copy had before.
             let new = HashSet::<_, FixedState>::from_iter(piece.ids());
-            changed.note_tasks(
-                piece
-                    .notes
-                    .iter()
-                    .map(|it| it.0)
-                    .filter(|id| !new.contains(id)),
-            );
+            for (id, note) in piece.notes.iter().filter(|it| !new.contains(&it.0)) {
+                match note {
+                    // An operator waits for the retry of a dead letter.
+                    Note::Retries(_) => changed.note_tasks([*id]),
+                    _ => self.rewrites.add(queue, *id),
+                }
+            }
         }
         let keys = piece.message_ids.iter().map(|it| it.key);
         changed
@@ -151,7 +153,6 @@ impl Journal {
             .finished
             .iter()
             .for_each(|ids| changed.finished.merge(ids, now));
-        self.stored = stored;
     }
 
     /// Notes that tasks leave a copy.
@@ -229,7 +230,10 @@ impl Journal {
     ) {
         let mut next = std::mem::take(self.batches.next_mut());
         next.seq = seq;
-        let mut removed = self.take_removed(&mut next);
+        let (mut removed, share) = (self.take_removed(&mut next), self.rewrites.share());
+        for queue in self.rewrites.queues() {
+            next.queues.entry(queue.clone()).or_default();
+        }
         for (queue, changed) in &mut next.queues {
             let mut changed = std::mem::take(changed);
             let mut rows = QueueRows::default();
@@ -240,6 +244,7 @@ impl Journal {
             changed.note_tasks(removed.filter(|id| {
                 self.disputed.contains(id) || !stores.iter().any(|it| it.contains(*id))
             }));
+            changed.note_tasks(self.rewrites.take(queue, &stores, share));
             for id in changed.tasks {
                 let task = self.task_row(queue, &stores, id, batch, now);
                 rows.tasks.push(((id.origin, id.number), task));
@@ -259,6 +264,7 @@ impl Journal {
                 .extend((!ids.is_empty()).then(|| (queue.clone(), ids)));
             batch.queues.insert(queue.clone(), rows);
         }
+        self.is_behind = !self.removed.is_empty() || !self.rewrites.is_empty();
         *self.batches.next_mut() = next;
     }
 
@@ -281,7 +287,6 @@ impl Journal {
                 entry.remove();
             }
         }
-        self.is_behind = !self.removed.is_empty();
         taken
     }
 

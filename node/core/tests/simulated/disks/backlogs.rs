@@ -96,7 +96,7 @@ fn a_disk_that_was_filled_between_pushes_has_the_order_of_the_queue() {
     // It would wait for the others.
     table.remove(&[1][..]);
     let node = stored.boot(table);
-    stored.pass(5);
+    stored.pass(10);
     let tasks = stored.mesh.nodes[&node]
         .queues()
         .stored_tasks(&"jobs".into());
@@ -120,4 +120,32 @@ fn tasks_that_are_due_together_become_ready_in_steps() {
         ready.windows(2).all(|it| it[1] - it[0] < TASKS / 2),
         "{ready:?}"
     );
+}
+
+#[test]
+fn the_failures_of_a_whole_backlog_reach_the_disk_in_small_batches() {
+    let mut stored = Stored::new(1);
+    stored.push_backlog(1, "0");
+    stored.stalled = Some(1);
+    stored
+        .mesh
+        .send_frames(1, CLIENT, &[b"$zmesh.work", b"jobs", b"1000"]);
+    for _ in 0..TASKS / 1000 {
+        for task in stored.mesh.read(1, CLIENT) {
+            stored
+                .mesh
+                .send_frames(1, CLIENT, &[b"$zmesh.reject", &task[0], b"no"]);
+        }
+    }
+    stored.stalled = None;
+    stored.pass(3);
+    assert!(
+        stored.task_rows.iter().all(|it| it[0] < TASKS / 4),
+        "{:?}",
+        stored.task_rows
+    );
+    let table = stored.kill(1);
+    let node = stored.boot(table);
+    stored.pass(10);
+    assert_eq!(stored.mesh.nodes[&node].queues().stats().dead, TASKS);
 }

@@ -1,0 +1,58 @@
+//! Stored tasks whose attempts or notes have changed. No ack waits for their rows, and a broken
+//! worker changes a whole backlog within seconds. So each batch takes only a few.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use crate::queues::copy::Store;
+use crate::wire::queues::TaskId;
+
+/// What the rewritten rows of a batch may take. Each queue gets at least one.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// **Invariant:** each queue has a task.
+#[derive(Debug, Default)]
+pub(super) struct Rewrites(BTreeMap<Bytes, BTreeSet<TaskId>>);
+
+impl Rewrites {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn queues(&self) -> impl Iterator<Item = &Bytes> {
+        self.0.keys()
+    }
+
+    /// The bytes for each queue in the next batch.
+    pub(super) fn share(&self) -> usize {
+        BATCH_BYTES.div_ceil(self.0.len().max(1))
+    }
+
+    pub(super) fn add(&mut self, queue: &Bytes, id: TaskId) {
+        self.0.entry(queue.clone()).or_default().insert(id);
+    }
+
+    /// Takes the tasks of a queue for these bytes. Those that have left need no row.
+    pub(super) fn take(
+        &mut self,
+        queue: &Bytes,
+        stores: &[&Store],
+        mut bytes: usize,
+    ) -> Vec<TaskId> {
+        let (Some(waiting), mut taken) = (self.0.get_mut(queue), Vec::new()) else {
+            return Vec::new();
+        };
+        while bytes > 0
+            && let Some(id) = waiting.pop_first()
+        {
+            let task = stores.iter().find_map(|it| it.get(id));
+            bytes = bytes.saturating_sub(task.map_or(size_of::<TaskId>(), |it| it.cost()));
+            taken.extend(task.map(|_| id));
+        }
+        if waiting.is_empty() {
+            self.0.remove(queue);
+        }
+        taken
+    }
+}
