@@ -341,6 +341,6 @@ impl Queues {
         if self.context.mesh.stops_on_disk() {
             return self.pushes.len();
         }
-        self.pushes.len() + self.owned_tasks() + self.replicas.tasks_at_risk(&self.context)
+        self.pushes.len() + self.owner.tasks_left() + self.replicas.tasks_at_risk(&self.context)
     }
 }

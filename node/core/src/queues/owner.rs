@@ -88,6 +88,19 @@ impl QueueOwner {
         moving
     }
 
+    /// The tasks that no next owner has acked. Some acked ones may have ended here, so a queue with
+    /// tasks counts at least one.
+    pub(super) fn tasks_left(&self) -> usize {
+        let counts = self
+            .queues
+            .all()
+            .values()
+            .map(|it| (it.store().len(), it.moved_tasks()));
+        counts
+            .map(|(all, moved)| all.saturating_sub(moved).max(all.min(1)))
+            .sum()
+    }
+
     /// Whether there is nothing to check.
     pub(super) fn is_empty(&self) -> bool {
         self.queues.all().is_empty() && self.unconfirmed.is_empty()

@@ -67,7 +67,16 @@ pub(in crate::control) async fn gather(
             it.owner.clone(),
         )
     });
-    all.queues.dedup_by(|one, other| one.name == other.name);
+    all.queues.dedup_by(|other, kept| {
+        let is_same = other.name == kept.name;
+        // The workers go to the next owner long before the end of a backlog.
+        if is_same && kept.workers.is_empty() && !other.workers.is_empty() {
+            std::mem::swap(other, kept);
+            (kept.ready, kept.delayed, kept.dead, kept.bytes) =
+                (other.ready, other.delayed, other.dead, other.bytes);
+        }
+        is_same
+    });
     Ok(all)
 }
 

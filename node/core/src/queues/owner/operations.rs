@@ -145,10 +145,15 @@ impl QueueOwner {
         queues.map(|it| self.stats_of(context, it)).collect()
     }
 
+    /// The queues whose health this node judges.
+    fn in_service(&self) -> impl Iterator<Item = &OwnedQueue> {
+        self.queues.active().filter(|it| it.moved_tasks() == 0)
+    }
+
     /// At most `max` queues: first those that are stopped or lack workers or a replica, then those
     /// with the most tasks.
     pub(in crate::queues) fn busiest(&self, context: &Context, max: usize) -> Vec<QueueStats> {
-        let mut queues: Vec<&OwnedQueue> = self.queues.active().collect();
+        let mut queues: Vec<&OwnedQueue> = self.in_service().collect();
         queues.sort_by_cached_key(|owned| Reverse(owned.urgency()));
         queues
             .into_iter()
@@ -174,7 +179,7 @@ impl QueueOwner {
     /// The `max` queues whose oldest ready tasks have waited longest, with these times.
     pub(in crate::queues) fn oldest(&self, max: usize, now: Time) -> Vec<(Bytes, Time)> {
         let age = |it: &OwnedQueue| Some((it.name().clone(), it.store().longest_wait(now)?));
-        let mut queues = Vec::from_iter(self.queues.active().filter_map(age));
+        let mut queues = Vec::from_iter(self.in_service().filter_map(age));
         queues.sort_by_key(|it| Reverse(it.1));
         queues.truncate(max);
         queues

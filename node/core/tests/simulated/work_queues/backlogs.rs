@@ -423,3 +423,13 @@ fn a_sticky_member_gets_a_backlog_that_is_indexed_in_steps() {
             .eq(bodies.iter().map(String::as_bytes))
     );
 }
+
+#[test]
+fn a_former_owner_counts_down_and_misses_no_workers() {
+    let mut it = Backlog::new();
+    it.drain_owner();
+    it.rounds(8);
+    let former = &it.net.nodes[&it.owner];
+    assert!((2..TASKS).contains(&former.tasks_left()));
+    assert!(former.busiest(1).is_empty() && former.stats().unattended == 0);
+}

@@ -26,6 +26,11 @@ impl OwnedQueue {
         !context.is_merging(self.name()) && !self.has_chores(context)
     }
 
+    /// How many of its tasks the next owner has acked. That node has the workers then.
+    pub(in crate::queues::owner) fn moved_tasks(&self) -> usize {
+        self.handoff.acked().items
+    }
+
     /// Adds the tasks that are not where they belong.
     pub(in crate::queues::owner) fn add_moving(&self, moving: &mut Moving) {
         let all = self.store().amount();
