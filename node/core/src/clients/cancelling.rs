@@ -33,8 +33,8 @@ fn explain(error: InquiryError) -> (&'static str, &'static str) {
     match error {
         InquiryError::Late => (
             "timeout",
-            "the cancellation is not confirmed, because a node does not answer or data is \
-             missing. It may still take effect: send it again",
+            "the cancellation is not confirmed, because the queue is moving, a node does not \
+             answer or data is missing. It may still take effect: send it again",
         ),
         InquiryError::Leaving => (
             "busy",

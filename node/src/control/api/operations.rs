@@ -123,8 +123,10 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
         }
         if start.elapsed() >= TIMEOUT {
             let open = open.join(", ");
-            let text =
-                format!("{tasks} tasks are changed, but it is not complete at {open}: try again\n");
+            let text = format!(
+                "{tasks} tasks are changed, but it is not complete at {open}: try again. \
+                 If the queue is moving, wait until `zmesh check` no longer says so\n"
+            );
             return Ok((StatusCode::SERVICE_UNAVAILABLE, text).into_response());
         }
         tokio::time::sleep(10 * POLL_INTERVAL).await;
