@@ -11,12 +11,26 @@ use crate::wire::queues::TaskId;
 /// The most entries of a chunk.
 const CHUNK: usize = 256;
 
-/// Some numbers of one origin, each with its value.
-type Chunk<V> = VecDeque<(u64, V)>;
+/// The part of a number that an entry stores. Each byte counts in a backlog of small tasks.
+const LOW_BITS: u64 = (1 << 24) - 1;
+
+/// Some numbers of one origin that have the same high bits, each with its value.
+#[derive(Debug)]
+struct Chunk<V: Copy> {
+    high: u64,
+    entries: VecDeque<Entry<V>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+#[repr(C, packed)]
+struct Entry<V: Copy> {
+    low: [u8; 3],
+    value: V,
+}
 
 /// **Invariant:** the numbers of an origin rise through its chunks. No chunk or origin is empty.
 #[derive(Debug, Default)]
-pub(super) struct Index<V> {
+pub(super) struct Index<V: Copy> {
     origins: BTreeMap<u64, VecDeque<Chunk<V>>>,
     len: usize,
 }
@@ -29,28 +43,34 @@ impl<V: Copy> Index<V> {
     pub(super) fn get(&self, id: TaskId) -> Option<V> {
         let chunks = self.origins.get(&id.origin)?;
         let (chunk, at) = find(chunks, id.number);
-        Some(chunks[chunk][at.ok()?].1)
+        Some(chunks[chunk].entries[at.ok()?].value)
     }
 
     /// Adds an id, or replaces its value.
     pub(super) fn insert(&mut self, id: TaskId, value: V) {
-        let (chunks, entry) = (
-            self.origins.entry(id.origin).or_default(),
-            (id.number, value),
-        );
+        let chunks = self.origins.entry(id.origin).or_default();
+        let ([a, b, c, ..], high) = (id.number.to_le_bytes(), id.number & !LOW_BITS);
+        let entry = Entry {
+            low: [a, b, c],
+            value,
+        };
+        let new = |entries| Chunk { high, entries };
         match (!chunks.is_empty()).then(|| find(chunks, id.number)) {
-            Some((chunk, Ok(at))) => return chunks[chunk][at] = entry,
-            Some((chunk, Err(at))) if chunks[chunk].len() < CHUNK => {
-                chunks[chunk].insert(at, entry)
+            Some((chunk, Ok(at))) => return chunks[chunk].entries[at] = entry,
+            Some((chunk, Err(at))) if at == CHUNK || chunks[chunk].high != high => {
+                chunks.insert(chunk + at.min(1), new([entry].into()));
             }
-            Some((chunk, Err(CHUNK))) => chunks.insert(chunk + 1, [entry].into()),
+            Some((chunk, Err(at))) if chunks[chunk].entries.len() < CHUNK => {
+                chunks[chunk].entries.insert(at, entry);
+            }
             Some((chunk, Err(at))) => {
-                let later = chunks[chunk].split_off(at);
-                chunks[chunk].push_back(entry);
-                chunks[chunk].shrink_to_fit();
-                chunks.insert(chunk + 1, later);
+                let entries = &mut chunks[chunk].entries;
+                let later = entries.split_off(at);
+                entries.push_back(entry);
+                entries.shrink_to_fit();
+                chunks.insert(chunk + 1, new(later));
             }
-            None => chunks.push_back([entry].into()),
+            None => chunks.push_back(new([entry].into())),
         }
         self.len += 1;
     }
@@ -58,8 +78,8 @@ impl<V: Copy> Index<V> {
     pub(super) fn remove(&mut self, id: TaskId) -> Option<V> {
         let chunks = self.origins.get_mut(&id.origin)?;
         let (number, at) = find(chunks, id.number);
-        let chunk = &mut chunks[number];
-        let (_, value) = chunk.remove(at.ok()?)?;
+        let chunk = &mut chunks[number].entries;
+        let value = chunk.remove(at.ok()?)?.value;
         self.len -= 1;
         if chunk.is_empty() {
             chunks.remove(number);
@@ -82,10 +102,10 @@ impl<V: Copy> Index<V> {
             .flat_map(move |chunks| {
                 let (chunk, Ok(at) | Err(at)) = find(chunks, id.number);
                 chunks[chunk]
-                    .range(at..)
-                    .chain(chunks.range(chunk + 1..).flatten())
+                    .from(at)
+                    .chain(chunks.range(chunk + 1..).flat_map(|it| it.from(0)))
             });
-        entries.map(move |&(number, value)| (TaskId { number, ..id }, value))
+        entries.map(move |(number, value)| (TaskId { number, ..id }, value))
     }
 
     /// The value of the same origin's last id before this one.
@@ -93,42 +113,64 @@ impl<V: Copy> Index<V> {
         let chunks = self.origins.get(&id.origin)?;
         let (chunk, Ok(at) | Err(at)) = find(chunks, id.number);
         match at.checked_sub(1) {
-            Some(at) => Some(chunks[chunk][at].1),
-            None => Some(chunks[chunk.checked_sub(1)?].back()?.1),
+            Some(at) => Some(chunks[chunk].entries[at].value),
+            None => Some(chunks[chunk.checked_sub(1)?].entries.back()?.value),
         }
     }
 
     /// The highest id of each origin.
     pub(super) fn highest(&self) -> impl Iterator<Item = TaskId> {
         self.origins.iter().filter_map(|(&origin, chunks)| {
-            let number = chunks.back()?.back()?.0;
+            let number = chunks.back()?.last();
             Some(TaskId { origin, number })
         })
     }
 
     #[cfg(test)]
     pub(super) fn allocation_size(&self) -> usize {
-        let bytes = |it: &Chunk<V>| size_of_val(it) + it.capacity() * size_of::<(u64, V)>();
+        let bytes = |it: &Chunk<V>| size_of_val(it) + it.entries.capacity() * size_of::<Entry<V>>();
         self.origins.values().flatten().map(bytes).sum()
+    }
+}
+
+impl<V: Copy> Chunk<V> {
+    fn number(&self, entry: &Entry<V>) -> u64 {
+        let [a, b, c] = entry.low;
+        self.high | u64::from(u32::from_le_bytes([a, b, c, 0]))
+    }
+
+    fn first(&self) -> u64 {
+        self.number(&self.entries[0])
+    }
+
+    fn last(&self) -> u64 {
+        self.number(&self.entries[self.entries.len() - 1])
+    }
+
+    fn from(&self, at: usize) -> impl Iterator<Item = (u64, V)> {
+        self.entries
+            .range(at..)
+            .map(|it| (self.number(it), it.value))
     }
 }
 
 /// The chunk of a number, and where the number is or belongs in it. Most numbers are near an end of
 /// the queue and have no gaps, and then need no search.
-fn find<V>(chunks: &VecDeque<Chunk<V>>, number: u64) -> (usize, Result<usize, usize>) {
-    let has_begun = |it: &Chunk<V>| it[0].0 <= number;
+fn find<V: Copy>(chunks: &VecDeque<Chunk<V>>, number: u64) -> (usize, Result<usize, usize>) {
+    let has_begun = |it: &Chunk<V>| it.first() <= number;
     let chunk = match chunks.len() - 1 {
         last if last == 0 || has_begun(&chunks[last]) => last,
         _ if !has_begun(&chunks[1]) => 0,
         _ => chunks.partition_point(has_begun) - 1,
     };
-    let entries = &chunks[chunk];
-    let guess = number.wrapping_sub(entries[0].0) as usize;
-    match entries.get(guess) {
-        Some(it) if it.0 == number => (chunk, Ok(guess)),
-        _ if entries[entries.len() - 1].0 < number => (chunk, Err(entries.len())),
-        _ => (chunk, entries.binary_search_by_key(&number, |it| it.0)),
-    }
+    let found = &chunks[chunk];
+    let (entries, guess) = (&found.entries, number.wrapping_sub(found.first()) as usize);
+    let at = match entries.get(guess) {
+        Some(it) if found.number(it) == number => Ok(guess),
+        _ if found.last() < number => Err(entries.len()),
+        _ => entries.binary_search_by_key(&number, |it| found.number(it)),
+    };
+    (chunk, at)
 }
 
 #[cfg(test)]
@@ -144,7 +186,7 @@ mod tests {
             probes in prop::collection::vec(0u64..2300, 8),
         ) {
             let (mut index, mut model) = (Index::default(), BTreeMap::new());
-            let id = |number| TaskId { origin: 7, number };
+            let id = |number| TaskId { origin: 7, number: LOW_BITS - 1000 + number };
             for (first, count, step, action) in runs {
                 for number in (first..first + count).step_by(step) {
                     if action == 0 {
