@@ -52,6 +52,7 @@ pub(in crate::queues) struct Journal {
     /// Tasks whose rows have the state of only one of their copies.
     disputed: HashSet<TaskId, FixedState>,
     /// The positions for merged tasks, which precede the tasks that are pushed while they arrive.
+    /// The next batch fills an empty range.
     positions: BTreeMap<Bytes, Range<u64>>,
     rewrites: Rewrites,
     /// The last batch has left erasures or rewrites.
@@ -123,7 +124,7 @@ impl Journal {
                 self.note_removed(queue, tasks);
             }
             Change::Attempt { id, .. } => self.rewrites.add(queue, *id),
-            Change::Reset => drop(self.positions.remove(queue)),
+            Change::Reset => drop(self.positions.insert(queue.clone(), 0..0)),
             Change::Seen(_) | Change::Forget => {}
             Change::Add(retired) => match *retired {},
         }
@@ -171,6 +172,11 @@ impl Journal {
                 .or_default()
                 .extend(others);
         }
+    }
+
+    /// Another copy of a queue is arriving.
+    pub(in crate::queues) fn reserve_positions(&mut self, queue: &Bytes) {
+        self.positions.entry(queue.clone()).or_default();
     }
 
     /// Notes that a copy is dropped, or has forgotten finished ids.
@@ -245,11 +251,16 @@ impl Journal {
                 self.disputed.contains(id) || !stores.iter().any(|it| it.contains(*id))
             }));
             changed.note_tasks(self.rewrites.take(queue, &stores, share));
+            if let Some(positions) = self.positions.get_mut(queue).filter(|it| it.is_empty()) {
+                let first = batch.next_sequence();
+                batch.header.sequence += BACKLOG_POSITIONS;
+                *positions = first..batch.header.sequence;
+            }
             for id in changed.tasks {
                 let task = self.task_row(queue, &stores, id, batch, now);
                 rows.tasks.push(((id.origin, id.number), task));
             }
-            if stores.iter().all(|it| it.len() == 0) {
+            if copies.is_empty() {
                 self.positions.remove(queue);
             }
             let ids = changed.message_ids.iter().flat_map(|key| {
@@ -304,15 +315,10 @@ impl Journal {
             false => self.disputed.remove(&id),
         };
         let (store, task) = stores.iter().find_map(|it| Some((it, it.get(id)?)))?;
-        let mut position = batch.next_sequence();
-        if task.is_merged() {
-            let reserved = self.positions.entry(queue.clone()).or_default();
-            position = reserved.next().unwrap_or_else(|| {
-                batch.header.sequence += BACKLOG_POSITIONS;
-                *reserved = position + 1..batch.header.sequence;
-                position
-            });
-        }
+        let reserved = task
+            .is_merged()
+            .then(|| self.positions.get_mut(queue)?.next());
+        let position = reserved.flatten().unwrap_or_else(|| batch.next_sequence());
         rows::task_row(store, id, position, (batch.header.clocks, now))
     }
 

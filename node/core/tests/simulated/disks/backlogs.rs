@@ -4,6 +4,9 @@ use super::*;
 
 const TASKS: usize = 10_000;
 
+/// How many small tasks fit into a full window.
+const WINDOW_TASKS: usize = 8192;
+
 /// The rows of tasks that a batch writes, and those that it erases.
 pub(super) fn task_rows(rows: &Rows) -> [usize; 2] {
     let mut erased = 0;
@@ -50,7 +53,10 @@ fn a_move_writes_only_the_missing_rows_in_small_batches() {
     stored.pass(20);
     assert_eq!(stored.written_tasks(), TASKS);
     assert!(
-        stored.task_rows.iter().flatten().all(|it| *it < TASKS / 2),
+        stored
+            .task_rows
+            .iter()
+            .all(|it| it[0] <= WINDOW_TASKS && it[1] < TASKS / 2),
         "{:?}",
         stored.task_rows
     );

@@ -119,6 +119,9 @@ impl ReplicatedCopy {
             Source::Paced => self.send_early(context, known.iter().copied(), Change::Backlog),
             Source::Own => self.feeds.extend(&self.copy.store),
         }
+        if let Some(journal) = &mut context.journal {
+            journal.reserve_positions(&self.name);
+        }
         let (before, change) = (self.store().amount(), Change::Merge(piece));
         self.merges += 1;
         self.apply(context, &change);
