@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 from collections import deque
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, cast
@@ -201,8 +202,17 @@ def test_dropped_messages_are_counted(mesh: Mesh) -> None:
         for _ in range(4000):
             client.publish_unacked("news", b"x" * 8000)
         until(lambda: connections(mesh.addresses["a"])[0]["dropped_messages"])
+        received = []
+
+        def count():
+            with suppress(pyzmesh.Timeout):
+                while True:
+                    received.append(messages.receive(0.05))
+            return len(received) + messages.dropped
+
+        until(lambda: count() >= 4000)
         messages.drain()
-        assert sum(1 for _ in messages) + messages.dropped <= 4000 and messages.dropped > 0
+        assert len([*received, *messages]) + messages.dropped == 4000 and messages.dropped > 0
 
 
 def test_a_name_of_two_nodes_has_a_standby_also_at_a_later_address(
