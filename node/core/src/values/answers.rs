@@ -190,10 +190,33 @@ impl Answer {
                 context.transfers.add(to, purpose);
             }
         }
+        for purpose in self.hurried.and(&self.pending).iter().map(Purpose::Offer) {
+            context.transfers.hurry(to, purpose);
+        }
     }
 }
 
 /// Whether this node has anything to answer to a claim of a partition.
 fn holds(context: &Context, copies: &Copies, partition: u16) -> bool {
     copies.log(partition).is_some() || copies.owns(partition) || context.mine.contains(partition)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_for_which_an_operation_waits_stays_first_when_the_claim_is_repeated() {
+        let (mut context, to) = (Context::new(Instance(1)), Instance(2));
+        let mut answer = Answer {
+            pending: (0..10).collect(),
+            hurried: [7].into_iter().collect(),
+            ..Answer::default()
+        };
+        answer.repeat(&mut context, to);
+        assert_eq!(
+            context.transfers.take(to).map(|it| it.0),
+            Some(Purpose::Offer(7))
+        );
+    }
 }

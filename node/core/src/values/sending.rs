@@ -121,6 +121,10 @@ impl LastValues {
     ) {
         let (context, purpose) = (&mut self.context, Purpose::Offer(partition));
         let is_open = self.offers.is_open(partition, from, offer);
+        if self.answers.is_hurried(from, partition) {
+            // A repetition may have queued the copy again while its digest was on the way.
+            context.transfers.hurry(from, purpose);
+        }
         if context.transfers.contains(from, purpose) || !context.mesh.live().contains(&from) {
             return;
         }
