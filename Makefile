@@ -52,6 +52,7 @@ test-operations: ROUNDS = 10
 test-operations: setup ## Run applications while an operator restarts and deploys, ROUNDS=10 times
 	$(BUILD_LAB)
 	$(LAB) operations $(RELEASE) --rounds $(ROUNDS)
+	$(LAB) operations.three_hosts $(RELEASE) --rounds $(ROUNDS)
 
 test-findings: build setup ## Cause every finding on real nodes, also those that take 15 minutes
 	$(LAB) findings --zmesh target/release/zmesh --long

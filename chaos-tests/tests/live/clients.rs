@@ -60,5 +60,5 @@ fn alone_each_finding_appears_with_its_cause_and_ends_with_it() {
 fn the_judge_of_operations_finds_planted_faults() {
     let mut pytest = module("pytest");
     pytest.env("CHAOS_TESTS", env!("CARGO_BIN_EXE_chaos-tests"));
-    passes(pytest.args(["-p", "no:cacheprovider", "operations/test_judge.py"]));
+    passes(pytest.args(["-p", "no:cacheprovider", "operations"]));
 }
