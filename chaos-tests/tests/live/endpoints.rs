@@ -1,5 +1,6 @@
 //! Endpoints: programs that know nothing of zmesh, at addresses that a node binds or connects to.
 
+mod durable;
 mod failover;
 mod files;
 mod moving;

@@ -90,6 +90,7 @@ impl EndpointSetting {
             (it.role.name(), text(Some(it.address.to_string()))),
             ("socket", text(it.socket.map(|it| it.name().into()))),
             ("topic", text(it.topic.clone())),
+            ("group", text(it.group.clone())),
             ("service", text(it.service.clone())),
             ("queue", text(it.queue.clone())),
             ("prefixes", prefixes.map(Shown::List)),

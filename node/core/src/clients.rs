@@ -3,6 +3,7 @@
 pub(crate) mod answers;
 pub(crate) mod cancelling;
 mod commands;
+mod members;
 mod notices;
 pub(crate) mod pushing;
 mod rights;
@@ -17,6 +18,7 @@ use zmesh_zmtp::frames::Span;
 use zmesh_zmtp::parts::Parts;
 
 use self::answers::refuse;
+use self::members::Members;
 use self::notices::Notices;
 use self::pushing::Enveloped;
 use self::rights::Rights;
@@ -36,6 +38,8 @@ pub enum ClientKind {
     Publisher,
     /// It subscribes: SUB, XSUB.
     Subscriber,
+    /// It subscribes as a member of this group: SUB or XSUB, at an endpoint with `group`.
+    Member(Bytes),
     /// It pushes tasks: PUSH.
     Pusher,
     /// It does the tasks of this queue: PULL, at a port for this queue or with its name in
@@ -80,6 +84,16 @@ impl ClientKind {
     /// Whether such a client sends messages but gets none.
     pub fn only_sends(&self) -> bool {
         matches!(self, Self::Publisher | Self::Pusher)
+    }
+
+    /// Whether such a client gets only tasks, and cannot report on them.
+    pub fn pulls(&self) -> bool {
+        matches!(self, Self::Puller(_) | Self::Member(_))
+    }
+
+    /// Whether it is a SUB or XSUB socket.
+    pub fn subscribes(&self) -> bool {
+        matches!(self, Self::Subscriber | Self::Member(_))
     }
 
     /// Whether such a client sends or answers requests.
@@ -138,6 +152,7 @@ impl Segment {
 pub(crate) struct Clients {
     kinds: HashMap<ClientId, ClientKind, FixedState>,
     rights: Rights,
+    members: Members,
     notices: Notices,
 }
 
@@ -148,6 +163,10 @@ impl Clients {
 
     pub(crate) fn rights_mut(&mut self) -> &mut Rights {
         &mut self.rights
+    }
+
+    pub(crate) fn members_mut(&mut self) -> &mut Members {
+        &mut self.members
     }
 
     pub(crate) fn notices(&self) -> &Notices {
@@ -220,6 +239,7 @@ impl Clients {
         }
         match kind {
             ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Uplink => {}
+            ClientKind::Member(group) => self.members.open(client, group),
             ClientKind::Pusher => queues.handle_pusher_opened(client),
             ClientKind::Puller(queue) => {
                 queues.handle_puller_opened(client, queue, now);
@@ -249,6 +269,11 @@ impl Clients {
         match self.kinds.get(&client) {
             Some(kind) if kind.only_replies() => patterns.services.handle_retired(client, now),
             Some(ClientKind::Puller(queue)) => patterns.queues.handle_retired(client, queue, now),
+            Some(ClientKind::Member(_)) => {
+                for queue in self.members.queues_of(client) {
+                    patterns.queues.handle_retired(client, queue, now);
+                }
+            }
             _ => {}
         }
     }
@@ -259,11 +284,14 @@ impl Clients {
         };
         patterns.router.handle_client_closed(client, now);
         self.rights.handle_closed(client);
+        self.members.close(client);
         self.notices.handle_closed(client);
         match kind {
             ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Uplink => {}
             ClientKind::Pusher => patterns.queues.handle_pusher_closed(client),
-            ClientKind::Puller(_) => patterns.queues.handle_client_closed(client, now),
+            ClientKind::Puller(_) | ClientKind::Member(_) => {
+                patterns.queues.handle_client_closed(client, now);
+            }
             ClientKind::Dealer
             | ClientKind::Req
             | ClientKind::Rep(_)
@@ -322,7 +350,13 @@ impl Clients {
                         .handle_client_message(client, chunk, span, now);
                 }
             }
-            Some(ClientKind::Subscriber | ClientKind::Puller(_) | ClientKind::Uplink) | None => {}
+            Some(
+                ClientKind::Subscriber
+                | ClientKind::Puller(_)
+                | ClientKind::Member(_)
+                | ClientKind::Uplink,
+            )
+            | None => {}
         }
     }
 

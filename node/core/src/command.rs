@@ -32,6 +32,9 @@ const MAX_GROUP_BYTES: usize = 255;
 /// The highest credit: how many tasks of a queue, or requests of a service, a worker can have.
 pub const MAX_CREDIT: u32 = 10_000;
 
+/// In place of a credit: an edge joins a group for a durable subscriber.
+pub(crate) const DURABLE: &[u8] = b"durable";
+
 /// The first frame of an acked message.
 pub(crate) const PUBLISH: &[u8] = b"$zmesh.publish";
 const PUBLISH_KEYED: &[u8] = b"$zmesh.publish-keyed";
@@ -65,6 +68,8 @@ pub enum Command {
         credit: Option<u32>,
         /// Whether the messages of a topic stay together.
         sticky: bool,
+        /// Whether it has a credit, or its node has one for it.
+        is_durable: bool,
     },
     /// Leaves a group.
     Leave {
@@ -330,7 +335,7 @@ fn join(message: &Parts<'_>) -> Result<Command, Wrong> {
         _ => return Err(GROUPS.into()),
     };
     let name = group_name(&group, &prefix)?;
-    let credit = message.get(3).map(|credit| {
+    let credit = message.get(3).filter(|it| it != DURABLE).map(|credit| {
         number(&credit, MAX_CREDIT).ok_or_else(|| {
             format!(
                 "the credit in [$zmesh.subscribe, prefix, group, credit] is the maximum number of \
@@ -344,6 +349,7 @@ fn join(message: &Parts<'_>) -> Result<Command, Wrong> {
         name,
         credit,
         sticky,
+        is_durable: message.count() > 3,
     })
 }
 

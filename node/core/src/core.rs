@@ -16,6 +16,7 @@ mod clients;
 mod disk;
 mod input;
 mod links;
+mod members;
 mod mesh;
 mod moves;
 mod output;
@@ -196,9 +197,7 @@ impl Core {
                 let rights = clients.rights_mut();
                 rights.restrict(context, patterns, client, rule);
             }
-            Input::Unsubscribe(client, prefix) => {
-                clients.rights_mut().unsubscribe(router, client, prefix);
-            }
+            Input::Unsubscribe(client, prefix) => self.unsubscribe(client, prefix),
             Input::TasksWritten(client, bytes) => {
                 patterns.queues.handle_written(client, bytes, now);
             }
@@ -225,7 +224,7 @@ impl Core {
     pub fn take_segment(&mut self, client: ClientId, now: Time) -> Option<Segment> {
         self.enter(now);
         let segment = match self.edges {
-            Some(_) => self.take_any_segment(client),
+            Some(_) => self.take_wanted_segment(client),
             None => self.clients.take_segment(&mut self.patterns, client, now),
         };
         segment.or_else(|| self.take_last_segment(client))
@@ -239,6 +238,9 @@ impl Core {
         now: Time,
     ) -> Result<(), SubscribeError> {
         self.enter(now);
+        if self.clients.members_mut().contains(client) {
+            return self.subscribe_member(client, prefix);
+        }
         self.note_subscription(client, prefix);
         let (rights, router) = (self.clients.rights_mut(), &mut self.patterns.router);
         rights.subscribe(&mut self.context, router, client, prefix)

@@ -310,6 +310,14 @@ impl Core {
         });
     }
 
+    /// A durable subscriber joins or leaves a group. Returns whether that is the hub's.
+    pub(crate) fn set_member_at_hub(&mut self, client: ClientId, name: &[u8], joins: bool) -> bool {
+        self.with_edges(|role, _| match role {
+            Role::Hub(_) => false,
+            Role::Edge(edge) => edge.set_member(client, name, joins),
+        })
+    }
+
     /// The next packet for an uplink, or the next messages for a client, also from the hub.
     pub(crate) fn take_any_segment(&mut self, client: ClientId) -> Option<Segment> {
         self.with_edges(|role, context| {

@@ -90,6 +90,7 @@ impl From<Endpoint> for settings::Endpoint {
             service: endpoint.service,
             queue: endpoint.queue,
             tunnel: None,
+            group: None,
             prefixes: endpoint.prefixes,
             credit: endpoint.credit,
             errors: endpoint.errors,

@@ -8,11 +8,12 @@ use crate::settings::given::{Given, Refusal};
 use crate::settings::tables::{RefusalAt, Table};
 
 /// Keys of a table. The first two are the roles.
-pub(in crate::settings) const KEYS: [&str; 16] = [
+pub(in crate::settings) const KEYS: [&str; 17] = [
     "bind",
     "connect",
     "socket",
     "topic",
+    "group",
     "service",
     "queue",
     "prefixes",
@@ -132,6 +133,7 @@ fn set(setting: &mut EndpointSetting, key: &str, given: &Given) -> Result<(), Re
     match key {
         "socket" => it.socket = Some(given.choice(&SocketType::ALL)?),
         "topic" => it.topic = Some(given.text()?),
+        "group" => it.group = Some(given.text()?),
         "service" => it.service = Some(given.text()?),
         "queue" => it.queue = Some(given.text()?),
         "prefixes" => it.prefixes = prefixes(given)?,

@@ -60,7 +60,7 @@ fn endpoint() -> Table {
 }
 
 /// The keys that depend on the socket type.
-fn endpoint_patterns() -> [Key; 6] {
+fn endpoint_patterns() -> [Key; 7] {
     [
         key(
             "topic",
@@ -73,6 +73,12 @@ fn endpoint_patterns() -> [Key; 6] {
             "all topics",
             "For PUB, XPUB, SUB and XSUB: only messages that begin with one of these cross the \
              endpoint. The list cannot be empty.",
+        ),
+        key(
+            "group",
+            NONE,
+            "For SUB and XSUB: the node joins this group for the program, which makes it a \
+             [durable subscriber](from-plain-zeromq.md#durable-subscribers).",
         ),
         key(
             "service",

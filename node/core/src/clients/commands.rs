@@ -132,7 +132,8 @@ impl Clients {
                 name,
                 credit,
                 sticky,
-            } => match router.handle_group_joined(client, &name, credit.is_some(), now) {
+                is_durable,
+            } => match router.handle_group_joined(client, &name, is_durable, now) {
                 Ok(()) => queues.handle_member(client, name, credit, sticky, now),
                 Err(error) => refuse(services, client, &Address::NONE, &error.to_string(), b""),
             },

@@ -141,6 +141,21 @@ impl Rights {
         may
     }
 
+    /// The permitted parts of a subscription. The driver is notified unless that is all of it.
+    pub(crate) fn narrowed(
+        &self,
+        context: &mut Context,
+        client: ClientId,
+        prefix: &[u8],
+    ) -> Vec<Vec<u8>> {
+        match self.rule_of(client) {
+            Some(rule) if !self.may(context, client, Right::Subscribe, prefix) => {
+                rule.narrowed(prefix)
+            }
+            _ => vec![prefix.into()],
+        }
+    }
+
     /// A client subscribes to a prefix. Only the permitted parts become active.
     pub(crate) fn subscribe(
         &mut self,

@@ -48,6 +48,7 @@ fn a_group_member_may_set_its_credit_and_sticky_topics() {
             name,
             credit,
             sticky,
+            is_durable: Option::is_some(&credit),
         })
     };
     let frames: [&[u8]; 5] = [b"$zmesh.subscribe", b"news.", b"desk", b"10", b"sticky"];

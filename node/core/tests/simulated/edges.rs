@@ -2,6 +2,7 @@
 
 mod absences;
 mod ages;
+mod durable;
 mod handovers;
 mod limits;
 mod losses;

@@ -202,7 +202,7 @@ impl<'a> Session<'a> {
             is_scattered: false,
             unwritten: VecDeque::new(),
             receipts: Receipts::default(),
-            has_subscribed: info.kind != ClientKind::Subscriber,
+            has_subscribed: !info.kind.subscribes(),
             identity: format!("{:016x} {}", driver.me.instance.0, id.0).into_bytes(),
             tasks: VecDeque::new(),
             close_at: None,
@@ -314,6 +314,10 @@ impl<'a> Session<'a> {
         // Parts of tasks are reported, too, because a large one takes time.
         while let Some((end, left)) = self.tasks.front_mut() {
             let still = (*left).min(end.saturating_sub(so_far) as usize);
+            if still > 0 && self.export.is_some() {
+                // The pipe has other bytes than the core gave, so only whole segments count.
+                break;
+            }
             written += *left - still;
             *left = still;
             if still > 0 {

@@ -109,7 +109,10 @@ fn at_endpoint(endpoint: &EndpointState, socket: SocketType) -> ClientKind {
     let name = Bytes::copy_from_slice(config.name().unwrap_or_default().as_bytes());
     match (socket, config.credit) {
         (Pub | XPub, _) => ClientKind::Publisher,
-        (Sub | XSub, _) => ClientKind::Subscriber,
+        (Sub | XSub, _) => match &config.group {
+            Some(group) => ClientKind::Member(group.clone().into()),
+            None => ClientKind::Subscriber,
+        },
         (Req | Dealer, _) => ClientKind::Requester {
             service: name,
             errors: config.errors,

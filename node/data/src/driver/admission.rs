@@ -70,7 +70,8 @@ impl Driver {
                 (_, Some(name)) if !guard.has_rule(name) => client.rule.clone(),
                 _ => guard.rule_at(key, config),
             };
-            let works = matches!(&client.socket_type[..], "REP" | "ROUTER" | "PULL")
+            let works = matches!(&client.socket_type[..], "REP" | "ROUTER")
+                || client.kind.pulls()
                 || self.read(|core| {
                     core.services().serves(*id) || core.queues().works(*id) || core.has_proxy(*id)
                 });

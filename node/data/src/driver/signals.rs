@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use zmesh_core::core::ClientKind;
 use zmesh_core::mesh::Instance;
 use zmesh_core::settings::Right;
 
@@ -25,7 +24,7 @@ impl Driver {
         for client in self.clients.borrow().values() {
             let lasting = client.denied.iter().filter(|(right, denied)| {
                 let waits = match right {
-                    Right::Subscribe => client.kind == ClientKind::Subscriber,
+                    Right::Subscribe => client.kind.subscribes(),
                     _ => matches!(right, Right::Serve | Right::Work),
                 };
                 waits && denied.rule == client.rule

@@ -33,6 +33,8 @@ pub struct Endpoint {
     pub socket: Option<SocketType>,
     /// The topic of a publisher or subscriber. The node adds or removes it as the first frame.
     pub topic: Option<String>,
+    /// The group that the node joins for a SUB or XSUB socket.
+    pub group: Option<String>,
     /// The service of a REQ, DEALER, REP or ROUTER socket.
     pub service: Option<String>,
     /// The queue of a PUSH or PULL socket.
@@ -111,6 +113,7 @@ impl Endpoint {
             address,
             socket: None,
             topic: None,
+            group: None,
             service: None,
             queue: None,
             tunnel: None,
@@ -152,7 +155,8 @@ impl Endpoint {
             let socket = self.pattern().map_or("", SocketType::name);
             let mut prefixes = self.program_prefixes();
             prefixes.sort_unstable();
-            let fields = [host, socket, self.name().unwrap_or_default()];
+            let mut fields = vec![host, socket, self.name().unwrap_or_default()];
+            fields.extend(self.group.as_deref());
             let hash = blake3::hash([&fields[..], &prefixes].concat().join("\0").as_bytes());
             format!("{} {}", self.address, &hash.to_hex()[..16])
         })

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use zmesh_zmtp::address::Address;
-use zmesh_zmtp::frames::Span;
+use zmesh_zmtp::frames::{Span, message};
 use zmesh_zmtp::parts::Parts;
 
 use super::Edge;
-use crate::command::{Command, is_about_requests, is_publish};
+use crate::command::{Command, DURABLE, is_about_requests, is_publish};
 use crate::core::{ClientKind, ClientMessages, Input, Segment};
 use crate::edges::context::{Context, fits};
 use crate::mesh::{ClientId, Time};
@@ -260,6 +260,31 @@ impl Edge {
             | Command::Reject { id, .. } => proxy.pass_report(sessions, &id, message, true),
             _ => {}
         }
+    }
+
+    /// A durable subscriber joins or leaves a group. Returns `false` if the group is local.
+    pub(in crate::edges) fn set_member(
+        &mut self,
+        client: ClientId,
+        name: &[u8],
+        joins: bool,
+    ) -> bool {
+        let shared = groups::parts(name).filter(|it| !self.rules.local().covers(it.1));
+        let Some((group, prefix)) = shared else {
+            return false;
+        };
+        let proxy = self.proxies.worker(client, Kind::Dealer);
+        if joins {
+            // A hub of the previous release executes only the first command.
+            let frames = [b"$zmesh.subscribe", prefix, group, DURABLE];
+            let both = [message(&frames[..3]), message(&frames)].concat();
+            proxy.register(&mut self.sessions, name.to_vec().into(), both.into(), None);
+        } else {
+            let command = message(&[b"$zmesh.unsubscribe", prefix, group]);
+            proxy.unregister(&mut self.sessions, name, command.into());
+        }
+        self.wake();
+        true
     }
 
     pub(in crate::edges) fn note_subscription(

@@ -91,7 +91,7 @@ impl Session<'_> {
             return;
         }
         let waits = match self.kind {
-            ClientKind::Subscriber | ClientKind::Puller(_) => true,
+            ClientKind::Subscriber | ClientKind::Puller(_) | ClientKind::Member(_) => true,
             ClientKind::Publisher | ClientKind::Pusher => false,
             _ => self.driver.read(|core| {
                 let (id, services) = (self.id, core.services());
@@ -198,7 +198,7 @@ impl Session<'_> {
             self.driver.handle(Input::ClientRetired(self.id));
             self.ask_for_successor();
         }
-        has_request || matches!(self.kind, ClientKind::Puller(_))
+        has_request || self.kind.pulls()
     }
 
     /// Whether others depend on the client, because it is a worker or the node is about to stop.

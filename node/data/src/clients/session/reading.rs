@@ -129,7 +129,7 @@ impl Session<'_> {
         if let Some(import) = &self.import {
             chunk = import.translate(chunk, &mut spans);
         }
-        if self.kind == ClientKind::Subscriber {
+        if self.kind.subscribes() {
             for span in &spans {
                 for request in Request::of_message(&chunk, span) {
                     self.handle_request(request)?;
@@ -195,7 +195,7 @@ impl Session<'_> {
     }
 
     fn subscribe(&mut self, prefix: &[u8]) -> Result<(), SubscribeError> {
-        if is_name(prefix) {
+        if is_name(prefix) && !self.kind.pulls() {
             self.begin_receipts();
         }
         if let Some(hint) = text::wildcard_hint(prefix)

@@ -5,7 +5,7 @@ use zmesh_core::names::{RESERVED_RULE, is_reserved};
 
 use super::SocketType::{Pub, Pull, Push, Rep, Req, Router, Sub};
 use super::{Endpoint, EndpointAddress, MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS, Role};
-use crate::settings::{ConfigError, MAX_RULES, NodeConfig};
+use crate::settings::{ConfigError, MAX_RULES, NodeConfig, RuleSubject};
 
 /// The longest topic or prefix. A topic is added to each message, however small that is.
 const MAX_TOPIC_BYTES: usize = 255;
@@ -93,6 +93,10 @@ impl Endpoint {
                 self.pattern() != Some(Req) && self.errors,
                 "errors is for the sockets REQ and DEALER",
             ),
+            (
+                self.pattern() != Some(Sub) && self.group.is_some(),
+                "group is for the sockets SUB and XSUB",
+            ),
             (!connects && self.failover, "failover is for connect"),
             (
                 !has_file && self.mode.is_some(),
@@ -140,6 +144,8 @@ impl Endpoint {
             ));
         } else if topics().any(|it| is_reserved(it.as_bytes())) {
             return Some(RESERVED_RULE.into());
+        } else if let Some(group) = &self.group {
+            return RuleSubject::Group(group).problem().map(String::from);
         }
         let name = self.name()?.as_bytes();
         match self.pattern()? {
@@ -246,6 +252,11 @@ mod tests {
     fn keys_must_fit_the_socket() {
         assert!(problem(&[site(Req, None, &[])]).ends_with("this socket needs a service"));
         assert!(problem(&[site(Pub, Some("$zmesh.a"), &[])]).contains("reserved"));
+        for (socket, group, text) in [(Pub, "a", "group is for"), (Sub, "a b", "no spaces")] {
+            let mut endpoint = site(socket, None, &[]);
+            endpoint.group = Some(group.into());
+            assert!(problem(&[endpoint]).contains(text));
+        }
         let mut endpoint = site(Pub, None, &[]);
         endpoint.client = Some("feed".into());
         assert!(problem(&[endpoint]).contains("no [[client]] rule"));

@@ -1,0 +1,90 @@
+//! Durable subscribers: SUB sockets at an endpoint with a group. The node joins the group for each
+//! of their subscriptions.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::mesh::ClientId;
+use crate::names::{MAX_PREFIX_BYTES, groups, is_reserved};
+use crate::pubsub::SubscribeError;
+
+/// Each prefix is a queue, and a worker can have this many.
+const MAX_PREFIXES: usize = 1000;
+
+/// The subscriptions of all durable subscribers.
+#[derive(Debug, Default)]
+pub(crate) struct Members(BTreeMap<ClientId, Member>);
+
+/// Invariant: `joined` counts the queues in `asked`.
+#[derive(Debug, Default)]
+pub(crate) struct Member {
+    group: Bytes,
+    /// The queues for each subscription. Permissions can narrow it to several prefixes.
+    asked: BTreeMap<Vec<u8>, Vec<Bytes>>,
+    joined: BTreeMap<Bytes, usize>,
+}
+
+impl Members {
+    pub(super) fn open(&mut self, client: ClientId, group: Bytes) {
+        self.0.entry(client).or_default().group = group;
+    }
+
+    pub(super) fn close(&mut self, client: ClientId) {
+        self.0.remove(&client);
+    }
+
+    pub(crate) fn contains(&self, client: ClientId) -> bool {
+        self.0.contains_key(&client)
+    }
+
+    pub(crate) fn get_mut(&mut self, client: ClientId) -> Option<&mut Member> {
+        self.0.get_mut(&client)
+    }
+
+    pub(super) fn queues_of(&self, client: ClientId) -> impl Iterator<Item = &Bytes> {
+        self.0
+            .get(&client)
+            .into_iter()
+            .flat_map(|it| it.joined.keys())
+    }
+}
+
+impl Member {
+    /// Adds a subscription with its permitted parts. Returns the queues to join.
+    pub(crate) fn subscribe(
+        &mut self,
+        prefix: &[u8],
+        parts: &[Vec<u8>],
+    ) -> Result<Vec<Bytes>, SubscribeError> {
+        let parts = parts.iter().filter(|it| !is_reserved(it));
+        let mut names = Vec::from_iter(parts.map(|it| groups::name(&self.group, it)));
+        if names.is_empty() || self.asked.contains_key(prefix) {
+            return Ok(Vec::new());
+        } else if names.iter().any(|it| it.len() > MAX_PREFIX_BYTES) {
+            return Err(SubscribeError::TooLong);
+        } else if self.asked.len().max(self.joined.len()) + names.len() > MAX_PREFIXES {
+            return Err(SubscribeError::TooMany);
+        }
+        self.asked.insert(prefix.into(), names.clone());
+        names.retain(|name| {
+            let count = self.joined.entry(name.clone()).or_default();
+            *count += 1;
+            *count == 1
+        });
+        Ok(names)
+    }
+
+    /// Removes a subscription. Returns the queues to leave.
+    pub(crate) fn unsubscribe(&mut self, prefix: &[u8]) -> Vec<Bytes> {
+        let mut names = self.asked.remove(prefix).unwrap_or_default();
+        names.retain(|name| match self.joined.get_mut(name) {
+            Some(count @ 2..) => {
+                *count -= 1;
+                false
+            }
+            _ => self.joined.remove(name).is_some(),
+        });
+        names
+    }
+}

@@ -1,0 +1,55 @@
+//! Joins and leaves groups for durable subscribers.
+
+use super::{Core, Segment};
+use crate::mesh::ClientId;
+use crate::pubsub::SubscribeError;
+
+impl Core {
+    pub(super) fn subscribe_member(
+        &mut self,
+        client: ClientId,
+        prefix: &[u8],
+    ) -> Result<(), SubscribeError> {
+        let (rights, now) = (self.clients.rights_mut(), self.context.now);
+        let parts = rights.narrowed(&mut self.context, client, prefix);
+        let Some(member) = self.clients.members_mut().get_mut(client) else {
+            return Ok(());
+        };
+        for name in member.subscribe(prefix, &parts)? {
+            if !self.set_member_at_hub(client, &name, true) {
+                let patterns = &mut self.patterns;
+                patterns
+                    .router
+                    .handle_group_joined(client, &name, true, now)?;
+                patterns
+                    .queues
+                    .handle_member(client, name, None, false, now);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn unsubscribe(&mut self, client: ClientId, prefix: &[u8]) {
+        let Some(member) = self.clients.members_mut().get_mut(client) else {
+            let rights = self.clients.rights_mut();
+            return rights.unsubscribe(&mut self.patterns.router, client, prefix);
+        };
+        for name in member.unsubscribe(prefix) {
+            if !self.set_member_at_hub(client, &name, false) {
+                let patterns = &mut self.patterns;
+                patterns.router.handle_unsubscribe(client, &name);
+                patterns
+                    .queues
+                    .handle_retired(client, &name, self.context.now);
+            }
+        }
+    }
+
+    /// A hub answers the commands that its edge sends for a durable subscriber. The program would
+    /// take the answers for messages.
+    pub(super) fn take_wanted_segment(&mut self, client: ClientId) -> Option<Segment> {
+        let is_member = self.clients.members_mut().contains(client);
+        std::iter::from_fn(|| self.take_any_segment(client))
+            .find(|it| !(is_member && matches!(it, Segment::Replies(_))))
+    }
+}
