@@ -436,6 +436,18 @@ fn the_worker_of_pyzmesh_gets_tasks() {
 }
 
 #[test]
+fn the_asyncio_worker_finishes_its_job_at_sigterm() {
+    at_dev(|desk| {
+        let mut program = desk.python("docs/python.md", 1);
+        assert!(desk.zmesh("push payments 17 --ack").is_some());
+        assert_eq!(program.read_line(), "begun");
+        program.signal("TERM");
+        assert_eq!(program.read_line(), "finished");
+        assert_eq!(program.wait_end(), Some(0));
+    });
+}
+
+#[test]
 fn the_programs_with_a_key_go_on() {
     at_nodes([""; 3], true, |desk| {
         let (reader, worker) = (

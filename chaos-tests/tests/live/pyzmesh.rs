@@ -65,3 +65,8 @@ fn it_has_values_keys_deadlines_and_flushes() {
 fn its_subscriptions_keep_their_order_and_drain() {
     passes("tests/test_subscriptions.py");
 }
+
+#[test]
+fn its_workers_survive_deployments() {
+    passes("tests/test_deployments.py");
+}

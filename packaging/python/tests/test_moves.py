@@ -1,6 +1,7 @@
 """What clients do at each notice and refusal, in orders of events that real nodes rarely show."""
 
 import asyncio
+import contextvars
 import itertools
 import queue
 import select
@@ -272,6 +273,35 @@ def test_a_moving_worker_registers_with_its_free_credit(scene: Scene, jobs: Jobs
         jobs.end_one()
         scene.a.expect("done", id)
         scene.b.expect("work", "jobs", credit)
+
+
+@pytest.mark.parametrize("verb", ["work", "serve"])
+def test_no_job_inherits_the_context_of_one_that_has_noticed_a_loss(
+    scene: Scene, monkeypatch: pytest.MonkeyPatch, verb: str
+) -> None:
+    user = contextvars.ContextVar[str]("user")
+    seen: queue.Queue[str] = queue.Queue()
+
+    async def handle(_: object) -> None:
+        seen.put(user.get())
+        user.set("job")
+        if seen.qsize() == 1:
+            monitor = pyzmesh.workers.in_handler.get()._link.current.connection.monitor
+            assert select.select([monitor.fileno()], [], [], TIMEOUT)[0]
+
+    monkeypatch.setattr("pyzmesh.channel.SLICE_SECONDS", 0)
+    user.set("program")
+    scene.start(getattr(scene.client, verb)("jobs", handle))
+    scene.a.expect(verb)
+    scene.a.send("17", "")
+    until(seen.qsize)
+    scene.a.close()
+    if verb == "work":
+        scene.b.expect("done", "17")
+    scene.b.expect(verb)
+    scene.b.send("18", "")
+    until(lambda: seen.qsize() == 2)
+    assert list(seen.queue) == ["program"] * 2
 
 
 def test_a_busy_service_registers_at_the_next_node(scene: Scene, jobs: Jobs) -> None:

@@ -32,6 +32,7 @@ class Channel:
         # What is sent while a read is due. Each single message would wake the thread of libzmq.
         self._batch: list[Frames] = []
         self._write_at = 0.0
+        # Callbacks must not inherit the context variables of whoever has just sent.
         self._loop, self._context = asyncio.get_running_loop(), contextvars.copy_context()
         self._timer = self._loop.call_soon(self._check)
         self._loop.add_reader(connection.monitor.fileno(), self._check)
@@ -50,7 +51,7 @@ class Channel:
         # The socket accepts messages also after a loss, which a blocked loop has not seen yet.
         if time.monotonic() >= self._write_at and self.connection.state() is State.LOST:
             self._timer.cancel()
-            self._timer = self._loop.call_soon(self._check)
+            self._timer = self._loop.call_soon(self._check, context=self._context)
             return False
         is_sent = sockets.send(self._socket, frames)
         # Sending can consume the signal of an incoming message.
@@ -114,7 +115,6 @@ class Channel:
 
     def _read_soon(self) -> None:
         self._will_read = True
-        # A handler must not inherit the context variables of the one that has just replied.
         self._loop.call_soon(self._read, context=self._context)
 
     def _read(self) -> None:

@@ -5,7 +5,7 @@ import contextlib
 import inspect
 import threading
 from collections.abc import Callable, Coroutine
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
 from typing import Any, TypeVar
 
 from .errors import Error
@@ -17,6 +17,8 @@ Loop = asyncio.AbstractEventLoop
 SLICE_SECONDS = 0.002
 # Other tasks run after this number of messages.
 BATCH = 64
+# A signal can reach any thread, but its handler runs only when the main thread wakes.
+SIGNAL_SECONDS = 0.5
 
 # A loop holds its tasks only weakly.
 _announcing: set[asyncio.Future[object]] = set()
@@ -68,7 +70,7 @@ class Runner:
                 )
             (self._loop or self.start()).call_soon_threadsafe(start)
         try:
-            task = ended.get()
+            task = _take(ended)
         except BaseException:
             self.call(lambda: started[0].cancel())
             raise
@@ -117,3 +119,9 @@ class Runner:
         loop.stop()
         loop.run_forever()
         loop.close()
+
+
+def _take(queue: "SimpleQueue[T]") -> T:
+    while True:
+        with contextlib.suppress(Empty):
+            return queue.get(timeout=SIGNAL_SECONDS)

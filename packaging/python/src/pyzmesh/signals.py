@@ -4,8 +4,13 @@ import contextlib
 import os
 import signal
 import threading
+import time
 from collections.abc import Callable, Iterator
 from typing import Any
+
+# Signals within this time count as one. systemd and terminals signal every process, and launchers
+# such as `uv run` and `timeout` then pass on their own.
+DEBOUNCE_SECONDS = 0.5
 
 # The handlers that a running worker has replaced.
 _replaced: dict[signal.Signals, Any] = {}
@@ -18,8 +23,17 @@ def stop_on_signal(stop: Callable[[], None]) -> Iterator[None]:
         yield
         return
 
+    is_stopping = False
+
     def handle(*_: object) -> None:
+        nonlocal is_stopping
+        if is_stopping:
+            return
+        is_stopping = True
         stop()
+        # This thread only waits for the worker. Holding it here also keeps a repeated signal from
+        # the code that follows an idle worker.
+        time.sleep(DEBOUNCE_SECONDS)
         for number in _replaced:
             signal.signal(number, signal.SIG_DFL)
 

@@ -64,6 +64,8 @@ class Worker:
         if not 1 <= concurrency <= 10_000:
             raise ValueError(f"concurrency is {concurrency}: it must be from 1 to 10000")
         self.loop = asyncio.get_running_loop()
+        # Each job starts with a copy of this, whichever callback has received it.
+        self._context = contextvars.copy_context()
         self._name, self._registration = name, registration
         self._handler, self._concurrency = handler, concurrency
         self._is_async = inspect.iscoroutinefunction(handler)
@@ -183,7 +185,7 @@ class Worker:
             return
         elif run := self._begin(job := Job(message[0], channel), message[1:]):
             self._has_worked = True
-            self._running[self.loop.create_task(run)] = job
+            self._running[self._context.run(self.loop.create_task, run)] = job
         if not self._is_steady:
             wake(self._woken)
 
