@@ -34,6 +34,12 @@ drainTimeoutSeconds: 30
 # address. Raise both times for a large backlog: see docs/operations.md#large-backlogs.
 minReadySeconds: 30
 
+# The settings of `zmesh init`: a failed task is retried for about eight hours, and a group whose
+# members have a credit collects for a day. From three replicas on, a node that is alone acks no
+# tasks and last values. settings.min-copies overrides that. settings.work-queue adds rules, or
+# replaces the one for "prefix=" or "group-prefix=". The image must be 0.2.2 or later.
+recommendedSettings: false
+
 # Other settings of the nodes, such as  queue-size: 128MiB. Quote "off".
 settings: {}
 

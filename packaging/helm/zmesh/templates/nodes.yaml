@@ -1,5 +1,9 @@
 {{- /* With --reuse-values, the values of an older chart lack the newer ones. */}}
-{{- $settings := .Values.settings | default dict }}
+{{- $settings := .Values.settings | default dict | deepCopy }}
+{{- if .Values.recommendedSettings }}
+{{- include "zmesh.recommend" (dict "settings" $settings "replicas" .Values.replicas) }}
+{{- end }}
+{{- $preStopSeconds := 5 }}
 {{- $persistence := .Values.persistence | default dict }}
 {{- $nodes := include "zmesh.nodes" . }}
 {{- $isMesh := gt (int .Values.replicas) 1 }}
@@ -51,8 +55,8 @@ spec:
       {{- end }}
       {{- end }}
       automountServiceAccountToken: false
-      # A node needs a moment to end after it has drained.
-      terminationGracePeriodSeconds: {{ add .Values.drainTimeoutSeconds 15 }}
+      # This includes preStop. A node needs a moment to end after it has drained.
+      terminationGracePeriodSeconds: {{ add $preStopSeconds .Values.drainTimeoutSeconds 15 }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -131,7 +135,7 @@ spec:
             - name: ZMESH_KEY
               value: /etc/zmesh/{{ join ",/etc/zmesh/" (.Values.keys | default (list "mesh.key_secret")) }}
             {{- end }}
-            {{- range $name, $value := .Values.settings }}
+            {{- range $name, $value := $settings }}
             - name: ZMESH_{{ $name | upper | replace "-" "_" }}
               value: {{ include "zmesh.text" $value | quote }}
             {{- end }}
@@ -142,6 +146,18 @@ spec:
               containerPort: 5556
             - name: link
               containerPort: 5557
+          # Kubernetes needs a moment to take the pod out of its Service. Until then, clients that
+          # leave a draining node could be sent back to it.
+          lifecycle:
+            preStop:
+              {{- if semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version }}
+              sleep:
+                seconds: {{ $preStopSeconds }}
+              {{- else }}
+              # In an image without this command, the hook fails, and the drain begins at once.
+              exec:
+                command: [sleep, "{{ $preStopSeconds }}"]
+              {{- end }}
           readinessProbe:
             httpGet:
               path: /readyz
