@@ -552,6 +552,14 @@ groups:
           summary: '{{ $labels.node }}: Clients lack a permission{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: extend their [[client]] rule or their token, or correct the program.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshclientsdenied'
+      - alert: ZmeshSubscriberDuplicate
+        expr: zmesh_finding{finding="subscriber_duplicate"} > 0
+        for: 1m
+        labels: { severity: ticket, finding: subscriber_duplicate }
+        annotations:
+          summary: '{{ $labels.node }}: Subscribers with one name disconnect each other{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: give each program a name of its own, and connect its socket to each node once.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshsubscriberduplicate'
       - alert: ZmeshSlowConsumer
         expr: zmesh_finding{finding="subscriber_slow"} > 0
         for: 15s

@@ -260,6 +260,9 @@ groups:
         labels: { finding: clients_denied, runbook: zmeshclientsdenied, title: 'Clients lack a permission', remedy: 'extend their [[client]] rule or their token, or correct the program' }
       - record: zmesh:finding_info
         expr: vector(1)
+        labels: { finding: subscriber_duplicate, runbook: zmeshsubscriberduplicate, title: 'Subscribers with one name disconnect each other', remedy: 'give each program a name of its own, and connect its socket to each node once' }
+      - record: zmesh:finding_info
+        expr: vector(1)
         labels: { finding: subscriber_slow, runbook: zmeshslowconsumer, title: 'Subscribers do not keep up', remedy: 'check whether the program is stuck; `zmesh connections` lists its buffer' }
       - record: zmesh:finding_info
         expr: vector(1)

@@ -42,6 +42,19 @@ def a_program_lacks_a_right(play: Play) -> None:
         finding.appears("push")
 
 
+@scene("subscriber_duplicate", seconds=35)
+def two_subscribers_have_one_name(play: Play) -> None:
+    a, programs = play.single(), [play.socket(zmq.SUB) for _ in range(2)]
+    with play.watch("subscriber_duplicate", a) as finding:
+        for it in programs:
+            it.subscribe("$zmesh.client.desk")
+            it.connect(f"tcp://{a.address}")
+        # libzmq subscribes again only when its socket is used.
+        with play.repeating(lambda: [it.poll(0) for it in programs]):
+            finding.appears(a, says="desk")
+        programs[1].close()
+
+
 def stuck_subscriber(play: Play, node: Node) -> "zmq.Socket[bytes]":
     subscriber = play.socket(zmq.SUB, rcvhwm=1, rcvbuf=4096)
     subscriber.subscribe("news")

@@ -320,7 +320,7 @@ impl Driver {
         let mut core = self.core.borrow_mut();
         let result = input(&mut core, self.now());
         while let Some(output) = core.poll_output() {
-            self.act_on(output);
+            self.act_on(&core, output);
         }
         if core.next_deadline() < self.alarm.get() {
             self.alarm.set(Time::ZERO);

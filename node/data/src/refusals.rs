@@ -17,6 +17,9 @@ const FINAL: (usize, Duration) = (1, Duration::from_secs(90));
 
 const SINGLE: (usize, Duration) = (1, Duration::from_secs(30));
 
+/// For how many names of subscribers replacements are counted.
+const MAX_NAMES: usize = 1000;
+
 /// Clients that a node refuses now, with an example.
 #[derive(Clone, Debug)]
 pub enum Refusal {
@@ -28,6 +31,8 @@ pub enum Refusal {
     Password(String),
     /// The same, for scrapes.
     Scrape(String),
+    /// Another connection has taken the name of a subscriber. The texts are its name and address.
+    Replaced(String, String),
 }
 
 impl Refusal {
@@ -43,7 +48,7 @@ impl Refusal {
 
 /// The last refusals of each kind and reason. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Refusals(Arc<Mutex<BTreeMap<(u8, &'static str), Recent>>>);
+pub struct Refusals(Arc<Mutex<BTreeMap<(u8, String), Recent>>>);
 
 #[derive(Debug)]
 struct Recent {
@@ -65,8 +70,16 @@ impl Refusals {
             Refusal::Denied(right, _) => (1, right.name()),
             Refusal::Password(_) => (2, ""),
             Refusal::Scrape(_) => (3, ""),
+            // Many subscribers are replaced once when a network has failed.
+            Refusal::Replaced(name, _) => (4, name.as_str()),
         };
-        let mut all = self.lock();
+        let (key, mut all) = ((key.0, key.1.to_owned()), self.lock());
+        if matches!(refusal, Refusal::Replaced(..)) && all.len() >= MAX_NAMES {
+            all.retain(|_, it| now.saturating_duration_since(it.times[0]) < threshold(&it.last).1);
+            if all.len() >= MAX_NAMES && !all.contains_key(&key) {
+                return;
+            }
+        }
         let mut times = all.remove(&key).map(|it| it.times).unwrap_or_default();
         times.push_front(now);
         times.truncate(threshold(&refusal).0);
@@ -85,7 +98,7 @@ impl Refusals {
         Vec::from_iter(all.values().filter(is_current).map(|it| it.last.clone()))
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(u8, &'static str), Recent>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(u8, String), Recent>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -94,7 +107,7 @@ impl Refusals {
 fn threshold(refusal: &Refusal) -> (usize, Duration) {
     match refusal {
         Refusal::Closed(CloseReason::UnsupportedSocketType, _) => FINAL,
-        Refusal::Closed(..) | Refusal::Password(_) => REPEATED,
+        Refusal::Closed(..) | Refusal::Password(_) | Refusal::Replaced(..) => REPEATED,
         Refusal::Denied(..) | Refusal::Scrape(_) => SINGLE,
     }
 }
@@ -102,6 +115,18 @@ fn threshold(refusal: &Refusal) -> (usize, Duration) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_name_that_is_replaced_again_and_again_counts() {
+        let (refusals, start) = (Refusals::default(), Instant::now());
+        let replace = |name, at| refusals.note(Refusal::Replaced(name, String::new()), at);
+        (0..MAX_NAMES + 5).for_each(|it| replace(it.to_string(), start));
+        assert!(refusals.current(start).is_empty());
+        assert_eq!(refusals.lock().len(), MAX_NAMES);
+        let later = start + REPEATED.1;
+        (0..REPEATED.0).for_each(|_| replace("desk".into(), later));
+        assert_eq!(refusals.current(later).len(), 1);
+    }
 
     #[test]
     fn a_program_that_tries_again_counts_until_it_stops_and_a_single_attempt_does_not() {

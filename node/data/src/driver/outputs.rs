@@ -2,7 +2,9 @@
 
 use std::time::Instant;
 
+use zmesh_core::core::Core;
 use zmesh_core::mesh::{ClientId, Instance, Time};
+use zmesh_core::names::TERM_TOPIC;
 use zmesh_core::output::{Output, Slow};
 use zmesh_core::queues::DropReason;
 use zmesh_core::settings::Right;
@@ -28,11 +30,11 @@ const EVICTING: &str = "the last values exceed kept-size, so new ones evict the 
                         been silent longest: raise kept-size, or set keep-for or when-full";
 
 impl Driver {
-    pub(super) fn act_on(&self, output: Output) {
+    pub(super) fn act_on(&self, core: &Core, output: Output) {
         match output {
             Output::Client(id) => self.wake_client(id, false),
             Output::CloseClient(id) => self.wake_client(id, true),
-            Output::Replaced(id) => self.disconnect_client(id, CloseReason::Replaced),
+            Output::Replaced(id) => self.replace_client(core, id),
             Output::Link(peer) => self.wake_link(peer, Side::Dialed),
             Output::Accepted(peer) => self.wake_link(peer, Side::Accepted),
             Output::Learned(record) => match Member::decode(&record) {
@@ -100,6 +102,20 @@ impl Driver {
             client.handle.refused.set(Some(reason));
         }
         self.wake_client(id, true);
+    }
+
+    /// Disconnects a subscriber whose name a newer connection has taken.
+    fn replace_client(&self, core: &Core, id: ClientId) {
+        // Such a client can have several connections to one node on purpose.
+        let is_spare = core.router().subscribes(id, TERM_TOPIC);
+        let stats = core.router().client_stats(id).filter(|_| !is_spare);
+        if let Some((name, _)) = stats.and_then(|it| it.name)
+            && let Some(client) = self.clients.borrow().get(&id)
+        {
+            let refusal = Refusal::Replaced(text::of(&name), client.peer.to_string());
+            self.events.refusals().note(refusal, Instant::now());
+        }
+        self.disconnect_client(id, CloseReason::Replaced);
     }
 
     /// Counts a missing permission. It is logged once for each client and permission.

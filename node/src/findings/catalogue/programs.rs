@@ -33,6 +33,12 @@ pub const CLIENTS_DENIED: Kind = Kind::new("clients_denied", Minor, "node")
     )
     .ticket("ZmeshClientsDenied", 120)
     .bridges(60);
+pub const SUBSCRIBER_DUPLICATE: Kind = Kind::new("subscriber_duplicate", Warning, "node")
+    .says(
+        "Subscribers with one name disconnect each other",
+        "give each program a name of its own, and connect its socket to each node once",
+    )
+    .ticket("ZmeshSubscriberDuplicate", 60);
 pub const SUBSCRIBER_SLOW: Kind = Kind::new("subscriber_slow", Warning, "slow")
     .says(
         "Subscribers do not keep up",

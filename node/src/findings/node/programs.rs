@@ -21,6 +21,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         found.push(PUBLISHERS_THROTTLED.found(name, format!("{publishers} throttled at {name}")));
     }
     found.extend(slow(overview));
+    found.extend(duplicate(name, &local.refusals));
     found.extend(local.failing.iter().map(failing));
     let endpoints = overview.endpoints.iter().filter(|it| it.is_down());
     found.extend(endpoints.map(|it| down(name, it)));
@@ -64,6 +65,7 @@ fn refused(overview: &Overview, refusal: &Refusal) -> Option<Finding> {
             let remedy = "give the client a valid one; the log says what is wrong with it";
             CLIENTS_DENIED.found("password", text).advise(remedy)
         }
+        Refusal::Replaced(..) => return None,
         Refusal::Scrape(address) => {
             let text = format!(
                 "{address} scrapes {name} with a wrong password, and gets no series of topics, \
@@ -72,6 +74,19 @@ fn refused(overview: &Overview, refusal: &Refusal) -> Option<Finding> {
             SCRAPE_PASSWORD.found(name, text)
         }
     })
+}
+
+fn duplicate(node: &str, refusals: &[Refusal]) -> Option<Finding> {
+    let mut names = refusals.iter().filter_map(|it| match it {
+        Refusal::Replaced(name, address) => Some((name, address)),
+        _ => None,
+    });
+    let (name, address) = names.next()?;
+    let text = format!(
+        "subscribers at {node} share {} and miss messages, such as {name} at {address}",
+        counted(1 + names.count() as u64, "name")
+    );
+    Some(SUBSCRIBER_DUPLICATE.found(node, text))
 }
 
 fn slow(overview: &Overview) -> Option<Finding> {
