@@ -13,7 +13,7 @@ from .stage import CLIENTS, SCENARIOS, Company, Scenario, Stage, start_mesh
 
 # Most of them wait for nodes. The slowest are listed first.
 SCENARIOS_AT_ONCE = 5
-MODULES = ["moving", "senders", "workers", "values"]
+MODULES = ["watchers", "moving", "senders", "workers", "values"]
 
 
 class Runner:
@@ -31,7 +31,7 @@ class Runner:
         cells = {it: self.obstacle(scenario, it) for it in self.kinds}
         if kinds := [it for it in self.kinds if not cells[it]]:
             title, key = f"s{SCENARIOS.index(scenario)}", "mesh" if scenario.has_key else ""
-            own = start_mesh(self.lab, f"{title}-", scenario.nodes, key)
+            own = start_mesh(self.lab, f"{title}-", scenario.nodes, key, scenario.has_disks)
             company = Company(len(kinds))
             stages = [Stage(self.lab, title, it, own or self.shared, company) for it in kinds]
             with ThreadPoolExecutor(len(kinds)) as pool:
@@ -46,6 +46,8 @@ class Runner:
     def obstacle(self, scenario: Scenario, kind: str) -> str:
         if kind in scenario.lacks:
             return "lacks it"
+        if scenario.needs_new_nodes and self.lab.node != self.lab.zmesh:
+            return "is newer"
         return "is newer" if self.is_oldest and scenario.is_new else ""
 
     def run(self, scenario: Scenario, stage: Stage, company: Company) -> str:

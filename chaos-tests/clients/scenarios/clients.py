@@ -60,6 +60,15 @@ class Operation:
         assert len(self.texts(event)) >= count, f"`{self.title}` has ended: {self.events[-3:]}"
         return self.texts(event)
 
+    def values(self) -> dict[str, str]:
+        """The state of a watch."""
+        changes = (text.partition("=") for it, text in self.events if it in ("value", "deleted"))
+        last = {topic: value for topic, _, value in changes}
+        return {topic: value for topic, value in last.items() if value}
+
+    def expect_value(self, topic: str, value: str) -> None:
+        until(f"{topic}={value} from `{self.title}`", lambda: self.values().get(topic) == value)
+
     def result(self) -> str:
         return self.expect("ok")[0]
 

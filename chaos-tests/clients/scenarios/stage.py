@@ -22,10 +22,13 @@ class Scenario:
     # The size of a mesh of its own. Without one, it must leave the shared nodes alone.
     nodes: int = 0
     has_key: bool = False
+    has_disks: bool = False
     # The clients that lack this by design, each with the reason.
     lacks: Mapping[str, str] = field(default_factory=dict)
     # pyzmesh 0.2.0 cannot play it.
     is_new: bool = False
+    # Nodes of the previous release cannot play it.
+    needs_new_nodes: bool = False
 
     @property
     def name(self) -> str:
@@ -39,7 +42,9 @@ def scenario(**properties: Any) -> Callable[[Callable[["Stage"], None]], None]:
     return lambda play: SCENARIOS.append(Scenario(play, **properties))
 
 
-def start_mesh(lab: Lab, name: str, count: int, key: str = "") -> list[Node]:
+def start_mesh(
+    lab: Lab, name: str, count: int, key: str = "", has_disks: bool = False
+) -> list[Node]:
     settings = {
         "key": [f"{key}.key_secret"] if key else [],
         "max-message": "1MiB",
@@ -58,6 +63,8 @@ def start_mesh(lab: Lab, name: str, count: int, key: str = "") -> list[Node]:
     nodes = [Node(lab, f"{name}{number}", settings) for number in range(count)]
     for node in nodes:
         node.settings["seed"] = [it.gossip for it in nodes if it is not node]
+        if has_disks:
+            node.settings["data-dir"] = str(lab.folder / node.name)
         node.password = lab.run("key", "--http-password", f"{key}.key_secret") if key else ""
         node.start()
     wait_for_mesh(nodes)

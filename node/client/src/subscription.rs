@@ -2,6 +2,7 @@
 
 mod feed;
 mod opening;
+mod reconciler;
 mod terms;
 mod watcher;
 
@@ -17,6 +18,7 @@ use zmesh_handshake::printable;
 
 use self::feed::Feed;
 use self::opening::subscription;
+use self::reconciler::Reconciler;
 use self::terms::Terms;
 pub use self::watcher::{Change, Watcher};
 use crate::error::ERROR;
@@ -29,6 +31,7 @@ const READY: &[u8] = b"$zmesh.ready";
 const DENIED: &[u8] = b"$zmesh.denied";
 const DROPPED: &[u8] = b"$zmesh.dropped";
 const TERM: &[u8] = b"$zmesh.term";
+const CURRENT: &[u8] = b"$zmesh.current";
 const SYNCED: &[u8] = b"$zmesh.synced";
 pub(crate) const SUBSCRIBED: &[u8] = b"$zmesh.subscribed";
 
@@ -40,7 +43,6 @@ const MAX_PREFIX_BYTES: usize = 4096;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Subscriber,
-    /// It passes on the notice that makes it ready.
     Watcher,
     Member,
     /// It passes on all notices that the program has asked for.
@@ -54,6 +56,8 @@ pub struct Subscription {
     kind: Kind,
     terms: Terms,
     early: VecDeque<Message>,
+    /// Gets all messages of a watcher.
+    reconciler: Box<Reconciler>,
     prefixes: Vec<Vec<u8>>,
     /// The topic that names it at several nodes.
     name: Option<Vec<u8>>,
@@ -77,6 +81,7 @@ impl Subscription {
             kind,
             terms,
             early: VecDeque::new(),
+            reconciler: Box::new(Reconciler::new(ordinary.copied().unwrap_or_default())),
             prefixes: prefixes.iter().map(|it| it.to_vec()).collect(),
             name: None,
             is_name_denied: false,
@@ -127,7 +132,9 @@ impl Subscription {
             while !self.is_ready && bytes < EARLY_BYTES {
                 let frames = ready!(self.terms.poll_next(context, false))?;
                 bytes += frames.bytes() + size_of::<Message>();
-                if !self.takes_notice(&frames)? {
+                if self.kind == Kind::Watcher {
+                    self.reconcile(frames)?;
+                } else if !self.takes_notice(&frames)? {
                     self.early.push_back(Message(frames));
                 }
             }
@@ -192,24 +199,23 @@ impl Subscription {
     }
 
     fn takes_ready(&mut self, prefix: &[u8]) -> bool {
-        let was_ready = self.is_ready;
         if self.prefixes.iter().any(|it| prefix.starts_with(it)) {
             self.awaited.remove(prefix);
             self.is_ready |= self.awaited.is_empty();
             self.permitted = prefix.to_vec();
         }
-        match self.kind {
-            Kind::Raw => false,
-            Kind::Watcher => was_ready || !self.is_ready,
-            Kind::Subscriber | Kind::Member => true,
+        if self.kind == Kind::Watcher {
+            self.reconciler
+                .handle_ready(self.is_ready && self.awaited.is_empty());
         }
+        self.kind != Kind::Raw
     }
 
     fn takes_denied(&mut self, frames: &Frames) -> Result<bool> {
         let (prefix, parts) = (frames.at(1), frames.iter().skip(2));
         let is_name = self.name.as_deref() == Some(prefix);
         self.is_name_denied |= is_name;
-        if prefix == TERM || self.end.is_some() {
+        if prefix == TERM || prefix == CURRENT || self.end.is_some() {
             return Ok(true);
         } else if self.kind == Kind::Raw && !is_name {
             return Ok(false);

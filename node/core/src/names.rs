@@ -34,6 +34,10 @@ pub const DENIED_TOPIC: &[u8] = b"$zmesh.denied";
 /// this topic asks for it, so that one to all system topics gets no marks.
 pub const TERM_TOPIC: &[u8] = b"$zmesh.term";
 
+/// Marks the snapshots of a watcher, which subscribes to exactly this topic. libzmq sends its
+/// subscriptions in sorted order, and this one must precede `$zmesh.ready`.
+pub const CURRENT_TOPIC: &[u8] = b"$zmesh.current";
+
 /// The queue in which an edge's writes of last values wait for its hub.
 pub(crate) const VALUES_OUTBOX: &[u8] = b"$zmesh.uplink values";
 

@@ -117,7 +117,9 @@ class FakeSocket:
 @pytest.mark.parametrize("count", range(ROUND // 2 - 4, ROUND // 2 + 2))
 def test_a_term_is_found_behind_the_end_of_another(count: int) -> None:
     reader = TermReader(cast(Any, FakeSocket(a={1: count, 3: 5}, b={2: 5, 4: ROUND})))
-    terms = [int(it[1]) for it in iter(reader.read, None)]
+    messages = list(iter(reader.read, None))
+    assert [int(it[1]) for it in messages if it[0] == b"$zmesh.term"] == [1, 2, 3, 4]
+    terms = [int(it[1]) for it in messages if it[0] != b"$zmesh.term"]
     assert terms == sorted(terms) and len(terms) == count + 10 + ROUND
 
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::feed::Feed;
 use super::terms::Terms;
-use super::{DENIED, DROPPED, Kind, MAX_PREFIX_BYTES, READY, Subscription, TERM, Watcher};
+use super::{CURRENT, DENIED, DROPPED, Kind, MAX_PREFIX_BYTES, READY, Subscription, TERM, Watcher};
 use crate::link::{Dialer, Link};
 use crate::{Client, ErrorKind, Frames, Result};
 
@@ -19,6 +19,7 @@ impl Client {
     }
 
     /// Like [`Self::subscribe`], but returns the last values, a mark, and then each change.
+    /// After a reconnect or a takeover, it returns what has changed meanwhile, also deletions.
     pub async fn watch(&self, prefix: impl AsRef<[u8]>) -> Result<Watcher> {
         let subscription = self.subscribe_as(Kind::Watcher, prefix.as_ref()).await;
         subscription.map(Watcher)
@@ -72,8 +73,10 @@ impl Client {
 
     async fn subscribe_as(&self, kind: Kind, prefix: &[u8]) -> Result<Subscription> {
         let (dialers, name) = (self.dialer("SUB").each().await, self.subscriber_name());
+        let topics = [CURRENT, DENIED, READY, DROPPED, prefix];
+        let topics = &topics[usize::from(kind != Kind::Watcher)..];
         if dialers.len() > 1 {
-            let terms = open(dialers, &[&name, TERM, DENIED, READY, DROPPED, prefix])?;
+            let terms = open(dialers, &[&[&name, TERM], topics].concat())?;
             let mut all = self.subscription(kind, terms, &[prefix]);
             all.name = Some(name);
             let ready = all.ready(self.timeout).await;
@@ -82,7 +85,7 @@ impl Client {
                 return ready.map(|()| all);
             }
         }
-        let terms = open(vec![self.dialer("SUB")], &[DENIED, READY, DROPPED, prefix])?;
+        let terms = open(vec![self.dialer("SUB")], topics)?;
         let mut one = self.subscription(kind, terms, &[prefix]);
         one.ready(self.timeout).await?;
         Ok(one)

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use super::TERM;
 use super::feed::{Feed, Item};
+use super::reconciler::Source;
 use crate::link::{Batch, Link, Protocol, State};
 use crate::{Error, Frames, Result};
 
@@ -86,6 +87,16 @@ impl Terms {
         let cursor = &mut self.cursors[self.current];
         cursor.rest = std::mem::take(&mut self.batch);
         cursor.term = Term::marked(mark, &mut self.highest);
+    }
+
+    /// Where the last message is from.
+    pub(super) fn source(&self) -> Source {
+        let term = self.cursors[self.current].term.as_ref();
+        (
+            self.current,
+            self.connection,
+            term.map_or(0, |it| it.number),
+        )
     }
 
     /// Passes the link of the last message, and the number of its connection.

@@ -2,11 +2,14 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
-use super::{READY, Subscription};
-use crate::values::topic_and_value;
-use crate::{Frames, Message, Result};
+use tokio::task::coop::poll_proceed;
+
+use super::opening::subscription;
+use super::{CURRENT, Subscription};
+use crate::sender::MESSAGES_PER_UNIT;
+use crate::{ErrorKind, Frames, Message, Result};
 
 /// An item of a [`Watcher`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,22 +28,8 @@ pub enum Change {
         topic: Vec<u8>,
     },
     /// All values have arrived that existed at the start. It comes once, also if there were none.
+    /// It waits while values may be missing.
     CaughtUp,
-}
-
-impl Change {
-    /// Copies the frames, because programs keep values.
-    fn of(message: Message) -> Self {
-        let (topic, value) = topic_and_value(message);
-        if topic == READY {
-            Self::CaughtUp
-        } else if value.iter().all(<[u8]>::is_empty) {
-            Self::Deleted { topic }
-        } else {
-            let value = Frames::new(value);
-            Self::Value { topic, value }
-        }
-    }
 }
 
 /// The values of a prefix and their changes, also as a `Stream`. Dropping it unsubscribes.
@@ -56,7 +45,44 @@ impl Watcher {
     }
 
     fn poll_change(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Change>>> {
-        self.0.poll_message(context).map_ok(|it| it.map(Change::of))
+        let inner = &mut self.0;
+        Poll::Ready(loop {
+            if inner.received.is_multiple_of(MESSAGES_PER_UNIT) {
+                ready!(poll_proceed(context)).made_progress();
+            }
+            inner.received += 1;
+            if let Some(change) = inner.reconciler.pop() {
+                break Ok(Some(change));
+            }
+            match ready!(inner.terms.poll_next(context, inner.is_ready)) {
+                Ok(frames) => inner.reconcile(frames)?,
+                Err(error) if error.kind() == ErrorKind::Closed => break Ok(None),
+                Err(error) => break Err(error),
+            }
+        })
+    }
+}
+
+impl Subscription {
+    /// Handles the next message or notice of a watcher.
+    pub(super) fn reconcile(&mut self, frames: Frames) -> Result<()> {
+        self.reconciler.handle_source(self.terms.source());
+        let asks = match frames.at(0) {
+            CURRENT => self
+                .reconciler
+                .handle_mark(frames.at(1), self.name.is_some()),
+            _ => !self.takes_notice(&frames)? && self.reconciler.handle_message(Message(frames)),
+        };
+        self.is_ready |= self.reconciler.is_caught_up();
+        if asks {
+            let request = [false, true].map(|it| subscription(CURRENT, it));
+            self.terms.with_current(|link, _| match &mut link.outbox {
+                Some(outbox) => request.iter().try_for_each(|it| outbox.send(it)),
+                // The next connection begins with a snapshot.
+                None => Ok(()),
+            })?;
+        }
+        Ok(())
     }
 }
 

@@ -6,4 +6,5 @@ pub(super) mod latest;
 pub(super) mod missed;
 pub(super) mod reader;
 pub(super) mod refresh;
+pub(super) mod snapshots;
 pub(super) mod stamps;

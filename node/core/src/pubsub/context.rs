@@ -12,6 +12,7 @@ use zmesh_zmtp::pool::{POOL_BYTES, Pool};
 
 use super::catch_up::catching_up::CatchingUp;
 use super::catch_up::refresh::Refresh;
+use super::catch_up::snapshots::Snapshots;
 use super::interest::prefixes::PrefixIndex;
 use super::limits::Limits;
 use super::publish::budgets::{Budgets, Publishers};
@@ -72,6 +73,7 @@ pub(super) struct Context {
     pub(super) orders: Orders,
     pub(super) catching_up: CatchingUp,
     pub(super) refresh: Refresh,
+    pub(super) snapshots: Snapshots,
     pub(super) slow_links: SlowLinks,
     pub(super) mesh: Mesh,
     pub(super) unknown_interest: UnknownInterest,
@@ -109,6 +111,7 @@ impl Context {
             orders: Orders::default(),
             catching_up: CatchingUp::default(),
             refresh: Refresh::default(),
+            snapshots: Snapshots::default(),
             slow_links: SlowLinks::default(),
             mesh,
             unknown_interest: UnknownInterest::default(),

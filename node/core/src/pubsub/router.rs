@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 pub use self::explain::Explained;
 pub use self::queries::Left;
-use super::catch_up::{catching_up, refresh};
+use super::catch_up::{catching_up, refresh, snapshots};
 use super::context::{Context, TICK};
 use super::interest::subscriptions::Subscriptions;
 use super::limits::Limits;
@@ -133,6 +133,7 @@ impl Router {
         subscriptions.release_absent(context, now);
         catching_up::retry(context);
         refresh::handle_tick(context);
+        snapshots::handle_tick(context, |client, it| subscriptions.is_known(client, it));
         in_flight.revise_all(context);
         in_flight.compact();
         for peer in context.peers.iter_mut() {
@@ -263,6 +264,7 @@ impl Router {
         context.slow_links.set_lossy(client, false);
         context.catching_up.forget(client);
         context.refresh.forget(client);
+        context.snapshots.forget(client);
         context.gates.forget(client);
         self.named.close(context, &mut self.subscriptions, client);
         self.receiver.release(context, client);
@@ -284,6 +286,9 @@ impl Router {
         let context = self.context.at(now);
         self.subscriptions.subscribe(context, client, prefix)?;
         self.named.handle_subscribe(context, client);
+        if prefix == names::CURRENT_TOPIC && context.clients.subscribes(client, prefix) {
+            context.snapshots.add(client);
+        }
         if let Some(name) = names::announced(prefix) {
             let subscriptions = &mut self.subscriptions;
             self.named.open(context, subscriptions, client, name);
@@ -295,6 +300,9 @@ impl Router {
     pub fn handle_unsubscribe(&mut self, client: ClientId, prefix: &[u8]) {
         let (context, subscriptions) = (&mut self.context, &mut self.subscriptions);
         subscriptions.unsubscribe(context, client, prefix);
+        if prefix == names::CURRENT_TOPIC {
+            context.snapshots.forget(client);
+        }
         if let Some(name) = names::announced(prefix) {
             self.named
                 .forget_name(context, subscriptions, client, &name);

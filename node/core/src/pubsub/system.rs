@@ -5,7 +5,7 @@ use zmesh_zmtp::frames::{self, Item, Span};
 
 use super::DropReason;
 use super::subscribers::queue::Segment;
-use crate::names::{DENIED_TOPIC, TERM_TOPIC};
+use crate::names::{CURRENT_TOPIC, DENIED_TOPIC, TERM_TOPIC};
 
 /// Notifies a client that every member knows its subscription.
 pub(crate) const READY_TOPIC: &[u8] = b"$zmesh.ready";
@@ -150,6 +150,11 @@ pub(crate) fn ready(prefix: &[u8]) -> Segment {
 pub(crate) fn term(number: Option<u64>) -> Segment {
     let number = number.map(|it| it.to_string()).unwrap_or_default();
     message(&[TERM_TOPIC, number.as_bytes()])
+}
+
+/// A mark of a snapshot.
+pub(crate) fn current(word: &str) -> Segment {
+    message(&[CURRENT_TOPIC, word.as_bytes()])
 }
 
 /// A message that says that a subscription is not allowed, or only these parts of it.

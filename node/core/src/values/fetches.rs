@@ -11,7 +11,7 @@ use super::pages;
 use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Inner;
 use crate::wire::PartitionSet;
-use crate::wire::values::{FIRST_GET, Fetch, Page, is_refresh};
+use crate::wire::values::{FIRST_GET, FIRST_REFRESH, FIRST_SNAPSHOT, Fetch, Page, is_refresh};
 
 /// How many requests can wait until this node owns the partitions. Others get an empty page.
 const MOST_WAITING: usize = 1000;
@@ -112,7 +112,10 @@ impl Fetches {
             return self.waiting.push((from, fetch));
         }
         // A get must be complete or fail. A subscriber gets the missing values later.
-        if is_get && context.mesh.coverage() == Coverage::Partial {
+        let is_snapshot = (FIRST_SNAPSHOT..FIRST_REFRESH).contains(&fetch.id);
+        let coverage = context.mesh.coverage();
+        if is_get && coverage == Coverage::Partial || is_snapshot && coverage != Coverage::Complete
+        {
             let warning = Box::new(Page::warning(context.me, fetch.id));
             context.output(Inner::Page(from, warning));
         }

@@ -7,7 +7,9 @@ use bincode::{Decode, Encode};
 
 pub use self::contents::{Contents, FinishedIds, Key, StoredEntry, TopicEntries};
 pub use self::page::Page;
-pub(crate) use self::page::{FIRST_GET, FIRST_REFRESH, RETIRED, SESSION_START, is_refresh};
+pub(crate) use self::page::{
+    FIRST_GET, FIRST_REFRESH, FIRST_SNAPSHOT, RETIRED, SESSION_START, is_refresh,
+};
 use super::batch::Header;
 use super::partitions::PartitionSet;
 use super::{Body, Frame, Retired};

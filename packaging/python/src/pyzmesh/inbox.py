@@ -13,16 +13,16 @@ from . import errors, sockets
 from .errors import Denied, Error
 from .frames import ERROR, SUBSCRIBED, Frames
 from .link import log
+from .loops import BATCH
 from .nodes import Nodes
 from .process import when_dropped
-from .reader import DENIED, DROPPED, NOTICES, READY, TERM, Reader, TermReader
+from .reader import CURRENT, DENIED, DROPPED, NOTICES, READY, TERM, Reader, TermReader
+from .reconciler import Reconciler
 from .targets import ADDRESSES_PER_NAME, Targets, follow
 
 NAME = b"$zmesh.client."
 SUBSCRIBE, CANCEL = b"\x01", b"\x00"
 MAX_PREFIX_BYTES = 4096
-# Follows the first values of a watch. It is recognized by its identity.
-CAUGHT_UP = [READY]
 # How often an idle inbox repeats what a node may have missed.
 REPEAT_SECONDS = 1.0
 # A program counts as busy after so many rounds of `follow`. One that waits reads more often.
@@ -196,8 +196,8 @@ class Subscriber(Inbox):
     It is an XSUB socket, because a SUB socket would drop the unread messages of a drain.
     """
 
-    def __init__(self, nodes: Nodes, prefix: bytes, name: bytes | None, is_watch: bool) -> None:
-        self._prefix, self._is_watch = prefix, is_watch
+    def __init__(self, nodes: Nodes, prefix: bytes, name: bytes | None, *marks: bytes) -> None:
+        self._prefix = prefix
         self._name = NAME + name if name else None
         # The prefix, or its permitted parts, until they are ready.
         self._awaited, self._permitted = {prefix}, prefix
@@ -206,13 +206,13 @@ class Subscriber(Inbox):
         reader, per_name = (TermReader, ADDRESSES_PER_NAME) if name else (Reader, 1)
         super().__init__(nodes, zmq.XSUB, reader, per_name)
         named = [self._name, TERM] if self._name else []
-        for topic in (*named, DENIED, READY, DROPPED, self._prefix):
+        for topic in (*named, *marks, DENIED, READY, DROPPED, self._prefix):
             self._send(SUBSCRIBE, topic)
         self._connect()
 
     def _handle_notice(self, message: Frames) -> Frames | None:
         if message[0] == READY:
-            return self._handle_ready(message[-1])
+            self._handle_ready(message[-1])
         if message[0] == DENIED:
             self._handle_denied(*message[1:])
         if message[0] == DROPPED:
@@ -220,26 +220,23 @@ class Subscriber(Inbox):
             log.warning("%d messages were dropped: this subscriber is too slow", int(message[1]))
         return None
 
-    def _handle_ready(self, prefix: bytes) -> Frames | None:
+    def _handle_ready(self, prefix: bytes) -> None:
         if prefix == self._end:
             self._is_drained = True
         if not prefix.startswith(self._prefix) or prefix == self._end:
-            return None
+            return
         self._permitted = prefix
         if isinstance(self._reader, TermReader) and not self._reader.has_marks:
             self._confirmations += 1
             if self._confirmations >= REPLACEMENTS:
                 self._targets.per_name = 1
         self._awaited -= {prefix, self._prefix}
-        if self._awaited or self.is_ready:
-            return None
-        self.is_ready = True
-        return CAUGHT_UP if self._is_watch else None
+        self.is_ready |= not self._awaited
 
     def _handle_denied(self, prefix: bytes, *parts: bytes) -> None:
         if parts and prefix == self._prefix and not self.is_ready:
             self._awaited = {it for it in parts if not it.startswith(b"$zmesh.")}
-        if not parts and prefix not in (DROPPED, TERM, self._end):
+        if not parts and prefix not in (DROPPED, TERM, CURRENT, self._end):
             text = f"this client may not subscribe to {prefix.decode(errors='replace')}"
             raise (NameDenied if prefix == self._name else Denied)(f"{text}: add it to its rule")
 
@@ -264,6 +261,48 @@ class Subscriber(Inbox):
 
     def _send(self, verb: bytes, prefix: bytes) -> None:
         sockets.send(self._socket, [verb + prefix])
+
+
+class WatchingSubscriber(Subscriber):
+    """Returns what its `Reconciler` makes of the messages."""
+
+    def __init__(self, nodes: Nodes, prefix: bytes, name: bytes | None) -> None:
+        self._reconciler = Reconciler(prefix, has_rivals=name is not None)
+        self._has_paused = False
+        super().__init__(nodes, prefix, name, CURRENT)
+
+    @property
+    def patience(self) -> float:
+        return 0.0 if self._has_paused else super().patience
+
+    def _read(self) -> Frames | None:
+        changes, self._has_paused = self._reconciler.changes, False
+        for _ in range(BATCH):
+            if changes and not self.is_closed:
+                return changes.popleft()
+            if not (message := super()._read()):
+                return None
+            if self._reconcile(message):
+                self._send(CANCEL, CURRENT)
+                self._send(SUBSCRIBE, CURRENT)
+            self.is_ready |= self._reconciler.is_caught_up
+        # A large snapshot without changes must not block an event loop.
+        self._has_paused = True
+        return None
+
+    def _handle_notice(self, message: Frames) -> Frames | None:
+        super()._handle_notice(message)
+        return message if message[0] in (TERM, READY, CURRENT) else None
+
+    def _reconcile(self, message: Frames) -> bool:
+        """Returns whether to ask for a snapshot."""
+        if message[0] not in NOTICES:
+            return self._reconciler.handle_message(message)
+        if message[0] == TERM:
+            self._reconciler.handle_source(message[-1])
+        elif message[0] == READY:
+            self._reconciler.handle_ready(is_last=not self._awaited)
+        return message[0] == CURRENT and self._reconciler.handle_mark(message[-1])
 
 
 class Member(Inbox):

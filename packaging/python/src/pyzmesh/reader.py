@@ -20,7 +20,8 @@ from .sockets import LAST, Socket
 
 READY, DENIED, DROPPED = b"$zmesh.ready", b"$zmesh.denied", b"$zmesh.dropped"
 TERM, SYNCED, NOTICE = b"$zmesh.term", b"$zmesh.synced", b"$zmesh.notice"
-NOTICES = frozenset([READY, DENIED, DROPPED, TERM, SUBSCRIBED, SYNCED, NOTICE, ERROR])
+CURRENT = b"$zmesh.current"
+NOTICES = frozenset([READY, DENIED, DROPPED, TERM, CURRENT, SUBSCRIBED, SYNCED, NOTICE, ERROR])
 SOURCE = int(zmq.SRCFD)
 
 # Where the system does not tell which connections are closed, only so many are remembered.
@@ -147,6 +148,7 @@ class Term:
 class TermReader(Reader):
     """Returns the messages of several nodes by their terms. With one term, it costs nothing.
 
+    It returns a mark wherever the messages of another term follow.
     Nodes of 0.2.0 send no marks. Their terms begin with the first message that is noticed.
     """
 
@@ -157,6 +159,7 @@ class TermReader(Reader):
         self._terms: list[Term] = []
         self._open: dict[tuple[int, str], Term] = {}
         self._held_bytes = 0
+        self._last: Term | None = None
 
     def is_empty(self) -> bool:
         return not self._held_bytes and super().is_empty()
@@ -207,6 +210,9 @@ class TermReader(Reader):
         for term in self._terms.copy():
             had_messages = bool(term.messages)
             self._held_bytes -= sum(map(_size, term.messages))
+            if had_messages and term is not self._last:
+                self._last = term
+                self._ahead.append([TERM, b"%d" % term.number])
             self._ahead += term.messages
             term.messages.clear()
             is_closed = not had_messages and any(it is term for it in closed)

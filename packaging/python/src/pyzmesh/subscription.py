@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from .errors import Error, Timeout
 from .frames import Frames
-from .inbox import Inbox, Member, NameDenied, Subscriber
+from .inbox import Inbox, Member, NameDenied, Subscriber, WatchingSubscriber
 from .loops import BATCH, SLICE_SECONDS, Loop, soon, wake
 from .nodes import Nodes
 from .process import when_dropped
@@ -116,14 +116,15 @@ class Opening:
     check: Callable[[], None]
 
     async def subscriber(self, prefix: bytes, name: bytes, is_watch: bool) -> Watch:
+        kind = WatchingSubscriber if is_watch else Subscriber
         if await count_nodes(self.nodes, self.seconds) > 1:
             try:
-                return await self._ready(Subscriber(self.nodes, prefix, name, is_watch))
+                return await self._ready(kind(self.nodes, prefix, name))
             except NameDenied:
                 # A program that lists one address needs no permission for its name.
                 if len(self.nodes.addresses) > 1:
                     raise
-        return await self._ready(Subscriber(self.nodes, prefix, None, is_watch))
+        return await self._ready(kind(self.nodes, prefix, None))
 
     async def member(self, prefix: bytes, group: bytes) -> Watch:
         await count_nodes(self.nodes, self.seconds)

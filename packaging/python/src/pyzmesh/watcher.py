@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from .frames import Frames
-from .inbox import CAUGHT_UP
+from .reconciler import CAUGHT_UP
 from .subscription import BlockingSubscription, Subscription
 
 
@@ -69,6 +69,4 @@ class BlockingWatcher:
 def _change(message: Frames) -> Change | None:
     if message is CAUGHT_UP:
         return None
-    # A message of one frame has its value after the first space.
-    topic, *value = message if len(message) > 1 else message[0].split(b" ", 1)
-    return Change(topic, value if any(value) else None)
+    return Change(message[0], message[1:] or None)

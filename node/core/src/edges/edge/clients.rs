@@ -312,11 +312,17 @@ impl Edge {
 
     /// Lets those subscriptions become ready whose topics and values come from the hub.
     pub(super) fn release_subscriptions(&mut self, context: &mut Context<'_>) {
-        if self.withheld.is_empty() {
+        if self.withheld.is_empty() && !context.core.router().has_waiting_watchers() {
             return;
         }
         let ((topics, values), rules) =
             (self.facts.confirmed(context.core.mesh()), self.rules.hub());
+        context.core.patterns.router.hold_snapshots(|prefix| {
+            let kept = Prefixes::from_iter([Bytes::copy_from_slice(prefix)]).and(rules.keeping());
+            let is_here = |it: &Bytes| values.covers(it) || self.rules.local().covers(it);
+            let allowed = self.sessions.terms().map(|it| it.allowed(Right::Subscribe));
+            allowed.is_some_and(|it| !kept.and(it).iter().all(is_here))
+        });
         self.withheld.retain(|(client, prefix), until| {
             let waits =
                 self.sessions

@@ -11,7 +11,7 @@
 
 mod arrival;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound::{Included, Unbounded};
 
 use foldhash::fast::FixedState;
@@ -19,6 +19,7 @@ use foldhash::fast::FixedState;
 pub(crate) use self::arrival::handle_page;
 use super::reader::Reader;
 use super::refresh::Topic;
+use super::snapshots;
 use crate::mesh::{ClientId, Instance, Standing};
 use crate::names::MAX_PREFIX_BYTES;
 use crate::output::{Inner, Output};
@@ -26,6 +27,7 @@ use crate::pubsub::context::Context;
 use crate::pubsub::named::progress::Progress;
 use crate::pubsub::subscribers::large::LargeValues;
 use crate::wire::PartitionSet;
+use crate::wire::values::FIRST_SNAPSHOT;
 
 /// The next page is read when fewer bytes than this wait for the client.
 const READ_AHEAD_BYTES: usize = 256 << 10;
@@ -41,6 +43,8 @@ struct Reading {
     /// Another node has delivered for the client, which may have read the kept messages there. So
     /// it gets all new ones: the kept ones include only the last of them.
     is_again: bool,
+    /// A watcher has read them before, and needs only the last one of each topic.
+    is_repeated: bool,
 }
 
 /// The subscriptions of this node's clients that do not have all kept messages yet.
@@ -62,6 +66,7 @@ impl Reading {
             is_ready: false,
             left_out: PartitionSet::default(),
             is_again: false,
+            is_repeated: false,
         }
     }
 }
@@ -180,6 +185,7 @@ pub(crate) fn review(context: &mut Context, client: ClientId, is_ready: impl Fn(
 /// Another node reads the kept messages for a client. If this one takes over before the client has
 /// received them, it reads them from the start.
 fn stand_by(context: &mut Context, client: ClientId) {
+    context.snapshots.doubt(client);
     let progress = context.clients.progress_mut(client);
     for prefix in progress.map_or_else(Vec::new, Progress::take_unread) {
         context.catching_up.begin(client, &prefix);
@@ -224,11 +230,39 @@ pub(crate) fn read_again(context: &mut Context, client: ClientId) {
     }
 }
 
+/// Reads the values of a watcher again, while it keeps getting new messages.
+pub(super) fn repeat(context: &mut Context, client: ClientId, prefixes: &BTreeSet<Vec<u8>>) {
+    let reading = |prefix: &Vec<u8>| Reading {
+        is_again: true,
+        is_repeated: true,
+        ..Reading::new(prefix.clone())
+    };
+    let readings = prefixes.iter().map(|it| (it.clone(), reading(it)));
+    context
+        .catching_up
+        .clients
+        .insert(client, readings.collect());
+    prefixes.iter().for_each(|it| start(context, client, it));
+}
+
+/// Whether a watcher may have got a value since its snapshot began, although no page has it. The
+/// snapshot does not delete such a value.
+pub(super) fn may_be_ahead(context: &Context, client: ClientId) -> bool {
+    let mut readings = context
+        .catching_up
+        .clients
+        .get(&client)
+        .into_iter()
+        .flatten();
+    context.snapshots.is_watcher(client) && readings.any(|it| it.1.is_again && it.1.is_ready)
+}
+
 /// Every member knows a subscription: its kept messages can be read.
 pub(crate) fn start(context: &mut Context, client: ClientId, prefix: &[u8]) {
     if context.clients.stands_by(client) {
         return;
     }
+    snapshots::handle_start(context, client);
     let readings = context.catching_up.clients.get_mut(&client);
     if let Some(reading) = readings.and_then(|all| all.get_mut(prefix)) {
         reading.is_ready = true;
@@ -238,7 +272,11 @@ pub(crate) fn start(context: &mut Context, client: ClientId, prefix: &[u8]) {
 
 /// Whether the next pages for a client can be read.
 pub(crate) fn has_room(context: &Context, client: ClientId) -> bool {
-    context.clients.waiting(client).1 < READ_AHEAD_BYTES
+    match context.snapshots.is_watcher(client) {
+        // A flood of new messages must not hold a snapshot up.
+        true => snapshots::unread_bytes(context, client) < READ_AHEAD_BYTES,
+        false => context.clients.waiting(client).1 < READ_AHEAD_BYTES,
+    }
 }
 
 /// If a client has room, requests the next pages for all its subscriptions, or for `only` one.
@@ -252,12 +290,14 @@ pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) 
     let Some(readings) = catching_up.clients.get_mut(&client) else {
         return;
     };
+    let first_id = FIRST_SNAPSHOT * u64::from(context.snapshots.is_watcher(client));
     let range = only.map_or((Unbounded, Unbounded), |it| (Included(it), Included(it)));
     let readings = readings.range_mut::<[u8], _>(range);
     for (prefix, reading) in readings.filter(|it| it.1.is_ready) {
         let nodes = nodes.iter().copied();
-        let last_id = &mut catching_up.last_id;
-        for (node, fetch) in reading.reader.ask(nodes, last_id, context.now) {
+        let mut last_id = first_id + catching_up.last_id;
+        for (node, fetch) in reading.reader.ask(nodes, &mut last_id, context.now) {
+            catching_up.last_id += 1;
             catching_up.asked.insert(fetch.id, (client, prefix.clone()));
             let fetch = Output::Inner(Inner::Fetch(node, fetch));
             context.outputs.push_back(fetch);

@@ -118,6 +118,11 @@ impl Refresh {
         self.doubt_all();
     }
 
+    /// A watcher reads all its values at this node.
+    pub(super) fn note_snapshot(&mut self, client: ClientId) {
+        self.read_elsewhere.remove(&client);
+    }
+
     /// The values of a partition of this node have changed by a merge.
     pub(crate) fn note_merged(&mut self, partition: u16) {
         self.merged.insert(partition);

@@ -13,11 +13,10 @@ use crate::mesh::{ClientId, Time};
 use crate::names::groups::GROUP;
 use crate::names::{CLIENT, MAX_PREFIX_BYTES, SYSTEM, is_reserved};
 use crate::output::{Inner, Output};
-use crate::pubsub::catch_up::{catching_up, refresh};
+use crate::pubsub::catch_up::{catching_up, refresh, snapshots};
 use crate::pubsub::context::{Context, SELF};
 use crate::pubsub::limits::Limits;
 use crate::pubsub::remote::Peer;
-use crate::pubsub::system;
 use crate::settings::WorkQueueRule;
 use crate::wire::PartitionSet;
 
@@ -381,6 +380,11 @@ impl Subscriptions {
         }
     }
 
+    /// Whether all members know a subscription, and at an edge also the hub.
+    pub(crate) fn is_known(&self, client: ClientId, prefix: &[u8]) -> bool {
+        self.interest.is_ready(prefix) && !self.withheld.contains_key(&(client, prefix.to_vec()))
+    }
+
     pub(crate) fn notify_ready(&self, context: &mut Context, client: ClientId) {
         let Some(state) = context.clients.get(client) else {
             return;
@@ -391,13 +395,11 @@ impl Subscriptions {
         let mut ready: Vec<Vec<u8>> = state.subscribed().prefixes().iter().cloned().collect();
         let catching_up = &context.catching_up;
         ready.retain(|prefix| {
-            self.interest.is_ready(prefix)
-                && !catching_up.is_reading(client, prefix)
-                && !self.withheld.contains_key(&(client, prefix.clone()))
+            self.is_known(client, prefix) && !catching_up.is_reading(client, prefix)
         });
         ready.sort_unstable();
         for prefix in ready {
-            context.notify_client(client, system::ready(&prefix));
+            snapshots::notify_ready(context, client, &prefix);
         }
     }
 }
@@ -411,7 +413,7 @@ fn begin(context: &mut Context, client: ClientId, prefix: &[u8]) {
         .get(client)
         .is_some_and(|it| it.subscribed().wants_ready())
     {
-        context.notify_client(client, system::ready(prefix));
+        snapshots::notify_ready(context, client, prefix);
     }
 }
 

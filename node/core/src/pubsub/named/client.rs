@@ -11,6 +11,7 @@ use crate::pubsub::context::Context;
 use crate::pubsub::remote::Peer;
 use crate::pubsub::subscribers::client::Client;
 use crate::wire::pubsub::{Claim, ClientState};
+use crate::wire::values::is_kept;
 
 /// A node that delivers and has sent nothing for this long is replaced. It sends something with
 /// each tick.
@@ -260,6 +261,7 @@ impl NamedClient {
     /// Claims the next term. A rival may do so at the same time, so this node asks before it
     /// delivers.
     fn take_over(&mut self, context: &mut Context) {
+        context.snapshots.doubt(self.client);
         if self.may_succeed_another(context) {
             catching_up::read_again(context, self.client);
         }
@@ -370,6 +372,10 @@ impl NamedClient {
         let (was_mine, mut crossed) = (self.claim.node == Some(context.me), Vec::new());
         if let Some(progress) = context.clients.progress_mut(self.client) {
             for (stream, position) in &state.received {
+                if is_kept(stream.1) && progress.received.get(*stream) < *position {
+                    // The other node has delivered a value, which this one will leave out.
+                    context.snapshots.doubt(self.client);
+                }
                 crossed.extend(progress.crossed(*stream, *position));
                 if !is_former || stream.1 != READ {
                     progress.received.learn(*stream, *position);

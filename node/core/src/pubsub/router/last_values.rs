@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::Router;
 use crate::mesh::{Instance, Time};
+use crate::pubsub::catch_up::snapshots;
 use crate::pubsub::publish::buffered::Buffered;
 use crate::pubsub::publish::flight::Source;
 use crate::wire::Header;
@@ -70,6 +71,20 @@ impl Router {
         let context = self.context.at(now);
         self.origin.in_flight.handle_elsewhere(context, partition);
         self.propagate();
+    }
+
+    /// Whether any watcher lacks a complete snapshot.
+    pub(crate) fn has_waiting_watchers(&self) -> bool {
+        self.context.snapshots.waiting().next().is_some()
+    }
+
+    /// At an edge, no snapshot is complete while one of its prefixes `awaits_hub`.
+    pub(crate) fn hold_snapshots(&mut self, awaits_hub: impl Fn(&[u8]) -> bool) {
+        let context = &mut self.context;
+        let waiting = context.snapshots.waiting();
+        let held = waiting.filter(|it| snapshots::prefixes(context, *it).any(&awaits_hub));
+        let held = held.collect();
+        context.snapshots.set_awaiting_hub(held);
     }
 
     /// Sends kept messages to a node, behind all earlier messages for it.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use crate::names::groups::GROUP;
-use crate::names::{self, SYSTEM, TERM_TOPIC};
+use crate::names::{self, CURRENT_TOPIC, SYSTEM, TERM_TOPIC};
 use crate::pubsub::system::{DROPPED_TOPIC, EVENT_TOPIC, READY_TOPIC};
 
 /// A client's prefixes. As in libzmq this is a set: a SUB socket that subscribes to one prefix
@@ -45,6 +45,11 @@ impl Subscribed {
     /// Whether the client subscribes to `$zmesh.term`.
     pub(crate) fn wants_terms(&self) -> bool {
         self.terms
+    }
+
+    /// Whether the client subscribes to `$zmesh.current`.
+    pub(super) fn wants_snapshots(&self) -> bool {
+        self.prefixes.contains(CURRENT_TOPIC)
     }
 
     pub(super) fn wants_event(&self, topic: &[u8]) -> bool {

@@ -16,6 +16,9 @@ pub(crate) const FIRST_GET: u64 = 1 << 63;
 /// The lowest id of a request for values that subscribers may have missed.
 pub(crate) const FIRST_REFRESH: u64 = 1 << 62;
 
+/// The lowest id of a request for a watcher. Before version 15, it gets no [`Page::warning`].
+pub(crate) const FIRST_SNAPSHOT: u64 = 1 << 61;
+
 /// The id of a page without a request and messages. It says where a session begins in the logs.
 pub(crate) const SESSION_START: u64 = 0;
 
@@ -68,8 +71,8 @@ impl Encode for Page {
 }
 
 impl Page {
-    /// Precedes the answer to a get while values may be missing. No other page has `more` without a
-    /// partition.
+    /// Precedes the answer to a get or a watcher while values may be missing. No other page has
+    /// `more` without a partition.
     pub(crate) fn warning(owner: Instance, id: u64) -> Self {
         Self {
             id,

@@ -207,3 +207,20 @@ fn an_edge_that_stops_after_its_subscriber_answers_gets_offline() {
     world.cut(edge);
     assert_error(&world.ask(edge, "$zmesh.get v"), "timeout");
 }
+
+#[test]
+fn a_snapshot_at_an_edge_waits_for_the_values_of_the_hub() {
+    let mut world = World::new(&[1, 1]);
+    world.publish(HUB, "v1 old");
+    world.line(A).is_stalled = [true; 2];
+    let watcher = world.subscriber(A, &["$zmesh.current", "v"]);
+    world.pass(6);
+    assert_eq!(
+        world.read(watcher),
+        ["$zmesh.current begin", "$zmesh.current pending"]
+    );
+    world.line(A).is_stalled = [false; 2];
+    world.pass(2);
+    let snapshot = ["$zmesh.current begin", "v1 old", "$zmesh.current complete"];
+    assert_eq!(world.read(watcher)[1..], snapshot);
+}

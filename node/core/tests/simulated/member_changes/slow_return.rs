@@ -1,7 +1,7 @@
 //! The last copies return at nodes that own nothing, over slow links.
 
-use zmesh_core::core::Core;
-use zmesh_core::mesh::{Coverage, Instance};
+use zmesh_core::core::{ClientKind, Core};
+use zmesh_core::mesh::{ClientId, Coverage, Instance};
 use zmesh_core::wire::Carried;
 use zmesh_core::wire::values::Message;
 
@@ -87,6 +87,35 @@ fn gets_fail_until_a_stalled_merge_is_complete() {
         mesh.separated.clear();
         mesh.pass(SECOND);
         expect_values(&mut mesh, 1, "new", 3 * SECOND);
+    }
+}
+
+#[test]
+fn no_snapshot_is_complete_until_a_stalled_merge_is() {
+    let (mut mesh, watcher) = (stalled(&[1, 4]), ClientId(50));
+    for node in [1, 4] {
+        mesh.open(node, watcher, ClientKind::Subscriber);
+        mesh.subscribe(node, watcher, b"$zmesh.current");
+        mesh.subscribe(node, watcher, b"v");
+    }
+    let mut received = [Vec::new(), Vec::new()];
+    for second in 0..25 {
+        if second == 10 {
+            mesh.intercept = |_, _, _| {};
+            mesh.separated.clear();
+        }
+        mesh.pass(SECOND);
+        for (node, all) in [1, 4].into_iter().zip(&mut received) {
+            all.extend(mesh.read(node, watcher));
+        }
+    }
+    for all in received {
+        let end = all
+            .iter()
+            .position(|it| it[1] == b"complete")
+            .expect("a mark");
+        let snapshot = all[..end].iter().rev().take_while(|it| it[1] != b"begin");
+        assert_eq!(snapshot.count(), TOPICS);
     }
 }
 

@@ -1,5 +1,7 @@
 //! Programs that read kept messages under one name at two nodes.
 
+mod snapshots;
+
 use std::collections::BTreeMap;
 
 use zmesh_core::core::{ClientKind, Input};

@@ -5,22 +5,21 @@ use std::sync::Arc;
 
 use zmesh_partition::Partition;
 
-use super::{ask, has_read_other};
+use super::{ask, has_read_other, may_be_ahead};
 use crate::memory::extract;
 use crate::mesh::{ClientId, Instance, Ring};
 use crate::names::deletes;
 use crate::output::{Inner, Output};
 use crate::pubsub::catch_up::digest::Digest;
 use crate::pubsub::catch_up::missed::{Key, for_each_key};
-use crate::pubsub::catch_up::refresh;
 use crate::pubsub::catch_up::refresh::{PageTopics, Topic};
+use crate::pubsub::catch_up::{refresh, snapshots};
 use crate::pubsub::context::Context;
 use crate::pubsub::publish::owner::for_each_message;
 use crate::pubsub::subscribers::held::Kept;
 use crate::pubsub::subscribers::queue::Segment;
 use crate::pubsub::subscribers::received::{Heard, Received};
 use crate::pubsub::subscribers::receiver::push;
-use crate::pubsub::system;
 use crate::wire::values::{FIRST_GET, KEPT, Page, SESSION_START};
 use crate::wire::{BadMessage, PartitionSet};
 
@@ -55,7 +54,7 @@ pub(crate) fn handle_page(
         received.note_start(page, context.now);
         return Ok(());
     }
-    let mut stale = received.stale_in(page);
+    let stale = received.stale_in(page);
     if page.id >= FIRST_GET {
         let frames = context.limits.frames;
         page.batch
@@ -64,6 +63,16 @@ pub(crate) fn handle_page(
         context.outputs.push_back(page);
         return Ok(());
     }
+    take_page(context, received, from, page, stale)
+}
+
+fn take_page(
+    context: &mut Context,
+    received: &mut Received,
+    from: Instance,
+    page: &Page,
+    mut stale: PartitionSet,
+) -> Result<(), BadMessage> {
     let Some((client, prefix)) = context.catching_up.asked.get(&page.id).cloned() else {
         return Ok(());
     };
@@ -72,6 +81,17 @@ pub(crate) fn handle_page(
     let Some(reading) = reading.filter(|it| it.reader.has_asked_for(from, page)) else {
         return Ok(());
     };
+    if page.is_warning() {
+        context.snapshots.doubt(client);
+        return Ok(());
+    }
+    let owners = &mut context.catching_up.owners;
+    let foreign = page
+        .partitions
+        .without(owners.partitions_of(&context.ring, from));
+    if context.snapshots.is_watcher(client) {
+        stale.unite(&foreign);
+    }
     // The page of a former owner may lack a message that was left out.
     let (heard, mut got) = (Heard::of(page), BTreeSet::new());
     let left_out = page.partitions.and(&reading.left_out);
@@ -79,7 +99,7 @@ pub(crate) fn handle_page(
     stale.extend(left_out.iter().filter(is_ahead));
     let reader = &mut reading.reader;
     let read = reader.take(from, page, &stale, context.now);
-    let is_complete = reader.pending.is_empty();
+    let (is_complete, is_repeated) = (reader.pending.is_empty(), reading.is_repeated);
     context.clients.matcher.trim();
     let queued = queued_values(context, client);
     let mut stamps = page.stamps.iter();
@@ -90,7 +110,10 @@ pub(crate) fn handle_page(
         if read.contains(partition) {
             for topic in topics.iter() {
                 if topic.value().is_some() {
-                    deliver(context, client, &prefix, &topic, &queued);
+                    deliver(context, client, &prefix, &topic, &queued, is_repeated);
+                } else if may_be_ahead(context, client) {
+                    // It counts as unread, so that the watcher gets the deletion.
+                    continue;
                 }
                 refresh::note_first_read(context, client, &prefix, &topic);
                 got.insert(topic.key());
@@ -100,14 +123,14 @@ pub(crate) fn handle_page(
     })?;
     refresh::note_unread(context, client, &prefix, &read, &got);
     // A former owner may not know yet that another one has newer values.
-    let owners = &mut context.catching_up.owners;
-    let moved = read.without(owners.partitions_of(&context.ring, from));
+    let moved = read.and(&foreign);
+    snapshots::handle_page(context, client, moved.is_empty());
     context.refresh.doubt(moved.iter());
     let numbered = read.and(&page.numbers().map(|it| it.0).collect());
     numbered.iter().for_each(|it| received.include(&heard, it));
     cover(context, client, page, &read);
     match is_complete {
-        true => finish(context, client, &prefix),
+        true => finish(context, client, &prefix, is_repeated),
         false => ask(context, client, Some(&prefix)),
     }
     Ok(())
@@ -126,15 +149,15 @@ fn cover(context: &mut Context, client: ClientId, page: &Page, read: &PartitionS
 }
 
 /// A subscription has all kept messages.
-fn finish(context: &mut Context, client: ClientId, prefix: &[u8]) {
+fn finish(context: &mut Context, client: ClientId, prefix: &[u8], is_repeated: bool) {
     context.catching_up.end(client, prefix);
-    let Some(state) = context.clients.get_mut(client) else {
-        return;
-    };
-    state.note_read(prefix);
-    if state.subscribed().wants_ready() {
-        context.notify_client(client, system::ready(prefix));
+    if !is_repeated && let Some(state) = context.clients.get_mut(client) {
+        state.note_read(prefix);
+        if state.subscribed().wants_ready() {
+            snapshots::notify_ready(context, client, prefix);
+        }
     }
+    snapshots::handle_end(context, client);
 }
 
 /// The last message of each topic that waits for a named client. It gets new messages before it has
@@ -164,6 +187,7 @@ fn deliver(
     prefix: &[u8],
     topic: &Topic<'_>,
     queued: &BTreeMap<Key, Digest>,
+    is_repeated: bool,
 ) {
     let Some(state) = context.clients.get_mut(client) else {
         return;
@@ -174,6 +198,12 @@ fn deliver(
         .copied()
         .or(state.queue().missed.written(key));
     let first = has.and_then(|it| topic.find(it)).map_or(0, |at| at + 1);
+    let (is_watcher, last) = (context.snapshots.is_watcher(client), topic.spans.len() - 1);
+    // A snapshot names every topic.
+    let first = match is_repeated || is_watcher && first > last {
+        true => last,
+        false => first,
+    };
     // If another node stands by for the client, these messages count as old as the next ones.
     context.clients.set_record(None);
     for (at, span) in topic.spans.iter().enumerate().skip(first) {
@@ -192,6 +222,9 @@ fn deliver(
             messages: 1,
         };
         let kept = Kept::unknown(topic.partition);
-        push(context, &[client.0], lane, Some(kept), segment);
+        match is_watcher {
+            true => snapshots::queue(context, client, segment, Some(kept)),
+            false => _ = push(context, &[client.0], lane, Some(kept), segment),
+        }
     }
 }

@@ -358,7 +358,9 @@ pub(super) fn pass_on(
         let is_unknown = elsewhere.is_some_and(|it| it.contains(topic.partition));
         let has_value = has == value || has.is_none() && is_unknown;
         let has_value = has_value || topic.is_notice && id.is_internal();
-        if has_value || !catching_up::has_read(context, *id, topic.partition, subject) {
+        let has_read = catching_up::has_read(context, *id, topic.partition, subject)
+            || value.is_none() && catching_up::may_be_ahead(context, *id);
+        if has_value || !has_read {
             return false;
         }
         context.clients.get_mut(*id).is_some_and(|client| {

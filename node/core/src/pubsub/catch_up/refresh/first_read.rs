@@ -61,8 +61,10 @@ pub(crate) fn note_unread(
         let is_meant = partitions.contains(key.0) && (name == start || name.starts_with(prefix));
         (is_meant && !got.contains(&key) && !has_read()).then_some(key)
     });
+    // No message has this digest, so the client gets whatever the owner has.
+    let value = catching_up::may_be_ahead(context, client).then_some(Digest::MIN);
     for key in Vec::from_iter(unread) {
-        note_missed(context, client, key, None);
+        note_missed(context, client, key, value);
     }
 }
 

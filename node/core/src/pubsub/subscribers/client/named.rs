@@ -68,7 +68,7 @@ impl Client {
             return;
         };
         let queue = &mut self.queue;
-        if progress.take_over_missed() {
+        if progress.take_over_missed() && !self.subscribed.wants_snapshots() {
             queue.missed.add_all();
         }
         let is_sending = queue.refill_bytes() > 0 || !progress.has_acked(queue.refilled_until());
@@ -109,6 +109,10 @@ impl Client {
         let Some(progress) = &mut self.progress else {
             return freed;
         };
+        // While this node confirms its claim, the parts of a snapshot would count as delivered.
+        if progress.has_claim() && !progress.is_active() && self.subscribed.wants_snapshots() {
+            return freed;
+        }
         while let Some(first) = self.queue.first()
             && (progress.is_over() || progress.is_received(first))
             && !progress.is_only_here(Some(first))

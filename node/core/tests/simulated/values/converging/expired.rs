@@ -1,11 +1,15 @@
 //! With `notify-expiry`, subscribers get a deletion for a value that expires, and for no other.
 
+use std::collections::BTreeMap;
+
 use zmesh_core::core::{ClientKind, Input, Rules};
 use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::settings::TopicRule;
+use zmesh_core::wire::Carried;
+use zmesh_core::wire::values::Message;
 
 use super::{ALL, HERE, Nodes, PUBLISHER, Settings, State, Subscriber, TOPICS, state};
-use crate::support::{plain_rules, wide_limits};
+use crate::support::{nothing, plain_rules, wide_limits};
 
 const KEEP_FOR: u32 = 6;
 
@@ -42,6 +46,38 @@ fn only_silent_topics_are_deleted_and_their_memory_is_free() {
     subscriber.check(&State::new());
     let mut cores = mesh.nodes.values();
     assert!(cores.all(|it| it.kept().stats().bytes == 0));
+}
+
+#[test]
+fn a_value_that_arrives_and_expires_during_a_snapshot_is_deleted() {
+    let ((mut mesh, mut subscriber), watcher) = (start(), ClientId(50));
+    mesh.open(HERE, watcher, ClientKind::Subscriber);
+    mesh.subscribe(HERE, watcher, b"S.");
+    subscriber.run(&mut mesh, 1);
+    mesh.intercept = |_, _, message| {
+        if matches!(message, Carried::Kept(Message::Fetch(it)) if it.id >> 61 == 1) {
+            *message = nothing();
+        }
+    };
+    mesh.subscribe(HERE, watcher, b"$zmesh.current");
+    subscriber.run(&mut mesh, 1);
+    mesh.set(2, 0..TOPICS, "new");
+    let mut last = BTreeMap::new();
+    for second in 0..20 {
+        if second == KEEP_FOR + 2 {
+            mesh.intercept = |_, _, _| {};
+        }
+        subscriber.run(&mut mesh, 1);
+        last.extend(
+            mesh.read(HERE, watcher)
+                .into_iter()
+                .map(|mut it| (it.remove(0), it.concat())),
+        );
+    }
+    assert_eq!(
+        last.into_values().flatten().collect::<Vec<u8>>(),
+        b"complete"
+    );
 }
 
 #[test]

@@ -1,0 +1,197 @@
+//! Compares the snapshots of the nodes with what a watcher has passed on.
+//!
+//! The program's state is right if one node has sent everything since the beginning of a complete
+//! snapshot, and the topics that it has not named are deleted. Otherwise, the watcher asks again.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::hash::BuildHasher;
+
+use zmesh_handshake::printable;
+
+use super::Change;
+use crate::values::topic_and_value;
+use crate::{Frames, Message};
+
+/// After so many marks in a row, which come once a second, no other node delivers.
+const MARKS_ALONE: u32 = 3;
+/// A watcher remembers so many topics beyond twice those of its last snapshot.
+const SPARE_TOPICS: usize = 1_000_000;
+
+/// A link, its connection, and a term.
+pub(super) type Source = (usize, u64, u64);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    /// The current source has begun no snapshot.
+    #[default]
+    Unsure,
+    Asked,
+    Begun,
+    Reconciled,
+}
+
+/// Invariant: `topics` has the values that the program has after `changes`.
+#[derive(Debug, Default)]
+pub(super) struct Reconciler {
+    prefix: String,
+    changes: VecDeque<Change>,
+    /// The hash of each value, and the number of the last snapshot that has begun before it.
+    topics: HashMap<Vec<u8>, (u64, u64)>,
+    reconciled_topics: usize,
+    snapshot: u64,
+    is_repeating: bool,
+    phase: Phase,
+    source: Source,
+    marks: u32,
+    is_caught_up: bool,
+    /// Until then: the sources that have announced a snapshot, and those that have begun one.
+    pending: BTreeSet<Source>,
+    begun: BTreeSet<Source>,
+}
+
+impl Reconciler {
+    pub(super) fn new(prefix: &[u8]) -> Self {
+        Self {
+            prefix: printable(prefix),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Change> {
+        self.changes.pop_front()
+    }
+
+    pub(super) fn is_caught_up(&self) -> bool {
+        self.is_caught_up
+    }
+
+    /// The next messages are from this source.
+    pub(super) fn handle_source(&mut self, source: Source) {
+        if std::mem::replace(&mut self.source, source) != source {
+            (self.phase, self.marks, self.is_repeating) = (Phase::Unsure, 0, false);
+        }
+    }
+
+    /// Returns whether to ask for a snapshot.
+    pub(super) fn handle_message(&mut self, message: Message) -> bool {
+        let (topic, value) = topic_and_value(message);
+        if value.iter().all(<[u8]>::is_empty) {
+            self.topics.remove(&topic);
+            self.changes.push_back(Change::Deleted { topic });
+            return false;
+        }
+        let hasher = self.topics.hasher();
+        let hash = value.iter().fold(0, |all, it| hasher.hash_one((all, it)));
+        let has_room = self.topics.len() < 2 * self.reconciled_topics + SPARE_TOPICS;
+        let mut is_repeated = false;
+        if let Some(known) = self.topics.get_mut(&topic) {
+            is_repeated = known.0 == hash && (self.is_repeating || known.1 < self.snapshot);
+            *known = (hash, self.snapshot);
+        } else if has_room || self.phase != Phase::Unsure {
+            self.topics.insert(topic.clone(), (hash, self.snapshot));
+        }
+        if !is_repeated {
+            // Programs keep values, which must not hold on to a read buffer.
+            let value = Frames::new(value);
+            self.changes.push_back(Change::Value { topic, value });
+        }
+        // Values can expire without a deletion. A snapshot shows which topics are left.
+        !has_room && self.ask_in(Phase::Reconciled)
+    }
+
+    /// Nodes of 0.2.1 and earlier send no snapshots, so their `$zmesh.ready` ends the first values.
+    pub(super) fn handle_ready(&mut self, is_last: bool) {
+        if !self.pending.remove(&self.source) && is_last {
+            self.catch_up();
+        }
+    }
+
+    /// Returns whether to ask for a snapshot.
+    pub(super) fn handle_mark(&mut self, word: &[u8], has_rivals: bool) -> bool {
+        let first = (!self.is_caught_up).then_some(self.source);
+        self.is_repeating = word == b"begin" && self.snapshot > 0;
+        match word {
+            b"begin" => {
+                (self.phase, self.snapshot) = (Phase::Begun, self.snapshot + 1);
+                self.begun.extend(first);
+            }
+            b"pending" => self.pending.extend(first),
+            b"complete" => return self.handle_complete(has_rivals),
+            b"no-rule" => {
+                tracing::warn!(
+                    prefix = self.prefix,
+                    "no topic with this prefix has `keep`, so its watcher gets no last values: \
+                     correct the prefix, or add a [[topic]] rule"
+                );
+                self.phase = Phase::Unsure;
+                self.catch_up();
+            }
+            _ => {}
+        }
+        false
+    }
+
+    fn handle_complete(&mut self, has_rivals: bool) -> bool {
+        self.marks = self.marks.saturating_add(1);
+        let is_alone = !has_rivals || self.marks >= MARKS_ALONE;
+        if self.phase == Phase::Begun && (is_alone || !self.is_caught_up) {
+            let gone = self.topics.extract_if(|_, it| it.1 < self.snapshot);
+            (self.changes).extend(gone.map(|(topic, _)| Change::Deleted { topic }));
+            (self.phase, self.reconciled_topics) = (Phase::Reconciled, self.topics.len());
+        }
+        if self.begun.contains(&self.source) {
+            self.catch_up();
+        }
+        is_alone && self.ask_in(Phase::Unsure)
+    }
+
+    fn ask_in(&mut self, phase: Phase) -> bool {
+        let asks = self.phase == phase;
+        if asks {
+            self.phase = Phase::Asked;
+        }
+        asks
+    }
+
+    fn catch_up(&mut self) {
+        if !std::mem::replace(&mut self.is_caught_up, true) {
+            self.changes.push_back(Change::CaughtUp);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A number is a source, `a=1` a message, and any other word a mark.
+    fn play(script: &str) -> String {
+        let (mut reconciler, mut seen) = (Reconciler::new(b""), Vec::new());
+        for word in script.split(' ') {
+            match (word.parse(), word.split_once('=')) {
+                (Ok(term), _) => reconciler.handle_source((0, 0, term)),
+                (_, Some(it)) => _ = reconciler.handle_message(Message(Frames::new(it))),
+                _ if word == "ready" => reconciler.handle_ready(true),
+                _ if reconciler.handle_mark(word.as_bytes(), true) => seen.push("ask".into()),
+                _ => {}
+            }
+            seen.extend(std::iter::from_fn(|| reconciler.pop()).map(|it| match it {
+                Change::Value { topic, value } => {
+                    format!("{}={}", printable(&topic), value.text(0))
+                }
+                Change::Deleted { topic } => format!("{}=", printable(&topic)),
+                Change::CaughtUp => "mark".into(),
+            }));
+        }
+        seen.join(" ")
+    }
+
+    #[test]
+    fn only_a_complete_snapshot_of_the_only_source_deletes_topics() {
+        let lines = include_str!("../../tests/snapshots.txt").lines();
+        for line in lines.filter(|it| !it.starts_with('#')) {
+            let (script, expected) = line.split_once(" -> ").expect("it has both");
+            assert_eq!(play(script), expected, "{script}");
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! The snapshots of watchers.
+
+use zmesh_core::core::{ClientKind, Input, Rules};
+use zmesh_core::mesh::ClientId;
+use zmesh_core::names::CURRENT_TOPIC;
+
+use super::{DYING, NEXT, Nodes, Program, READER, TOPICS, crash, keep_one, settled};
+use crate::support::{plain_rules, wide_limits};
+
+const WATCHER: ClientId = ClientId(20);
+
+fn snapshot(values: usize, marks: usize) -> Vec<&'static str> {
+    [
+        vec!["begin"],
+        vec!["value"; values],
+        vec!["complete"; marks],
+    ]
+    .concat()
+}
+
+/// A watcher without a name.
+fn watch(mesh: &mut Nodes) -> Program {
+    mesh.open(READER, WATCHER, ClientKind::Subscriber);
+    for prefix in [CURRENT_TOPIC, b""] {
+        mesh.subscribe(READER, WATCHER, prefix);
+    }
+    let connections = [(READER, (WATCHER, 0))].into();
+    Program { connections }
+}
+
+#[test]
+fn a_takeover_brings_a_snapshot_whose_last_mark_repeats() {
+    let (mut mesh, mut program) = settled();
+    for (node, client) in [(DYING, 10), (READER, 11)] {
+        mesh.subscribe(node, ClientId(client), CURRENT_TOPIC);
+    }
+    assert_eq!(program.run(&mut mesh, 3), snapshot(TOPICS, 3));
+    mesh.publish(NEXT, "1", "");
+    mesh.carry_all();
+    assert_eq!(program.run(&mut mesh, 1), ["", "complete"]);
+    crash(&mut mesh);
+    let received = program.run(&mut mesh, 5);
+    assert_eq!(received[..TOPICS + 2], snapshot(TOPICS - 1, 2));
+}
+
+#[test]
+fn a_small_queue_drops_no_part_of_a_snapshot() {
+    let (mut mesh, mut limits) = (Nodes::with_values(), wide_limits());
+    limits.router.queue.bytes = 200;
+    let rules = Rules {
+        topics: &[keep_one()],
+        ..plain_rules(&limits)
+    };
+    mesh.input(READER, Input::Rules(rules));
+    let mut program = watch(&mut mesh);
+    assert_eq!(program.run(&mut mesh, 3), snapshot(TOPICS, 1));
+}
+
+#[test]
+fn a_watcher_gets_another_snapshot_when_it_asks() {
+    let mut mesh = Nodes::with_values();
+    let mut program = watch(&mut mesh);
+    program.run(&mut mesh, 1);
+    mesh.input(READER, Input::Unsubscribe(WATCHER, CURRENT_TOPIC));
+    mesh.subscribe(READER, WATCHER, CURRENT_TOPIC);
+    assert_eq!(program.run(&mut mesh, 3), snapshot(TOPICS, 1));
+}
