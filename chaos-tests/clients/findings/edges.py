@@ -3,6 +3,7 @@
 from typing import Any
 
 import lab
+import zmq
 
 from .clients import KEY
 from .machines import Node
@@ -81,6 +82,28 @@ def a_task_is_too_large_for_the_hub(play: Play) -> None:
         play.peer(edge).push("scans", "x" * 100_000)
         finding.appears(None)
         play.run(edge, "queue", "delete", "scans")
+
+
+@scene("uplink_refused", seconds=45)
+def the_subscriber_of_a_stored_message_stays_away(play: Play) -> None:
+    hub, edge = hub_and_edge(play)
+    books, till, outbox = play.peer(hub, zmq.SUB), play.peer(edge), "$zmesh.uplink messages"
+    books.subscribe("sale")
+    lab.until("the outbox", lambda: till.publish("sale", "early") and edge.find("queues", outbox))
+    lab.until("its end", lambda: not edge.find("queues", outbox).get("ready"))
+    with play.watch("uplink_refused", edge, beside=["dead_letters"]) as finding:
+        books.socket.close()
+        lab.until(
+            "its absence", lambda: not hub.metric("zmesh_connections{", '"SUB"')
+        )
+        assert till.publish("sale", "late") == 1
+        finding.appears(None, after=30)
+        lab.until("the hub's finding", lambda: hub.metric("zmesh_finding", "uplink_refused"))
+        assert "nobody at the hub" in play.run(edge, "queue", "dead", outbox)
+        books = play.peer(hub, zmq.SUB)
+        books.subscribe("sale")
+        play.run(edge, "queue", "retry", outbox)
+        assert books.bodies(1) == ["late"]
 
 
 @scene("outbox_full", seconds=15)

@@ -388,7 +388,7 @@ impl Core {
                     .report_gap(&topics, ClientId::INTERNAL, self.context.now)
             }
             Ok(notice) => self.with_edges(|role, context| match role {
-                Role::Hub(hub) => hub.handle_notice(context, notice),
+                Role::Hub(hub) => hub.handle_notice(context, peer, notice),
                 Role::Edge(edge) => edge.handle_notice(context, peer, notice),
             }),
             // Later versions can have further notices.

@@ -11,9 +11,11 @@ mod presence;
 mod proxy;
 mod published;
 mod pushes;
+mod receivers;
 mod requests;
 mod roster;
 mod session;
+mod subscribers;
 mod values;
 mod waits;
 
@@ -24,6 +26,7 @@ use self::leaving::{Departure, Leaving};
 use self::published::Published;
 use self::roster::Roster;
 use self::session::Session;
+use self::subscribers::Subscribers;
 use super::carriers::Carriers;
 use super::context::{Context, Owner, SessionId};
 use super::pings::Pings;
@@ -68,6 +71,7 @@ pub(super) struct Hub {
     carriers: Carriers,
     leaving: Option<Leaving>,
     published: Published,
+    subscribers: Subscribers,
 }
 
 impl Hub {
@@ -77,6 +81,7 @@ impl Hub {
 
     pub(super) fn repeat_notices(&self, context: &mut Context<'_>, peer: Instance) {
         self.carriers.send_all(context, peer);
+        self.subscribers.send_all(context, peer);
         self.roster.send_all(context, peer);
         self.waits.send_all(context, peer);
         self.published.send_all(context, peer);
@@ -87,7 +92,12 @@ impl Hub {
         self.roster.forget(context, name)
     }
 
-    pub(super) fn handle_notice(&mut self, context: &mut Context<'_>, notice: Notice) {
+    pub(super) fn handle_notice(
+        &mut self,
+        context: &mut Context<'_>,
+        from: Instance,
+        notice: Notice,
+    ) {
         match notice {
             Notice::Edges(edges) => edges
                 .into_iter()
@@ -98,6 +108,10 @@ impl Hub {
             Notice::EdgeWaits(all) => self.waits.handle_member(all, context.now),
             Notice::Forget(name) => _ = self.roster.forget(context, &name),
             Notice::Published(all) => self.published.merge(all, context.now),
+            Notice::Subscribers(prefixes) => {
+                self.subscribers.handle_member(from, prefixes);
+                self.note_change();
+            }
             Notice::Carriers(carriers) => {
                 let fenced = self.carriers.merge(context, carriers);
                 self.end_fenced(context, fenced);
@@ -108,10 +122,11 @@ impl Hub {
 
     pub(super) fn next_deadline(&self) -> Option<Time> {
         let all = [self.review.deadline(), self.leaving.map(|it| it.check_at)];
-        all.into_iter()
-            .flatten()
-            .min()
-            .filter(|_| !self.sessions.is_empty())
+        all.into_iter().flatten().min().filter(|_| !self.is_idle())
+    }
+
+    fn is_idle(&self) -> bool {
+        self.sessions.is_empty() && !self.subscribers.is_shared()
     }
 
     pub(super) fn note_change(&mut self) {
@@ -373,23 +388,25 @@ impl Hub {
 
     /// Advances one session. Returns whether any was due.
     pub(super) fn advance(&mut self, context: &mut Context<'_>) -> bool {
-        if self.sessions.is_empty() {
+        if self.is_idle() {
             self.due.clear();
             return false;
         }
         self.check_moves(context.now);
         let version = context.core.router().interest_version();
         self.review.is_needed |= std::mem::replace(&mut self.version, version) != version;
+        self.review.is_needed |= !self.due.is_empty() && self.subscribers.is_outdated(context.core);
         if self.review.is_due(context.now) {
             self.review_demand(context);
         }
         let Some(id) = self.due.pop_first() else {
             return false;
         };
+        let is_reviewed = !self.review.is_needed;
         match self
             .sessions
             .get_mut(&id)
-            .map(|it| it.advance(context, &self.rules, &mut self.published))
+            .map(|it| it.advance(context, &self.rules, &mut self.published, is_reviewed))
         {
             Some(Ok(true)) => self.note_change(),
             Some(Err(Broken)) => self.end(context, id),
@@ -412,6 +429,7 @@ impl Hub {
         self.carriers.handle_tick(context);
         self.watch_waits(context);
         self.published.handle_tick(context);
+        self.subscribers.handle_tick(context.core);
         self.follow_rules(context);
         let silent = self.connections.iter().filter(|it| it.1.is_silent(now));
         silent.for_each(|it| context.output(Output::CloseClient(*it.0)));

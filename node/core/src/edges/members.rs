@@ -43,6 +43,7 @@ impl Members {
                     return;
                 }
             }
+            Notice::Subscribers(_) => waiting.retain(|it| !matches!(it, Notice::Subscribers(_))),
             Notice::Gap(topics) if waiting.len() >= MAX_WAITING => {
                 *topics = Prefixes::from_iter([Bytes::new()]);
                 waiting.retain(|it| !matches!(it, Notice::Gap(_)));
@@ -60,7 +61,7 @@ impl Members {
         // A node that is reported dead may return within its session, and gets messages first.
         if matches!(
             notice,
-            Notice::Gap(_) | Notice::Fact(_) | Notice::Carriers(_)
+            Notice::Gap(_) | Notice::Fact(_) | Notice::Carriers(_) | Notice::Subscribers(_)
         ) {
             peers.extend(core.router().member_instances());
         }

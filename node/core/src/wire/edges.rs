@@ -381,6 +381,8 @@ pub(crate) enum Notice {
     Waits(Vec<Wait>),
     EdgeWaits(Vec<EdgeWaits>),
     Published(Vec<Published>),
+    /// The shortest prefixes of the sender's programs, as opposed to those of its edges.
+    Subscribers(#[serde(deserialize_with = "list")] Vec<Bytes>),
 }
 
 /// The hub has published the stored messages of an edge's process above `after`, up to `last`.
@@ -412,7 +414,7 @@ pub(crate) enum Fact {
     Profile(Option<Profile>),
     /// The name that it would give the edge, and its setting `local`.
     Settings(String, Prefixes),
-    /// The prefixes and groups of the hub. Those of the node with the outbox of messages count.
+    /// The prefixes, groups and subscribers of the hub. Those of the node with the outbox count.
     Demand(BTreeSet<Bytes>),
     OutboxFull(bool),
 }

@@ -14,6 +14,7 @@ mod requests;
 mod rights;
 mod roster;
 mod site;
+mod subscribers;
 mod tasks;
 mod thin;
 mod topics;

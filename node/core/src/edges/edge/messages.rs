@@ -15,7 +15,7 @@ use crate::edges::context::{Context, fits};
 use crate::edges::stream::Stream;
 use crate::edges::terms::TOO_LARGE;
 use crate::mesh::Time;
-use crate::names::{MESSAGES_OUTBOX, Prefixes, groups};
+use crate::names::{MESSAGES_OUTBOX, Prefixes, groups, is_reserved};
 use crate::pubsub::plain;
 use crate::wire::edges::{
     Fact, Frame, Kind, MAX_GROUPS, MAX_ITEMS, MESSAGE_WINDOW, OutboxId, Terms, cost_of, encode,
@@ -38,7 +38,7 @@ const HAS_ROOM: f64 = 0.8;
 /// session sends the outbox in order, from its first message on.
 #[derive(Debug, Default)]
 pub(super) struct Messages {
-    /// The prefixes that the hub was last known to want, and the names of its groups for them.
+    /// The prefixes that the hub was last known to want, and its groups and subscribers for them.
     demand: Option<BTreeSet<Bytes>>,
     /// Whether that includes what the disks have, which may reach a new owner late.
     is_loaded: bool,
@@ -100,7 +100,7 @@ impl Messages {
         let names = self.demand.iter().flatten();
         let stores = !self.is_hub_old;
         self.is_settled = !stores || self.demand.is_some();
-        let prefixes = names.filter(|it| stores && groups::parts(it).is_none());
+        let prefixes = names.filter(|it| stores && !is_reserved(it));
         let storing = context.core.patterns.router.storing();
         (storing.wanted, storing.local) = (prefixes.cloned().collect(), local.clone());
         storing.is_full = self.is_full;

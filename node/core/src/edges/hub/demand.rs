@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use super::Hub;
+use super::{Hub, subscribers};
 use crate::edges::context::Context;
 use crate::edges::terms::{HubRules, allowed};
 use crate::mesh::ClientId;
@@ -15,12 +15,14 @@ use crate::settings::{ClientRule, Right};
 use crate::wire::edges::MAX_GROUPS;
 
 /// An edge learns at most so many prefixes. Otherwise, each edge would learn those of all others.
-const MAX_PREFIXES: usize = 256;
+pub(super) const MAX_PREFIXES: usize = 256;
 
 impl Hub {
     /// Tells the sessions for topics and for stored messages what the hub wants now.
-    pub(super) fn review_demand(&mut self, context: &Context<'_>) {
-        let mut demand = Demand::of(context.core.router(), &self.rules);
+    pub(super) fn review_demand(&mut self, context: &mut Context<'_>) {
+        self.subscribers.share(context, &self.rules);
+        let subscribers = self.subscribers.all(context.core, &self.rules);
+        let mut demand = Demand::of(context.core.router(), &self.rules, subscribers);
         let mut by_connection = BTreeMap::new();
         for (id, session) in &mut self.sessions {
             if let Some(client) = session.subscriber()
@@ -31,7 +33,7 @@ impl Hub {
             if let (Some(connection), Some((client, wanted))) =
                 (session.connection(), session.wanted())
             {
-                by_connection.insert(connection, (client, demand.with_groups(wanted)));
+                by_connection.insert(connection, (client, demand.with_receivers(wanted)));
             }
         }
         for (id, session) in self
@@ -55,6 +57,10 @@ struct Demand<'a> {
     prefixes: BTreeMap<Bytes, bool>,
     /// The prefix and the name of each group.
     groups: BTreeSet<(&'a [u8], &'a [u8])>,
+    /// The prefixes of the hub's programs.
+    subscribers: BTreeSet<&'a [u8]>,
+    /// The names of these for each set of wanted prefixes. Many edges have the same set.
+    names: BTreeMap<Vec<Bytes>, Vec<Bytes>>,
     /// What all edges with one rule get, if that has too many prefixes.
     shortened: BTreeMap<Option<String>, Rc<Prefixes>>,
     /// About how many prefixes were looked at.
@@ -62,7 +68,7 @@ struct Demand<'a> {
 }
 
 impl<'a> Demand<'a> {
-    fn of(router: &'a Router, rules: &HubRules) -> Self {
+    fn of(router: &'a Router, rules: &HubRules, subscribers: Vec<&'a [u8]>) -> Self {
         let (mut prefixes, mut groups) = (BTreeMap::new(), BTreeSet::new());
         for (name, is_single) in router.all_subscriptions() {
             groups.extend(groups::parts(name).map(|it| (it.1, name)));
@@ -77,15 +83,17 @@ impl<'a> Demand<'a> {
         }
         Self {
             router,
-            work: prefixes.len(),
+            work: prefixes.len() + subscribers.len(),
+            subscribers: subscribers.into_iter().collect(),
+            names: BTreeMap::new(),
             prefixes,
             groups,
             shortened: BTreeMap::new(),
         }
     }
 
-    /// These prefixes, and the names of the groups that can get their messages.
-    fn with_groups(&mut self, wanted: &Prefixes) -> BTreeSet<Bytes> {
+    /// These prefixes, and the names of the groups and subscribers that can get their messages.
+    fn with_receivers(&mut self, wanted: &Prefixes) -> BTreeSet<Bytes> {
         let within = wanted.iter().flat_map(|prefix| {
             let later = self.groups.range((&prefix[..], &b""[..])..);
             later.take_while(move |it| it.0.starts_with(prefix))
@@ -99,9 +107,24 @@ impl<'a> Demand<'a> {
         });
         let groups = within.chain(around).take(MAX_GROUPS);
         let groups = groups.map(|it| Bytes::copy_from_slice(it.1));
-        let all = BTreeSet::from_iter(groups.chain(wanted.iter().cloned()));
+        let mut all = BTreeSet::from_iter(groups.chain(wanted.iter().cloned()));
+        all.extend(self.subscribers_of(wanted).iter().cloned());
         self.work += all.len();
         all
+    }
+
+    fn subscribers_of(&mut self, wanted: &Prefixes) -> &[Bytes] {
+        let (all, key) = (&self.subscribers, wanted.iter().cloned().collect());
+        self.names.entry(key).or_insert_with(|| {
+            let found = wanted.iter().flat_map(|prefix| {
+                let around = (0..prefix.len()).filter_map(|end| all.get(&prefix[..end]));
+                let within = all
+                    .range(&prefix[..]..)
+                    .take_while(|it| it.starts_with(prefix));
+                around.chain(within).copied()
+            });
+            subscribers::names(found.inspect(|_| self.work += 1)).collect()
+        })
     }
 
     /// What others than this client subscribe to, as far as the rule lets its edge publish it.

@@ -1,18 +1,18 @@
 //! Publishes the acked messages that an edge has stored, and tells it which ones the hub wants.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use zmesh_zmtp::address::Address;
 
 use super::published::Published;
+use super::receivers::Receivers;
 use crate::core::{ClientKind, Core};
 use crate::edges::Broken;
 use crate::edges::context::{Context, Owner, answer_in, spans};
 use crate::edges::stream::Stream;
 use crate::edges::terms::HubRules;
 use crate::mesh::{ClientId, Time};
-use crate::names::groups::{self, ABSENCE};
 use crate::names::is_reserved;
 use crate::settings::Right;
 use crate::values::protection::REFUSAL;
@@ -21,12 +21,8 @@ use crate::wire::edges::{
     Frame, MAX_ITEMS, MESSAGE_WINDOW, OutboxId, cost_of, encode, stamped_key,
 };
 
-/// How long messages wait for receivers that may be at a member without contact.
-const SPLIT_PATIENCE: Time = Time::from_secs(600);
-
-/// A session waits this long even if earlier ones have used up the patience, because the groups of
-/// the edge itself return with each.
-const LEAST_PATIENCE: Time = Time::from_secs(5);
+const NO_RECEIVER: &str =
+    "nobody at the hub subscribes to it any more: start the subscriber, and retry";
 
 /// Invariant: messages are published and answered in the order of the outbox. None is published
 /// after one that has failed, because that ends the session.
@@ -36,33 +32,40 @@ pub(super) struct Messages {
     rule: String,
     /// The process of the edge.
     node: u64,
-    opened_at: Time,
-    /// Up to when its wait for receivers is counted.
-    counted_until: Time,
     /// The internal client that carries the topics of this connection, and what the hub wants.
     demand: Option<(ClientId, BTreeSet<Bytes>)>,
-    /// What the edge takes for the demand, once it has said that.
-    told: Option<BTreeSet<Bytes>>,
-    is_told: bool,
-    /// The prefixes and groups of that which have not returned since.
-    awaited: BTreeSet<Bytes>,
-    /// The groups that have not returned in time. The edge ends the session when it hears of that,
-    /// and sets their messages aside.
-    gone: Vec<Bytes>,
+    is_demand_new: bool,
+    /// They are known once the edge has said whom it has stored for.
+    receivers: Option<Receivers>,
     /// They are read ahead, so that the edge sees that they do not wait for the line.
-    waiting: VecDeque<(OutboxId, u64, Bytes)>,
+    waiting: VecDeque<Waiting>,
     unanswered: VecDeque<Unanswered>,
     /// The cost of both.
     bytes: usize,
     has_failed: bool,
 }
 
-#[derive(Debug)]
-struct Unanswered {
+#[derive(Clone, Debug)]
+struct Waiting {
     id: OutboxId,
     previous: u64,
+    topic: Bytes,
+    rest: Bytes,
     cost: usize,
-    is_published: bool,
+}
+
+#[derive(Debug)]
+struct Unanswered {
+    message: Waiting,
+    /// A last value needs no receiver.
+    is_value: bool,
+    outcome: Option<Outcome>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    Published,
+    ReachedNobody,
 }
 
 impl Messages {
@@ -71,13 +74,9 @@ impl Messages {
             publisher: context.open(ClientKind::Dealer, owner),
             rule: owner.rule.iter().map(|it| &*it.name).collect(),
             node: owner.session.0,
-            opened_at: context.now,
-            counted_until: context.now,
             demand: None,
-            told: None,
-            is_told: false,
-            awaited: BTreeSet::new(),
-            gone: Vec::new(),
+            is_demand_new: false,
+            receivers: None,
             waiting: VecDeque::new(),
             unanswered: VecDeque::new(),
             bytes: 0,
@@ -85,139 +84,164 @@ impl Messages {
         }
     }
 
-    /// Returns whether it has changed.
+    /// Returns whether the session is due.
     pub(super) fn set_demand(&mut self, demand: Option<(ClientId, BTreeSet<Bytes>)>) -> bool {
         let has_changed = self.demand != demand;
-        self.is_told &= !has_changed;
+        self.is_demand_new |= has_changed;
         self.demand = demand;
-        has_changed
+        has_changed || self.bytes > 0
     }
 
     pub(super) fn is_waiting(&self) -> bool {
-        !self.waiting.is_empty() || !self.awaited.is_empty()
+        !self.waiting.is_empty() || self.receivers.as_ref().is_some_and(Receivers::is_counting)
     }
 
     pub(super) fn memory(&self) -> usize {
         self.bytes
     }
 
+    /// Unless the demand `is_reviewed`, a subscriber may have left, so messages wait.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
         stream: &mut Stream,
         rules: &HubRules,
         published: &mut Published,
+        is_reviewed: bool,
     ) -> Result<(), Broken> {
         self.read_answers(context);
-        if self.told.is_none() {
-            match stream.take()? {
-                Some(Frame::Subscribe { added, .. }) => self.awaited = added.into_iter().collect(),
-                Some(_) => return Err(Broken),
-                None => return Ok(()),
-            }
-            self.told = Some(self.awaited.clone());
-        }
-        while self.bytes < MESSAGE_WINDOW {
-            match stream.take()? {
-                Some(Frame::Publish(id, previous, message)) if previous < id.1 => {
-                    self.bytes += cost_of(&message);
-                    self.waiting.push_back((id, previous, message));
-                }
-                Some(_) => return Err(Broken),
-                None => break,
-            }
-        }
+        self.read_frames(context, stream, published)?;
         // A node that leaves only finishes, and the end of its subscriptions says nothing about
         // the hub's demand.
         if !self.has_failed && !context.common.is_leaving {
-            self.count_wait(context, published);
-            self.tell_demand(stream);
-            while self.publish(context, stream, rules, published)? {}
+            self.follow_demand(context, stream, published);
+            while is_reviewed && self.publish(context, stream, rules, published) {}
         }
-        for ids in self
-            .take_published(published, context.now)
-            .chunks(MAX_ITEMS)
+        loop {
+            for ids in self
+                .take_published(published, context.now)
+                .chunks(MAX_ITEMS)
+            {
+                stream.send(&Frame::Pushed(ids.into()));
+            }
+            if !is_reviewed || !self.return_unreceived(context, stream)? {
+                return (!self.has_failed).then_some(()).ok_or(Broken);
+            }
+        }
+    }
+
+    fn read_frames(
+        &mut self,
+        context: &Context<'_>,
+        stream: &mut Stream,
+        published: &mut Published,
+    ) -> Result<(), Broken> {
+        while self.bytes < MESSAGE_WINDOW
+            && let Some(frame) = stream.take()?
         {
-            stream.send(&Frame::Pushed(ids.into()));
+            match (frame, &self.receivers) {
+                (Frame::Subscribe { added, .. }, None) => {
+                    let waited = published.waited();
+                    self.receivers = Some(Receivers::new(self.node, added, waited, context.now));
+                }
+                (Frame::Publish(id, previous, message), Some(_)) if previous < id.1 => {
+                    let [span] = spans(&message, context.common.settings.limits)?[..] else {
+                        return Err(Broken);
+                    };
+                    self.bytes += cost_of(&message);
+                    self.waiting.push_back(Waiting {
+                        id,
+                        previous,
+                        topic: message.slice_ref(span.topic(&message)),
+                        rest: message.slice(span.topic_end as usize..),
+                        cost: cost_of(&message),
+                    });
+                }
+                _ => return Err(Broken),
+            }
         }
-        (!self.has_failed).then_some(()).ok_or(Broken)
+        Ok(())
     }
 
     fn read_answers(&mut self, context: &mut Context<'_>) {
-        let mut ids = BTreeSet::new();
+        let mut answers = BTreeMap::new();
         context.read(self.publisher, |message| match answer_in(message) {
-            (id, Ok(_)) => ids.extend(postcard::from_bytes::<OutboxId>(&id)),
+            (id, Ok(_)) => {
+                let is_received = message.get(2).is_some_and(|count| count != "0");
+                answers.extend(postcard::from_bytes::<OutboxId>(&id).map(|it| (it, is_received)));
+            }
             _ => self.has_failed = true,
         });
-        for message in &mut self.unanswered {
-            if ids.is_empty() {
-                break;
-            }
-            message.is_published |= ids.remove(&message.id);
+        for it in &mut self.unanswered {
+            it.outcome = match answers.remove(&it.message.id) {
+                Some(false) if !it.is_value => Some(Outcome::ReachedNobody),
+                Some(_) => Some(Outcome::Published),
+                None if answers.is_empty() => break,
+                None => continue,
+            };
         }
+    }
+
+    /// The published messages that are first in line.
+    fn done(&self) -> impl Iterator<Item = &Waiting> {
+        let all = self.unanswered.iter();
+        let done = all.take_while(|it| it.outcome == Some(Outcome::Published));
+        done.map(|it| &it.message)
     }
 
     fn take_published(&mut self, published: &mut Published, now: Time) -> Vec<OutboxId> {
         let mut ids = Vec::new();
-        let done = self.unanswered.iter().take_while(|it| it.is_published);
-        for it in self.unanswered.drain(..done.count()) {
-            published.note(&self.rule, it.id, it.previous, now);
-            self.bytes -= it.cost;
-            ids.push(it.id);
+        for Unanswered { message, .. } in self.unanswered.drain(..self.done().count()) {
+            published.note(&self.rule, message.id, message.previous, now);
+            self.bytes -= message.cost;
+            ids.push(message.id);
         }
         ids
     }
 
-    /// After a break or a restart, receivers return one by one. Until they have had the time for
-    /// that, the edge goes on storing for them.
-    fn count_wait(&mut self, context: &Context<'_>, published: &mut Published) {
-        let last = std::mem::replace(&mut self.counted_until, context.now);
-        if self.awaited.is_empty() {
-            return published.end_wait(self.node);
+    /// Refuses the next message if it has reached nobody, and returns whether it has. If its
+    /// receiver may still return, the session ends instead, so that the edge sends it again.
+    fn return_unreceived(
+        &mut self,
+        context: &Context<'_>,
+        stream: &mut Stream,
+    ) -> Result<bool, Broken> {
+        let (Some(next), Some(receivers)) = (self.unanswered.front(), &self.receivers) else {
+            return Ok(false);
+        };
+        if next.outcome != Some(Outcome::ReachedNobody) {
+            return Ok(false);
         }
-        // A longer step is time without a connection.
-        let step = context.now.saturating_sub(last).min(Time::from_secs(1));
+        let is_unsure = self.has_failed || self.demand.is_none() || context.common.is_leaving;
+        if is_unsure || receivers.awaits(&next.message.topic) {
+            return Err(Broken);
+        }
+        refuse(stream, &next.message, NO_RECEIVER.into());
+        self.bytes -= next.message.cost;
+        self.unanswered.pop_front();
+        Ok(true)
+    }
+
+    fn follow_demand(
+        &mut self,
+        context: &Context<'_>,
+        stream: &mut Stream,
+        published: &mut Published,
+    ) {
+        let (Some((_, demand)), Some(receivers)) = (&self.demand, &mut self.receivers) else {
+            return;
+        };
+        let next = self.waiting.front().map(|it| &it.topic[..]);
         let is_split = context.core.mesh().may_hide_clients();
-        let patience = if is_split { SPLIT_PATIENCE } else { ABSENCE };
-        if self.demand.is_some()
-            && published.add_wait(self.node, step) >= patience
-            && self.opened_at + LEAST_PATIENCE <= context.now
+        receivers.count_wait(next, is_split, published.waited(), context.now);
+        if std::mem::take(&mut self.is_demand_new) {
+            receivers.set_demand(demand, published.waited());
+        }
+        if stream.has_room()
+            && let Some(news) = receivers.take_news()
         {
-            let awaited = std::mem::take(&mut self.awaited).into_iter();
-            self.gone = awaited.filter(|it| groups::parts(it).is_some()).collect();
-            self.is_told = false;
-            published.end_wait(self.node);
+            stream.send(&news);
         }
-    }
-
-    fn tell_demand(&mut self, stream: &mut Stream) {
-        let (Some((_, demand)), Some(told)) = (&self.demand, &mut self.told) else {
-            return;
-        };
-        if !stream.has_room() || std::mem::replace(&mut self.is_told, true) {
-            return;
-        }
-        let is_covered = |name: &Bytes| {
-            groups::parts(name).is_none() && demand.iter().any(|it| name.starts_with(it))
-        };
-        self.awaited
-            .retain(|it| !demand.contains(it) && !is_covered(it));
-        self.gone.retain(|it| !demand.contains(it));
-        let new = BTreeSet::from_iter(demand.union(&self.awaited).take(MAX_ITEMS).cloned());
-        let added = Vec::from_iter(new.difference(told).cloned());
-        let removed = Vec::from_iter(told.difference(&new).cloned());
-        if !added.is_empty() || !removed.is_empty() {
-            stream.send(&Frame::Subscribe { added, removed });
-        }
-        *told = new;
-    }
-
-    fn awaits_receiver(&self, topic: &[u8], demand: &BTreeSet<Bytes>) -> bool {
-        let mut names = self.awaited.iter().chain(&self.gone);
-        names.any(|name| match groups::parts(name) {
-            Some((_, prefix)) => topic.starts_with(prefix),
-            None => topic.starts_with(name) && !demand.iter().any(|it| topic.starts_with(it)),
-        })
     }
 
     /// Returns `false` if there is no next message, or it has to wait.
@@ -227,35 +251,36 @@ impl Messages {
         stream: &mut Stream,
         rules: &HubRules,
         published: &Published,
-    ) -> Result<bool, Broken> {
-        let (Some((id, previous, message)), Some((subscriber, demand))) =
-            (self.waiting.front().cloned(), &self.demand)
+    ) -> bool {
+        let (Some(message), Some((subscriber, _)), Some(receivers)) =
+            (self.waiting.front().cloned(), &self.demand, &self.receivers)
         else {
-            return Ok(false);
+            return false;
         };
-        let [span] = spans(&message, context.common.settings.limits)?[..] else {
-            return Err(Broken);
-        };
-        let (topic, rest) = (span.topic(&message), &message[span.topic_end as usize..]);
-        let (is_published, client) = (published.has(&self.rule, id), self.publisher);
+        let (topic, rest) = (&message.topic[..], &message.rest[..]);
+        let (is_value, client) = (rules.keep_of(topic) > 0, self.publisher);
+        let is_published = published.has(&self.rule, message.id);
         if !is_published {
-            if let Some(text) = refusal(context, client, topic, rest) {
-                stream.send(&Frame::Written(id, Err(("denied".into(), text))));
+            let is_awaited = receivers.awaits(topic);
+            let is_orphan = !is_awaited && !is_value && receivers.is_orphan(topic);
+            let refusal = refusal(context, client, topic, rest);
+            if let Some(text) = refusal.or_else(|| is_orphan.then(|| NO_RECEIVER.into())) {
+                refuse(stream, &message, text);
                 self.waiting.pop_front();
-                self.bytes -= cost_of(&message);
-                return Ok(true);
+                self.bytes -= message.cost;
+                return true;
             }
             let core = &mut *context.core;
-            if self.awaits_receiver(topic, demand)
+            if is_awaited
                 || !core.may_read(client)
                 || has_full_group(core, topic)
                 || !(core.patterns.router).takes_acked(topic, rest.len(), context.now)
             {
-                return Ok(false);
+                return false;
             }
-            let (rights, name) = (core.clients.rights_mut(), encode(&id));
+            let (rights, name) = (core.clients.rights_mut(), encode(&message.id));
             let mut key = rights.message_key(client, b"$zmesh.uplink", &name);
-            if rules.keep_of(topic) > 0 {
+            if is_value {
                 // The topic has got its rule since. The owner caps this stamp at the present.
                 key = stamped_key(key, GUARDED - 1);
             }
@@ -265,19 +290,18 @@ impl Messages {
             router.handle_acked_publish(client, name, key, (topic, rest), context.now);
         }
         self.unanswered.push_back(Unanswered {
-            id,
-            previous,
-            cost: cost_of(&message),
-            is_published,
+            message,
+            is_value,
+            outcome: is_published.then_some(Outcome::Published),
         });
         self.waiting.pop_front();
-        Ok(true)
+        true
     }
 
     /// Notes the answers that cannot reach the edge now.
     pub(super) fn settle(&mut self, context: &mut Context<'_>, published: &mut Published) {
         self.read_answers(context);
-        for it in self.unanswered.iter().take_while(|it| it.is_published) {
+        for it in self.done() {
             published.note(&self.rule, it.id, it.previous, context.now);
         }
     }
@@ -295,7 +319,12 @@ fn has_full_group(core: &mut Core, topic: &[u8]) -> bool {
     groups.iter().any(|it| core.queues().is_group_full(it))
 }
 
-/// Why the hub does not take a message. It then becomes a dead letter at the edge.
+/// The message becomes a dead letter at the edge.
+fn refuse(stream: &mut Stream, message: &Waiting, text: String) {
+    stream.send(&Frame::Written(message.id, Err(("denied".into(), text))));
+}
+
+/// Why the hub does not take a message.
 fn refusal(
     context: &mut Context<'_>,
     client: ClientId,

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::receivers::Waited;
 use crate::edges::context::Context;
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::{Notice, Published as Entry};
@@ -28,9 +29,7 @@ pub(super) struct Published {
     all: BTreeMap<Origin, Range>,
     changed: BTreeSet<Origin>,
     next_expiry: Time,
-    /// For how long the messages of a process have waited for missing receivers at this node. It
-    /// outlasts sessions, because each contact of a vehicle may be short.
-    waited: BTreeMap<u64, Time>,
+    waited: Waited,
 }
 
 /// The numbers above `after`, up to `last`.
@@ -53,18 +52,8 @@ impl Published {
         self.changed.insert((rule.into(), origin));
     }
 
-    /// Returns the sum.
-    pub(super) fn add_wait(&mut self, node: u64, time: Time) -> Time {
-        if self.waited.len() > MAX_ORIGINS {
-            self.waited.clear();
-        }
-        let sum = self.waited.entry(node).or_default();
-        *sum += time;
-        *sum
-    }
-
-    pub(super) fn end_wait(&mut self, node: u64) {
-        self.waited.remove(&node);
+    pub(super) fn waited(&mut self) -> &mut Waited {
+        &mut self.waited
     }
 
     pub(super) fn merge(&mut self, entries: Vec<Entry>, now: Time) {

@@ -266,6 +266,7 @@ impl Session {
         context: &mut Context<'_>,
         rules: &HubRules,
         published: &mut Published,
+        is_reviewed: bool,
     ) -> Result<bool, Broken> {
         let (stream, limits, mut has_changed) =
             (&mut self.stream, context.common.settings.limits, false);
@@ -292,7 +293,9 @@ impl Session {
             Part::Requests(requests) => requests.advance(context, stream, &self.owner)?,
             Part::Pushes(pushes) => pushes.advance(context, stream, &self.owner)?,
             Part::Proxy(proxy) => proxy.advance(context, stream)?,
-            Part::Messages(messages) => messages.advance(context, stream, rules, published)?,
+            Part::Messages(messages) => {
+                messages.advance(context, stream, rules, published, is_reviewed)?
+            }
         }
         while let Some(step) = self
             .stream

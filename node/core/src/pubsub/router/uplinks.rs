@@ -27,12 +27,15 @@ impl Router {
             .interest()
             .prefixes()
             .map(|(it, clients)| (it, clients == 1));
-        let others = self
-            .context
-            .peers
-            .iter()
-            .flat_map(|it| it.traffic.interest.beginning_with(b""));
-        own.chain(others.map(|it| (&it[..], false)))
+        own.chain(self.subscriptions_of_peers().map(|it| (it.1, false)))
+    }
+
+    /// The prefixes of each other member.
+    pub(crate) fn subscriptions_of_peers(&self) -> impl Iterator<Item = (Instance, &[u8])> {
+        self.context.peers.iter().flat_map(|peer| {
+            let prefixes = peer.traffic.interest.beginning_with(b"");
+            prefixes.map(|it| (peer.instance(), &it[..]))
+        })
     }
 
     /// The topics that this node's clients subscribe to, except internal ones.

@@ -8,6 +8,7 @@ use super::receiver::ClientLane;
 use crate::output::Output;
 use crate::pubsub::DropReason;
 use crate::pubsub::context::Context;
+use crate::pubsub::interest::prefixes::SetId;
 use crate::settings::QueuePolicy;
 
 /// The fraction of the budget that is freed at a time. Looking through all queues must be worth it.
@@ -57,4 +58,15 @@ fn halve(context: &mut Context, (id, lane): ClientLane) -> bool {
 pub(crate) fn note_drop(context: &mut Context, segment: &Segment, lane: LaneId) {
     let reason = DropReason::of_policy(context.clients.matcher.policy(lane));
     context.note_drop(&segment.bytes, reason);
+}
+
+/// Counts a stored message of an edge whose subscriber has left while it was on its way. Its sender
+/// takes it for delivered.
+pub(super) fn count_if_unwanted(context: &mut Context, set: SetId, message: &Segment) {
+    if context.clients.matcher.wanted_by(set).0.is_empty() {
+        let (stats, bytes) = (&mut context.stats, message.bytes.len());
+        stats.matched_messages += 1;
+        stats.matched_bytes += bytes as u64;
+        stats.drop(DropReason::SubscriberGone, 1, bytes);
+    }
 }

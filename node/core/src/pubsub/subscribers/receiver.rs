@@ -7,7 +7,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::{FrameError, Item, item_at};
 
 use super::blocked::Blocked;
-use super::budget::{enforce_budget, note_drop};
+use super::budget::{count_if_unwanted, enforce_budget, note_drop};
 use super::client::Asked;
 use super::delivered::Delivered;
 use super::held::Kept;
@@ -49,6 +49,8 @@ pub(crate) struct Receiver {
     local_run: Option<LocalRun>,
     /// The internal client that has published the current record. It does not get it back.
     muted: Option<u32>,
+    /// Whether the current record comes from an uplink, and has no values.
+    is_from_uplink: bool,
     /// At an edge, the internal client for the hub's topics. It gets nothing that any node has
     /// published for the hub.
     pub(crate) uplink: Option<u32>,
@@ -94,6 +96,7 @@ impl Receiver {
             blocked: Blocked::default(),
             local_run: None,
             muted: None,
+            is_from_uplink: false,
             uplink: None,
             siblings: BTreeMap::new(),
             fenced: BTreeSet::new(),
@@ -175,6 +178,7 @@ impl Receiver {
             return Ok(());
         }
         let publisher = header.connection();
+        self.is_from_uplink = ClientId(publisher).is_internal() && place.is_none();
         let muted = match ClientId(publisher).is_internal() {
             // Subscribers must end with the value that its owner has.
             true if place.is_none() && self.fenced.contains(&(origin, publisher)) => {
@@ -260,6 +264,9 @@ impl Receiver {
                     }
                     let is_read = |it: &Segment| context.refresh.latest.is_known(&it.bytes);
                     let segment = segment.filter(|it| !(is_resent && is_read(it)));
+                    if let Some(segment) = segment.as_ref().filter(|_| self.is_from_uplink) {
+                        count_if_unwanted(context, set, segment);
+                    }
                     let muted = self
                         .muted
                         .or(self.uplink.filter(|_| system::is_stored(first)));

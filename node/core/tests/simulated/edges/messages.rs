@@ -6,19 +6,19 @@ use super::{A, Client, HUB, NOTHING, World, assert_error};
 
 const JOIN: &str = "$zmesh.subscribe sale billing 100";
 
-fn sell(world: &mut World, node: u64, body: &str) {
+pub(super) fn sell(world: &mut World, node: u64, body: &str) {
     let answers = world.ask(node, &format!("$zmesh.publish {body} sale {body}"));
     assert_eq!(answers, [format!("$zmesh.published {body} 1")]);
 }
 
-fn join(world: &mut World, node: u64) -> Client {
+pub(super) fn join(world: &mut World, node: u64) -> Client {
     let member = world.dealer(node, JOIN);
     assert_eq!(world.receive(member), ["$zmesh.subscribed sale billing"]);
     member
 }
 
 /// The bodies that a member gets and finishes.
-fn sales(world: &mut World, member: Client) -> Vec<String> {
+pub(super) fn sales(world: &mut World, member: Client) -> Vec<String> {
     let all = world
         .finish(member)
         .into_iter()

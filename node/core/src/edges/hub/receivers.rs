@@ -1,0 +1,222 @@
+//! Who gets the stored messages of one edge, and whom they wait for.
+//!
+//! The *demand* has three kinds of names: prefixes that the edge must store, groups, and
+//! subscribers. The edge keeps all of them on its disk, and begins each session with them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::demand::MAX_PREFIXES;
+use super::subscribers::{self, MAX_SUBSCRIBERS};
+use crate::mesh::Time;
+use crate::names::groups::{self, ABSENCE};
+use crate::names::{Prefixes, is_reserved};
+use crate::pubsub::message_key;
+use crate::wire::edges::{Frame, MAX_ITEMS};
+
+/// How long messages wait for receivers that may be at a member without contact.
+const SPLIT_PATIENCE: Time = Time::from_secs(600);
+
+/// A session waits this long even if earlier ones have used up the patience, because the groups of
+/// the edge itself return with each.
+const LEAST_PATIENCE: Time = Time::from_secs(5);
+
+/// Subscribers that leave in turn could hold up an outbox for ever. So it waits for them only this
+/// much longer than it has been free to move.
+const MAX_HOLD: Time = Time::from_secs(120);
+
+/// Waits are counted in steps of at least this time, not for each message.
+const COUNT_EVERY: Time = Time::from_millis(100);
+
+/// Beyond so many waits, later sessions begin theirs anew.
+const MAX_WAITS: usize = 100_000;
+
+/// For how long each process of an edge has waited for each name at this node. It outlasts
+/// sessions, because each contact of a vehicle may be short.
+#[derive(Debug, Default)]
+pub(super) struct Waited(BTreeMap<u128, Time>);
+
+/// Invariant: the edge stores what an absent receiver would get, until its time is over.
+#[derive(Debug, Default)]
+pub(super) struct Receivers {
+    /// The process of the edge.
+    node: u64,
+    opened_at: Time,
+    counted_until: Time,
+    /// The hub's demand, and its prefixes.
+    present: BTreeSet<Bytes>,
+    wanted: Prefixes,
+    /// The edge's names that have not returned in this session, and the subscribers that have left.
+    absent: BTreeMap<Bytes, Absence>,
+    /// The groups that have ended. The edge ends the session when it hears of that, and sets their
+    /// messages aside.
+    gone: Vec<Bytes>,
+    /// What the hub has wanted in this session, and what it has awaited in vain.
+    once_wanted: Prefixes,
+    given_up: Prefixes,
+    /// See [`MAX_HOLD`].
+    held: Time,
+    /// What the edge takes for the demand.
+    told: BTreeSet<Bytes>,
+    is_told: bool,
+}
+
+#[derive(Debug)]
+struct Absence {
+    /// Its key in [`Waited`].
+    key: u128,
+    waited: Time,
+}
+
+impl Receivers {
+    /// Awaits all names that an edge has last heard of.
+    pub(super) fn new(node: u64, told: Vec<Bytes>, earlier: &Waited, now: Time) -> Self {
+        let absent = told.iter().map(|name| {
+            let key = message_key(&node.to_le_bytes(), name);
+            let waited = earlier.0.get(&key).copied().unwrap_or_default();
+            (name.clone(), Absence { key, waited })
+        });
+        Self {
+            node,
+            opened_at: now,
+            counted_until: now,
+            absent: absent.collect(),
+            told: told.into_iter().collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Whether it has time to count.
+    pub(super) fn is_counting(&self) -> bool {
+        !self.absent.is_empty() || !self.held.is_zero()
+    }
+
+    pub(super) fn set_demand(&mut self, demand: &BTreeSet<Bytes>, earlier: &mut Waited) {
+        let before = std::mem::replace(&mut self.present, demand.clone());
+        for name in before.difference(demand) {
+            if groups::parts(name).is_some() && self.told.contains(name) {
+                self.gone.push(name.clone());
+            } else if subscribers::would_list(demand, name)
+                && self.absent.len() < 2 * MAX_SUBSCRIBERS
+            {
+                let (key, waited) = (message_key(&self.node.to_le_bytes(), name), Time::ZERO);
+                self.absent.insert(name.clone(), Absence { key, waited });
+            }
+        }
+        self.wanted = prefixes_in(demand);
+        self.once_wanted = self.once_wanted.or(&self.wanted).limited(MAX_PREFIXES);
+        self.absent.retain(|name, absence| {
+            let is_back = demand.contains(name) || !is_reserved(name) && self.wanted.covers(name);
+            if is_back {
+                earlier.0.remove(&absence.key);
+            }
+            !is_back
+        });
+        self.gone.retain(|it| !demand.contains(it));
+        self.is_told = false;
+    }
+
+    /// Counts time in which the hub runs and has contact. `next` is the first waiting topic.
+    pub(super) fn count_wait(
+        &mut self,
+        next: Option<&[u8]>,
+        is_split: bool,
+        earlier: &mut Waited,
+        now: Time,
+    ) {
+        // A longer step is time without a connection.
+        let step = (now.saturating_sub(self.counted_until)).min(Time::from_secs(1));
+        if step < COUNT_EVERY {
+            return;
+        }
+        self.counted_until = now;
+        self.held = match next.is_some_and(|it| self.awaits_subscriber(it)) {
+            true => self.held + step,
+            false => self.held.saturating_sub(step),
+        };
+        if earlier.0.len() > MAX_WAITS {
+            earlier.0.clear();
+        }
+        let (may_end, mut over) = (self.opened_at + LEAST_PATIENCE <= now, Vec::new());
+        for (name, absence) in &mut self.absent {
+            absence.waited += step;
+            let patience = match is_split && subscribers::prefix_in(name).is_none() {
+                true => SPLIT_PATIENCE,
+                false => ABSENCE,
+            };
+            if may_end && absence.waited >= patience + COUNT_EVERY {
+                earlier.0.remove(&absence.key);
+                over.push(name.clone());
+            } else {
+                earlier.0.insert(absence.key, absence.waited);
+            }
+        }
+        if !over.is_empty() {
+            self.give_up(over);
+        }
+    }
+
+    fn give_up(&mut self, names: Vec<Bytes>) {
+        let prefixes = names.iter().filter_map(subscribers::prefix_in).collect();
+        self.given_up = self.given_up.or(&prefixes).limited(MAX_PREFIXES);
+        for name in names {
+            self.absent.remove(&name);
+            if groups::parts(&name).is_some() {
+                self.gone.push(name);
+            }
+        }
+        self.is_told = false;
+    }
+
+    /// What the edge has yet to learn.
+    pub(super) fn take_news(&mut self) -> Option<Frame> {
+        if std::mem::replace(&mut self.is_told, true) {
+            return None;
+        }
+        // A subscriber's prefix can be wider than what the edge may publish.
+        let awaited = Prefixes::from_iter(self.absent_subscribers()).and(&prefixes_in(&self.told));
+        let all = self.present.iter().chain(self.absent.keys());
+        let new = BTreeSet::from_iter(all.chain(awaited.iter()).take(MAX_ITEMS).cloned());
+        let added = Vec::from_iter(new.difference(&self.told).cloned());
+        let removed = Vec::from_iter(self.told.difference(&new).cloned());
+        self.told = new;
+        (!added.is_empty() || !removed.is_empty()).then_some(Frame::Subscribe { added, removed })
+    }
+
+    /// Whether a message has to wait.
+    pub(super) fn awaits(&self, topic: &[u8]) -> bool {
+        let mut names = self.absent.keys().chain(&self.gone);
+        self.awaits_subscriber(topic)
+            || names.any(|name| match groups::parts(name) {
+                Some((_, prefix)) => topic.starts_with(prefix),
+                None => topic.starts_with(name) && !self.wanted.covers(topic),
+            })
+    }
+
+    /// Whether a message was stored for receivers of which none is left. That is not so if only an
+    /// uplink has wanted it, which may have been the former one of its own edge.
+    pub(super) fn is_orphan(&self, topic: &[u8]) -> bool {
+        !self.wanted.covers(topic)
+            && (!self.once_wanted.covers(topic)
+                || self.given_up.covers(topic)
+                || self.misses_subscriber(topic))
+    }
+
+    fn awaits_subscriber(&self, topic: &[u8]) -> bool {
+        self.held < MAX_HOLD && self.misses_subscriber(topic)
+    }
+
+    fn misses_subscriber(&self, topic: &[u8]) -> bool {
+        self.absent_subscribers().any(|it| topic.starts_with(&it))
+    }
+
+    fn absent_subscribers(&self) -> impl Iterator<Item = Bytes> {
+        self.absent.keys().filter_map(subscribers::prefix_in)
+    }
+}
+
+fn prefixes_in(demand: &BTreeSet<Bytes>) -> Prefixes {
+    let prefixes = demand.iter().filter(|it| !is_reserved(it));
+    prefixes.cloned().collect()
+}

@@ -1,0 +1,142 @@
+//! The prefixes of the hub's own programs, for which the outboxes of edges wait.
+//!
+//! The subscriptions of a member include those of its edges. An outbox must not wait for these, or
+//! an edge that changes its node would wait for itself. So members with edges name the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use crate::core::Core;
+use crate::edges::context::Context;
+use crate::edges::terms::HubRules;
+use crate::mesh::Instance;
+use crate::names::is_reserved;
+use crate::wire::edges::Notice;
+
+/// An edge or a member learns the prefixes of at most so many subscribers: the shortest ones.
+pub(super) const MAX_SUBSCRIBERS: usize = 256;
+
+/// Longer prefixes are not awaited, so that the lists stay small.
+const MAX_PREFIX_BYTES: usize = 255;
+
+/// In a demand, this precedes the prefix of a subscriber. No topic begins with it.
+const MARK: &[u8] = b"$zmesh.sub ";
+
+/// Invariant: a node that has once sent its list keeps it current.
+#[derive(Debug, Default)]
+pub(super) struct Subscribers {
+    /// The lists are in the order of [`rank`].
+    shared: Option<Vec<Bytes>>,
+    members: BTreeMap<Instance, Vec<Bytes>>,
+    /// The members that were alive at the last review.
+    live: Vec<Instance>,
+}
+
+impl Subscribers {
+    pub(super) fn is_shared(&self) -> bool {
+        self.shared.is_some()
+    }
+
+    pub(super) fn handle_member(&mut self, member: Instance, prefixes: Vec<Bytes>) {
+        self.members.insert(member, prefixes);
+    }
+
+    pub(super) fn send_all(&self, context: &mut Context<'_>, peer: Instance) {
+        if let Some(notice) = self.shared.clone().map(Notice::Subscribers) {
+            context.common.members.send(context.core, peer, notice);
+        }
+    }
+
+    /// The subscriptions of a dead member stay for a while, but its subscribers are absent.
+    pub(super) fn is_outdated(&self, core: &Core) -> bool {
+        let live = core.mesh().live();
+        live.len() != self.live.len() || self.live.iter().any(|it| !live.contains(it))
+    }
+
+    /// Forgets the members that have gone.
+    pub(super) fn handle_tick(&mut self, core: &Core) {
+        self.members
+            .retain(|it, _| core.mesh().is_live(*it) || core.router().has_member(*it));
+    }
+
+    /// Tells the members if this node's list has changed.
+    pub(super) fn share(&mut self, context: &mut Context<'_>, rules: &HubRules) {
+        self.live = context.core.mesh().live().iter().copied().collect();
+        let own = context.core.router().subscriptions_of_programs();
+        let own = shortest(own.filter(|it| is_awaited(it, rules)));
+        if self.shared.as_ref().is_none_or(|it| *it != own) {
+            let own = Vec::from_iter(own.into_iter().map(Bytes::copy_from_slice));
+            context.broadcast(&Notice::Subscribers(own.clone()));
+            self.shared = Some(own);
+        }
+    }
+
+    /// Those of all live members, with repeats.
+    pub(super) fn all<'a>(&self, core: &'a Core, rules: &HubRules) -> Vec<&'a [u8]> {
+        let may_list = |list: &Vec<Bytes>, prefix: &[u8]| {
+            let position = list.binary_search_by(|it| rank(it).cmp(&rank(prefix)));
+            matches!(position, Ok(_) | Err(MAX_SUBSCRIBERS..))
+        };
+        let router = core.router();
+        let others = router.subscriptions_of_peers().filter(|(node, prefix)| {
+            core.mesh().is_live(*node)
+                && self.members.get(node).is_none_or(|it| may_list(it, prefix))
+        });
+        let all = (router.subscriptions_of_programs()).chain(others.map(|it| it.1));
+        all.filter(|it| is_awaited(it, rules)).collect()
+    }
+}
+
+/// The names of these subscribers in a demand.
+pub(super) fn names<'a>(prefixes: impl Iterator<Item = &'a [u8]>) -> impl Iterator<Item = Bytes> {
+    let listed = shortest(prefixes).into_iter();
+    listed.map(|it| [MARK, it].concat().into())
+}
+
+/// The prefix in a name, if that is a subscriber's.
+pub(super) fn prefix_in(name: &Bytes) -> Option<Bytes> {
+    name.starts_with(MARK).then(|| name.slice(MARK.len()..))
+}
+
+/// Whether this is the name of a subscriber for which a demand has room.
+pub(super) fn would_list(demand: &BTreeSet<Bytes>, name: &[u8]) -> bool {
+    let is_before = |it: &&Bytes| it.starts_with(MARK) && rank(it) < rank(name);
+    name.starts_with(MARK) && demand.iter().filter(is_before).count() < MAX_SUBSCRIBERS
+}
+
+fn is_awaited(prefix: &[u8], rules: &HubRules) -> bool {
+    prefix.len() <= MAX_PREFIX_BYTES && !is_reserved(prefix) && !rules.keeps_all(prefix)
+}
+
+fn shortest<'a>(prefixes: impl Iterator<Item = &'a [u8]>) -> Vec<&'a [u8]> {
+    let all = BTreeSet::from_iter(prefixes.map(rank)).into_iter();
+    all.take(MAX_SUBSCRIBERS).map(|it| it.1).collect()
+}
+
+fn rank(prefix: &[u8]) -> (usize, &[u8]) {
+    (prefix.len(), prefix)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::edges::encode;
+
+    #[test]
+    fn the_bytes_for_members_and_edges_stay_the_same() {
+        assert_eq!(
+            encode(&Notice::Subscribers(vec!["sale".into()])),
+            b"\x10\x01\x04sale"
+        );
+        assert!(names([&b"sale"[..]].into_iter()).eq(["$zmesh.sub sale"]));
+    }
+
+    #[test]
+    fn one_that_a_full_list_has_no_room_for_has_not_left() {
+        let all = Vec::from_iter((1000..2000).map(|it| it.to_string()));
+        let demand = names(all.iter().map(String::as_bytes)).collect();
+        assert!(would_list(&demand, b"$zmesh.sub 999"));
+        assert!(!would_list(&demand, b"$zmesh.sub 1256"));
+    }
+}
