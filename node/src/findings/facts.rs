@@ -33,6 +33,8 @@ pub(crate) struct Local {
     /// Why its last reload was refused.
     pub(crate) refused_reload: Option<String>,
     pub(crate) has_peer_with_disk: bool,
+    /// The members without disks that may have taken last copies with them.
+    pub(crate) lost_in_memory: Vec<String>,
     /// No other node can have a replica.
     pub(crate) is_alone: bool,
     /// It has `min-copies = 2`.

@@ -162,3 +162,20 @@ fn a_member_that_never_had_a_disk_loses_none_in_a_restart() {
         assert_losses(&mesh, 0);
     }
 }
+
+#[test]
+fn a_node_without_a_disk_is_named_only_if_it_may_have_run_alone() {
+    for was_alone in [false, true] {
+        let mut mesh = with_values(2, 0);
+        let other = mesh.0.ids()[1];
+        if was_alone {
+            mesh.0.stall(other, Duration::from_secs(40));
+        }
+        mesh.run(35.0);
+        mesh.0.kill(FIRST);
+        mesh.run(10.0);
+        start(&mut mesh, &[0]);
+        let named = mesh.node(other).core.absences().lost_in_memory().count();
+        assert_eq!(named, usize::from(was_alone));
+    }
+}

@@ -139,7 +139,8 @@ fn absences(facts: Facts) -> Option<Finding> {
         let mut alive = facts.members.iter().filter(|it| it.state == "alive");
         alive.any(|it| it.name == **name && it.standby.as_deref() != Some("unreachable"))
     };
-    let lost = Vec::from_iter(absent_disks.iter().filter(is_running));
+    let lost = absent_disks.iter().chain(&facts.local.lost_in_memory);
+    let lost = Vec::from_iter(BTreeSet::from_iter(lost.filter(is_running)));
     let awaited = Vec::from_iter(missing.iter().filter(|it| !lost.contains(it)));
     let away = Vec::from_iter(absent_disks.iter().filter(|it| !lost.contains(it)));
     let says = |names: &[&String], before: &str, after: &str| {
