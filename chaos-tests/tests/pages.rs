@@ -109,6 +109,53 @@ fn every_page_is_in_its_index() {
 }
 
 #[test]
+fn every_loss_has_a_test_that_names_its_counter_or_finding() {
+    let page = fs::read_to_string(root().join("docs/guarantees.md")).unwrap();
+    let lines = page.lines().skip_while(|it| *it != "## What can be lost");
+    let rows = lines.skip_while(|it| !it.starts_with("|--")).skip(1);
+    let mut listed = include_str!("losses.txt")
+        .lines()
+        .filter(|it| !it.starts_with('#'));
+    let folders = [
+        ("chaos-tests/clients", ".py"),
+        ("chaos-tests/tests", ".rs"),
+        ("node/core/tests", ".rs"),
+    ];
+    let sources = Vec::from_iter(folders.into_iter().flat_map(|it| files(it.0, it.1)));
+    // Tests in memory name a reason as a variant of its enum.
+    let plain = |text: &str| text.replace('_', "").to_lowercase();
+    for row in rows.take_while(|it| it.starts_with('|')) {
+        let cells = Vec::from_iter(row.split('|').map(str::trim));
+        let entry = listed.next().and_then(|it| it.split_once(": "));
+        let Some((_, tests)) = entry.filter(|it| cells[2].starts_with(it.0)) else {
+            panic!("the next line of losses.txt must name the tests of {row}");
+        };
+        let code = plain(&String::from_iter(
+            tests.split(' ').map(|it| body_of(&sources, it)),
+        ));
+        let signs = Vec::from_iter(cells[3].split('`').skip(1).step_by(2));
+        assert!(!signs.is_empty() || cells[3].contains("*silent*"), "{row}");
+        for sign in signs {
+            assert!(code.contains(&plain(sign)), "no test sees {sign}: {tests}");
+        }
+    }
+    assert_eq!(listed.next(), None, "the table has no such row");
+}
+
+/// The code of a test in Rust or Python.
+fn body_of<'a>(sources: &'a [Source], test: &str) -> &'a str {
+    let forms = [
+        (format!("#[test]\nfn {test}("), "\n}\n"),
+        (format!("\ndef {test}("), "\n\n\n"),
+    ];
+    let body = forms.iter().find_map(|(start, end)| {
+        let (_, rest) = sources.iter().find_map(|it| it.text.split_once(start))?;
+        rest.split(end).next()
+    });
+    body.unwrap_or_else(|| panic!("there is no test {test}"))
+}
+
+#[test]
 fn the_manual_is_short() {
     let mut all = 0;
     for Source { path, text } in pages_for_users() {

@@ -15,7 +15,17 @@ from .scene import SCENES, Play, Scene, Sighting
 from .viewers import Viewers
 
 LONG_SECONDS = 120
-MODULES = ["members", "links", "clients", "work", "storage", "settings", "edges", "whole_way"]
+MODULES = [
+    "members",
+    "links",
+    "clients",
+    "work",
+    "storage",
+    "settings",
+    "edges",
+    "losses",
+    "whole_way",
+]
 
 
 class Runner:

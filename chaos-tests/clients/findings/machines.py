@@ -104,6 +104,10 @@ class Node(lab.Node):
         pid, flags = self.process.popen.pid, os.WSTOPPED | os.WNOHANG | os.WNOWAIT
         lab.until(f"the pause of {self.name}", lambda: os.waitid(os.P_PID, pid, flags))
 
+    def resume(self) -> None:
+        self.is_paused = False
+        self.process.popen.send_signal(signal.SIGCONT)
+
     def scrape(self) -> str | None:
         """Returns `None` if the node is down."""
         if self.is_paused or not self.process.runs():
