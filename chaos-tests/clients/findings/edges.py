@@ -93,9 +93,7 @@ def the_subscriber_of_a_stored_message_stays_away(play: Play) -> None:
     lab.until("its end", lambda: not edge.find("queues", outbox).get("ready"))
     with play.watch("uplink_refused", edge, beside=["dead_letters"]) as finding:
         books.socket.close()
-        lab.until(
-            "its absence", lambda: not hub.metric("zmesh_connections{", '"SUB"')
-        )
+        lab.until("its absence", lambda: not hub.metric("zmesh_connections{", '"SUB"'))
         assert till.publish("sale", "late") == 1
         finding.appears(None, after=30)
         lab.until("the hub's finding", lambda: hub.metric("zmesh_finding", "uplink_refused"))
