@@ -222,9 +222,18 @@ data-dir = {data_dir}
 # Add further settings above this line, and further tables below.
 
 # A failed task is retried for about eight hours before it becomes a dead letter. A queue with
-# a rule of its own, and a group, take nothing from this one: repeat these keys there.
+# a rule of its own takes nothing from this one: repeat these keys there.
 [[work-queue]]
 prefix = ""
+attempts = 20
+retry-delay = "1s"
+max-retry-delay = "1h"
+outage = "6h"
+
+# The same for groups. If their members have a credit, they collect messages for a day without them.
+[[work-queue]]
+group-prefix = ""
+absence = "24h"
 attempts = 20
 retry-delay = "1s"
 max-retry-delay = "1h"

@@ -1,5 +1,5 @@
 //! Rules for named things such as services: `NAME:KEY=VALUE…`, separated by commas, in a flag or a
-//! variable, tables in the file. `prefix=PREFIX` or `group=GROUP` can replace the name.
+//! variable, tables in the file. A subject such as `prefix=PREFIX` can replace the name.
 
 use toml::de::DeTable;
 use zmesh_node::settings::RuleSubject;
@@ -134,6 +134,10 @@ fn set<R: Named>(rule: &mut R, key: &str, given: &Given) -> Result<(), Refusal> 
 fn rule_name<R: Named>(key: &str, text: &str) -> Result<String, Refusal> {
     let subject = match key {
         "prefix" => RuleSubject::Prefix(text),
+        // `Named::problem` checks it.
+        "group-prefix" => {
+            return Ok(RuleSubject::Prefix(&RuleSubject::Group(text).rule_name()).rule_name());
+        }
         "group" => RuleSubject::Group(text),
         _ if text.is_empty() || text.len() > 255 => {
             return Err(format!("{} has a name of 1 to 255 bytes", R::THING));

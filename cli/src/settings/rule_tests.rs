@@ -253,3 +253,21 @@ fn a_file_is_refused_at_its_first_rule_beyond_the_limit() {
         assert_eq!(error, "769: must be at most 256 rules");
     }
 }
+
+#[test]
+fn a_rule_can_cover_groups_by_a_prefix() {
+    let table = |lines: &str| format!("[[work-queue]]\n{lines}\n");
+    let of_file = load(&table("group-prefix = \"\"\nabsence = \"24h\""), &[], &[]).expect("valid");
+    let of_flag = load("", &[], &[("work-queue", "group-prefix=:absence=24h")]).expect("valid");
+    assert_eq!(of_file.node.work_queue_rules, of_flag.node.work_queue_rules);
+    assert_eq!(load(&of_file.to_toml(), &[], &[]).expect("valid"), of_file);
+    for (lines, expected) in [
+        ("group-prefix = \"a b\"", "no spaces"),
+        ("group-prefix = \"a\"\npull-port = 1", "for one queue"),
+        ("prefix = \"$group.\"", "reserved"),
+        ("prefix = \"\"\nabsence = \"1h\"", "is for a group"),
+    ] {
+        let error = complaint(&table(lines), &[], &[]);
+        assert!(error.contains(expected), "{error}");
+    }
+}

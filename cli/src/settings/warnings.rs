@@ -40,9 +40,14 @@ pub(super) fn of(config: &NodeConfig) -> Vec<String> {
     let patterns = names.filter(|(_, name)| wildcard_hint(name.as_bytes()).is_some());
     let patterns = patterns.map(|(setting, name)| {
         let (key, text) = RuleSubject::of(name).setting();
+        let prefix = if key.starts_with("group") {
+            "group-prefix"
+        } else {
+            "prefix"
+        };
         format!(
             "{setting}: there are no wildcards, so this rule applies only to the {key} {text:?}; \
-             a `prefix` without * matches several"
+             a `{prefix}` without * matches several"
         )
     });
     hints.chain(patterns).chain(open.flatten()).collect()

@@ -23,7 +23,7 @@ impl Named for WorkQueueRule {
     const NAME: &'static str = "work-queue";
     const THING: &'static str = "a work queue";
     const EXAMPLE: &'static str = "thumbs:time=2m:attempts=3";
-    const SUBJECTS: &'static [&'static str] = &["name", "prefix", "group"];
+    const SUBJECTS: &'static [&'static str] = &["name", "prefix", "group", "group-prefix"];
     const KEYS: &'static [&'static str] = &[
         "time",
         "attempts",

@@ -181,6 +181,11 @@ fn work_queue() -> Table {
             "Instead of `name`: the queues of this group. No other rule applies to them.",
         ),
         key(
+            "group-prefix",
+            "",
+            "Instead of `name`: all groups whose names begin with this. `prefix` covers no groups.",
+        ),
+        key(
             "tasks",
             code(rule.tasks.unwrap_or(limits.queue_tasks)),
             "Maximum number of tasks in the queue, without dead letters. Then pushers wait.",
@@ -204,7 +209,8 @@ fn work_queue() -> Table {
         key(
             "absence",
             time(ABSENCE),
-            "How long a group without members still gets new messages. Needs `group`.",
+            "How long a group without members still gets new messages. Needs `group`, or \
+             `group-prefix` and members with a credit.",
         ),
         key(
             "pull-port",

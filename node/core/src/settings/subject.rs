@@ -19,7 +19,7 @@ pub enum RuleSubject<'a> {
     /// The service or queue with this name.
     Name(&'a str),
     /// Those whose names begin like this, unless they have a rule of their own or one for a longer
-    /// prefix.
+    /// prefix. For work queues, `$group.PREFIX` stands for the groups whose names begin like this.
     Prefix(&'a str),
     /// The queues of this group.
     Group(&'a str),
@@ -46,14 +46,17 @@ impl<'a> RuleSubject<'a> {
     pub fn setting(self) -> (&'static str, &'a str) {
         match self {
             Self::Name(name) => ("name", name),
-            Self::Prefix(prefix) => ("prefix", prefix),
+            Self::Prefix(prefix) => match prefix.strip_prefix(GROUP) {
+                Some(prefix) => ("group-prefix", prefix),
+                None => ("prefix", prefix),
+            },
             Self::Group(group) => ("group", group),
         }
     }
 
     /// Why it is not valid, if it is not.
     pub fn problem(self) -> Option<&'static str> {
-        let (_, text) = self.setting();
+        let (Self::Name(text) | Self::Prefix(text) | Self::Group(text)) = self;
         let fits = (1..=MAX_QUEUE_BYTES).contains(&text.len());
         match self {
             Self::Name(_) if !fits => Some("a name has 1 to 255 bytes"),
@@ -63,6 +66,25 @@ impl<'a> RuleSubject<'a> {
             }
             Self::Name(_) | Self::Prefix(_) if is_reserved(text.as_bytes()) => Some(RESERVED_RULE),
             _ => None,
+        }
+    }
+
+    /// The same for the rule of work queues, which can cover groups by a prefix.
+    pub(super) fn problem_for_queues(self) -> Option<&'static str> {
+        match self {
+            Self::Prefix(text) if self.is_for_groups() => {
+                let is_wrong = text.len() > MAX_QUEUE_BYTES || text.contains(' ');
+                is_wrong.then_some("a group-prefix has at most 248 bytes and no spaces")
+            }
+            _ => self.problem(),
+        }
+    }
+
+    pub(super) fn is_for_groups(self) -> bool {
+        match self {
+            Self::Name(_) => false,
+            Self::Prefix(text) => text.starts_with(GROUP),
+            Self::Group(_) => true,
         }
     }
 }
@@ -97,13 +119,12 @@ impl<R> RuleSet<R> {
             default,
         };
         for (name, rule) in rules {
-            let subject = RuleSubject::of(name);
-            let rules = match subject {
-                RuleSubject::Name(_) => &mut set.names,
-                RuleSubject::Prefix(_) => &mut set.prefixes,
-                RuleSubject::Group(_) => &mut set.groups,
+            let (rules, text) = match RuleSubject::of(name) {
+                RuleSubject::Name(text) => (&mut set.names, text),
+                RuleSubject::Prefix(text) => (&mut set.prefixes, text),
+                RuleSubject::Group(text) => (&mut set.groups, text),
             };
-            rules.insert(subject.setting().1.as_bytes().into(), rule);
+            rules.insert(text.as_bytes().into(), rule);
         }
         set.lengths = set.prefixes.keys().map(|it| it.len()).collect();
         set
@@ -111,13 +132,15 @@ impl<R> RuleSet<R> {
 
     /// The rule of a service or queue.
     pub(crate) fn get(&self, name: &[u8]) -> &R {
-        let by_prefix = || {
-            let mut lengths = self.lengths.range(..=name.len()).rev();
+        let by_prefix = |shortest: usize| {
+            let mut lengths = self.lengths.range(shortest..=name.len()).rev();
             lengths.find_map(|length| self.prefixes.get(&name[..*length]))
         };
         let rule = match groups::parts(name) {
-            Some((group, _)) => self.groups.get(group),
-            None => self.names.get(name).or_else(by_prefix),
+            // An edge's own group has no name, and takes no rule.
+            Some(([], _)) => None,
+            Some((group, _)) => self.groups.get(group).or_else(|| by_prefix(GROUP.len())),
+            None => self.names.get(name).or_else(|| by_prefix(0)),
         };
         rule.unwrap_or(&self.default)
     }
@@ -142,5 +165,22 @@ mod tests {
         let set = RuleSet::new(names.iter().map(String::as_str).zip(1..), 0);
         let asked = ["a", "a.x", "a.bcd", "a.bc", "$group.a. T", "$group.a.b T"];
         assert_eq!(asked.map(|it| *set.get(it.as_bytes())), [1, 2, 3, 4, 5, 0]);
+    }
+
+    #[test]
+    fn a_group_takes_its_own_rule_or_that_of_its_longest_prefix() {
+        let names =
+            [Prefix("$group."), Prefix("$group.a"), Group("ab")].map(RuleSubject::rule_name);
+        let set = RuleSet::new(names.iter().map(String::as_str).zip(1..), 0);
+        let asked = [
+            "$group.b a",
+            "$group.abc T",
+            "$group.ab T",
+            "$group. T",
+            "a",
+        ];
+        assert_eq!(asked.map(|it| *set.get(it.as_bytes())), [1, 2, 3, 0, 0]);
+        assert!(Prefix("$group.a T").problem_for_queues().is_some());
+        assert!(Prefix("$group.a").problem().is_some());
     }
 }

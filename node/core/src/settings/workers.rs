@@ -221,6 +221,13 @@ impl WorkQueueRule {
         self.jobs.outage.unwrap_or(default)
     }
 
+    /// Its `absence` for a group. A rule for many groups leaves out those without a credit: they do
+    /// not mind missing messages, and would fill up unnoticed.
+    pub(crate) fn absence_for(&self, has_credit: bool) -> Option<Duration> {
+        let is_own = matches!(RuleSubject::of(&self.name), RuleSubject::Group(_));
+        self.absence.filter(|_| has_credit || is_own)
+    }
+
     pub(crate) fn warn_after(&self) -> Duration {
         self.jobs.warn_after.unwrap_or(WARN_AFTER)
     }
@@ -228,13 +235,13 @@ impl WorkQueueRule {
     /// Why the rule is not valid, if it is not.
     pub fn problem(&self) -> Option<String> {
         let subject = RuleSubject::of(&self.name);
-        let wrong = if let Some(wrong) = subject.problem() {
+        let wrong = if let Some(wrong) = subject.problem_for_queues() {
             wrong
         } else if self.pull_port.is_some() && !matches!(subject, RuleSubject::Name(_)) {
             "a pull-port is for one queue: give the rule a name"
         } else if self.time.is_zero() || self.time > MAX_TASK_TIME {
             "a time is longer than 0 and at most 24h"
-        } else if self.absence.is_some() && !matches!(subject, RuleSubject::Group(_)) {
+        } else if self.absence.is_some() && !subject.is_for_groups() {
             "an absence is for a group: a work queue keeps its tasks without workers"
         } else if self
             .absence
