@@ -70,6 +70,11 @@ pub(crate) fn reporter(target: &Target) -> impl Fn(Event) + Send + Sync + use<> 
         }
         Event::Refused(error) => stderr::print(&refusal(error).to_string()),
         Event::Joined => stderr::print(SUBSCRIBED),
+        Event::Group { prefix, is_new, .. } => {
+            let state = if is_new { "is new" } else { "has continued" };
+            let prefix = prefix.escape_ascii();
+            stderr::print(&format!("the group {state} for the prefix \"{prefix}\""));
+        }
         _ => {}
     }
 }

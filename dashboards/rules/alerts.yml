@@ -640,6 +640,13 @@ groups:
           summary: 'cluster {{ $labels.cluster }}: A PUSH socket probably sends no queue name{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: add an [[endpoint]] with socket = "PUSH" and a queue, and connect the program to it.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshstrayqueues'
+      - alert: ZmeshGroupExpired
+        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="group_expired"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        labels: { severity: ticket, finding: group_expired, queue: '{{ $labels.subject }}' }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}: A group misses messages, because its members have stayed away{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: start a member and raise the group''s `absence`, or end it with `zmesh queue delete QUEUE`.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshgroupexpired'
       - alert: ZmeshTasksUnattended
         expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="queue_without_workers"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m

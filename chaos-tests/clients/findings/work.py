@@ -115,6 +115,20 @@ def a_new_task_needs_the_room_of_dead_letters(play: Play) -> None:
         play.run(a, "queue", "delete", "jobs")
 
 
+@scene("group_expired", seconds=35)
+def a_member_stays_away_beyond_its_absence(play: Play) -> None:
+    a = play.single()
+    member, queue = play.peer(a), "$group.billing ORDER."
+    member.send("$zmesh.subscribe", "ORDER.", "billing", "10")
+    assert member.receive()[0] == "$zmesh.subscribed"
+    with play.watch("group_expired", a) as finding:
+        member.send("$zmesh.unsubscribe", "ORDER.", "billing")
+        finding.appears(queue, after=30)
+        assert play.peer(a).publish("ORDER.new", "lost") == 0
+        assert "a group misses all new messages" in a.process.errors()
+        play.run(a, "queue", "delete", queue)
+
+
 @scene("tasks_too_old")
 def a_task_waits_beyond_its_max_age(play: Play) -> None:
     a = play.single(work_queue=[{"name": "jobs", "max-age": "100ms"}])

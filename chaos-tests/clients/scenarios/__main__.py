@@ -20,6 +20,8 @@ class Runner:
     def __init__(self, options: argparse.Namespace) -> None:
         self.lab, self.is_oldest = lab.Lab(options), options.oldest
         self.kinds = options.clients
+        is_own_module = str(options.pyzmesh) == str(lab.parser(None).get_default("pyzmesh"))
+        self.has_released_part = bool(options.node) or not is_own_module
         self.failures: list[str] = []
         for key in ["mesh", "other"]:
             self.lab.run("key", key)
@@ -44,6 +46,8 @@ class Runner:
         return f"{scenario.name:<62}{row}{time.monotonic() - begin:4.1f} s{reasons}"
 
     def obstacle(self, scenario: Scenario, kind: str) -> str:
+        if scenario.is_unreleased and self.has_released_part:
+            return "is newer"
         if kind in scenario.lacks:
             return "lacks it"
         if scenario.needs_new_nodes and self.lab.node != self.lab.zmesh:

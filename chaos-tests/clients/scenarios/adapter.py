@@ -145,6 +145,9 @@ class Operation:
 
         if "group" in self.keys and "on_ready" in inspect.signature(self.mesh.work).parameters:
             self.arguments["on_ready"] = lambda: self.tell("joined")
+        if "group" in self.keys and "on_join" in inspect.signature(self.mesh.work).parameters:
+            states = {True: "new", False: "continued"}
+            self.arguments["on_join"] = lambda _, is_new: self.tell("group", states[is_new])
         source = self.name.split(",") if "," in self.name else self.name
         await self.mesh.work(source, handle, **self.arguments)
 

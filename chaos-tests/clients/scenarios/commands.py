@@ -48,6 +48,7 @@ WORDS = {
 # What the commands say on stderr, and the events that it stands for.
 NOTICES = {
     r"^event (\w+) (.*)": r"\1 \2",
+    r"^the group \w+ (new|continued)": r"group \1",
     r"^subscribed": "ready ",
     r"missing here .* (\d+) in all": r"dropped \1",
 }

@@ -146,3 +146,14 @@ def a_group_outlives_the_restart_of_its_only_member(stage: Stage) -> None:
     member.result()
     assert [peer.publish(name, it) for it in numbers(20)] == [1] * 20
     assert stage.client().start("work", name, group=name).expect("end", 20) == numbers(20)
+
+
+@scenario(is_unreleased=True)
+def a_member_learns_whether_its_group_is_new(stage: Stage) -> None:
+    name = stage.name()
+    for state in "new", "continued":
+        client = stage.client()
+        member = client.start("work", name, group=name)
+        assert member.expect("group") == [state]
+        client.do("stop")
+        member.result()

@@ -168,14 +168,24 @@ impl Jobs {
             ERROR if message.at(1) == b"time_limit" => self.expire(message.at(3)),
             ERROR => self.handle_error(Error::of(&message), connection),
             SYNCED => self.channel(connection).note_synced(),
-            SUBSCRIBED if connection != self.current.connection => {}
-            SUBSCRIBED => {
-                self.subscribed += 1;
-                if self.subscribed == self.registration.joining.len() {
-                    self.events.push_back(Event::Joined);
-                }
-            }
+            SUBSCRIBED => self.note_joined(&message, connection),
             _ => self.accept(message.take_first(), message, connection),
+        }
+    }
+
+    fn note_joined(&mut self, message: &Frames, connection: u64) {
+        if connection == self.current.connection {
+            self.subscribed += 1;
+            if self.subscribed == self.registration.joining.len() {
+                self.events.push_back(Event::Joined);
+            }
+        }
+        if !message.at(3).is_empty() {
+            self.events.push_back(Event::Group {
+                group: message.at(2).into(),
+                prefix: message.at(1).into(),
+                is_new: message.at(3) == b"new",
+            });
         }
     }
 

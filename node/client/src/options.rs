@@ -32,6 +32,17 @@ pub enum Event {
     Refused(Error),
     /// Every node knows the group of a worker.
     Joined,
+    /// A worker has joined a prefix of its group, also after a reconnect. This needs nodes of
+    /// 0.2.2 or later.
+    #[non_exhaustive]
+    Group {
+        /// The name of the group.
+        group: Vec<u8>,
+        /// The prefix.
+        prefix: Vec<u8>,
+        /// Whether the group begins now. It then lacks what was published since its absence ended.
+        is_new: bool,
+    },
 }
 
 /// Logs events, and passes them to the program.
@@ -46,6 +57,9 @@ impl Observer {
             Event::Unreachable(error) => tracing::warn!(%error, "cannot connect"),
             Event::Refused(error) => tracing::warn!(%error, "a worker's message was refused"),
             Event::Joined => tracing::debug!("every node knows the group"),
+            Event::Group { group, is_new, .. } => {
+                tracing::info!(group = %group.escape_ascii(), is_new, "joined a group");
+            }
         }
         if let Some(observer) = &self.0 {
             observer(event);

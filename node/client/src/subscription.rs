@@ -72,6 +72,7 @@ pub struct Subscription {
     end: Option<Vec<u8>>,
     received: u64,
     dropped: u64,
+    is_new_group: Option<bool>,
 }
 
 impl Subscription {
@@ -92,6 +93,7 @@ impl Subscription {
             end: None,
             received: 0,
             dropped: 0,
+            is_new_group: None,
         }
     }
 
@@ -124,6 +126,12 @@ impl Subscription {
     /// because this subscriber was too slow.
     pub fn dropped(&self) -> u64 {
         self.dropped
+    }
+
+    /// Whether any join of this member has begun its group anew. It is `None` without a group, and
+    /// with nodes before 0.2.2.
+    pub fn is_new_group(&self) -> Option<bool> {
+        self.is_new_group
     }
 
     async fn ready(&mut self, time: Duration) -> Result<()> {
@@ -175,6 +183,8 @@ impl Subscription {
             _ if self.kind == Kind::Raw => return Ok(false),
             SYNCED => self.terms.note_drained(),
             SUBSCRIBED => {
+                let is_new = (!frames.at(3).is_empty()).then(|| frames.at(3) == b"new");
+                self.is_new_group = self.is_new_group.max(is_new);
                 self.is_ready = true;
                 (self.terms).with_current(|it, connection| it.protocol.note_joined(connection));
             }

@@ -8,7 +8,7 @@ mod notices;
 pub(crate) mod pushing;
 mod rights;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
@@ -153,6 +153,8 @@ pub(crate) struct Clients {
     kinds: HashMap<ClientId, ClientKind, FixedState>,
     rights: Rights,
     members: Members,
+    /// The clients of an edge that have notices, and those that stand for them at the hub.
+    notified_at_edge: BTreeSet<ClientId>,
     notices: Notices,
 }
 
@@ -167,6 +169,15 @@ impl Clients {
 
     pub(crate) fn members_mut(&mut self) -> &mut Members {
         &mut self.members
+    }
+
+    pub(crate) fn note_notices_at_edge(&mut self, client: ClientId) {
+        self.notified_at_edge.insert(client);
+    }
+
+    /// Whether a client is told at its join whether the group is new.
+    pub(crate) fn wants_continuity(&self, client: ClientId) -> bool {
+        self.notices.has_asked(client) || self.notified_at_edge.contains(&client)
     }
 
     pub(crate) fn notices(&self) -> &Notices {
@@ -285,6 +296,7 @@ impl Clients {
         patterns.router.handle_client_closed(client, now);
         self.rights.handle_closed(client);
         self.members.close(client);
+        self.notified_at_edge.remove(&client);
         self.notices.handle_closed(client);
         match kind {
             ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Uplink => {}

@@ -345,13 +345,17 @@ impl Core {
         now: Time,
     ) -> Result<BackupPage, FormatError> {
         self.enter(now);
-        BackupPage::read(self.queues(), self.kept(), cursor, wall, now)
+        let mut page = BackupPage::read(self.queues(), self.kept(), cursor, wall, now)?;
+        page.rows.groups = cursor.is_empty().then(|| self.router().stored_groups());
+        Ok(page)
     }
 
     /// Adds what this node owns of a part of a backup. With `again`, finished tasks and values
     /// return under new ids.
-    pub fn add_backup(&mut self, part: Rows, again: bool, now: Time) -> Added {
+    pub fn add_backup(&mut self, mut part: Rows, again: bool, now: Time) -> Added {
         self.enter(now);
+        let (router, groups) = (&mut self.patterns.router, part.groups.take());
+        router.restore_groups(groups.unwrap_or_default(), part.queues.keys(), now);
         let Patterns { queues, kept, .. } = &mut self.patterns;
         let has_groups = part.has_group_messages();
         let added = Added::restore(queues, kept, part, again, now);
@@ -420,9 +424,8 @@ impl Core {
             self.is_restoring(),
         );
         if is_tick {
-            let Patterns { router, queues, .. } = &mut self.patterns;
-            router.prolong_absences(|| queues.groups_with_jobs(now));
-            router.handle_timeout(now);
+            self.patterns.router.handle_timeout(now);
+            self.review_groups();
             self.review_rules();
             self.tunnels(now).handle_tick();
             self.tick_edges();

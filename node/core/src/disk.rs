@@ -29,7 +29,7 @@ pub const BACKUP_FORMAT: u32 = 1;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rows {
     pub(crate) header: Header,
-    /// The names of all groups with members, if they have changed.
+    /// The names of all groups with their marks, if they have changed.
     pub(crate) groups: Option<Vec<Vec<u8>>>,
     pub(crate) queues: BTreeMap<Bytes, QueueRows>,
     pub(crate) partitions: BTreeMap<u16, PartitionRows>,

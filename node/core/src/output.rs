@@ -34,6 +34,8 @@ pub enum Output {
     /// A node did not send its subscriptions in time. Messages that match them are dropped until it
     /// does.
     JoinedWithout(Instance),
+    /// The group with this queue gets no more messages. Its members had a credit.
+    GroupExpired(Bytes),
     /// A subscriber does not keep up, or does so again.
     Slow(ClientId, Slow),
     /// A trace message has reached a stage.
@@ -130,8 +132,9 @@ pub enum Inner {
         /// Why.
         why: PublishError,
     },
-    /// Every member knows that a client has joined the group of this name.
-    Joined(ClientId, Bytes),
+    /// Every member knows that a client has joined the group of this name. The flag says that the
+    /// group is new.
+    Joined(ClientId, Bytes, bool),
     /// A client has left this group with a command over another connection.
     Left(ClientId, Bytes),
     /// Notifies a publisher that its message for a group is committed, or why not.

@@ -29,6 +29,7 @@ pub(super) struct Sources {
     /// All of them, because the overview lists only some.
     queues: Vec<QueueStats>,
     drops: Vec<(String, DropReason, u64)>,
+    expired_groups: Vec<String>,
     failing: Vec<Failing>,
     denials: Vec<Refusal>,
     lossy_seconds: HashMap<Instance, u32>,
@@ -49,6 +50,7 @@ impl Sources {
         driver.read(|core| Self {
             queues: core.queues().list(usize::MAX),
             drops: drops(core.queues(), now),
+            expired_groups: Vec::from_iter(core.router().expired_groups().map(text::of)),
             failing: core.services().failing(now),
             denials,
             lossy_seconds,
@@ -96,6 +98,7 @@ impl Sources {
         let local = Local {
             refusals,
             drops: self.drops,
+            expired_groups: self.expired_groups,
             failing: self.failing,
             links: links.collect(),
             drain,

@@ -43,6 +43,8 @@ pub(crate) struct Local {
     pub(crate) drops: Vec<(String, DropReason, u64)>,
     /// The prefixes that have lost their `keep` rule, and the time until their values are erased.
     pub(crate) values_without_rule: Vec<(String, Time)>,
+    /// The queues of the groups whose absence has ended.
+    pub(crate) expired_groups: Vec<String>,
 }
 
 /// The state of the link to a peer.

@@ -147,6 +147,12 @@ def test_a_flush_waits_until_the_node_has_read_and_reports_a_loss_once(mesh: Mes
         client.flush()
 
 
+def test_a_member_without_a_credit_learns_whether_its_group_is_new(mesh: Mesh) -> None:
+    with pyzmesh.Client(mesh.start(1)) as client:
+        members = [client.subscribe("a.", group="audit") for _ in range(2)]
+        assert [it.is_new_group for it in members] == [True, False]
+
+
 def test_a_group_worker_has_several_prefixes_and_says_when_it_is_ready(mesh: Mesh) -> None:
     tasks: queue.Queue[pyzmesh.Task] = queue.Queue()
     ready = threading.Event()

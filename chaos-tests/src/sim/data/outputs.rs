@@ -98,6 +98,7 @@ impl Data {
             | Output::RuleRemoved(..)
             | Output::TasksDropped(..)
             | Output::BacklogDropped { .. }
+            | Output::GroupExpired(_)
             | Output::RouterBlocked(_)
             | Output::Edge(..)
             | Output::Tunnel(_)

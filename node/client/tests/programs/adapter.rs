@@ -39,6 +39,8 @@ async fn obey(mut lines: mpsc::UnboundedReceiver<String>) -> Result<()> {
         if matches!(event, Event::Joined) {
             // The event names no worker, and a scenario that waits for it has only one.
             tell(0, "joined", "");
+        } else if let Event::Group { is_new, .. } = event {
+            tell(0, "group", if is_new { "new" } else { "continued" });
         }
     });
     if let Ok(name) = std::env::var("CLIENT_NAME") {

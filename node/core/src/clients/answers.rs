@@ -8,9 +8,15 @@ use crate::output::PublishError;
 use crate::services::Services;
 
 /// Notifies a client that every member knows that it has joined a group.
-pub(crate) fn notify_joined(services: &mut Services, client: ClientId, name: &[u8]) {
+pub(crate) fn notify_joined(
+    services: &mut Services,
+    client: ClientId,
+    name: &[u8],
+    is_new: Option<bool>,
+) {
     if let Some((group, prefix)) = groups::parts(name) {
-        let frames = [b"$zmesh.subscribed", prefix, group];
+        let mut frames = vec![b"$zmesh.subscribed", prefix, group];
+        frames.extend(is_new.map(|it| if it { &b"new"[..] } else { b"continued" }));
         services.send_to_client(client, &Address::NONE, &frames);
     }
 }

@@ -1,10 +1,18 @@
-//! Joins and leaves groups for durable subscribers.
+//! Joins and leaves groups for durable subscribers, and follows the absences of members.
 
 use super::{Core, Segment};
 use crate::mesh::ClientId;
+use crate::patterns::Patterns;
 use crate::pubsub::SubscribeError;
 
 impl Core {
+    pub(super) fn review_groups(&mut self) {
+        let (is_cut_off, now) = (self.absences.is_outnumbered(self.mesh()), self.context.now);
+        let Patterns { router, queues, .. } = &mut self.patterns;
+        router.review_groups(|| queues.groups_with_jobs(now), is_cut_off, now);
+        queues.note_durable_groups(|name| router.is_durable(name));
+    }
+
     pub(super) fn subscribe_member(
         &mut self,
         client: ClientId,

@@ -88,7 +88,10 @@ impl Core {
             Inner::Unpublished { client, id, why } => {
                 notify_unpublished(services, client, &id, why)
             }
-            Inner::Joined(client, name) => notify_joined(services, client, &name),
+            Inner::Joined(client, name, is_new) => {
+                let is_wanted = self.clients.wants_continuity(client);
+                notify_joined(services, client, &name, is_wanted.then_some(is_new));
+            }
             Inner::Left(client, group) => router.handle_unsubscribe(client, &group),
             Inner::GroupHas(receipt, error) => router.handle_group_has(receipt, error),
             Inner::Keep(record, stamp) => kept.handle_record(record, stamp, now),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{Header, QueueRows, Rows, TaskRow, TopicRows};
 use crate::mesh::Time;
+use crate::names::groups::GROUP;
 
 /// A part has about this many bytes, or one larger task or topic.
 const PART_BYTES: usize = 1 << 20;
@@ -54,8 +55,8 @@ impl Rows {
         self.header.clocks.wall = u64::MAX;
     }
 
-    /// The tasks and the entries of topics, in parts. Finished ids are left out, because a restore
-    /// removes nothing.
+    /// The groups, tasks and entries of topics, in parts. Finished ids are left out, because a
+    /// restore removes nothing.
     pub fn into_parts(self) -> Vec<Self> {
         let header = Header {
             clocks: self.header.clocks,
@@ -66,6 +67,12 @@ impl Rows {
             all: Vec::new(),
             bytes: PART_BYTES,
         };
+        // A name stays with the mark that follows it.
+        let groups = self.groups.unwrap_or_default();
+        for group in groups.chunk_by(|_, next| !next.starts_with(GROUP)) {
+            let part = parts.with_room(group.iter().map(|it| NAME_BYTES + it.len()).sum());
+            part.groups.get_or_insert_default().extend_from_slice(group);
+        }
         for (name, mut queue) in self.queues {
             for (position, (id, task)) in (0..).zip(queue.take_tasks()) {
                 let name_bytes = if position == 0 { NAME_BYTES } else { 0 };

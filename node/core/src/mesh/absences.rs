@@ -52,6 +52,8 @@ pub struct Absences {
     roster: Roster,
     /// The silent seeds of a node that has met nobody, and until when it waits for them.
     seeds: Option<(Vec<String>, Time)>,
+    /// The members that the disk has named at the start, and that this node has not met since.
+    unmet: BTreeSet<String>,
     /// The dead and unreachable processes of the last view when an operator accepted a loss.
     accepted: BTreeSet<Instance>,
     /// Counts the changes that peers must learn, and up to which one each knows them.
@@ -103,6 +105,20 @@ impl Absences {
         &self.disks
     }
 
+    /// Whether this node is alone or in a minority, although the mesh has further members. A
+    /// firewall can refuse connections, so a member also counts if its process seems to have ended.
+    pub(crate) fn is_outnumbered(&self, mesh: &Mesh) -> bool {
+        let near = mesh
+            .live
+            .iter()
+            .filter(|it| !mesh.is_cut_off_from(**it))
+            .count();
+        let far = mesh.current().count() - near + self.unmet.len();
+        let has_silent_seeds = self.seeds.as_ref().is_some_and(|it| !it.0.is_empty());
+        let is_alone = near == 0 && (far > 0 || has_silent_seeds || mesh.needs_replica());
+        is_alone || far > near + 1 || mesh.is_unreachable()
+    }
+
     /// Passes a view to the mesh, which forgets the processes that are replaced.
     pub(crate) fn handle_topology(&mut self, mesh: &mut Mesh, topology: &Topology, now: Time) {
         self.observe(mesh, now);
@@ -117,6 +133,7 @@ impl Absences {
             });
             let (member, record) = (Member::decode(&peer.record).ok(), &mut process.record);
             record.statement.name = name_in(&peer.record, peer.instance);
+            self.unmet.remove(record.name());
             process.is_member |= member.as_ref().is_none_or(has_joined);
             if process.is_member && !process.is_stranger {
                 self.roster.note(record.name(), Some(peer.instance), now);

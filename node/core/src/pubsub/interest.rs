@@ -1,6 +1,7 @@
 //! The subscriptions of this node's clients, and when all other nodes know them.
 
 pub(super) mod absent;
+pub(super) mod expired;
 pub(super) mod groups;
 pub(super) mod prefixes;
 pub(super) mod subscriptions;

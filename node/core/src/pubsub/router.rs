@@ -3,6 +3,7 @@
 
 mod announcements;
 mod explain;
+mod groups;
 mod last_values;
 mod links;
 mod moves;
@@ -130,7 +131,6 @@ impl Router {
         }
         members.joining.resume_if_due(now);
         subscriptions.check_ready(context);
-        subscriptions.release_absent(context, now);
         catching_up::retry(context);
         refresh::handle_tick(context);
         snapshots::handle_tick(context, |client, it| subscriptions.is_known(client, it));

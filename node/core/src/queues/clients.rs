@@ -245,6 +245,11 @@ impl Queues {
         self.workers.groups_with_jobs(&self.context, now)
     }
 
+    /// Asks which groups have a credit, although their members do not ack.
+    pub(crate) fn note_durable_groups(&mut self, is_durable: impl Fn(&[u8]) -> bool) {
+        self.owner.note_durable_groups(is_durable);
+    }
+
     /// Whether a client is a worker.
     pub fn works(&self, client: ClientId) -> bool {
         self.workers.works(client)

@@ -127,6 +127,10 @@ impl QueueOwner {
         self.groups.keep(time, now);
     }
 
+    pub(super) fn note_durable_groups(&mut self, is_durable: impl Fn(&[u8]) -> bool) {
+        self.groups.note_durable(&self.queues, is_durable);
+    }
+
     pub(super) fn keeps_groups(&self, now: Time) -> Time {
         self.groups.time_left(now)
     }

@@ -23,6 +23,10 @@ use crate::names::Prefixes;
 /// The newest version of this format.
 pub const UPLINK_PROTOCOL: u16 = 2;
 
+/// In [`Frame::Delivered`]: the member has notices. Earlier hubs ignore this number, but would end
+/// the session at a new frame.
+pub(crate) const HAS_NOTICES: u64 = 0;
+
 /// The longest list in a frame. An item can take far more memory than it takes on the line.
 pub(crate) const MAX_ITEMS: usize = 8192;
 

@@ -5,6 +5,7 @@ mod backlogs;
 mod backups;
 mod clocks;
 mod full;
+mod groups;
 mod jobs;
 mod memory;
 mod moves;

@@ -73,6 +73,7 @@ impl Driver {
                 messages,
                 needs_room,
             } => log_backlog(&queue, messages, needs_room),
+            Output::GroupExpired(queue) => log_expired_group(&queue),
             Output::TasksDropped(queue, why) => log_dropped_tasks(&queue, why),
             Output::Evicting => tracing::warn!("{EVICTING}"),
             Output::RuleRemoved(prefix, left) => log_removed_rule(&prefix, left),
@@ -258,6 +259,14 @@ fn log_backlog(queue: &[u8], messages: usize, needs_room: bool) {
         ?queue,
         messages,
         "a group has lost its backlog, because {why}"
+    );
+}
+
+fn log_expired_group(queue: &[u8]) {
+    tracing::warn!(
+        queue = ?text::of(queue),
+        "a group misses all new messages, because no member has returned within its absence: \
+         start one, or delete the group with `zmesh queue delete`"
     );
 }
 

@@ -28,6 +28,13 @@ pub const QUEUE_WITHOUT_WORKERS: Kind = Kind::new("queue_without_workers", Warni
         "start its workers, or correct the queue's name",
     )
     .ticket("ZmeshTasksUnattended", 60);
+pub const GROUP_EXPIRED: Kind = Kind::new("group_expired", Warning, "workers")
+    .about(About::Queue)
+    .says(
+        "A group misses messages, because its members have stayed away",
+        "start a member and raise the group's `absence`, or end it with `zmesh queue delete QUEUE`",
+    )
+    .ticket("ZmeshGroupExpired", 0);
 pub const QUEUE_WITHOUT_REPLICA: Kind = Kind::new("queue_without_replica", Warning, "copies")
     .about(About::Queue)
     .says(

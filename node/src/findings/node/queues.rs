@@ -15,6 +15,9 @@ const REPLICATION_SECONDS: f64 = 60.0;
 /// message. A node assumes that each owner has as many as itself.
 const MANY_STRAY_QUEUES: u64 = 100;
 
+const START_MEMBER: &str = "start a member: a group loses messages when it is full or its \
+                            `absence` ends. `zmesh queue delete QUEUE` ends an unused group";
+
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let (name, overview) = (facts.name(), facts.overview);
     let mut found = Vec::new();
@@ -27,6 +30,10 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         found.extend(of_content(facts, queue));
     }
     found.extend(facts.local.drops.iter().map(dropped));
+    found.extend(facts.local.expired_groups.iter().map(|name| {
+        let text = format!("{name} misses all new messages: its absence has ended");
+        GROUP_EXPIRED.found(name, text)
+    }));
     if has_many {
         let text = format!(
             "{} queues have only got tasks of one frame at {name}, and never a worker: a PUSH \
@@ -62,7 +69,12 @@ fn workers(queue: &Queue, is_outbox: bool) -> Option<Finding> {
         QUEUE_OUTAGE.found(name, text)
     } else if queue.ready > 0 && queue.staff.workers == 0 {
         let tasks = tasks(queue.ready, "waits", "wait");
-        QUEUE_WITHOUT_WORKERS.found(name, format!("{tasks} in {name}, which has no workers"))
+        let text = format!("{tasks} in {name}, which has no workers");
+        let finding = QUEUE_WITHOUT_WORKERS.found(name, text);
+        match name.starts_with("$group.") {
+            true => finding.advise(START_MEMBER),
+            false => finding,
+        }
     } else {
         let seconds = queue.oldest_seconds.filter(|_| queue.behind)?;
         let text = format!(

@@ -9,7 +9,7 @@ from .frames import Frame, encode
 from .loops import Runner
 from .nodes import Path
 from .process import PerProcess, when_dropped
-from .queue_workers import ReadyHandler, TaskHandler
+from .queue_workers import JoinHandler, ReadyHandler, TaskHandler
 from .session import StateHandler
 from .signals import stop_on_signal
 from .subscription import BlockingSubscription
@@ -113,12 +113,19 @@ class Client:
         group: Frame | None = None,
         sticky: bool = False,
         on_ready: ReadyHandler | None = None,
+        on_join: JoinHandler | None = None,
     ) -> None:
         """Acks each task when the handler returns, until `stop`, SIGINT or SIGTERM."""
         with stop_on_signal(self.stop):
             self._wait(
                 self._client.work(
-                    queue, handler, concurrency, group=group, sticky=sticky, on_ready=on_ready
+                    queue,
+                    handler,
+                    concurrency,
+                    group=group,
+                    sticky=sticky,
+                    on_ready=on_ready,
+                    on_join=on_join,
                 )
             )
 

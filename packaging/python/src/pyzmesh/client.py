@@ -14,7 +14,7 @@ from .frames import Cancellation, Frame, Frames, Replies, encode
 from .loops import SLICE_SECONDS
 from .nodes import Nodes, Path
 from .process import PerProcess
-from .queue_workers import GroupWorker, QueueWorker, ReadyHandler, TaskHandler
+from .queue_workers import GroupWorker, JoinHandler, QueueWorker, ReadyHandler, TaskHandler
 from .requests import Kind
 from .session import Session, StateHandler
 from .subscription import Opening, Subscription, Watch
@@ -265,20 +265,24 @@ class AsyncClient:
         group: Frame | None = None,
         sticky: bool = False,
         on_ready: ReadyHandler | None = None,
+        on_join: JoinHandler | None = None,
     ) -> None:
         """Acks each task when the handler returns, until `stop`. An exception fails the task.
 
         With a `group`, `queue` is a prefix of topics or a list of them, and each body is
         `[topic, frames…]`. `on_ready` is called once, when the group gets every later message.
+        `on_join(prefix, is_new)` tells at each join whether the group is new or has continued.
         """
         names = encode(*queue) if isinstance(queue, list | tuple) else encode(cast(Frame, queue))
         if group is not None:
             [name] = encode(group)
             await self._session().run(
-                GroupWorker(names, name, handler, concurrency, sticky, on_ready)
+                GroupWorker(names, name, handler, concurrency, sticky, on_ready, on_join)
             )
         elif sticky:
             raise ValueError("only a group can be sticky: name one with group=")
+        elif on_join:
+            raise ValueError("only a group has on_join: name one with group=")
         elif on_ready or len(names) != 1:
             raise ValueError("only a group has on_ready or several prefixes: name one with group=")
         else:

@@ -47,6 +47,7 @@ class Inbox:
     def __init__(self, nodes: Nodes, kind: int, reader: type[Reader], per_name: int) -> None:
         self.is_ready = self.is_closed = self._should_release = self._should_drain = False
         self.dropped = 0
+        self.is_new_group: bool | None = None
         self.pid = os.getpid()
         self._early: deque[Frames] = deque()
         self._lock = threading.Lock()
@@ -320,6 +321,8 @@ class Member(Inbox):
     def _handle_notice(self, message: Frames) -> Frames | None:
         if message[0] == SUBSCRIBED:
             self.is_ready = self._is_notice_due = True
+            if message[3:]:
+                self.is_new_group = self.is_new_group or message[3] == b"new"
         elif message[0] == ERROR and b"is not a command" in message[2]:
             self._has_old_node = self._is_draining
         elif message[0] == ERROR and message[1] != b"busy" and not self._is_draining:

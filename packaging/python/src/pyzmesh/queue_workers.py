@@ -16,6 +16,7 @@ from .workers import Job, Worker
 
 TaskHandler = Callable[[Task], object]
 ReadyHandler = Callable[[], object]
+JoinHandler = Callable[[bytes, bool], object]
 # An outcome, with when and where it was sent.
 Sent = tuple[float, Channel, Frames]
 
@@ -150,6 +151,7 @@ class GroupWorker(QueueWorker):
         concurrency: int,
         sticky: bool,
         on_ready: ReadyHandler | None,
+        on_join: JoinHandler | None,
     ) -> None:
         if not prefixes:
             raise ValueError('a group needs a prefix: "" matches all topics')
@@ -158,6 +160,7 @@ class GroupWorker(QueueWorker):
         registration = Registration(b"$zmesh.subscribe", b"$zmesh.unsubscribe", subjects, terms)
         super().__init__(b", ".join(prefixes), handler, concurrency, registration)
         self._unconfirmed, self._on_ready = set(prefixes), on_ready
+        self._on_join = on_join
 
     def _credit(self, channel: Channel) -> int:
         """A group without members ends, so even a full one joins once its former node has gone."""
@@ -167,7 +170,12 @@ class GroupWorker(QueueWorker):
     def _handle_answer(self, channel: Channel, message: Frames) -> None:
         if message[0] != SUBSCRIBED:
             return super()._handle_answer(channel, message)
-        self._unconfirmed.discard(message[1])
+        prefix, is_new = message[1], message[3:4] == [b"new"]
+        if is_new and prefix not in self._unconfirmed:
+            log.warning("group %r has begun anew, and may have missed %r", message[2], prefix)
+        if self._on_join and message[3:]:
+            self.loop.call_soon(announce, self._on_join, prefix, is_new)
+        self._unconfirmed.discard(prefix)
         if self._on_ready and not self._unconfirmed:
             self.loop.call_soon(announce, self._on_ready)
             self._on_ready = None

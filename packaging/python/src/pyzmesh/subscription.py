@@ -154,6 +154,11 @@ class Subscription:
         """How many messages the nodes have dropped before the last one that was received."""
         return self._inbox.dropped
 
+    @property
+    def is_new_group(self) -> bool | None:
+        """Whether any join of this member has begun its group anew, if the nodes have said so."""
+        return self._inbox.is_new_group
+
     async def receive(self, timeout: float | None = None) -> Frames:
         """Returns the next message. A timeout or a cancellation loses none."""
         try:
@@ -204,6 +209,11 @@ class BlockingSubscription:
     def dropped(self) -> int:
         """How many messages the nodes have dropped before the last one that was received."""
         return self._inbox.dropped
+
+    @property
+    def is_new_group(self) -> bool | None:
+        """Whether any join of this member has begun its group anew, if the nodes have said so."""
+        return self._inbox.is_new_group
 
     def receive(self, timeout: float | None = None) -> Frames:
         """Returns the next message. A timeout loses none."""

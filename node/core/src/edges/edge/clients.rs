@@ -96,6 +96,11 @@ impl Edge {
         let (chunk, mut spans) = (messages.chunk, messages.spans.to_vec());
         spans.retain(|span| match span.topic(chunk) {
             first if is_publish(first) => true,
+            // A join in the same read must see it.
+            b"$zmesh.notices" => {
+                context.core.clients.note_notices_at_edge(client);
+                true
+            }
             b"$zmesh.sync" => !self
                 .proxies
                 .pass_barrier(&mut self.sessions, client, chunk, span),
@@ -221,6 +226,10 @@ impl Edge {
             &Address::NONE,
             &command,
         ) {
+            if matches!(command, Command::Join { .. }) && core.clients.wants_continuity(client) {
+                let proxy = self.proxies.worker(client, Kind::Dealer);
+                proxy.note_notices(&mut self.sessions);
+            }
             self.send_command(
                 client,
                 command,

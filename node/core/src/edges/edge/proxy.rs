@@ -13,7 +13,7 @@ use crate::edges::context::Context;
 use crate::edges::terms::BEHIND;
 use crate::mesh::{ClientId, Time};
 use crate::output::Output;
-use crate::wire::edges::{Frame, Kind};
+use crate::wire::edges::{Frame, HAS_NOTICES, Kind};
 
 /// With up to so many tasks, a worker's queue has room for a PING.
 const MAX_UNREAD: u32 = 500;
@@ -42,6 +42,8 @@ pub(super) struct Proxy {
     /// The command, and until when it waits for earlier writes.
     get: Option<(Bytes, Time)>,
     phase: Phase,
+    /// Whether its client is a member of a group, and has notices.
+    has_notices: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +67,7 @@ impl Proxy {
             report_bytes: 0,
             get,
             phase: Phase::Working,
+            has_notices: false,
         }
     }
 
@@ -104,6 +107,18 @@ impl Proxy {
     /// Sends a command that is worthless later.
     pub(super) fn send(&self, sessions: &mut Sessions, message: Bytes) {
         send(sessions, self.slot, message);
+    }
+
+    pub(super) fn note_notices(&mut self, sessions: &mut Sessions) {
+        if !std::mem::replace(&mut self.has_notices, true) {
+            self.tell_notices(sessions);
+        }
+    }
+
+    fn tell_notices(&self, sessions: &mut Sessions) {
+        if let Some(stream) = sessions.stream(self.slot).filter(|_| self.has_notices) {
+            stream.send(&Frame::Delivered(HAS_NOTICES));
+        }
     }
 
     pub(super) fn register(
@@ -286,6 +301,7 @@ impl Proxy {
         if (is_working || !self.reports.is_empty())
             && sessions.open(&mut self.slot, &self.kind, now)
         {
+            self.tell_notices(sessions);
             self.report_bytes = 0;
             std::mem::take(&mut self.reports)
                 .into_iter()

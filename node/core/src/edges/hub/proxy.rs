@@ -8,7 +8,7 @@ use crate::edges::context::{Context, Owner, spans};
 use crate::edges::stream::Stream;
 use crate::edges::terms::BEHIND;
 use crate::mesh::{ClientId, Coverage};
-use crate::wire::edges::{Frame, MAX_ITEMS};
+use crate::wire::edges::{Frame, HAS_NOTICES, MAX_ITEMS};
 
 /// Invariant: a task counts as written only when the edge has written it to its client.
 #[derive(Debug)]
@@ -71,6 +71,7 @@ impl Proxy {
                     &chunk,
                     &spans(&chunk, context.common.settings.limits)?,
                 ),
+                Frame::Delivered(HAS_NOTICES) => context.core.clients.note_notices_at_edge(client),
                 Frame::Delivered(bytes) => {
                     self.undelivered = self.undelivered.checked_sub(bytes).ok_or(Broken)?;
                     context.input(Input::TasksWritten(client, bytes as usize));

@@ -91,6 +91,7 @@ impl Absences {
     /// Stops awaiting and naming a member that has gone. Its records stay, because they tell who
     /// else had last copies.
     pub(crate) fn forget_member(&mut self, name: &str) {
+        self.unmet.remove(name);
         let away = self.processes.values_mut().filter(|it| it.away.is_some());
         for it in away.filter(|it| it.record.name() == name && !it.record.fate.is_forgotten) {
             (it.record.fate.is_accepted, it.record.fate.is_forgotten) = (true, true);

@@ -111,6 +111,7 @@ impl Absences {
         missing: &[String],
         now: Time,
     ) {
+        self.unmet = missing.iter().cloned().collect();
         let live = self.live().map(|it| &it.record.statement);
         let emptied = live.filter(|it| it.stored != Stored::Intact && names.contains(&it.name));
         let all = emptied.map(|it| &it.name).chain(missing);

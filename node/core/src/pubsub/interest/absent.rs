@@ -2,12 +2,17 @@
 //!
 //! Such a prefix is announced like one with members, so the previous release fills its queue, too.
 //! While it has no member here, a second announcement, its mark, says how the last one has gone.
+//! Another mark says that its members here have no credit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::prefixes::PrefixIndex;
 use crate::mesh::{Awake, ClientId, Time};
-use crate::names::groups::ABSENCE;
+use crate::names::groups::{ABSENCE, is_nameless};
 use crate::settings::{RuleSet, WorkQueueRule};
+
+/// For how long an absence can be suspended. The other nodes may have gone for good.
+const MAX_SUSPENSION: Time = Time::from_secs(24 * 3600);
 
 /// How a member has gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,55 +23,103 @@ pub(crate) enum Departure {
 }
 
 impl Departure {
-    /// The mark for a group's name. It has a hash, because the name can have the maximum length.
     pub(crate) fn mark(self, name: &[u8]) -> Vec<u8> {
-        let start: &[u8] = match self {
-            Self::Disconnected => b"$zmesh.announced disconnected ",
-            Self::Unsubscribed => b"$zmesh.announced unsubscribed ",
-        };
-        [start, &blake3::hash(name).to_hex().as_bytes()[..32]].concat()
+        match self {
+            Self::Disconnected => mark(b"$zmesh.announced disconnected ", name),
+            Self::Unsubscribed => mark(b"$zmesh.announced unsubscribed ", name),
+        }
+    }
+}
+
+/// A group counts as having a credit without this mark, because the previous release has none.
+pub(crate) fn no_credit_mark(name: &[u8]) -> Vec<u8> {
+    mark(b"$zmesh.announced no-credit ", name)
+}
+
+/// A mark has a hash, because the name can have the maximum length.
+fn mark(start: &[u8], name: &[u8]) -> Vec<u8> {
+    [start, &blake3::hash(name).to_hex().as_bytes()[..32]].concat()
+}
+
+/// Whether any node has a member with a credit for this name, or awaits one.
+pub(crate) fn has_credit(nodes: &PrefixIndex, name: &[u8]) -> bool {
+    let without = nodes.ids_of(&no_credit_mark(name));
+    nodes.ids_of(name).iter().any(|it| !without.contains(it))
+}
+
+/// What a node takes over from one that has gone, from its disk or from a backup.
+#[derive(Debug)]
+pub(crate) enum Orphan {
+    /// A group that collects messages.
+    Absent {
+        name: Vec<u8>,
+        departure: Departure,
+        has_credit: bool,
+    },
+    /// The name of a group whose absence has ended.
+    Expired(Vec<u8>),
+}
+
+impl Orphan {
+    /// A group, with those of its marks that are `announced`.
+    pub(crate) fn absent(name: &[u8], announced: impl Fn(&[u8]) -> bool) -> Self {
+        Self::Absent {
+            name: name.into(),
+            departure: match announced(&Departure::Unsubscribed.mark(name)) {
+                true => Departure::Unsubscribed,
+                false => Departure::Disconnected,
+            },
+            has_credit: !is_nameless(name) && !announced(&no_credit_mark(name)),
+        }
     }
 }
 
 #[derive(Debug)]
 struct Absence {
     departure: Departure,
+    /// Whether any of the members that have gone had a credit.
+    has_credit: bool,
     /// The awake time of its first tick. The time of an unsubscription can be from before a pause.
     since: Option<Awake>,
-    /// The mark that is announced.
-    mark: Option<Departure>,
+    suspended_for: Time,
 }
 
-/// Invariant: each name stands for one subscription of this node, and so does each mark.
+/// Invariant: each absence stands for one subscription of this node, and so does each mark.
 #[derive(Debug, Default)]
 pub(super) struct AbsentMembers {
     groups: BTreeMap<Vec<u8>, Absence>,
-    rules: Option<RuleSet<Option<Time>>>,
+    marks: BTreeMap<Vec<u8>, Vec<Vec<u8>>>,
+    rules: Option<RuleSet<WorkQueueRule>>,
     /// The present members that have a credit.
-    with_credit: BTreeSet<(ClientId, Vec<u8>)>,
+    with_credit: BTreeMap<Vec<u8>, BTreeSet<ClientId>>,
+    ticked_at: Option<Awake>,
 }
 
 impl AbsentMembers {
     pub(super) fn set_rules(&mut self, rules: &[WorkQueueRule]) {
-        let rules = rules.iter().filter(|it| it.absence.is_some());
-        self.rules = Some(RuleSet::new(
-            rules.map(|it| (&it.name[..], it.absence)),
-            None,
-        ));
+        let rules = rules.iter().map(|it| (&it.name[..], it.clone()));
+        self.rules = Some(RuleSet::new(rules, WorkQueueRule::named("")));
     }
 
-    pub(super) fn note_member(&mut self, client: ClientId, name: &[u8], has_credit: bool) {
-        match has_credit {
-            true => self.with_credit.insert((client, name.into())),
-            false => self.with_credit.remove(&(client, name.into())),
+    /// Notes whether a client is a member with a credit. Returns whether that has changed.
+    pub(super) fn set_credit(&mut self, client: ClientId, name: &[u8], has_credit: bool) -> bool {
+        let members = self.with_credit.entry(name.into()).or_default();
+        let is_changed = match has_credit {
+            true => members.insert(client),
+            false => members.remove(&client),
         };
+        if members.is_empty() {
+            self.with_credit.remove(name);
+        }
+        is_changed
     }
 
-    /// Forgets a member. Returns whether its group outlives it. One without a credit or a rule does
-    /// not mind missing messages, so it can end its group.
-    pub(super) fn note_gone(&mut self, client: ClientId, name: &[u8], how: Departure) -> bool {
-        let had_credit = self.with_credit.remove(&(client, name.into()));
-        had_credit || how == Departure::Disconnected || absence_of(&self.rules, name).is_some()
+    /// Whether a group outlives a member. One without a credit or a rule does not mind missing
+    /// messages, so it can end its group.
+    pub(super) fn outlives(&self, name: &[u8], how: Departure, had_credit: bool) -> bool {
+        had_credit
+            || how == Departure::Disconnected
+            || absence_of(&self.rules, name, false).is_some()
     }
 
     /// Whether a name fits, if there may be this many.
@@ -79,34 +132,37 @@ impl AbsentMembers {
     }
 
     /// Begins an absence, or begins it again. Returns whether the name is new.
-    pub(super) fn begin(&mut self, name: &[u8], departure: Departure) -> bool {
-        let mark = self.groups.get(name).and_then(|it| it.mark);
+    pub(super) fn begin(&mut self, name: &[u8], departure: Departure, has_credit: bool) -> bool {
         let absence = Absence {
             departure,
+            has_credit: has_credit || self.groups.get(name).is_some_and(|it| it.has_credit),
             since: None,
-            mark,
+            suspended_for: Time::ZERO,
         };
         self.groups.insert(name.into(), absence).is_none()
     }
 
-    /// Notes whether a name has members here. Returns its old and its new mark.
-    pub(super) fn set_mark(&mut self, name: &[u8], has_members: bool) -> [Option<Departure>; 2] {
-        self.groups.get_mut(name).map_or([None; 2], |it| {
-            let new = (!has_members).then_some(it.departure);
-            [std::mem::replace(&mut it.mark, new), new]
-        })
+    /// Notes how many subscriptions a name has here. Returns its old and its new marks.
+    pub(super) fn set_marks(&mut self, name: &[u8], count: u32) -> [Vec<Vec<u8>>; 2] {
+        let absence = self.groups.get(name);
+        let has_credit =
+            self.with_credit.contains_key(name) || absence.is_some_and(|it| it.has_credit);
+        let mut new = Vec::from_iter((count > 0 && !has_credit).then(|| no_credit_mark(name)));
+        new.extend(
+            absence
+                .filter(|_| count == 1)
+                .map(|it| it.departure.mark(name)),
+        );
+        let old = match new.is_empty() {
+            true => self.marks.remove(name),
+            false => self.marks.insert(name.into(), new.clone()),
+        };
+        [old.unwrap_or_default(), new]
     }
 
-    /// Ends an absence. Returns the subscriptions that it stood for.
-    pub(super) fn end(&mut self, name: &[u8]) -> Vec<Vec<u8>> {
-        let Some(Absence { mark, .. }) = self.groups.remove(name) else {
-            return Vec::new();
-        };
-        Vec::from_iter(
-            [name.into()]
-                .into_iter()
-                .chain(mark.map(|it| it.mark(name))),
-        )
+    /// Ends an absence. Returns whether there was one.
+    pub(super) fn end(&mut self, name: &[u8]) -> bool {
+        self.groups.remove(name).is_some()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -116,20 +172,45 @@ impl AbsentMembers {
     /// Starts the time of an absence again, if there is one.
     pub(super) fn prolong(&mut self, name: &[u8]) {
         if let Some(absence) = self.groups.get_mut(name) {
-            absence.since = None;
+            (absence.since, absence.suspended_for) = (None, Time::ZERO);
         }
     }
 
-    /// The names whose members have not returned in time.
-    pub(super) fn expired(&mut self, awake: Awake) -> Vec<Vec<u8>> {
+    /// The names whose members have not returned in time, and whether these had a credit. A node
+    /// that `is_cut_off` cannot see them return.
+    pub(super) fn expired(&mut self, awake: Awake, is_cut_off: bool) -> Vec<(Vec<u8>, bool)> {
+        let tick = awake.since(self.ticked_at.replace(awake).unwrap_or(awake));
         let over = self.groups.iter_mut().filter_map(|(name, it)| {
-            let time = absence_of(&self.rules, name).unwrap_or(ABSENCE);
-            (*it.since.get_or_insert(awake) + time <= awake).then(|| name.clone())
+            if is_cut_off && it.has_credit {
+                it.suspended_for = MAX_SUSPENSION.min(it.suspended_for + tick);
+            }
+            let time = absence_of(&self.rules, name, it.has_credit).unwrap_or(ABSENCE);
+            let end = *it.since.get_or_insert(awake) + time + it.suspended_for;
+            (end <= awake).then(|| (name.clone(), it.has_credit))
         });
         over.collect()
     }
 }
 
-fn absence_of(rules: &Option<RuleSet<Option<Time>>>, name: &[u8]) -> Option<Time> {
-    *rules.as_ref()?.get(name)
+fn absence_of(
+    rules: &Option<RuleSet<WorkQueueRule>>,
+    name: &[u8],
+    has_credit: bool,
+) -> Option<Time> {
+    rules.as_ref()?.get(name).absence_for(has_credit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mesh::{Instance, Mesh};
+
+    #[test]
+    fn an_absence_is_suspended_for_a_day_at_most() {
+        let (mut absent, mesh) = (AbsentMembers::default(), Mesh::new(Instance(1)));
+        absent.begin(b"$group.a b", Departure::Disconnected, true);
+        let times = [Time::ZERO, MAX_SUSPENSION, MAX_SUSPENSION + ABSENCE];
+        let expired = times.map(|it| absent.expired(mesh.awake_time(it), true).len());
+        assert_eq!(expired, [0, 0, 1]);
+    }
 }

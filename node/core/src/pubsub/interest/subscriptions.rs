@@ -1,15 +1,17 @@
 //! This node's subscriptions: it notifies the other nodes of changes, and its clients when every
 //! member knows their subscriptions.
 
+mod members;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use bytes::Bytes;
-
+use self::members::most_absent;
 use super::Interest;
 use super::absent::{AbsentMembers, Departure};
+use super::expired::ExpiredGroups;
 use super::prefixes::Prefix;
-use crate::mesh::{ClientId, Time};
+use crate::mesh::ClientId;
 use crate::names::groups::GROUP;
 use crate::names::{CLIENT, MAX_PREFIX_BYTES, SYSTEM, is_reserved};
 use crate::output::{Inner, Output};
@@ -17,16 +19,12 @@ use crate::pubsub::catch_up::{catching_up, refresh, snapshots};
 use crate::pubsub::context::{Context, SELF};
 use crate::pubsub::limits::Limits;
 use crate::pubsub::remote::Peer;
-use crate::settings::WorkQueueRule;
 use crate::wire::PartitionSet;
 
 /// Limits for the bytes of all prefixes of one client, and of all clients of a node, because every
 /// other node stores them, too.
 const CLIENT_PREFIX_BYTES: usize = 8 << 20;
 const NODE_PREFIX_BYTES: usize = 64 << 20;
-
-/// For how many prefixes of groups absent members are awaited. Further ones are removed at once.
-const MOST_ABSENT: usize = 10_000;
 
 /// Why a subscription was refused. The connection is then closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,6 +52,9 @@ impl Limits {
 pub(crate) struct Subscriptions {
     interest: Interest,
     absent: AbsentMembers,
+    expired: ExpiredGroups,
+    /// The unconfirmed members that have begun a new group.
+    founders: BTreeSet<(ClientId, Vec<u8>)>,
     known_clients: BTreeSet<Vec<u8>>,
     /// Those that wait for the hub of this edge, and whether all members know them.
     withheld: BTreeMap<(ClientId, Vec<u8>), bool>,
@@ -123,36 +124,6 @@ impl Subscriptions {
         Ok(())
     }
 
-    /// A client joins a group, whose `name` includes its prefix.
-    pub(crate) fn join_group(
-        &mut self,
-        context: &mut Context,
-        client: ClientId,
-        name: &[u8],
-        has_credit: bool,
-    ) -> Result<(), SubscribeError> {
-        if name.len() > MAX_PREFIX_BYTES {
-            return Err(SubscribeError::TooLong);
-        }
-        let has_room = self.has_room_for(context, client, name);
-        let withdrawn = context.clients.is_withdrawn();
-        let Some(state) = context.clients.get(client) else {
-            return Ok(());
-        };
-        if !state.subscribed().prefixes().contains(name) {
-            if withdrawn {
-                return Ok(());
-            } else if !has_room {
-                return Err(SubscribeError::TooMany);
-            }
-            context.clients.subscribe(client, name);
-            self.hold(context, client, name);
-            self.update_mark(context, name);
-        }
-        self.absent.note_member(client, name, has_credit);
-        Ok(())
-    }
-
     /// Whether the limits allow a client to subscribe to this prefix, or it already does.
     fn has_room_for(&self, context: &Context, client: ClientId, prefix: &[u8]) -> bool {
         let free = NODE_PREFIX_BYTES.checked_sub(self.interest.bytes() + prefix.len());
@@ -212,87 +183,6 @@ impl Subscriptions {
         self.interest.forget(client);
     }
 
-    /// Ends a client's subscription. That of a group member can stay for a while, so that the group
-    /// misses nothing if a member returns.
-    fn end(
-        &mut self,
-        context: &mut Context,
-        (client, most): (ClientId, usize),
-        prefix: &[u8],
-        how: Departure,
-    ) {
-        let stays = prefix.starts_with(GROUP)
-            && self.absent.note_gone(client, prefix, how)
-            && self.absent.has_room_for(prefix, most);
-        if !(stays && self.absent.begin(prefix, how)) {
-            self.release(context, prefix);
-        }
-        self.update_mark(context, prefix);
-    }
-
-    /// A node has gone. The members of its groups may reconnect elsewhere, so this node keeps their
-    /// subscriptions for a while.
-    pub(crate) fn inherit_groups(
-        &mut self,
-        context: &mut Context,
-        groups: Vec<(Vec<u8>, Departure)>,
-    ) {
-        if context.clients.is_withdrawn() {
-            return;
-        }
-        for (name, how) in groups {
-            let has_room = self.interest.bytes() + name.len() <= NODE_PREFIX_BYTES;
-            // The other half is for this node's own clients.
-            if has_room && self.absent.has_room_for(&name, MOST_ABSENT / 2) {
-                // That node may only remember a member that has moved here, and then unsubscribed.
-                let own = self
-                    .absent
-                    .departure(&name)
-                    .filter(|it| *it == Departure::Unsubscribed);
-                if self.absent.begin(&name, own.unwrap_or(how)) {
-                    self.keep(context, &name);
-                }
-                self.update_mark(context, &name);
-            }
-        }
-    }
-
-    pub(crate) fn set_group_rules(&mut self, rules: &[WorkQueueRule]) {
-        self.absent.set_rules(rules);
-    }
-
-    /// Tells the other nodes whether a group's prefix has only absent members here.
-    fn update_mark(&mut self, context: &mut Context, name: &[u8]) {
-        let [old, new] = self.absent.set_mark(name, self.interest.count_of(name) > 1);
-        if let Some(new) = new {
-            self.keep(context, &new.mark(name));
-        }
-        if let Some(old) = old {
-            self.release(context, &old.mark(name));
-        }
-    }
-
-    /// Starts the absences of these groups again. They are only listed if any absence runs.
-    pub(crate) fn prolong_absences(&mut self, names: impl FnOnce() -> BTreeSet<Bytes>) {
-        if !self.absent.is_empty() {
-            names().iter().for_each(|it| self.absent.prolong(it));
-        }
-    }
-
-    /// Removes the subscriptions of group members that have not returned in time.
-    pub(crate) fn release_absent(&mut self, context: &mut Context, now: Time) {
-        for name in self.absent.expired(context.mesh.awake_time(now)) {
-            self.end_absence(context, &name);
-        }
-    }
-
-    /// Stops waiting for the members of a group's prefix.
-    pub(crate) fn end_absence(&mut self, context: &mut Context, name: &[u8]) {
-        for prefix in self.absent.end(name) {
-            self.release(context, &prefix);
-        }
-    }
-
     /// Removes a connection's subscription, and notifies the other nodes if it was the last one for
     /// this prefix.
     pub(crate) fn release(&mut self, context: &mut Context, prefix: &[u8]) {
@@ -345,10 +235,11 @@ impl Subscriptions {
             context.outputs.push_back(Output::SubscriptionReady(took));
 
             if ready.prefix.starts_with(GROUP) {
+                let is_new = self.founders.remove(&(ready.client, ready.prefix.to_vec()));
                 let name = ready.prefix.into();
                 context
                     .outputs
-                    .push_back(Output::Inner(Inner::Joined(ready.client, name)));
+                    .push_back(Output::Inner(Inner::Joined(ready.client, name, is_new)));
             } else if ready.prefix.starts_with(CLIENT) {
                 // The client did not subscribe to it, so it is not notified.
                 self.known_clients.insert(ready.prefix.into());
@@ -414,14 +305,6 @@ fn begin(context: &mut Context, client: ClientId, prefix: &[u8]) {
         .is_some_and(|it| it.subscribed().wants_ready())
     {
         snapshots::notify_ready(context, client, prefix);
-    }
-}
-
-/// A restricted client leaves half of the room for absent members to others.
-fn most_absent(context: &Context, client: ClientId) -> usize {
-    match context.clients.get(client) {
-        Some(state) if state.share().is_some() => MOST_ABSENT / 2,
-        _ => MOST_ABSENT,
     }
 }
 

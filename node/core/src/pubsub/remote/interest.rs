@@ -6,7 +6,8 @@ use std::ops::Bound::{Included, Unbounded};
 use crate::names::groups::GROUP;
 use crate::names::{CLIENT, MAX_PREFIX_BYTES, is_reserved};
 use crate::peers::Slot;
-use crate::pubsub::interest::absent::Departure;
+use crate::pubsub::interest::absent::Orphan;
+use crate::pubsub::interest::expired::{EXPIRED, name_in};
 use crate::pubsub::interest::prefixes::{Prefix, PrefixIndex};
 use crate::wire::pubsub::Change;
 
@@ -63,11 +64,7 @@ impl PeerInterest {
     }
 
     /// Removes the prefixes from the index. Returns the groups among them.
-    pub(super) fn unindex(
-        &mut self,
-        slot: Slot,
-        index: &mut PrefixIndex,
-    ) -> Vec<(Vec<u8>, Departure)> {
+    pub(super) fn unindex(&mut self, slot: Slot, index: &mut PrefixIndex) -> Vec<Orphan> {
         if !std::mem::replace(&mut self.is_indexed, false) {
             return Vec::new();
         }
@@ -78,18 +75,16 @@ impl PeerInterest {
     }
 
     /// The groups that other nodes must continue if this one has gone.
-    pub(super) fn groups(&self) -> Vec<(Vec<u8>, Departure)> {
-        let names = self
-            .beginning_with(GROUP)
-            .filter(|it| !self.deleted.contains(&it[..]));
-        let how = |name: &[u8]| match self
-            .prefixes
-            .contains(&Departure::Unsubscribed.mark(name)[..])
-        {
-            true => Departure::Unsubscribed,
-            false => Departure::Disconnected,
+    pub(super) fn groups(&self) -> Vec<Orphan> {
+        let under = |start| {
+            let all = self.beginning_with(start);
+            all.filter(|it| !self.deleted.contains(&it[..]))
         };
-        names.map(|it| (it.to_vec(), how(it))).collect()
+        let absent = under(GROUP).map(|name| Orphan::absent(name, |it| self.prefixes.contains(it)));
+        let expired = under(EXPIRED).filter_map(|it| name_in(it));
+        absent
+            .chain(expired.map(|it| Orphan::Expired(it.into())))
+            .collect()
     }
 
     /// Ignores a group of a dead peer, unless the peer returns.

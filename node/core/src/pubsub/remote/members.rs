@@ -19,7 +19,7 @@ use crate::mesh::{ClientId, Instance, Standing, Time, Topology};
 use crate::output::{Inner, Output};
 use crate::peers::{STALL, Slot};
 use crate::pubsub::context::Context;
-use crate::pubsub::interest::absent::Departure;
+use crate::pubsub::interest::absent::Orphan;
 use crate::pubsub::interest::subscriptions::Subscriptions;
 use crate::pubsub::publish::in_flight::InFlight;
 use crate::pubsub::subscribers::blocked::Blocked;
@@ -41,7 +41,7 @@ pub(crate) struct Members {
     /// The processes that gossip has last reported as dead.
     dead: BTreeSet<Instance>,
     /// The groups of processes that have gone, until this node has inherited them.
-    orphaned_groups: Vec<(Vec<u8>, Departure)>,
+    orphaned_groups: Vec<Orphan>,
 }
 
 impl Members {
@@ -170,7 +170,7 @@ impl Members {
     }
 
     /// The groups of the processes that have gone since the last call.
-    pub(crate) fn take_orphaned_groups(&mut self) -> Vec<(Vec<u8>, Departure)> {
+    pub(crate) fn take_orphaned_groups(&mut self) -> Vec<Orphan> {
         std::mem::take(&mut self.orphaned_groups)
     }
 

@@ -3,16 +3,8 @@
 //! They travel as subscriptions to a reserved prefix. So a node knows those of all members before
 //! it joins.
 
-use std::collections::BTreeSet;
-
-use bytes::Bytes;
-
 use super::Router;
-use crate::mesh::{Instance, Time};
-use crate::names::groups::GROUP;
-use crate::pubsub::interest::absent::Departure;
-use crate::pubsub::remote::members::Members;
-use crate::settings::WorkQueueRule;
+use crate::mesh::Instance;
 
 /// Clients' subscriptions to system topics stay at their node, so no client can announce anything.
 pub(super) const ANNOUNCED: &[u8] = b"$zmesh.announced ";
@@ -21,13 +13,6 @@ impl Router {
     /// Announces a text. It stays until it is retracted as often.
     pub(crate) fn announce(&mut self, text: &str) {
         self.subscriptions.keep(&mut self.context, &prefix(text));
-    }
-
-    /// The names of all groups in the mesh, if the subscriptions have changed since this version.
-    pub(crate) fn changed_groups(&self, version: &mut u64) -> Option<Vec<Vec<u8>>> {
-        let nodes = &self.context.nodes;
-        let has_changed = std::mem::replace(version, nodes.changes()) != *version;
-        has_changed.then(|| nodes.beginning_with(GROUP))
     }
 
     /// The rest of each text that begins like this, if anything has changed since this version.
@@ -42,31 +27,6 @@ impl Router {
             let texts = nodes.beginning_with(&start).into_iter();
             texts.map(|mut it| it.split_off(start.len())).collect()
         })
-    }
-
-    pub(crate) fn handle_group_rules(&mut self, rules: &[WorkQueueRule]) {
-        self.subscriptions.set_group_rules(rules);
-    }
-
-    /// Announces groups for as long as their members may take to return.
-    pub(crate) fn keep_groups(&mut self, names: Vec<Vec<u8>>, now: Time) {
-        let context = self.context.at(now);
-        let groups = names.into_iter().map(|it| (it, Departure::Disconnected));
-        self.subscriptions.inherit_groups(context, groups.collect());
-    }
-
-    /// A member that still finishes messages of these groups is not absent yet. Its successor may
-    /// start only when it has ended.
-    pub(crate) fn prolong_absences(&mut self, names: impl FnOnce() -> BTreeSet<Bytes>) {
-        self.subscriptions.prolong_absences(names);
-    }
-
-    /// Stops waiting for the members of a queue, if it is that of a group.
-    pub(crate) fn delete_group(&mut self, queue: &[u8]) {
-        if queue.starts_with(GROUP) {
-            self.subscriptions.end_absence(&mut self.context, queue);
-            Members::delete_group(&mut self.context, queue);
-        }
     }
 
     pub(crate) fn retract(&mut self, text: &str) {

@@ -1,7 +1,7 @@
 //! Groups, at the owner. A group's messages are tasks of a queue with the group's name, and its
 //! members are the workers of that queue. See `pubsub/interest/groups.rs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -41,6 +41,8 @@ pub(super) struct Groups {
     /// See [`Counts::unclaimed`](crate::queues::Counts::unclaimed).
     unclaimed: u64,
     reviews: BTreeMap<Bytes, Review>,
+    /// The groups without members whose last ones were durable subscribers.
+    durable: BTreeSet<Bytes>,
 }
 
 /// A look at all messages of a group. A long backlog takes several checks.
@@ -71,6 +73,16 @@ impl Groups {
     /// For how long they still do.
     pub(super) fn time_left(&self, now: Time) -> Time {
         self.keep_until.saturating_sub(now)
+    }
+
+    /// A durable subscriber registers like a member without a credit. Only its node knows better.
+    pub(super) fn note_durable(&mut self, queues: &Registry, is_durable: impl Fn(&[u8]) -> bool) {
+        let groups = queues.all().range(Bytes::from_static(GROUP)..);
+        let groups = groups.take_while(|it| it.0.starts_with(GROUP));
+        let durable = groups.filter(|(name, it)| {
+            !it.activity().has_acks() && it.workers().is_empty() && is_durable(name)
+        });
+        self.durable = durable.map(|it| it.0.clone()).collect();
     }
 
     /// Notes whether this node is cut off from another one now.
@@ -155,9 +167,12 @@ impl Groups {
 
     /// Whether the time for the return of a member is over.
     fn has_ended(&self, context: &Context, owned: &OwnedQueue) -> bool {
-        let time = match owned.activity().has_acks() {
+        let time = match owned.activity().has_acks() || self.durable.contains(owned.name()) {
             true => BACKLOG_TIME,
-            false => context.rule(owned.name()).absence.unwrap_or_default(),
+            false => context
+                .rule(owned.name())
+                .absence_for(false)
+                .unwrap_or_default(),
         };
         owned.activity().unattended_for(context.awake_time()) >= time
             && !self.may_return(context.now)

@@ -1,4 +1,4 @@
-//! Durable subscribers, at a hub and at an edge.
+//! Durable subscribers and members of groups, at a hub and at an edge.
 
 use std::sync::Arc;
 
@@ -63,4 +63,27 @@ fn a_durable_subscriber_gets_only_what_its_rule_permits() {
     let mut more = (1..2000).map(|it| subscribe(&mut world, member, &format!("news{it}")));
     assert_eq!(more.position(|it| it.is_err()), Some(99), "its limit");
     assert_eq!(world.read(member), NOTHING);
+}
+
+#[test]
+fn a_member_with_notices_at_an_edge_learns_that_its_group_has_ended_in_an_outage() {
+    let mut world = World::new(&[1, 1]);
+    let plain = world.dealer(A, "$zmesh.subscribe news billing 9");
+    assert_eq!(world.receive(plain), ["$zmesh.subscribed news billing"]);
+    world.close(plain);
+    let member = world.dealer(A, "$zmesh.notices");
+    world.read(member);
+    world.send(member, "$zmesh.subscribe news billing 9");
+    assert_eq!(
+        world.receive(member),
+        ["$zmesh.subscribed news billing continued"]
+    );
+    world.cut(A);
+    world.pass(90);
+    world.connect(A, HUB);
+    world.pass(2);
+    assert_eq!(
+        world.receive(member),
+        ["$zmesh.subscribed news billing new"]
+    );
 }

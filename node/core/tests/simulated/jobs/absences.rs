@@ -1,5 +1,7 @@
 //! A group collects messages for its absence, however its members have gone.
 
+mod expiry;
+
 use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::queues::Operation;

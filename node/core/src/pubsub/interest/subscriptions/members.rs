@@ -1,0 +1,189 @@
+//! The subscriptions of group members, which outlast them for an absence.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::{NODE_PREFIX_BYTES, SubscribeError, Subscriptions};
+use crate::mesh::ClientId;
+use crate::names::MAX_PREFIX_BYTES;
+use crate::names::groups::GROUP;
+use crate::output::Output;
+use crate::pubsub::context::Context;
+use crate::pubsub::interest::absent::{Departure, Orphan};
+use crate::pubsub::interest::expired::announcement;
+use crate::settings::WorkQueueRule;
+
+/// For how many prefixes of groups absent members are awaited. Further ones expire at once.
+const MOST_ABSENT: usize = 10_000;
+
+impl Subscriptions {
+    /// A client joins a group, whose `name` includes its prefix.
+    pub(crate) fn join_group(
+        &mut self,
+        context: &mut Context,
+        client: ClientId,
+        name: &[u8],
+        has_credit: bool,
+    ) -> Result<(), SubscribeError> {
+        if name.len() > MAX_PREFIX_BYTES {
+            return Err(SubscribeError::TooLong);
+        }
+        let Some(state) = context.clients.get(client) else {
+            return Ok(());
+        };
+        let is_first = !state.subscribed().prefixes().contains(name);
+        if is_first {
+            if context.clients.is_withdrawn() {
+                return Ok(());
+            } else if !self.has_room_for(context, client, name) {
+                return Err(SubscribeError::TooMany);
+            } else if context.nodes.ids_of(name).is_empty() {
+                self.founders.insert((client, name.into()));
+            }
+            context.clients.subscribe(client, name);
+            self.hold(context, client, name);
+            self.forget_expired(context, name);
+        }
+        if self.absent.set_credit(client, name, has_credit) || is_first {
+            self.update_marks(context, name);
+        }
+        Ok(())
+    }
+
+    /// Ends a client's subscription. That of a group member can stay for a while, so that the group
+    /// misses nothing if a member returns.
+    pub(super) fn end(
+        &mut self,
+        context: &mut Context,
+        (client, most): (ClientId, usize),
+        prefix: &[u8],
+        how: Departure,
+    ) {
+        if !prefix.starts_with(GROUP) {
+            return self.release(context, prefix);
+        }
+        self.founders.remove(&(client, prefix.into()));
+        let had_credit = self.absent.set_credit(client, prefix, false);
+        let stays =
+            self.absent.outlives(prefix, how, had_credit) && self.absent.has_room_for(prefix, most);
+        if had_credit && !stays {
+            self.note_expired(context, prefix);
+        }
+        if !(stays && self.absent.begin(prefix, how, had_credit)) {
+            self.release(context, prefix);
+        }
+        self.update_marks(context, prefix);
+    }
+
+    /// Takes over groups, because their members may reconnect to any node.
+    pub(crate) fn inherit_groups(&mut self, context: &mut Context, groups: Vec<Orphan>) {
+        if context.clients.is_withdrawn() {
+            return;
+        }
+        for group in groups {
+            match group {
+                Orphan::Absent {
+                    name,
+                    departure,
+                    has_credit,
+                } => {
+                    self.inherit(context, &name, departure, has_credit);
+                }
+                Orphan::Expired(name) => self.note_expired(context, &name),
+            }
+        }
+    }
+
+    fn inherit(&mut self, context: &mut Context, name: &[u8], how: Departure, has_credit: bool) {
+        let has_room = self.interest.bytes() + name.len() <= NODE_PREFIX_BYTES;
+        // The other half is for this node's own clients.
+        if has_room && self.absent.has_room_for(name, MOST_ABSENT / 2) {
+            // That node may only remember a member that has moved here, and then unsubscribed.
+            let own = self.absent.departure(name);
+            let own = own.filter(|it| *it == Departure::Unsubscribed);
+            if self.absent.begin(name, own.unwrap_or(how), has_credit) {
+                self.keep(context, name);
+            }
+            self.update_marks(context, name);
+        } else if has_credit {
+            self.note_expired(context, name);
+        }
+    }
+
+    pub(crate) fn set_group_rules(&mut self, rules: &[WorkQueueRule]) {
+        self.absent.set_rules(rules);
+    }
+
+    /// Tells the other nodes whether the members here are absent, and whether they have a credit.
+    fn update_marks(&mut self, context: &mut Context, name: &[u8]) {
+        let [old, new] = self.absent.set_marks(name, self.interest.count_of(name));
+        new.iter().for_each(|it| self.keep(context, it));
+        old.iter().for_each(|it| self.release(context, it));
+    }
+
+    /// Starts the absences of these groups again. They are only listed if any absence runs.
+    pub(crate) fn prolong_absences(&mut self, names: impl FnOnce() -> BTreeSet<Bytes>) {
+        if !self.absent.is_empty() {
+            names().iter().for_each(|it| self.absent.prolong(it));
+        }
+    }
+
+    /// Removes the subscriptions of group members that have not returned in time.
+    pub(crate) fn release_absent(&mut self, context: &mut Context, is_cut_off: bool) {
+        for (name, had_credit) in self.absent.expired(context.awake_time(), is_cut_off) {
+            if had_credit {
+                self.note_expired(context, &name);
+            }
+            self.end_absence(context, &name);
+        }
+        let changes = self.expired.review(&context.nodes);
+        for name in changes.missing {
+            context.outputs.push_back(Output::GroupExpired(name.into()));
+        }
+        for name in changes.over {
+            self.forget_expired(context, &name);
+        }
+    }
+
+    pub(crate) fn expired_groups(&self) -> impl Iterator<Item = &[u8]> {
+        self.expired.missing()
+    }
+
+    /// An operator has deleted a group, so nobody misses its messages.
+    pub(crate) fn delete_group(&mut self, context: &mut Context, name: &[u8]) {
+        self.end_absence(context, name);
+        self.forget_expired(context, name);
+    }
+
+    fn end_absence(&mut self, context: &mut Context, name: &[u8]) {
+        if self.absent.end(name) {
+            self.release(context, name);
+            self.update_marks(context, name);
+        }
+    }
+
+    fn note_expired(&mut self, context: &mut Context, name: &[u8]) {
+        if self.expired.insert(name)
+            && let Some(text) = announcement(name)
+        {
+            self.keep(context, &text);
+        }
+    }
+
+    fn forget_expired(&mut self, context: &mut Context, name: &[u8]) {
+        if self.expired.remove(name)
+            && let Some(text) = announcement(name)
+        {
+            self.release(context, &text);
+        }
+    }
+}
+
+/// A restricted client leaves half of the room for absent members to others.
+pub(super) fn most_absent(context: &Context, client: ClientId) -> usize {
+    match context.clients.get(client) {
+        Some(state) if state.share().is_some() => MOST_ABSENT / 2,
+        _ => MOST_ABSENT,
+    }
+}

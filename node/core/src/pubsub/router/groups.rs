@@ -1,0 +1,101 @@
+//! The groups of the mesh, for disks, backups, queues and operators.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::Router;
+use crate::mesh::Time;
+use crate::names::MAX_PREFIX_BYTES;
+use crate::names::groups::{GROUP, is_nameless, parts};
+use crate::pubsub::interest::absent::{Orphan, has_credit, no_credit_mark};
+use crate::pubsub::interest::expired::{EXPIRED, announcement, name_in};
+use crate::pubsub::remote::members::Members;
+use crate::settings::WorkQueueRule;
+
+impl Router {
+    /// The groups that miss messages, because their members with a credit have not returned.
+    pub fn expired_groups(&self) -> impl Iterator<Item = &[u8]> {
+        self.subscriptions.expired_groups()
+    }
+
+    /// What disks and backups store: each name, followed by its mark if it has no credit, and the
+    /// announcements of expired groups.
+    pub(crate) fn stored_groups(&self) -> Vec<Vec<u8>> {
+        let nodes = &self.context.nodes;
+        let groups = nodes.beginning_with(GROUP).into_iter().flat_map(|name| {
+            let mark = (!has_credit(nodes, &name)).then(|| no_credit_mark(&name));
+            [name].into_iter().chain(mark)
+        });
+        groups.chain(nodes.beginning_with(EXPIRED)).collect()
+    }
+
+    /// The same, if the subscriptions have changed since this version.
+    pub(crate) fn changed_groups(&self, version: &mut u64) -> Option<Vec<Vec<u8>>> {
+        let has_changed = std::mem::replace(version, self.context.nodes.changes()) != *version;
+        has_changed.then(|| self.stored_groups())
+    }
+
+    /// Whether the members of a group have a credit, or had one when it expired.
+    pub(crate) fn is_durable(&self, name: &[u8]) -> bool {
+        has_credit(&self.context.nodes, name) || self.has_expired(name)
+    }
+
+    fn has_expired(&self, name: &[u8]) -> bool {
+        announcement(name).is_some_and(|it| !self.context.nodes.ids_of(&it).is_empty())
+    }
+
+    pub(crate) fn handle_group_rules(&mut self, rules: &[WorkQueueRule]) {
+        self.subscriptions.set_group_rules(rules);
+    }
+
+    /// Announces stored groups for as long as their members may take to return.
+    pub(crate) fn keep_groups(&mut self, stored: Vec<Vec<u8>>, now: Time) {
+        let stored = BTreeSet::from_iter(stored);
+        let valid = stored.iter().filter(|it| it.len() <= MAX_PREFIX_BYTES);
+        let groups = valid.filter_map(|text| match name_in(text) {
+            Some(name) => Some(Orphan::Expired(name.into())),
+            None => parts(text).map(|_| Orphan::absent(text, |it| stored.contains(it))),
+        });
+        self.subscriptions
+            .inherit_groups(self.context.at(now), groups.collect());
+    }
+
+    /// The same for a part of a backup. One of the previous release has only the `queues`.
+    pub(crate) fn restore_groups<'a>(
+        &mut self,
+        mut stored: Vec<Vec<u8>>,
+        queues: impl Iterator<Item = &'a Bytes>,
+        now: Time,
+    ) {
+        stored.retain(|it| !is_nameless(it));
+        self.keep_groups(stored, now);
+        let unknown =
+            queues.filter(|it| self.context.nodes.ids_of(it).is_empty() && !self.has_expired(it));
+        self.keep_groups(unknown.map(|it| it.to_vec()).collect(), now);
+    }
+
+    /// Lets the absences run. A member that still finishes messages of the `busy` groups is not
+    /// absent yet, because its successor may start only when it has ended.
+    pub(crate) fn review_groups(
+        &mut self,
+        busy: impl FnOnce() -> BTreeSet<Bytes>,
+        is_cut_off: bool,
+        now: Time,
+    ) {
+        self.subscriptions.prolong_absences(busy);
+        self.subscriptions
+            .release_absent(self.context.at(now), is_cut_off);
+    }
+
+    /// Stops waiting for the members of a queue, if it is that of a group.
+    pub(crate) fn delete_group(&mut self, queue: &[u8]) {
+        if queue.starts_with(GROUP) {
+            self.subscriptions.delete_group(&mut self.context, queue);
+            Members::delete_group(&mut self.context, queue);
+            if let Some(text) = announcement(queue) {
+                Members::delete_group(&mut self.context, &text);
+            }
+        }
+    }
+}

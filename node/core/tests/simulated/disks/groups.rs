@@ -1,0 +1,105 @@
+//! Groups that come from a disk or a backup.
+
+use zmesh_core::core::{ClientKind, Input, START_WAIT};
+use zmesh_core::disk::Rows;
+
+use super::{CLIENT, Stored, Table, write};
+use crate::support::topology;
+
+impl Stored {
+    /// The group for `a` has a credit, and that for `b` has none.
+    fn with_groups(nodes: usize) -> Self {
+        let mut stored = Self::new(nodes);
+        stored.send(1, &["$zmesh.subscribe", "a", "billing", "9"]);
+        stored.send(1, &["$zmesh.subscribe", "b", "audit"]);
+        stored
+    }
+
+    /// Restarts the only node.
+    fn replace(&mut self, node: u64) -> u64 {
+        let node = self.restart(node);
+        self.forget_predecessor(node);
+        node
+    }
+
+    /// Gossip does not list a replaced process as dead.
+    fn forget_predecessor(&mut self, node: u64) {
+        let all = self.mesh.ids();
+        self.mesh
+            .input(node, Input::Topology(topology(node, &all, &all)));
+    }
+
+    /// Whether each group gets a message.
+    fn collects(&mut self, node: u64) -> [bool; 2] {
+        ["a", "b"].map(|topic| {
+            let id = self.mesh.now.as_secs().to_string();
+            let answers = self.send(node, &["$zmesh.publish", &id, topic, "x"]);
+            answers.contains(&format!("$zmesh.published {id} 1"))
+        })
+    }
+
+    fn expired(&self, node: u64) -> Vec<&[u8]> {
+        self.mesh.nodes[&node].router().expired_groups().collect()
+    }
+}
+
+#[test]
+fn a_disk_remembers_credits_and_warnings() {
+    let mut stored = Stored::with_groups(1);
+    let node = stored.replace(1);
+    assert_eq!(stored.collects(node), [true; 2]);
+    stored.pass(30);
+    let node = stored.replace(node);
+    assert_eq!(stored.expired(node), [b"$group.billing a"]);
+    assert_eq!(stored.collects(node), [false; 2]);
+}
+
+#[test]
+fn a_node_that_starts_without_its_seeds_keeps_the_groups_with_a_credit() {
+    let mut stored = Stored::with_groups(1);
+    let node = stored.replace(1);
+    stored.mesh.at(node, |it, now| {
+        it.handle_silent_seeds(&["b:5556".into()], now)
+    });
+    stored.pass(700);
+    assert_eq!(stored.collects(node), [true, false]);
+}
+
+#[test]
+fn a_node_that_misses_the_members_on_its_disk_keeps_its_groups_until_they_are_forgotten() {
+    let mut stored = Stored::with_groups(1);
+    let mut table = stored.kill(1);
+    write(&mut table, &Rows::of_members(["b".into()]));
+    let node = stored.boot(table);
+    stored.forget_predecessor(node);
+    stored.pass(START_WAIT.as_secs() + 2);
+    stored.mesh.input(node, Input::Joined);
+    stored.mesh.open(node, CLIENT, ClientKind::Dealer);
+    stored.pass(60);
+    assert_eq!(stored.collects(node), [true, false]);
+    stored.mesh.at(node, |it, now| it.forget_member("b", now));
+    stored.pass(32);
+    assert_eq!(stored.expired(node), [b"$group.billing a"]);
+}
+
+#[test]
+fn the_groups_of_a_backup_collect_messages() {
+    // Only the first page names them. Without it, the backup is like one of the previous release.
+    for (cursor, collects) in [(&[][..], [true; 2]), (&[0; 3], [true, false])] {
+        let (mut source, mut table, mut rows) =
+            (Stored::with_groups(1), Table::new(), Rows::default());
+        source.send(1, &["$zmesh.publish", "1", "a", "x"]);
+        let page = source
+            .mesh
+            .at(1, |it, now| it.read_backup(cursor, None, now));
+        write(&mut table, &page.unwrap().rows);
+        table.iter().for_each(|it| rows.read(it.0, it.1).unwrap());
+        let mut target = Stored::new(1);
+        for part in rows.into_parts() {
+            target.mesh.at(1, |it, now| it.add_backup(part, false, now));
+        }
+        assert_eq!(target.collects(1), collects);
+        target.pass(30);
+        assert_eq!(target.expired(1), [b"$group.billing a"]);
+    }
+}
