@@ -5,6 +5,7 @@
 //! has the guarantees of one pattern, each with the exceptions that the manual states.
 
 mod faults;
+mod groups;
 mod history;
 mod messages;
 mod requests;

@@ -104,6 +104,15 @@ fn a_calm_mesh_needs_no_exception() {
 }
 
 #[test]
+fn groups_get_what_a_node_acks_while_it_is_cut_off_for_minutes() {
+    let mut plan = Plan::calm(first_seed(), 3);
+    little_traffic(&mut plan);
+    (plan.groups, plan.acked) = (GroupPlan::calm(), AckedPlan::calm());
+    plan.groups.long_cut = Some(Duration::from_secs(120));
+    holds(plan, &mut Tables::default());
+}
+
+#[test]
 fn long_jobs_run_once_while_nodes_are_killed() {
     let mut tables = Tables::default();
     for seed in 0..4 {

@@ -122,8 +122,13 @@ impl History {
     }
 
     /// Whether the origin of a message may not have known a subscription at another node, or may
-    /// have given that node up in a long fault that has begun by `early`.
-    pub(super) fn may_skip(&self, sent: &Sent, (node, ready): (Node, Time), early: Time) -> bool {
+    /// have given that node up in a long fault that `is_too_long`.
+    pub(super) fn may_skip(
+        &self,
+        sent: &Sent,
+        (node, ready): (Node, Time),
+        is_too_long: impl Fn(&Fault) -> bool,
+    ) -> bool {
         let (from, to) = (sent.at, self.arrival(sent.last_attempt()));
         let is_new = from <= self.repaired(ready);
         let has_joined = self.has_hit(&sent.nodes, &[Effect::Join], from, to)
@@ -133,7 +138,7 @@ impl History {
             // A topic with one order passes its owner, which can be any node.
             let mut origins = sent.nodes.iter();
             let is_between = sent.is_ordered || origins.any(|origin| it.separates(*origin, node));
-            let is_given_up = it.is_long && it.from <= early;
+            let is_given_up = it.is_long && is_too_long(it);
             is_between && (is_given_up || has_joined || is_new && it.effect != Effect::Pause)
         })
     }

@@ -41,6 +41,10 @@ pub struct History {
     pub deaths: Vec<Death>,
     /// The setting of all nodes.
     pub min_copies: u8,
+    /// The `absence` of all groups, if a rule sets it.
+    pub absence: Option<Time>,
+    /// The cuts that have had no other fault beside them: their beginning, and the smaller side.
+    pub minorities: Vec<(Time, Vec<Node>)>,
     /// How long a message can be on its way without a fault.
     pub transit: Time,
     /// By how much clocks can differ that were compared, because readings age on their way.
@@ -164,9 +168,11 @@ pub struct Task {
     /// In a group: the node of a member, and since when it has been subscribed. It is `None` if the
     /// ack has counted the group.
     pub member: Option<(Node, Time)>,
+    /// When that member has gone, if the group has none at the first attempt.
+    pub absent_since: Option<Time>,
     /// Whether the order holds across workers, as with `sticky`.
     pub is_sticky: bool,
-    /// Whether its group may drop it: it has no member, or not all of them have a credit.
+    /// Whether its group may drop it: it has never had a member, or not all have a credit.
     pub may_expire: bool,
     /// Whether it matches several prefixes of its group, each with ids of its own.
     pub has_several_queues: bool,

@@ -102,7 +102,9 @@ fn may_miss(
     was_in_flight
         || was_unsent
         || has_changed && history.had(APART, from, to)
-        || history.may_skip(sent, (node, subscription.ready.unwrap_or_default()), to)
+        || history.may_skip(sent, (node, subscription.ready.unwrap_or_default()), |it| {
+            it.from <= to
+        })
 }
 
 /// Only the messages in flight when an owner fails can arrive in different orders.

@@ -5,15 +5,13 @@ use std::collections::HashMap;
 
 use super::Effect::{Churn, Clock, Crash, Cut, Delay, Drain, Outage, Pause};
 use super::faults::APART;
-use super::{Delivery, History, Id, Kind, Task, Time, Verdict};
-
-/// A node collects messages for a group for this long after its last member has gone.
-const ABSENCE: Time = Time::from_secs(30);
+use super::{Delivery, History, Id, Kind, Task, Time, Verdict, groups};
 
 pub(super) fn check(history: &History, verdict: &mut Verdict) {
     for (id, task) in (0..).zip(&history.tasks) {
         let text = || format!("task {id}: {task:?}");
-        let is_promised = !task.sent.has_failed() && !task.may_expire;
+        let is_promised =
+            !task.sent.has_failed() && !task.may_expire && !groups::has_ended(history, task);
         if is_promised && task.finished.is_none() && !task.is_dead {
             verdict.reject(Kind::TaskLost, may_be_lost(history, id, task), text);
         }
@@ -38,12 +36,7 @@ fn may_be_lost(history: &History, id: Id, task: &Task) -> bool {
         let has_crashed = history.has_hit(&sent.nodes, &[Crash], sent.at, it.at);
         history.breaks_promise(it) || sent.acked.is_none() && has_crashed
     });
-    let early = sent
-        .acked
-        .map_or(Time::MAX, |at| at.saturating_sub(ABSENCE));
-    let may_be_unknown =
-        |member| task.deliveries.is_empty() && history.may_skip(sent, member, early);
-    has_no_copy || task.member.is_some_and(may_be_unknown)
+    has_no_copy || task.deliveries.is_empty() && groups::may_be_unknown(history, task)
 }
 
 /// What is wrong with a delivery, and whether the manual allows it.

@@ -197,3 +197,20 @@ fn only_the_right_fault_allows_an_exception() {
     check(with(two_orders(), drain), &[Kind::TopicOrder], &[]);
     check(with(two_orders(), crash), &[], &[]);
 }
+
+#[test]
+fn a_group_must_get_messages_within_its_absence_and_from_a_minority() {
+    let lost = |time, absent_since: Value| {
+        tasks(&[json!({"sent": acked(time), "member": [2, at(0)], "absent_since": absent_since})])
+    };
+    let rule = || json!({"absence": at(3600)});
+    check(lost(20, at(1)), &[Kind::TaskLost], &[]);
+    check(lost(40, at(1)), &[], &[]);
+    check(with(lost(40, at(1)), rule()), &[Kind::TaskLost], &[]);
+    let mut cut = with(lost(200, Value::Null), fault("Cut", true));
+    cut["faults"][0]["until"] = at(300);
+    let minority = |node: u32| with(cut.clone(), json!({"minorities": [[at(5), [node]]]}));
+    check(minority(2), &[], &[Kind::TaskLost]);
+    check(minority(1), &[Kind::TaskLost], &[]);
+    check(with(minority(2), rule()), &[Kind::TaskLost], &[]);
+}

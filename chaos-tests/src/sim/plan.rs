@@ -155,8 +155,8 @@ impl Plan {
         }
         let plan = plan.with_disks().with_bad_nodes().with_shortages();
         match is_even {
-            true => plan.with_promise().with_rates(),
-            false => plan.without_promise().with_rates(),
+            true => plan.with_promise().with_rates().with_absences(),
+            false => plan.without_promise().with_rates().with_absences(),
         }
     }
 
@@ -450,7 +450,7 @@ impl Plan {
             topics: &topics,
             kept_size: kept_size.unwrap_or((16 << 20) + 2 * self.backlog.bytes()),
             services: &self.requests.rules(),
-            queues: &self.tasks.rules(),
+            queues: &Vec::from_iter(self.tasks.rules().into_iter().chain(self.groups.rule())),
         };
         core.handle(Input::Rules(rules), now);
     }

@@ -47,6 +47,30 @@ impl World {
         self.repair()
     }
 
+    /// Runs a round in which one node or a minority is cut off, without any other fault.
+    pub fn run_long_cut(&mut self, time: Time) -> Option<Time> {
+        let mut side = self.ids();
+        let size = 1 + self.dice.below((side.len().saturating_sub(1) / 2).max(1));
+        while side.len() > size {
+            side.remove(self.dice.below(side.len()));
+        }
+        let hosts = Vec::from_iter(side.iter().map(|it| self.processes[it].host));
+        let mut paths = Vec::from_iter(hosts.iter().flat_map(|it| self.paths_of(*it)));
+        paths.retain(|(from, to)| hosts.contains(from) != hosts.contains(to));
+        self.watch
+            .trace(|| format!("{side:?} are cut off for {time:.0?}"));
+        self.round.end = self.now + time;
+        self.cut_for(paths, time);
+        let history = &mut self.watch.history;
+        let from = history.faults.last().map_or(self.now, |it| it.from);
+        history
+            .minorities
+            .push((from, side.iter().map(|it| it.0).collect()));
+        self.run(time);
+        self.end_trouble();
+        self.repair()
+    }
+
     /// Ends a round whose faults are over.
     pub fn repair(&mut self) -> Option<Time> {
         self.watch.is_repairing = true;

@@ -109,6 +109,9 @@ impl World {
         for round in 1..=self.plan.rounds {
             slowest = slowest.max(self.run_round(round == self.plan.rounds)?);
         }
+        if let Some(time) = self.plan.groups.long_cut {
+            slowest = slowest.max(self.run_long_cut(time)?);
+        }
         self.finish().map(|()| slowest)
     }
 

@@ -188,7 +188,7 @@ impl Watch {
     pub fn closed(&mut self, client: ClientAt) {
         if self.connection(client).is_worker {
             self.churn(client);
-            self.groups.remove(client);
+            self.groups.remove(client, self.now);
         }
         let (now, connection) = (self.now, self.connections.remove(&client));
         let connection = connection.unwrap_or_default();

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use zmesh_core::names::groups;
+use zmesh_core::settings::{RuleSubject, WorkQueueRule};
 
 use super::tasks::InFlight;
 use super::{Node, Program, Socket};
@@ -67,6 +68,10 @@ pub struct GroupPlan {
     pub failures: f64,
     /// Mean time until a member leaves the group or joins it again.
     pub turn: Time,
+    /// The `absence` in a rule for all groups.
+    pub absence: Option<Time>,
+    /// The length of a cut that follows the last round.
+    pub long_cut: Option<Time>,
 }
 
 impl GroupPlan {
@@ -80,6 +85,8 @@ impl GroupPlan {
             work: dice.time(ms(0), ms(50)),
             failures: dice.pick(&[0.0, 0.0, 0.02]).unwrap_or(0.0),
             turn: dice.time(ms(5_000), ms(60_000)),
+            absence: None,
+            long_cut: None,
         }
     }
 
@@ -92,6 +99,8 @@ impl GroupPlan {
             work: Duration::from_millis(5),
             failures: 0.0,
             turn: Duration::from_secs(1000),
+            absence: None,
+            long_cut: None,
         }
     }
 
@@ -101,6 +110,14 @@ impl GroupPlan {
             members: 0,
             ..Self::calm()
         }
+    }
+
+    /// The rule for all groups, if there is one.
+    pub fn rule(&self) -> Option<WorkQueueRule> {
+        self.absence.map(|absence| WorkQueueRule {
+            absence: Some(absence),
+            ..WorkQueueRule::named(RuleSubject::Prefix("$group.").rule_name())
+        })
     }
 
     /// Makes the members so slow that most messages wait until the faults are over.

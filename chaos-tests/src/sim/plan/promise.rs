@@ -83,6 +83,21 @@ impl Plan {
         }
     }
 
+    /// Gives half of the runs the absence of `zmesh init`, and some a cut of several minutes.
+    pub(super) fn with_absences(mut self) -> Self {
+        let (dice, seconds) = (&mut Dice::new(self.seed ^ 0xab5_e4ce), Time::from_secs);
+        if self.groups.members == 0 {
+            return self;
+        }
+        self.groups.absence = dice.chance(0.5).then_some(seconds(24 * 3600));
+        // Such a cut takes longer to simulate than all other rounds.
+        let is_small = self.nodes <= 5 && self.backlog.is_empty();
+        if is_small && self.acked.publishers > 0 && dice.chance(0.5) {
+            self.groups.long_cut = Some(dice.time(seconds(120), seconds(300)));
+        }
+        self
+    }
+
     /// Lets deaths overlap. Some of these runs have `min-copies = 2`, too.
     pub(super) fn without_promise(mut self) -> Self {
         if self.nodes >= OWNERS && Dice::new(self.seed ^ 0x9a0_315e).chance(0.25) {

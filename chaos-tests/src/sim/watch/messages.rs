@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{ClientAt, Watch, unsent};
-use crate::oracle::{Id, Sent, Subscriber, Subscription, Task};
+use crate::oracle::{Id, Node, Sent, Subscriber, Subscription, Task};
 use crate::sim::Time;
 use crate::sim::clients::ORDERED;
 use crate::sim::patterns::groups::{COUNTED, GroupPlan, SHARES, Share};
@@ -13,6 +13,8 @@ use crate::sim::tags::Tag;
 pub(super) struct Groups {
     /// The subscriptions of members, as indexes of [`SHARES`], and since when they are confirmed.
     members: BTreeMap<(usize, ClientAt), Option<Time>>,
+    /// For each share, when its last confirmed member has gone, its node and its confirmation.
+    departures: BTreeMap<usize, (Time, (Node, Time))>,
     /// The task of a message in each group that it matches.
     tasks: BTreeMap<(Id, &'static str), Id>,
     exist: bool,
@@ -20,8 +22,14 @@ pub(super) struct Groups {
 }
 
 impl Groups {
-    pub(super) fn remove(&mut self, member: ClientAt) {
-        self.members.retain(|it, _| it.1 != member);
+    pub(super) fn remove(&mut self, member: ClientAt, now: Time) {
+        (0..SHARES.len()).for_each(|share| self.leave(share, member, now));
+    }
+
+    fn leave(&mut self, share: usize, member: ClientAt, now: Time) {
+        if let Some(Some(since)) = self.members.remove(&(share, member)) {
+            self.departures.insert(share, (now, (member.0.0, since)));
+        }
     }
 }
 
@@ -30,6 +38,7 @@ impl Watch {
     pub fn expect_groups(&mut self, plan: &GroupPlan) {
         (self.groups.exist, self.groups.have_silent_members) =
             (plan.members > 0, plan.silent > 0.0);
+        self.history.absence = plan.absence;
     }
 
     /// Records the first attempt of a message.
@@ -55,11 +64,18 @@ impl Watch {
                 });
             // The origin is most certain to know its own members, and then the oldest.
             let member = members.min_by_key(|(node, since)| (*node != client.0.0, *since));
+            let departures = self.groups.departures.iter().filter(|(index, _)| {
+                let own = &SHARES[**index];
+                member.is_none() && own.group == share.group && matches(own)
+            });
+            let (absent_since, absent) = departures.map(|it| *it.1).max().unzip();
+            let member = member.or(absent);
             let task = self.history.tasks.len() as Id;
             self.groups.tasks.insert((id, share.group), task);
             let queues = SHARES.iter().filter(|it| it.group == share.group);
             self.history.tasks.push(Task {
                 member,
+                absent_since,
                 is_sticky: share.sticky,
                 may_expire: member.is_none() || self.may_be_silent(share),
                 has_several_queues: queues.filter(|it| matches(it)).count() > 1,
@@ -78,7 +94,7 @@ impl Watch {
         if let Some(task) = self.task_of(id, COUNTED.group) {
             let may_expire = self.may_be_silent(&COUNTED);
             let task = &mut self.history.tasks[task as usize];
-            (task.member, task.may_expire) = (None, may_expire);
+            (task.member, task.absent_since, task.may_expire) = (None, None, may_expire);
         }
     }
 
@@ -110,7 +126,7 @@ impl Watch {
         self.churn(member);
         match joins {
             true => _ = self.groups.members.entry((share, member)).or_default(),
-            false => _ = self.groups.members.remove(&(share, member)),
+            false => self.groups.leave(share, member, self.now),
         }
     }
 

@@ -1,0 +1,59 @@
+//! A group gets each message while it has a member, and for its absence after that.
+
+use super::Effect::{Clock, Crash, Drain, Outage};
+use super::faults::APART;
+use super::{Fault, History, Node, Task, Time};
+
+/// The absence of a group without a rule.
+const ABSENCE: Time = Time::from_secs(30);
+
+/// The clocks of the nodes drift.
+fn absence(history: &History) -> Time {
+    history.absence.unwrap_or(ABSENCE).mul_f64(0.99)
+}
+
+/// Whether the absence may have been over when a node took the message.
+pub(super) fn has_ended(history: &History, task: &Task) -> bool {
+    task.absent_since.is_some_and(|since| {
+        let taken = task
+            .sent
+            .acked
+            .unwrap_or_else(|| history.arrival(task.sent.at));
+        let may_be_short = history.absence.is_none() && history.had(&[Clock], since, taken);
+        since + absence(history) <= taken || may_be_short
+    })
+}
+
+/// Whether the origin of a message may not have met its group, or may have given it up.
+pub(super) fn may_be_unknown(history: &History, task: &Task) -> bool {
+    let (Some((node, ready)), sent) = (task.member, &task.sent) else {
+        return false;
+    };
+    let is_too_long = |fault: &Fault| {
+        let mut sides = history.minorities.iter().filter(|it| it.0 == fault.from);
+        let is_suspended = sides.any(|it| sent.nodes.iter().all(|node| it.1.contains(node)));
+        sent.acked
+            .is_none_or(|at| fault.from + absence(history) <= at && !is_suspended)
+    };
+    history.may_skip(sent, (node, ready), is_too_long)
+        || (task.absent_since).is_some_and(|it| may_be_forgotten(history, task, (node, ready), it))
+}
+
+/// Only nodes remember a group without members. After the end of the last member's node, it
+/// depends on those that have met that one.
+fn may_be_forgotten(
+    history: &History,
+    task: &Task,
+    (node, ready): (Node, Time),
+    since: Time,
+) -> bool {
+    let to = history.arrival(task.sent.last_attempt());
+    let was_unshared = history.had(APART, ready, history.arrival(ready))
+        && history.has_hit(&[node], &[Crash, Drain], ready, history.arrival(ready));
+    let mut losses = history
+        .deaths
+        .iter()
+        .filter(|it| it.loses_data && (since..=to).contains(&it.at));
+    was_unshared
+        || losses.any(|it| history.breaks_promise(it) || history.had(&[Outage], it.at, it.at))
+}
