@@ -30,6 +30,8 @@ CHANGING = [f"S.{kind}.{it}" for kind in ["plain", "history", "online"] for it i
 # No watcher may ever report one of these as deleted.
 CONSTANT = [f"S.constant.{it}" for it in range(30)]
 WRITES_PER_SECOND = 8
+# Some cuts outlast the sessions between nodes.
+CUT_SECONDS = [10, 10, 10, 40]
 
 
 class Mesh:
@@ -107,7 +109,7 @@ class Mesh:
 
     def cut(self, node: Node) -> None:
         self.isolate(node)
-        self.write(10)
+        self.write(self.random.choice(CUT_SECONDS))
         self.heal()
 
     def boot_alone(self, node: Node, crashes: bool = False) -> None:
@@ -116,7 +118,7 @@ class Mesh:
         self.write(4)
         self.isolate(node)
         node.start()
-        self.write(10)
+        self.write(self.random.choice(CUT_SECONDS))
         if crashes:
             node.kill()
         self.heal()
@@ -184,7 +186,7 @@ class Mesh:
 def main() -> int:
     parser = lab.parser(__doc__)
     parser.add_argument("--faults", type=int, default=200, help="for each size of a mesh")
-    parser.add_argument("--meshes", type=int, default=4, help="of each size, side by side")
+    parser.add_argument("--meshes", type=int, default=5, help="of each size, side by side")
     options = parser.parse_args()
     if min(options.faults, options.meshes) < 1:
         parser.error("--faults and --meshes must be at least 1")
