@@ -11,7 +11,7 @@ use zmesh_core::pubsub::DropReason;
 use zmesh_core::stats::Amount;
 
 use self::account::{
-    Circumstances, Remaining, failure_text, log_result, log_waiting, lost_disk_text,
+    Circumstances, Remaining, Unread, failure_text, log_result, log_waiting, lost_disk_text,
 };
 use crate::driver::{DataHandle, Driver};
 use crate::gossip::view::View;
@@ -163,10 +163,11 @@ impl Drain {
 
     /// Drains the node. If the time runs out, returns an error that lists what was left.
     pub(crate) async fn run(&self) -> Result<(), String> {
+        let timeout = self.timeout();
         let dropped = self
             .data
-            .ask(|driver| {
-                driver.leave();
+            .ask(move |driver| {
+                driver.leave(timeout);
                 driver.read(|core| core.router().stats()).dropped
             })
             .await;
@@ -174,9 +175,15 @@ impl Drain {
         self.progress.send_modify(|progress| progress.begun = begun);
         tracing::info!(
             timeout_seconds = self.timeout().as_secs_f64(),
-            "draining: disconnecting clients and handing messages over"
+            "draining: handing data over, and disconnecting clients last"
         );
-        let in_time = tokio::time::timeout(self.timeout(), self.wait()).await;
+        let in_time = tokio::time::timeout(timeout, self.wait()).await;
+        self.conclude(in_time.is_ok()).await
+    }
+
+    /// Reports the result of a drain, which has taken all its steps if it `is_complete`.
+    async fn conclude(&self, is_complete: bool) -> Result<(), String> {
+        let unread = self.data.ask(Unread::of).await.unwrap_or_default();
         let is_disk_lost = self.data.ask(Driver::update_disk_loss).await == Some(true);
         let is_alone = |driver: &Driver| driver.read(|core| core.mesh().live().is_empty());
         let is_alone = self.data.ask(is_alone).await == Some(true);
@@ -195,10 +202,11 @@ impl Drain {
         let abandoned = self.data.ask(abandoned).await.unwrap_or_default();
         report.topics = report.topics.max(abandoned as u64);
         let needed_disk = is_disk_lost && report.tasks + report.topics > 0;
-        let drained = (in_time.is_ok() || nothing_left) && !is_stranded && !needed_disk;
+        let has_delivered = is_complete && !unread.has_backlog;
+        let drained = (has_delivered || nothing_left) && !is_stranded && !needed_disk;
         report.state = if drained { "drained" } else { "cut_short" }.into();
         report.waits_for.clear();
-        log_result(&report);
+
         let result = if drained {
             Ok(())
         } else if needed_disk {
@@ -207,6 +215,8 @@ impl Drain {
             let circumstances = self.data.ask(Circumstances::of).await;
             Err(failure_text(&report, circumstances.unwrap_or_default()))
         };
+        unread.count_as_dropped(&mut report);
+        log_result(&report);
         let outcome = Some(Arc::new(report));
         self.progress
             .send_modify(|progress| progress.outcome = outcome);

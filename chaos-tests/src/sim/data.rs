@@ -138,18 +138,13 @@ impl Data {
         client
     }
 
-    /// Starts the drain, and disconnects the publishers.
-    pub fn leave(&mut self, now: Time, gossiper: &mut Gossiper, outside: &mut Outside<'_>) {
+    /// Starts the drain.
+    pub fn leave(&mut self, now: Time, gossiper: &mut Gossiper) {
         if self.phase == Phase::Leaving {
             return;
         }
         (self.phase, self.exit_at) = (Phase::Leaving, Some(now + DRAIN_TIMEOUT));
-        let publishers: Vec<ClientId> = self.publishers.keys().copied().collect();
-        for client in publishers {
-            self.close_client(client, now, outside);
-        }
-        self.close_senders(now, outside);
-        self.life.leave(&mut self.core, now);
+        self.life.leave(&mut self.core, DRAIN_TIMEOUT, now);
         gossiper.machine.set_leaving(now);
     }
 
@@ -204,7 +199,7 @@ impl Data {
         let publishers = self
             .publishers
             .values()
-            .filter(|_| self.phase == Phase::Ready);
+            .filter(|_| self.phase != Phase::Joining);
         let publishers = publishers.filter_map(Publisher::deadline);
         let subscribers = self.subscribers.values().filter_map(Subscriber::deadline);
         let programs = self.programs.values().filter_map(|it| it.deadline());
@@ -288,6 +283,7 @@ impl Data {
                 are_flushed: core.router().stats().queued_bytes == 0
                     && self.programs.is_empty()
                     && self.uplinks.is_empty(),
+                ..Connections::default()
             };
             let forced = self.overdue.then_some(Event::Drain(Act::Leave));
             match forced.or_else(|| self.life.poll(&mut self.core, connections, now)) {
@@ -296,11 +292,15 @@ impl Data {
                 Some(Event::Rules) => gossiper.machine.set_rules(self.life.rules(), now),
                 Some(Event::Ready) => self.phase = Phase::Ready,
                 Some(Event::Drain(Act::AnnounceHandOff)) => gossiper.machine.set_handed_off(now),
+                Some(Event::Drain(Act::StopSenders | Act::CloseSenders)) => {
+                    self.close_senders(now, outside)
+                }
                 Some(Event::Drain(Act::Withdraw)) => self.withdrawn = true,
                 Some(Event::Drain(Act::Leave)) => {
                     self.gone = true;
                     gossiper.machine.leave(now);
                 }
+                Some(Event::Drain(_)) => {}
                 _ => return,
             }
             self.settle(now, gossiper, outside);
@@ -325,7 +325,7 @@ impl Data {
     }
 
     fn clients_due(&mut self, now: Time, outside: &mut Outside<'_>) {
-        if self.phase == Phase::Ready {
+        if self.phase != Phase::Joining {
             for publisher in self.publishers.values_mut() {
                 publisher.run(&mut self.core, now, outside);
             }

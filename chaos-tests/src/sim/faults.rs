@@ -279,11 +279,10 @@ impl World {
     pub fn leave(&mut self, id: ProcessId) -> Option<()> {
         self.processes.get(&id).filter(|_| self.may_drain(id))?;
         self.watch.trace(|| format!("{id:?} drains"));
-        let (mut outside, processes) = self.outside();
-        let process = processes.get_mut(&id)?;
-        let (now, host) = (process.clock(outside.now), process.host);
+        let process = self.processes.get_mut(&id)?;
+        let (now, host) = (process.clock(self.now), process.host);
         let data = process.data.as_mut()?;
-        data.leave(now, &mut process.gossiper, &mut outside);
+        data.leave(now, &mut process.gossiper);
         self.agenda.add(self.now, Event::Wake(id));
         self.record_drain(id);
         if self.dice.chance(0.7) || self.plan.site.needs(host) {

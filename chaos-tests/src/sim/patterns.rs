@@ -248,6 +248,9 @@ impl Data {
 
     /// Disconnects clients that only send, because the node drains.
     pub fn close_senders(&mut self, now: Time, outside: &mut Outside<'_>) {
+        for client in Vec::from_iter(self.publishers.keys().copied()) {
+            self.close_client(client, now, outside);
+        }
         let senders = self.programs.iter();
         let sends = |socket| matches!(socket, Socket::Push | Socket::Pub);
         let senders = senders.filter(|(_, program)| sends(program.socket()));

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use chaos_tests::live::mesh::new_cluster;
 use chaos_tests::live::options::{own_host, zmesh};
-use chaos_tests::live::raw::{Raw, frame, greeting};
+use chaos_tests::live::raw::{Raw, frame};
 use chaos_tests::live::service::StopOnDrop;
 use chaos_tests::live::socket::{publisher, receive_data, subscriber};
 use chaos_tests::live::wait::{self, TIMEOUT};
@@ -135,7 +135,7 @@ fn a_drained_node_hands_over_its_messages_and_ends_successfully() {
 }
 
 #[test]
-fn a_draining_node_reports_this_and_accepts_no_new_clients() {
+fn a_draining_node_reports_this_and_still_accepts_clients() {
     let mut mesh = Mesh::start_with(2, FOR_EVER);
     let (mut slow, _context) = stalled(&mesh, 0, 1);
     let asked = ask_to_drain(&mesh.nodes[0], false);
@@ -156,11 +156,7 @@ fn a_draining_node_reports_this_and_accepts_no_new_clients() {
         assert_eq!(leaving.state, "alive");
         leaving.partitions == 0
     });
-    // A new client is disconnected without an error, so that it tries again here or elsewhere.
-    let mut late = Raw::connect(&node.client);
-    late.send(&greeting(0));
-    assert_eq!(late.until_closed(), b"");
-    wait::until_true("it to be counted", || node.closed("leaving") >= 1);
+    drop(Raw::subscriber(node, "late"));
     // Another request gets the same response.
     let mut again = ask_to_drain(node, true);
     let mut line = String::new();
@@ -198,6 +194,7 @@ fn a_subscriber_that_never_reads_delays_the_drain_and_is_named() {
         assert_eq!(report.state, "cut_short");
         assert_eq!(report.clients.len(), 1);
         assert_eq!(report.clients[0].peer, peer);
+        assert!(report.dropped_messages["subscriber_gone"] > report.queued.messages);
         // Messages in the buffers of the operating system count as delivered.
         assert!(
             (100..=u64::from(COUNT)).contains(&report.queued.messages),
@@ -361,8 +358,8 @@ fn a_leaving_node_waits_for_the_messages_of_another_leaving_node() {
         mesh.nodes[0].clients().iter().any(|it| it.paused)
     });
     mesh.nodes.iter().for_each(|node| node.signal("TERM"));
-    wait::until_true("the other node to wait", || {
-        drain(&mesh.nodes[1]).is_some_and(|it| it.waits_for.contains("messages of other nodes"))
+    wait::until_true("the publisher to be sent away", || {
+        drain(&mesh.nodes[0]).is_some_and(|it| it.waits_for.contains("senders"))
     });
     for number in 0..COUNT {
         assert_eq!(slow.frame().1, topic.as_bytes());
@@ -383,12 +380,17 @@ fn a_drain_ends_although_messages_keep_arriving() {
     let mut read = 0;
     while slow.stream.peek(&mut [0]).unwrap() > 0 {
         assert_eq!(slow.frame().1, b"slow");
-        assert_eq!(slow.frame().1[..4], u32::to_be_bytes(read));
+        let expected = if read < COUNT {
+            read.to_be_bytes()
+        } else {
+            *b"more"
+        };
+        assert_eq!(slow.frame().1[..4], expected);
         // New messages replace the delivered ones, so the queue never becomes empty by itself.
         sender.send_multipart(["slow", "more"], 0).unwrap();
         read += 1;
     }
-    assert_eq!(read, COUNT);
+    assert!(read >= COUNT);
     drop(slow);
     ends_successfully(&mut mesh.nodes[0]);
     nothing_dropped(&mesh.nodes[1]);

@@ -53,6 +53,7 @@ mod observe;
 mod operate;
 mod over_limits;
 mod overload;
+mod own_node;
 mod packaging;
 mod plain;
 mod protocol;

@@ -15,6 +15,7 @@ mod barriers;
 mod clients;
 mod disk;
 mod input;
+mod leaving;
 mod links;
 mod members;
 mod mesh;
@@ -163,11 +164,12 @@ impl Core {
                 patterns.kept.handle_memory(limit);
                 self.tunnels.handle_memory(limit);
             }
-            Input::MinCopies(copies) => self.context.mesh.handle_min_copies(copies),
+            Input::MinCopies(copies) => self.take_min_copies(copies),
             Input::Busy(is_busy) => router.handle_busy(is_busy),
             Input::Event { name, json } => router.handle_event(name, json, now),
             Input::Trace { id, topic } => router.handle_trace(id, topic, now),
             Input::Leaving => self.take_leaving(),
+            Input::Retiring => patterns.handle_retiring(now),
             Input::Withdrawal => self.take_withdrawal(),
             Input::Timeout => self.take_timeout(),
             Input::LinkUp(peer) => {
@@ -381,38 +383,6 @@ impl Core {
         let disk = self.disk.next_deadline(&self.patterns, self.context.now);
         let others = disk.into_iter().chain(self.edges_deadline());
         others.fold(self.patterns.next_deadline(), Time::min)
-    }
-
-    /// Whether this node has finished everything for clients and other nodes.
-    pub fn is_drained(&self) -> bool {
-        self.patterns.is_drained()
-            && self.is_disk_drained()
-            && self.tunnels.is_drained(self.mesh())
-            && self.is_uplink_drained()
-    }
-
-    /// Whether a drain need not wait for the disk: it has everything, or it is stuck while other
-    /// nodes take over.
-    pub fn is_disk_drained(&self) -> bool {
-        self.disk.is_drained(&self.context, &self.patterns)
-    }
-
-    fn take_leaving(&mut self) {
-        let notices = self.clients.notices_mut();
-        notices.handle_leaving(&mut self.patterns.services);
-        self.disk.handle_leaving();
-        self.context.mesh.handle_leaving();
-        self.patterns.router.handle_mesh(&self.context.mesh);
-        self.patterns.share_mesh(&mut self.context);
-        self.patterns.handle_leaving(self.context.now);
-    }
-
-    fn take_withdrawal(&mut self) {
-        self.clients.notices_mut().handle_withdrawal();
-        self.patterns.handle_withdrawal();
-        self.tunnels.handle_withdrawal();
-        self.absences.note_withdrawal(&self.context.mesh);
-        self.review_absences();
     }
 
     fn take_timeout(&mut self) {

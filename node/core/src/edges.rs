@@ -205,6 +205,11 @@ impl Core {
         self.edge().is_some_and(|it| it.proxies().works(client))
     }
 
+    /// Whether a worker that gets no more tasks of the hub still has some.
+    pub(crate) fn has_jobs_of_hub(&self) -> bool {
+        self.edge().is_some_and(|it| it.proxies().has_jobs())
+    }
+
     pub(crate) fn is_edge(&self) -> bool {
         self.edge().is_some()
     }
@@ -400,6 +405,7 @@ impl Core {
 impl Role {
     fn intercept(&mut self, context: &mut Context<'_>, input: &Input<'_>) -> bool {
         context.common.is_leaving |= matches!(input, Input::Leaving);
+        context.common.is_retiring |= matches!(input, Input::Retiring);
         match (input, &mut *self) {
             (Input::ClientSent(client, messages), _)
                 if context.common.unwritten(*client).is_some() =>

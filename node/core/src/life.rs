@@ -109,11 +109,10 @@ impl Life {
         self.fitness.reach = reach;
     }
 
-    /// Begins to drain. The driver must announce that, and disconnect the publishers.
-    pub fn leave(&mut self, core: &mut Core, now: Time) {
+    /// Begins to drain. The driver must announce that, and end the process after `timeout`.
+    pub fn leave(&mut self, core: &mut Core, timeout: Time, now: Time) {
         if !matches!(self.phase, Phase::Draining(_)) {
-            (self.phase, self.check_at) = (Phase::Draining(Drain::begin(now)), now);
-            core.handle(Input::Leaving, now);
+            (self.phase, self.check_at) = (Phase::Draining(Drain::begin(core, timeout, now)), now);
         }
     }
 

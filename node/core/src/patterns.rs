@@ -94,6 +94,11 @@ impl Patterns {
         self.queues.handle_leaving(now);
     }
 
+    pub(crate) fn handle_retiring(&mut self, now: Time) {
+        self.services.handle_retiring(now);
+        self.queues.handle_retiring(now);
+    }
+
     pub(crate) fn handle_withdrawal(&mut self) {
         self.router.handle_withdrawal();
         self.services.handle_withdrawal();

@@ -32,6 +32,7 @@ mod disk;
 mod dispatch;
 mod failure;
 mod inquiries;
+mod leaving;
 mod limits;
 mod operations;
 mod outboxes;
@@ -295,37 +296,6 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// The node is about to stop, so its workers get no more tasks.
-    pub fn handle_leaving(&mut self, now: Time) {
-        self.enter(now);
-        self.workers.handle_leaving(&mut self.context);
-        self.dispatch_local();
-    }
-
-    /// The node's clients are being disconnected.
-    pub fn handle_withdrawal(&mut self) {
-        self.pushes.withdraw();
-    }
-
-    /// Whether the node may stop, because everything is handed over or there is no other node.
-    pub fn is_drained(&self) -> bool {
-        let mesh = &self.context.mesh;
-        // A node that is alone waits for its jobs, too. They may need it for calls and pushes.
-        let is_alone = mesh.live().is_empty() && !self.workers.have_tasks();
-        self.has_handed_off() && (mesh.stops_on_disk() || is_alone || self.workers.are_idle())
-    }
-
-    /// The same, although its workers may still have tasks.
-    pub(crate) fn has_handed_off(&self) -> bool {
-        let context = &self.context;
-        if context.mesh.stops_on_disk() {
-            return self.pushes.is_idle();
-        }
-        let is_idle = self.pushes.is_idle() && self.owner.is_drained(context);
-        let is_idle = is_idle && !context.outbox.has_messages();
-        is_idle && self.replicas.are_released() || context.mesh.live().is_empty()
-    }
-
     /// How many tasks of this node's pushers are committed.
     pub(crate) fn committed(&self) -> u64 {
         self.pushes.committed()
@@ -334,13 +304,5 @@ impl Queues {
     /// Whether it has tasks without a complete replica.
     pub(crate) fn has_only_copies(&self) -> bool {
         self.owner.has_only_copies()
-    }
-
-    /// Tasks that would be lost if the node ended now and had no replica.
-    pub fn tasks_left(&self) -> usize {
-        if self.context.mesh.stops_on_disk() {
-            return self.pushes.len();
-        }
-        self.pushes.len() + self.owner.tasks_left() + self.replicas.tasks_at_risk(&self.context)
     }
 }

@@ -23,6 +23,7 @@ mod context;
 mod endpoints;
 mod forwarding;
 mod gets;
+mod leaving;
 mod links;
 mod majordomo;
 mod management;
@@ -418,33 +419,9 @@ impl Services {
         }
     }
 
-    /// Whether this node has finished everything for other nodes. Its own clients may continue to
-    /// send requests: [`Services::is_idle`] returns whether one is waiting.
-    pub fn is_drained(&self) -> bool {
-        let is_idle = self.workers.in_flight() == 0 && self.pools.waiting() == 0;
-        is_idle && self.context.links.are_empty()
-    }
-
     /// Number of requests that wait here for a worker or for its reply.
     pub fn unfinished(&self) -> usize {
         let answers = self.workers.in_flight();
         self.asks.open.len().max(answers) + self.pools.waiting()
-    }
-
-    /// The node is about to stop, so its workers get no more requests.
-    pub fn handle_leaving(&mut self, now: Time) {
-        self.context.now = now;
-        self.workers.handle_leaving(&mut self.context);
-        self.majordomo
-            .handle_leaving(&mut self.context, &mut self.workers);
-        self.dispatch_local();
-    }
-
-    /// The node is about to disconnect its clients. It still delivers replies to their earlier
-    /// requests, but refuses new ones. Otherwise a client that always waits for a reply could never
-    /// be disconnected.
-    pub fn handle_withdrawal(&mut self) {
-        self.asks.is_withdrawn = true;
-        self.gets.is_withdrawn = true;
     }
 }

@@ -10,6 +10,7 @@ mod crossing;
 mod dialing;
 mod differing;
 mod disk;
+mod draining;
 mod edges;
 mod endpoints;
 mod handle;
@@ -50,6 +51,8 @@ pub(crate) use self::crossing::{Crossing, Direction};
 pub(crate) use self::dialing::Access;
 pub(crate) use self::differing::report;
 pub(crate) use self::disk::{Storage, store};
+pub(crate) use self::draining::DrainPhase;
+use self::draining::{Draining, Parting};
 pub(crate) use self::endpoints::{EndpointState, State};
 pub use self::handle::DataHandle;
 pub(crate) use self::handle::Query;
@@ -124,17 +127,8 @@ pub struct Handle {
     pub half_closed: Cell<Option<Time>>,
     /// Whether the client's host has everything that was written before.
     pub arrived: Cell<bool>,
-}
-
-/// The progress of stopping, as seen by clients.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum DrainPhase {
-    /// The node is not stopping.
-    Running,
-    /// The node disconnects its publishers.
-    Leaving,
-    /// Subscribers get no new messages. They are disconnected when they have read the waiting ones.
-    Withdrawn,
+    /// What a drain needs to know about a client.
+    pub parting: Parting,
 }
 
 /// The phase of a node's life.
@@ -144,7 +138,7 @@ pub enum Phase {
     Joining,
     /// It accepts clients and messages.
     Ready,
-    /// It hands over its messages and accepts no more clients.
+    /// It hands over its messages, and disconnects its clients last.
     Leaving,
 }
 
@@ -204,7 +198,7 @@ pub struct Driver {
     pub(crate) pending: Pending,
     /// Connections beyond `max-connections` that may turn out to be HTTP.
     pub(crate) excess: Pending,
-    pub(crate) drain_phase: Cell<DrainPhase>,
+    draining: Draining,
     pub compression: Cell<LinkCompression>,
     pub drained: Arc<Notify>,
     /// It is dropped before the core, which takes long to free a large backlog.
@@ -294,7 +288,7 @@ impl Driver {
             idle_connections: Arc::default(),
             pending: Pending::new(config.limits.max_connections / 2),
             excess: Pending::new(MOST_EXCESS),
-            drain_phase: Cell::new(DrainPhase::Running),
+            draining: Draining::default(),
             compression: Cell::new(config.link_compression),
             links: RefCell::default(),
             logged_at: RefCell::default(),

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use zmesh_core::core::Core;
+use zmesh_core::mesh::ClientId;
 use zmesh_core::pubsub::{DropReason, Left};
 use zmesh_core::stats::Amount;
 
@@ -71,6 +72,41 @@ impl Remaining {
     }
 }
 
+/// What the clients have not received when their node ends.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Unread {
+    messages: u64,
+    /// Some of it has waited since before the drain.
+    pub(super) has_backlog: bool,
+}
+
+impl Unread {
+    pub(super) fn of(driver: &Driver) -> Self {
+        let mut unread = Self::default();
+        for (id, info) in driver.clients.borrow().iter() {
+            let parting = &info.handle.parting;
+            unread.has_backlog |= parting.is_behind.get();
+            if !driver.read(|core| core.router().is_served_elsewhere(*id)) {
+                unread.messages +=
+                    waiting_for(driver, *id, info).messages + parting.unconfirmed.get();
+            }
+        }
+        unread
+    }
+
+    pub(super) fn count_as_dropped(self, report: &mut report::Drain) {
+        if self.messages > 0 {
+            let (reason, _) = DropReason::ALL[DropReason::SubscriberGone as usize];
+            *report.dropped_messages.entry(reason.into()).or_default() += self.messages;
+        }
+    }
+}
+
+fn waiting_for(driver: &Driver, id: ClientId, info: &ClientInfo) -> Amount {
+    let queue = driver.read(|core| core.router().client_waiting(id));
+    Amount::sum(&[queue, info.handle.unwritten.get()])
+}
+
 /// What a draining node waits for, with the amount of data that must still move.
 pub(super) fn waits_for(driver: &Driver) -> String {
     let step = driver.drain_waits_for();
@@ -86,10 +122,11 @@ pub(super) fn waits_for(driver: &Driver) -> String {
 fn waiting_clients(driver: &Driver) -> (Amount, Vec<report::DrainClient>) {
     let clients = driver.clients.borrow();
     let waiting = clients.iter().filter_map(|(id, info)| {
-        let queue = driver.read(|core| core.router().client_waiting(*id));
-        let amount = Amount::sum(&[queue, info.handle.unwritten.get()]);
+        let (amount, parting) = (waiting_for(driver, *id, info), &info.handle.parting);
         let has_parted = info.handle.half_closed.get().is_some() && !info.kind.only_sends();
-        let is_arriving = has_parted && !info.handle.arrived.get();
+        let is_arriving = has_parted
+            && (!info.handle.arrived.get() || parting.unconfirmed.get() > 0)
+            || parting.is_behind.get();
         (amount.messages > 0 || is_arriving).then_some((amount, info))
     });
     let mut waiting: Vec<(Amount, &ClientInfo)> = waiting.collect();
@@ -124,12 +161,19 @@ fn waiting_nodes(left: &Left, view: &View) -> Vec<report::DrainNode> {
     nodes.collect()
 }
 
-/// Logs the result: one line after success, otherwise also what was left.
+/// Logs the result, and what was left.
 pub(super) fn log_result(report: &report::Drain) {
     let dropped: u64 = report.dropped_messages.values().sum();
     let seconds = report.seconds;
+    log_waiting(report, true);
     if report.state == "cut_short" {
-        log_waiting(report, true);
+        let reasons = by_reason(report);
+        tracing::warn!(
+            dropped_messages = dropped,
+            reasons,
+            seconds,
+            "the drain is incomplete"
+        );
     } else if report.topics > 0 {
         tracing::warn!(
             topics = report.topics,
@@ -247,7 +291,8 @@ impl Circumstances {
 
 /// Why the drain failed, and how to avoid this.
 pub(super) fn failure_text(report: &report::Drain, circumstances: Circumstances) -> String {
-    if report.seconds < report.timeout_seconds {
+    let is_stranded = report.tasks + report.topics > 0;
+    if report.seconds < report.timeout_seconds && is_stranded {
         return alone_text(report);
     }
     let amount = |it: Amount| format!("{} ({})", counted(it.messages, "message"), size(it.bytes));
@@ -306,7 +351,7 @@ pub(super) fn failure_text(report: &report::Drain, circumstances: Circumstances)
     };
     format!(
         "the drain was cut short after {} s; left: {}{dropped}; {}{}",
-        report.timeout_seconds,
+        report.timeout_seconds.min(report.seconds.ceil()),
         left.join(", "),
         remedies.join(", or "),
         circumstances.advice(report)

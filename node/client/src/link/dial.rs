@@ -102,7 +102,7 @@ impl Dialer {
     }
 
     /// Tries the nodes in turn, beginning after the `last` one of the link. Only while the link
-    /// has no connection does it settle for an unreachable node, and report why none has accepted.
+    /// has no connection does it settle for a node that is not ready, and report why none accepts.
     pub(super) async fn search(
         self,
         last: Option<Target>,
@@ -153,8 +153,7 @@ impl Dialer {
         };
         let open = |target, has_choice| self.clone().open(target, has_choice, patience);
         let mut round = Round::new(&self.nodes.addresses, self.choice.clone(), start);
-        let (mut errors, mut unreachable, mut is_taken) =
-            (BTreeMap::<_, Error>::new(), None, false);
+        let (mut errors, mut fallback, mut is_taken) = (BTreeMap::<_, Error>::new(), None, false);
         while let Some((Target { index, .. }, outcome)) = round.next(open).await {
             let address = &self.nodes.addresses[index].text;
             let opened = match outcome {
@@ -171,7 +170,7 @@ impl Dialer {
                     errors.insert(index, Timeout.because(text));
                     is_taken = true;
                 }
-                Ok(it) => unreachable = unreachable.or(Some(it)),
+                Ok(it) => fallback = fallback.or(Some(it)),
                 // A refusal says more than an address of the same name where nothing listens.
                 Err(_) if errors.get(&index).is_some_and(|it| it.kind() != Timeout) => {}
                 Err(error) => drop(errors.insert(index, error)),
@@ -180,7 +179,7 @@ impl Dialer {
         if is_taken {
             sleep(HANDSHAKE_TIMEOUT).await;
         }
-        unreachable.ok_or_else(|| errors.into_values().collect())
+        fallback.ok_or_else(|| errors.into_values().collect())
     }
 
     async fn open(self, target: Target, has_choice: bool, patience: Duration) -> Result<Opened> {

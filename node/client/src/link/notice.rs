@@ -14,9 +14,9 @@ const STOPPING: &[u8] = b"this node is about to";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Notice {
     Ready,
-    /// Its links fail, so it serves only its own clients.
+    /// It can ack nothing, because its links fail or it lacks a replica.
     Unreachable,
-    /// It drains. Its workers get no more jobs, but it still serves other operations.
+    /// It drains. Its workers get no more tasks, but it still serves other operations.
     Leaving,
     /// It finishes the open work, and answers new operations with `busy`.
     Refusing,

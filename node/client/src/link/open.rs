@@ -72,7 +72,7 @@ pub(super) struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    /// Fails if the node is leaving.
+    /// Fails if the node is in the last step of its drain.
     pub(super) async fn open(
         &self,
         socket_type: &'static str,
@@ -86,7 +86,7 @@ impl Attempt<'_> {
         connection.outbox.ask_for_notices();
         let notice = timeout(self.patience, poll_fn(|it| connection.poll_notice(it))).await;
         match notice.map_err(|_| self.failed(HANGS))? {
-            Some(Notice::Ready | Notice::Unreachable) => {
+            Some(Notice::Ready | Notice::Unreachable | Notice::Leaving) => {
                 connection.outbox.has_notices = connection.inbox.has_notices();
                 Ok(connection)
             }

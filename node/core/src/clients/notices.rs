@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use zmesh_gossip::Standby;
+use zmesh_gossip::{Member, Standby};
 use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::message;
 
@@ -23,6 +23,7 @@ const NOTICE: &[u8] = b"$zmesh.notice";
 enum State {
     #[default]
     Ready,
+    /// The node can ack nothing, so clients should prefer another one.
     Unreachable,
     Leaving,
     /// The node executes no further request, get, push or publish of this client.
@@ -45,6 +46,7 @@ impl State {
 #[derive(Debug, Default)]
 pub(crate) struct Notices {
     state: State,
+    is_disk_failing: bool,
     /// The node refuses all new work of its clients.
     is_withdrawn: bool,
     /// The clients that have asked, and what they were told last.
@@ -81,12 +83,23 @@ impl Notices {
         self.barriers.remove(&client);
     }
 
-    /// This node's record may have changed.
+    /// This node's gossip record may have changed. [`Notices::handle_mesh`] follows.
+    pub(crate) fn handle_record(&mut self, record: &[u8]) {
+        let reason = Member::decode(record).ok().and_then(|it| it.role().reason);
+        self.is_disk_failing = reason == Some(Standby::DiskFailing);
+    }
+
+    /// The members or `min-copies` may have changed.
     pub(crate) fn handle_mesh(&mut self, services: &mut Services, mesh: &Mesh) {
-        match (self.state, mesh.own_standby()) {
+        let lacks_disk = self.is_disk_failing && !mesh.has_successor();
+        let is_cut_off = mesh.own_standby() == Some(Standby::Unreachable);
+        match (
+            self.state,
+            is_cut_off || lacks_disk || mesh.awaits_replica(),
+        ) {
             (State::Leaving, _) => {}
-            (_, Some(Standby::Unreachable)) => self.change(services, State::Unreachable),
-            _ => self.change(services, State::Ready),
+            (_, true) => self.change(services, State::Unreachable),
+            (_, false) => self.change(services, State::Ready),
         }
     }
 

@@ -16,9 +16,9 @@ impl Core {
     /// Whether a leaving node should disconnect this client as soon as it is idle. It is a worker
     /// that gets no more work here, and has no other way to learn that.
     pub fn must_reconnect(&self, client: ClientId) -> bool {
-        let (services, queues) = (self.services(), self.queues());
-        let is_worker = services.serves(client) || queues.works(client) || self.has_proxy(client);
-        is_worker && !self.has_notices(client)
+        let queues = self.queues();
+        let acks = queues.works(client) && !queues.is_silent(client) || self.works_for_hub(client);
+        acks && !self.services().serves(client) && !self.has_notices(client)
     }
 
     /// Whether a client has asked for notices.
@@ -35,6 +35,12 @@ impl Core {
     pub(super) fn take_last_segment(&mut self, client: ClientId) -> Option<Segment> {
         let services = &self.patterns.services;
         let synced = self.clients.notices_mut().take_synced(services, client);
+        if synced.is_some() && self.mesh().is_draining() && self.has_notices(client) {
+            // After `leaving`, a worker moves away without `$zmesh.unserve`.
+            self.patterns
+                .services
+                .handle_moving(client, self.context.now);
+        }
         let closed = || {
             let is_over = self.clients.notices().is_closing(client) && self.is_idle(client);
             is_over.then(|| self.clients.notices_mut().close(client))

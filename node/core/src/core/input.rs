@@ -36,6 +36,8 @@ pub enum Input<'a> {
     },
     /// The node begins to drain.
     Leaving,
+    /// The drain gives no worker anything new, and no longer waits for jobs.
+    Retiring,
     /// The node is drained: its clients are disconnected once nothing waits for them.
     Withdrawal,
     /// The time of [`super::Core::next_deadline`] has come.

@@ -32,6 +32,12 @@ impl Core {
         self.patterns.share_mesh(&mut self.context);
     }
 
+    pub(super) fn take_min_copies(&mut self, copies: u8) {
+        self.context.mesh.handle_min_copies(copies);
+        let notices = self.clients.notices_mut();
+        notices.handle_mesh(&mut self.patterns.services, &self.context.mesh);
+    }
+
     pub(super) fn take_topology(&mut self, topology: Topology) {
         let (context, patterns) = (&mut self.context, &mut self.patterns);
         self.rules.handle_record(&topology.record);
@@ -42,6 +48,7 @@ impl Core {
         self.absences
             .handle_topology(&mut context.mesh, &topology, context.now);
         let notices = self.clients.notices_mut();
+        notices.handle_record(&topology.record);
         notices.handle_mesh(&mut patterns.services, &context.mesh);
         let live = context.mesh.live();
         let returned = live.difference(&before).copied();

@@ -40,6 +40,8 @@ pub(super) struct Common {
     /// The bytes that were buffered since a hub has last checked its budget.
     pub(super) grown: usize,
     pub(super) is_leaving: bool,
+    /// Silent workers get no more tasks either.
+    pub(super) is_retiring: bool,
 }
 
 impl Common {
@@ -55,6 +57,7 @@ impl Common {
             unwritten: BTreeMap::new(),
             grown: 0,
             is_leaving: false,
+            is_retiring: false,
         }
     }
 

@@ -1,35 +1,70 @@
 //! The steps of a drain in order, and the condition for each next step.
-
-use std::time::Duration;
+//!
+//! A leaving node waits first, and disconnects last. Its host's programs have no other node, so
+//! they pause from their disconnect until the next process runs.
 
 use crate::mesh::Time;
 
 /// How long to wait for other nodes to ack that this one's subscriptions are removed. After that,
 /// such a node would only count unwanted messages as dropped.
-const WITHDRAWAL_TIMEOUT: Time = Duration::from_secs(2);
+const WITHDRAWAL_TIMEOUT: Time = Time::from_secs(2);
+
+/// The wait for jobs and readers ends this long before the timeout, so that the last requests can
+/// finish. It is at most a quarter of the timeout.
+const RESERVE: Time = Time::from_secs(5);
+
+/// A sender whose messages wait this long is ahead of a full queue or a blocking subscriber. It
+/// would always stay ahead, so it is disconnected before the other clients.
+const STUCK_AFTER: Time = Time::from_secs(1);
 
 /// The conditions that the steps depend on.
 #[derive(Clone, Copy, Debug)]
 pub struct Facts {
     /// Others may still consider this node as an owner of partitions.
     pub is_in_view: bool,
+    /// Other nodes have its tasks and values, and its edges.
+    pub has_moved: bool,
+    /// The jobs and requests that were open when the drain began have ended.
+    pub has_finished_work: bool,
+    /// Clients have received what waited for them when the drain began.
+    pub has_delivered: bool,
+    /// No sender is throttled, and other nodes have what senders had sent when this step began.
+    pub has_forwarded: bool,
+    /// The nodes that were stopping when this one had handed its messages over have done so, too.
+    pub others_have_handed_on: bool,
+    /// Connections through tunnels are open.
+    pub has_tunnels: bool,
+    /// A plain requester has yet to get the reply with which it is disconnected.
+    pub has_callers: bool,
+    /// A worker has a request or a task.
+    pub has_busy_workers: bool,
     /// Clients that can publish or push are still connected.
     pub has_publishers: bool,
     /// Nothing is undone or unacked.
     pub is_drained: bool,
-    /// The nodes that were stopping when this one had handed its messages over have done so, too.
-    pub others_have_handed_on: bool,
     /// Every linked node knows that this one has no subscriptions, and has sent its last messages.
     pub is_interest_known: bool,
-    /// Every client has disconnected, or has been sent everything and had the time to close.
+    /// Every client has disconnected, or has had its time to do so.
     pub sent_away: bool,
 }
 
 /// An action at the end of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
+    /// Note what the senders have sent so far.
+    MarkSent,
+    /// Disconnect the senders that are throttled, or whose tasks are stuck.
+    StopSenders,
     /// Notify the other nodes that this one has handed its messages over.
     AnnounceHandOff,
+    /// Close the connections through tunnels.
+    CloseTunnels,
+    /// Disconnect each plain requester with its next reply, while its workers are still here.
+    CloseCallers,
+    /// Give no worker anything new.
+    RetireWorkers,
+    /// Accept no more clients, and disconnect those that publish or push.
+    CloseSenders,
     /// Remove the clients' subscriptions, and disconnect each client when it has read its messages.
     Withdraw,
     /// Announce that this node leaves, because nothing is left.
@@ -40,66 +75,104 @@ pub enum Act {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     View,
-    HandOn,
+    Copies,
+    Work,
+    Readers,
+    Senders,
+    StuckSenders,
     Others,
+    Tunnels,
+    Callers,
+    Workers,
+    HandOn,
     Withdrawal,
     Flush,
     Over,
 }
 
 /// The progress of a drain.
+///
+/// Invariant: only facts let it withdraw and leave. The time limits end earlier waits.
 #[derive(Clone, Copy, Debug)]
 pub struct Steps {
     step: Step,
     since: Time,
+    /// When it gives up on what it can stop without.
+    patience_ends: Time,
+    /// When it disconnects its clients, although it must go on waiting.
+    service_ends: Time,
 }
 
 impl Steps {
-    /// Begins with the first step.
+    /// Begins with the first step, and has no time limit.
     pub fn begin(now: Time) -> Self {
         Self {
             step: Step::View,
             since: now,
+            patience_ends: Time::MAX,
+            service_ends: Time::MAX,
+        }
+    }
+
+    /// Leaves time for the last steps, if the process ends after `timeout`.
+    pub fn within(self, timeout: Time) -> Self {
+        let (end, reserve) = (self.since.saturating_add(timeout), RESERVE.min(timeout / 4));
+        Self {
+            patience_ends: end - reserve,
+            service_ends: end - reserve / 3,
+            ..self
         }
     }
 
     /// Moves to the next steps as far as their conditions are met. Returns the next action. Must be
     /// called again with new facts until it returns `None`.
     pub fn advance(&mut self, facts: &Facts, now: Time) -> Option<Act> {
-        loop {
-            let waited = now.saturating_sub(self.since);
-            let (is_through, next, act) = match self.step {
-                Step::View => (!facts.is_in_view, Step::HandOn, None),
-                Step::HandOn => (
-                    !facts.has_publishers && facts.is_drained,
-                    Step::Others,
-                    Some(Act::AnnounceHandOff),
-                ),
-                Step::Others => (
-                    facts.others_have_handed_on,
-                    Step::Withdrawal,
-                    Some(Act::Withdraw),
-                ),
-                Step::Withdrawal => (
-                    facts.is_interest_known || waited >= WITHDRAWAL_TIMEOUT,
-                    Step::Flush,
-                    None,
-                ),
-                // A node that was alone may have met another one since the first step.
-                Step::Flush => (
-                    facts.sent_away && facts.is_drained && !facts.is_in_view,
-                    Step::Over,
-                    Some(Act::Leave),
-                ),
-                Step::Over => return None,
+        while self.is_through(facts, now) {
+            let (next, act) = match self.step {
+                Step::View => (Step::Copies, None),
+                Step::Copies => (Step::Work, None),
+                Step::Work => (Step::Readers, None),
+                Step::Readers => (Step::Senders, Some(Act::MarkSent)),
+                Step::Senders if !facts.has_forwarded => {
+                    (Step::StuckSenders, Some(Act::StopSenders))
+                }
+                Step::Senders | Step::StuckSenders => (Step::Others, Some(Act::AnnounceHandOff)),
+                Step::Others => (Step::Tunnels, Some(Act::CloseTunnels)),
+                Step::Tunnels => (Step::Callers, Some(Act::CloseCallers)),
+                Step::Callers => (Step::Workers, Some(Act::RetireWorkers)),
+                Step::Workers => (Step::HandOn, Some(Act::CloseSenders)),
+                Step::HandOn => (Step::Withdrawal, Some(Act::Withdraw)),
+                Step::Withdrawal => (Step::Flush, None),
+                Step::Flush | Step::Over => (Step::Over, Some(Act::Leave)),
             };
-            if !is_through {
-                return None;
-            }
             (self.step, self.since) = (next, now);
             if act.is_some() {
                 return act;
             }
+        }
+        None
+    }
+
+    fn is_through(&self, facts: &Facts, now: Time) -> bool {
+        let waited = now.saturating_sub(self.since);
+        let (gives_up, must_close) = (now >= self.patience_ends, now >= self.service_ends);
+        // A node that was alone may have met another one since the first step.
+        let is_done = facts.is_drained && !facts.is_in_view;
+        match self.step {
+            Step::View => !facts.is_in_view || must_close,
+            Step::Copies => facts.has_moved || must_close,
+            Step::Work => facts.has_finished_work || gives_up,
+            Step::Readers => facts.has_delivered || gives_up,
+            Step::Senders => facts.has_forwarded || waited >= STUCK_AFTER || must_close,
+            Step::StuckSenders => facts.has_forwarded || must_close,
+            Step::Others => facts.others_have_handed_on || gives_up,
+            Step::Tunnels => !facts.has_tunnels || must_close,
+            Step::Callers => !facts.has_callers || must_close,
+            Step::Workers => !facts.has_busy_workers || must_close,
+            Step::HandOn => !facts.has_publishers && is_done,
+            Step::Withdrawal => facts.is_interest_known || waited >= WITHDRAWAL_TIMEOUT,
+            Step::Flush => facts.sent_away && is_done,
+            Step::Over => false,
         }
     }
 
@@ -107,10 +180,18 @@ impl Steps {
     pub fn waits_for(&self) -> &'static str {
         match self.step {
             Step::View => "other nodes to choose new owners",
-            Step::HandOn => "other nodes to take this node's messages",
+            Step::Copies | Step::Senders | Step::HandOn => {
+                "other nodes to take this node's messages"
+            }
+            Step::Work => "running jobs and requests",
+            Step::Readers | Step::Flush => "its subscribers to read their messages",
+            Step::StuckSenders => {
+                "room for its senders' messages, in a full queue or at a slow node"
+            }
             Step::Others => "messages of other nodes that are leaving",
+            Step::Tunnels => "a pause in its tunnels",
+            Step::Callers | Step::Workers => "the last replies",
             Step::Withdrawal => "other nodes to remove its subscriptions",
-            Step::Flush => "its subscribers to read their messages",
             Step::Over => "",
         }
     }
@@ -118,44 +199,83 @@ impl Steps {
 
 #[cfg(test)]
 mod tests {
+    use super::Act::*;
     use super::*;
 
-    const NOTHING_YET: Facts = Facts {
-        is_in_view: true,
-        has_publishers: true,
-        is_drained: false,
-        others_have_handed_on: false,
-        is_interest_known: false,
-        sent_away: false,
+    const ALL_DONE: Facts = Facts {
+        is_in_view: false,
+        has_moved: true,
+        has_finished_work: true,
+        has_delivered: true,
+        has_forwarded: true,
+        others_have_handed_on: true,
+        has_tunnels: false,
+        has_callers: false,
+        has_busy_workers: false,
+        has_publishers: false,
+        is_drained: true,
+        is_interest_known: true,
+        sent_away: true,
     };
 
+    /// The second of a drain of 30 s in which each of these happens, if one fact never changes.
+    fn check<const N: usize>(change: fn(&mut Facts), expected: [(Act, Option<u64>); N]) {
+        let mut steps = Steps::begin(Time::ZERO).within(Time::from_secs(30));
+        let (mut facts, mut acts) = (ALL_DONE, Vec::new());
+        change(&mut facts);
+        for second in 0..=30 {
+            while let Some(act) = steps.advance(&facts, Time::from_secs(second)) {
+                acts.push((act, second));
+            }
+        }
+        for (act, second) in expected {
+            let seconds = acts.iter().filter(|it| it.0 == act).map(|it| it.1);
+            assert_eq!(
+                Vec::from_iter(seconds),
+                second.as_slice(),
+                "{act:?} {facts:?}"
+            );
+        }
+    }
+
     #[test]
-    fn each_step_waits_for_its_condition_and_then_acts_once() {
-        let mut facts = NOTHING_YET;
-        let mut steps = Steps::begin(Time::ZERO);
-        assert_eq!(steps.advance(&facts, Time::ZERO), None);
-        facts.is_in_view = false;
-        facts.is_drained = true;
-        assert_eq!(steps.advance(&facts, Time::ZERO), None);
-        facts.has_publishers = false;
-        assert_eq!(
-            steps.advance(&facts, Time::ZERO),
-            Some(Act::AnnounceHandOff)
+    fn a_node_with_nothing_left_leaves_at_once() {
+        check(|_| {}, [(StopSenders, None), (Leave, Some(0))]);
+    }
+
+    #[test]
+    fn a_node_serves_while_it_waits_and_gives_up_in_time() {
+        let in_time = [(CloseTunnels, Some(25)), (Leave, Some(25))];
+        check(|it| it.has_finished_work = false, in_time);
+        check(|it| it.has_delivered = false, in_time);
+        check(|it| it.others_have_handed_on = false, in_time);
+        check(|it| it.has_moved = false, [(CloseTunnels, Some(29))]);
+        check(
+            |it| it.has_forwarded = false,
+            [(StopSenders, Some(1)), (CloseTunnels, Some(29))],
         );
+        check(|it| it.has_tunnels = true, [(CloseCallers, Some(29))]);
+        check(|it| it.has_callers = true, [(RetireWorkers, Some(29))]);
+        check(|it| it.has_busy_workers = true, [(CloseSenders, Some(29))]);
+        check(|it| it.is_interest_known = false, [(Leave, Some(2))]);
+    }
+
+    #[test]
+    fn no_time_limit_lets_a_node_withdraw_with_its_data() {
+        check(|it| it.is_in_view = true, [(Withdraw, None)]);
+        check(|it| it.is_drained = false, [(Withdraw, None)]);
+        check(|it| it.has_publishers = true, [(Withdraw, None)]);
+        check(
+            |it| it.sent_away = false,
+            [(Withdraw, Some(0)), (Leave, None)],
+        );
+    }
+
+    #[test]
+    fn a_node_that_was_alone_stays_if_it_meets_another_at_the_end() {
+        let (mut steps, mut facts) = (Steps::begin(Time::ZERO), ALL_DONE);
+        while steps.advance(&facts, Time::ZERO) != Some(Withdraw) {}
+        facts.is_in_view = true;
         assert_eq!(steps.advance(&facts, Time::ZERO), None);
-        facts.others_have_handed_on = true;
-        assert_eq!(steps.advance(&facts, Time::ZERO), Some(Act::Withdraw));
-        assert_eq!(steps.advance(&facts, Time::ZERO), None);
-        facts.sent_away = true;
-        assert_eq!(steps.advance(&facts, Time::ZERO), None);
-        let later = WITHDRAWAL_TIMEOUT;
-        let has_met_another = Facts {
-            is_in_view: true,
-            ..facts
-        };
-        assert_eq!(steps.advance(&has_met_another, later), None);
-        assert_eq!(steps.advance(&facts, later), Some(Act::Leave));
-        assert_eq!(steps.advance(&facts, later), None);
-        assert_eq!(steps.waits_for(), "");
     }
 }

@@ -5,6 +5,7 @@ mod announcements;
 mod explain;
 mod groups;
 mod last_values;
+mod leaving;
 mod links;
 mod moves;
 mod publishers;

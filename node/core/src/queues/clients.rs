@@ -144,7 +144,7 @@ impl Queues {
     pub fn handle_puller_opened(&mut self, client: ClientId, queue: Bytes, now: Time) {
         self.enter(now);
         let context = &mut self.context;
-        self.workers.work_silently(context, client, queue);
+        self.workers.pull(context, client, queue);
         self.dispatch_local();
     }
 
@@ -234,10 +234,10 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// Whether a client has no task.
+    /// Whether a client has no task that its connection must stay open for.
     pub fn is_idle(&self, client: ClientId) -> bool {
         // Tasks that stay on the disk need no worker to finish them first.
-        self.in_flight_of(client) == 0 || self.context.mesh.stops_on_disk()
+        !self.workers.is_awaited(client) || self.context.mesh.stops_on_disk()
     }
 
     /// The groups of which a client of this node has a message that is not late.

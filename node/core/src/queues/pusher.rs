@@ -41,6 +41,8 @@ pub(super) struct Pushes {
     counts: Counts,
     /// The node's clients are being disconnected.
     is_withdrawn: bool,
+    /// The number of the last task at [`Pushes::mark`].
+    marked: u64,
 }
 
 impl Pushes {
@@ -57,6 +59,23 @@ impl Pushes {
     /// that.
     pub(super) fn is_idle(&self) -> bool {
         self.budget.len() == 0 || !self.is_withdrawn && self.budget.are_all_awaited()
+    }
+
+    /// Marks the tasks that are uncommitted now.
+    pub(super) fn mark(&mut self) {
+        let newest = self.queues.values().filter_map(Outgoing::newest);
+        self.marked = newest.max().unwrap_or(0);
+    }
+
+    /// For each marked task that is still uncommitted, its PUSH socket, if it comes from one.
+    pub(super) fn marked(&self) -> impl Iterator<Item = Option<ClientId>> {
+        let queues = self.queues.values();
+        queues
+            .flat_map(|it| it.up_to(self.marked))
+            .map(|it| match it.source {
+                Source::Pusher(client) => Some(client),
+                _ => None,
+            })
     }
 
     pub(super) fn open(&mut self, client: ClientId) {

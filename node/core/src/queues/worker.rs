@@ -2,6 +2,7 @@
 
 mod client;
 mod elsewhere;
+mod leaving;
 mod registering;
 mod relayed;
 mod reports;
@@ -12,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use self::client::Worker;
+pub(super) use self::leaving::Stage;
 use self::relayed::Relay;
 use self::reports::{Key, Reports, send_failed};
 use self::unmatched::Unmatched;
@@ -39,8 +41,7 @@ pub(super) struct Workers {
     progressed: BTreeSet<ClientId>,
     /// Workers with tasks that are held back.
     isolating: BTreeSet<ClientId>,
-    /// The node is about to stop, so its workers get no more tasks.
-    is_leaving: bool,
+    stage: Stage,
     /// The node has not caught up after a pause, so its workers get no tasks.
     is_held: bool,
 }
@@ -97,15 +98,6 @@ impl Workers {
         worker.map(|it| it.backlog().stats()).unwrap_or_default()
     }
 
-    /// Whether no worker has a task and no outcome waits.
-    pub(super) fn are_idle(&self) -> bool {
-        !self.have_tasks() && !self.reports.has_done() && self.relay.is_empty()
-    }
-
-    pub(super) fn have_tasks(&self) -> bool {
-        self.clients.values().any(|it| it.busy() > 0)
-    }
-
     /// Does everything whose time has come.
     pub(super) fn check(&mut self, context: &mut Context) {
         self.check_held(context);
@@ -119,6 +111,7 @@ impl Workers {
     /// An owner has an idle worker for the tasks that a silent one does not read.
     pub(super) fn handle_recall(&mut self, context: &mut Context, key: Key) {
         let (owner, queue, client) = &key;
+        let is_closed = self.is_closed(*client, queue);
         let Some(worker) = self.clients.get_mut(client) else {
             return;
         };
@@ -126,7 +119,7 @@ impl Workers {
             return;
         };
         // The owner would mark tasks that are missing in a registration, so this comes first.
-        let registration = worker.registration(key.clone(), self.is_leaving || self.is_held);
+        let registration = worker.registration(key.clone(), is_closed);
         self.reports.send_one(context, *owner, registration);
         for id in &tasks {
             worker.end(*id);
@@ -195,9 +188,10 @@ impl Workers {
         seq: u64,
         tasks: Vec<Carried>,
     ) {
+        let is_closed = self.is_closed(client, &queue);
         let worker = self.clients.get_mut(&client);
         let worker = worker.and_then(|it| it.admit(context, from, &queue, seq).then_some(it));
-        let Some(worker) = worker.filter(|_| !self.is_held && !self.is_leaving) else {
+        let Some(worker) = worker.filter(|_| !is_closed) else {
             let tasks = tasks.into_iter().map(|task| task.id).collect();
             let unseen = Failure::new(FailureKind::Unseen, "");
             send_failed(context, (from, queue, client), tasks, unseen);
@@ -399,7 +393,11 @@ impl Workers {
         worker.return_held(context, client, |_, _| true);
         self.unmatched.forget_claims(client);
         let (queues, why) = worker.crash();
-        for (queue, tasks) in queues {
+        for (queue, mut tasks) in queues {
+            if self.stage == Stage::Retiring {
+                // The node has ended the connection, so neither worker nor task is to blame.
+                tasks.clear();
+            }
             let owner = context.owner_of(&queue);
             let key = (owner, queue.clone(), client);
             self.reports.cancel_update(&key);

@@ -151,7 +151,7 @@ impl Majordomo {
                     (None, _) => {}
                 }
                 let stays = match is_ready {
-                    true => !workers.is_leaving || workers.in_flight_of(client) > 0,
+                    true => !workers.is_retiring || workers.in_flight_of(client) > 0,
                     false => !context.mesh.live().is_empty(),
                 };
                 if !(is_dismissed || id.is_some() && stays) {
@@ -162,7 +162,7 @@ impl Majordomo {
             // READY is allowed once on a connection, and not for a service of the broker itself.
             WorkerCommand::Ready { service }
                 if wrong_worker_name(&service).is_none()
-                    && !workers.is_leaving
+                    && !workers.is_retiring
                     && !workers.contains(client) =>
             {
                 let due = context.now + format.interval();
@@ -215,7 +215,7 @@ impl Majordomo {
 
     /// The node is about to stop. Disconnects workers without a request now, and the others after
     /// their reply.
-    pub(super) fn handle_leaving(&mut self, context: &mut Context, workers: &mut Workers) {
+    pub(super) fn handle_retiring(&mut self, context: &mut Context, workers: &mut Workers) {
         let clients: BTreeSet<ClientId> = self.timers.iter().map(|(_, client)| *client).collect();
         for client in clients {
             if workers.in_flight_of(client) == 0

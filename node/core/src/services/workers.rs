@@ -115,7 +115,9 @@ pub(super) struct Workers {
     /// The last requests whose replies were reported to other nodes.
     answered: Recent<RequestId>,
     /// The node is about to stop, so its workers get no more requests.
-    pub(super) is_leaving: bool,
+    pub(super) is_retiring: bool,
+    /// The node drains. Its workers go on, unless they move to another node.
+    is_leaving: bool,
 }
 
 impl Queued {
@@ -227,6 +229,9 @@ impl Workers {
         service: Bytes,
         credit: u32,
     ) {
+        if self.is_leaving && client.is_internal() {
+            return;
+        }
         self.release_late(context, client, &service);
         let worker = self.workers.entry(client).or_default();
         let before = worker.services.get(&service).map(|it| it.credit);
@@ -250,7 +255,7 @@ impl Workers {
             }
         });
         served.credit = credit;
-        if before != Some(credit) && !self.is_leaving {
+        if before != Some(credit) && !self.is_retiring {
             let registration = served.registration(client, &service);
             // The registration includes the free credit.
             self.free.remove(&(served.owner, service.clone(), client));
@@ -266,7 +271,7 @@ impl Workers {
             worker,
             service: Bytes::copy_from_slice(service),
         });
-        if !self.stop_serving(context, client, service) && !is_known {
+        if !self.stop_serving(context, client, service) && !is_known && !self.is_leaving {
             context.refuse(client, &Wrong::plain("it does not serve this".into()));
         }
     }
@@ -318,7 +323,7 @@ impl Workers {
 
     fn accept(&mut self, context: &mut Context, work: Work) {
         let (worker, service) = (work.worker, work.service);
-        let is_open = !self.is_leaving;
+        let is_open = !self.is_retiring;
         match self.service(worker, &service).filter(|_| is_open) {
             Some(served) => {
                 served.queue.push_back(work.request);

@@ -10,6 +10,7 @@ mod control;
 mod crashes;
 mod full_queues;
 mod isolation;
+mod leaving;
 mod notices;
 mod operations;
 mod outages;

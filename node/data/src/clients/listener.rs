@@ -16,7 +16,7 @@ use super::sniff::{Protocol, SNIFF_BYTES, is_tls, sniff};
 use super::socket_types::admit;
 use super::{http, session};
 use crate::driver::web::WebInfo;
-use crate::driver::{Crossing, Driver, EndpointState, Phase, frame_limits};
+use crate::driver::{Crossing, DrainPhase, Driver, EndpointState, Phase, frame_limits};
 use crate::keys::PublicKey;
 use crate::listen::Listener;
 use crate::metrics::DENIED;
@@ -142,11 +142,11 @@ async fn serve(
     Err(session::run(driver, shaken).await)
 }
 
-/// Waits until the node has joined. Fails if it stops.
+/// Waits until the node has joined. Fails in the last step of its drain.
 pub(super) async fn await_ready(driver: &Driver) -> Result<(), CloseReason> {
     let mut phase = driver.phase.clone();
     match phase.wait_for(|phase| *phase != Phase::Joining).await {
-        Ok(phase) if *phase == Phase::Ready => Ok(()),
+        Ok(_) if driver.accepts_clients() => Ok(()),
         Ok(_) => Err(CloseReason::Leaving),
         Err(_) => Err(CloseReason::Io),
     }
@@ -222,6 +222,7 @@ async fn shake_hands(
     }
     let shaken = async {
         let pending = Pending::receive(&mut stream, &policy).await?;
+        let pending = pass_drain(driver, pending, &mut stream, endpoint).await?;
         let rule = guard.rule_at(pending.key(), endpoint.map(|it| &it.config));
         if let Some((right, name)) = rule.and_then(|rule| denied(&rule, &pending)) {
             count_denial(driver, peer, right, &name);
@@ -259,6 +260,28 @@ async fn shake_hands(
         Err(_) => return Err(CloseReason::HandshakeTimeout),
     };
     Err(refuse(driver, peer, endpoint, error).await)
+}
+
+/// Keeps out the sockets that a drain has sent away. A client gets no answer to its handshake, so
+/// that its messages stay in its own queue: it would take a close for a wrong key.
+async fn pass_drain(
+    driver: &Driver,
+    pending: Pending,
+    stream: &mut Stream,
+    endpoint: Option<&Rc<EndpointState>>,
+) -> Result<Pending, HandshakeError> {
+    if driver.drain_phase() == DrainPhase::Running {
+        return Ok(pending);
+    }
+    let socket_type = zmesh_core::text::of(&pending.property("Socket-Type").unwrap_or_default());
+    if pending.property(UPLINK).is_some() {
+        pending.refuse(stream, "the node is stopping").await?;
+    } else if driver.is_closed_to(&socket_type, endpoint.map(Rc::as_ref)) {
+        tokio::time::sleep(driver.limits.handshake_timeout * 3 / 4).await;
+    } else {
+        return Ok(pending);
+    }
+    Err(std::io::Error::from(std::io::ErrorKind::ConnectionAborted).into())
 }
 
 /// Reports a failed handshake.

@@ -3,11 +3,15 @@
 
 mod ahead;
 mod alive;
+mod arrivals;
+mod calling;
 mod closing;
 mod excess;
 mod lifecycle;
+mod pulling;
 mod reading;
 mod receipts;
+mod tasks;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -21,9 +25,13 @@ use zmesh_core::stats::Amount;
 
 use self::ahead::Ahead;
 use self::alive::HELD_PONG_EVERY;
+use self::arrivals::Arrivals;
+use self::calling::Caller;
 use self::closing::Moving;
 use self::lifecycle::{report_disconnected, subscription};
+use self::pulling::Pulling;
 use self::receipts::Receipts;
+use self::tasks::Tasks;
 use super::adapter::{Export, Import};
 use super::listener::Shaken;
 use crate::driver::frame_limits;
@@ -92,9 +100,14 @@ struct Session<'a> {
     has_subscribed: bool,
     /// The routing id of its socket, or a unique one.
     identity: Vec<u8>,
-    /// Tasks in the pipe: the position of their end in all bytes so far, and how many of their
-    /// bytes are not written yet.
-    tasks: VecDeque<(u64, usize)>,
+    tasks: Tasks,
+    /// Whether its PONG shows that the program has the messages before the PING.
+    gives_receipts: bool,
+    /// Set if it gets only tasks, and gives receipts.
+    pulling: Option<Pulling>,
+    /// Set for a plain requester.
+    caller: Option<Caller>,
+    arrivals: Arrivals,
     /// Set while the node is stopping: when a publisher that is still connected will be closed.
     close_at: Option<Instant>,
     /// Set while the node is stopping: how many messages a publisher had sent, and until when the
@@ -151,6 +164,9 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
     };
     connections.inspect(|it| it.set(it.get() - 1));
     session.give_up_unwritten();
+    if session.pipe.peer_has_ended() {
+        session.report_written_tasks();
+    }
     if reason == CloseReason::Leaving && driver.read(|core| core.services().asks(session.id)) {
         session.report_unanswered();
     }
@@ -168,6 +184,7 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
 impl<'a> Session<'a> {
     fn new(driver: &'a Driver, info: &ClientInfo, pipe: Pipe, answers_pings: bool) -> Self {
         let (id, endpoint) = (driver.next_client(), info.endpoint.as_ref());
+        let gives_receipts = answers_pings && info.web.is_none();
         let is_post = info
             .web
             .as_ref()
@@ -204,7 +221,11 @@ impl<'a> Session<'a> {
             receipts: Receipts::default(),
             has_subscribed: !info.kind.subscribes(),
             identity: format!("{:016x} {}", driver.me.instance.0, id.0).into_bytes(),
-            tasks: VecDeque::new(),
+            tasks: Tasks::default(),
+            gives_receipts,
+            pulling: (gives_receipts && info.kind.pulls()).then(Pulling::default),
+            caller: info.is_caller().then(Caller::default),
+            arrivals: Arrivals::default(),
             close_at: None,
             last_message: None,
             moving: Moving::Never,
@@ -233,6 +254,7 @@ impl<'a> Session<'a> {
         loop {
             let is_within_budget = self.may_read();
             self.hold.set_throttled(!is_within_budget);
+            self.handle.parting.is_throttled.set(!is_within_budget);
             let fits = self.hold.may_grow()?;
             let may_read = is_within_budget && fits;
             let may_have_more = !self.fill().is_all;
@@ -240,6 +262,9 @@ impl<'a> Session<'a> {
             if is_written.is_err() {
                 self.read_rest().await?;
             }
+            self.review_backlog();
+            self.review_calling();
+            self.return_tasks()?;
             if is_written? && may_have_more && self.fill().is_any {
                 writes += 1;
                 if writes % WRITES_PER_TURN == 0 {
@@ -252,6 +277,8 @@ impl<'a> Session<'a> {
                 continue;
             }
             self.half_close(may_read)?;
+            // A Unix socket that refuses writes has nothing to read but its end.
+            let may_read = may_read && (self.half_closed() || !self.has_last_reply());
             let (handle, closing_at) = (Rc::clone(&self.handle), self.closing_deadline());
             let reads_ahead = !may_read && fits && self.ahead.is_reading();
             tokio::select! {
@@ -270,7 +297,7 @@ impl<'a> Session<'a> {
                 _ = progress.tick(), if self.hold.is_large() => self.hold.check(may_read)?,
                 _ = check.tick() => self.keep_alive(may_read)?,
                 _ = held.tick(), if !may_read => self.answer_held()?,
-                _ = receipts.tick(), if self.receipts.is_waiting() => self.check_receipts(),
+                _ = receipts.tick(), if self.awaits_acks() => self.check_receipts(),
                 _ = arrival.tick(), if self.is_arriving() => self.check_arrival(),
                 () = until(closing_at) => {}
             }
@@ -292,7 +319,7 @@ impl<'a> Session<'a> {
 
     /// Writes once. Returns whether everything is written.
     fn write(&mut self) -> Result<bool, CloseReason> {
-        let all = self.pipe.write()?;
+        let (all, mut has_new_span) = (self.pipe.write()?, false);
         let mut left = self.handle.unwritten.get();
         while let Some((end, messages, bytes)) = self.unwritten.front().copied()
             && end <= self.pipe.written()
@@ -301,33 +328,15 @@ impl<'a> Session<'a> {
             left.messages -= u64::from(messages);
             left.bytes -= bytes as u64;
             self.receipts.push(self.pipe.sent(), || self.driver.now());
+            has_new_span |= self.arrivals.push(self.pipe.sent(), messages.into());
         }
         self.handle.unwritten.set(left);
+        if has_new_span {
+            self.check_arrivals_if_due();
+        }
         self.end_written_tasks();
         self.ask_after_write();
         Ok(all)
-    }
-
-    /// Reports written bytes of tasks, because a silent worker's task is done when it is written.
-    fn end_written_tasks(&mut self) {
-        let (mut written, so_far) = (0, self.pipe.written());
-        // Parts of tasks are reported, too, because a large one takes time.
-        while let Some((end, left)) = self.tasks.front_mut() {
-            let still = (*left).min(end.saturating_sub(so_far) as usize);
-            if still > 0 && self.export.is_some() {
-                // The pipe has other bytes than the core gave, so only whole segments count.
-                break;
-            }
-            written += *left - still;
-            *left = still;
-            if still > 0 {
-                break;
-            }
-            self.tasks.pop_front();
-        }
-        if written > 0 {
-            self.driver.handle(Input::TasksWritten(self.id, written));
-        }
     }
 
     /// The client has disconnected. Unwritten messages no longer count as delivered.
@@ -343,6 +352,8 @@ impl<'a> Session<'a> {
         let is_early = self.responds_at.is_some_and(|at| Instant::now() < at);
         if !self.has_subscribed || is_early && !self.may_read() {
             return taken;
+        } else if self.pulling.is_some() {
+            return self.fill_window();
         }
         let Self {
             driver,
@@ -354,7 +365,9 @@ impl<'a> Session<'a> {
         let woken = driver.woken_clients.get();
         driver.input(|core, now| {
             // Tasks in the pipe cannot be recalled from a silent worker.
-            while pipe.has_room() && (self.tasks.is_empty() || !core.queues().is_silent(*id)) {
+            while pipe.has_room()
+                && (self.tasks.unwritten.is_empty() || !core.queues().is_silent(*id))
+            {
                 let segment = core.take_segment(*id, now);
                 taken.is_all = segment.is_none();
                 let Some(segment) = segment else { break };
@@ -372,7 +385,7 @@ impl<'a> Session<'a> {
                         self.handle.unwritten.set(left);
                     }
                     Segment::Replies(_) => {}
-                    Segment::Tasks(_) => self.tasks.push_back((end, bytes)),
+                    Segment::Tasks(_) => self.tasks.unwritten.push_back((end, bytes)),
                 }
                 taken.is_any = true;
             }
@@ -382,6 +395,8 @@ impl<'a> Session<'a> {
         if taken.is_any && matches!(self.kind, ClientKind::DialedRouter { .. }) {
             self.replies_before = Some(self.handle.received_messages.get());
             self.ask_for_successor();
+        } else if taken.is_any && self.caller.is_some() {
+            self.note_replies(taken.is_all);
         }
         taken
     }

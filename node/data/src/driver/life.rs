@@ -1,17 +1,12 @@
 //! Runs the node's [`Life`](zmesh_core::life::Life), and passes its events to the other threads.
 
 use zmesh_core::core::{Core, Move};
-use zmesh_core::life::{Act, Connections, Event};
+use zmesh_core::life::Event;
 use zmesh_core::mesh::{Time, Topology};
 use zmesh_gossip::{Role, Standby};
 
-use super::{DrainPhase, Driver, Handle, Phase};
+use super::{DrainPhase, Driver, Phase};
 use crate::report::EventKind;
-
-/// How long to wait for a client to close after it was sent everything. Its host must have all data
-/// before this process ends: if the client sends anything later, the operating system drops what it
-/// has not delivered.
-const CLOSE_TIMEOUT: Time = Time::from_secs(2);
 
 impl Driver {
     pub(crate) fn handle_topology(&self, topology: Topology) {
@@ -20,10 +15,10 @@ impl Driver {
         self.due.notify_one();
     }
 
-    /// Starts to drain: publishers are disconnected. `drained` is notified at the end.
-    pub fn leave(&self) {
-        self.input(|core, now| self.life.borrow_mut().leave(core, now));
-        self.enter(DrainPhase::Leaving);
+    /// Starts a drain that may take this long. `drained` is notified at the end.
+    pub fn leave(&self, timeout: Time) {
+        self.input(|core, now| self.life.borrow_mut().leave(core, timeout, now));
+        self.enter(DrainPhase::Serving);
         self.gossip.set_leaving();
         self.due.notify_one();
     }
@@ -40,7 +35,7 @@ impl Driver {
     pub(crate) fn poll_life(&self) {
         let mut life = self.life.borrow_mut();
         while let Some(event) =
-            self.input(|core, now| life.poll(core, |_| self.connections(now), now))
+            self.input(|core, now| life.poll(core, |core| self.connections(core, now), now))
         {
             match event {
                 Event::Joined { is_complete: false } => tracing::warn!(
@@ -49,7 +44,7 @@ impl Driver {
                 ),
                 Event::Role { old, new } => {
                     self.gossip.set_role(new);
-                    if self.drain_phase.get() == DrainPhase::Running {
+                    if self.drain_phase() == DrainPhase::Running {
                         log_role(old, new);
                     }
                 }
@@ -58,9 +53,7 @@ impl Driver {
                     self.uplink.borrow().joined.notify_one();
                 }
                 Event::Ready => self.become_ready(),
-                Event::Drain(Act::AnnounceHandOff) => self.gossip.set_handed_off(),
-                Event::Drain(Act::Withdraw) => self.enter(DrainPhase::Withdrawn),
-                Event::Drain(Act::Leave) => self.drained.notify_one(),
+                Event::Drain(act) => self.perform(act),
                 _ => {}
             }
         }
@@ -71,6 +64,7 @@ impl Driver {
             let is_joining = *phase == Phase::Joining;
             if is_joining {
                 *phase = Phase::Ready;
+                self.draining.was_ready.set(true);
                 let (name, events) = (&self.me.name, &self.events);
                 events.emit(
                     EventKind::NodeReady,
@@ -81,25 +75,6 @@ impl Driver {
             }
             is_joining
         });
-    }
-
-    fn connections(&self, now: Time) -> Connections {
-        let clients = self.clients.borrow();
-        let is_flushed = |handle: &Handle| {
-            let half_closed = handle.half_closed.get();
-            handle.arrived.get() && half_closed.is_some_and(|at| now >= at + CLOSE_TIMEOUT)
-        };
-        Connections {
-            has_publishers: clients.values().any(|it| it.kind.only_sends()),
-            are_flushed: clients.values().all(|it| is_flushed(&it.handle)),
-        }
-    }
-
-    fn enter(&self, phase: DrainPhase) {
-        self.drain_phase.set(phase.max(self.drain_phase.get()));
-        for client in self.clients.borrow().values() {
-            client.handle.wake.notify_one();
-        }
     }
 }
 

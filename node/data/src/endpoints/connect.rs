@@ -14,7 +14,7 @@ use zmesh_core::text;
 use super::dial::{Hosts, dial};
 use super::{FIRST_PAUSE, LAST_PAUSE, loops, report_error};
 use crate::clients::{self, Shaken};
-use crate::driver::{Crossing, Driver, EndpointState, Phase, State};
+use crate::driver::{Crossing, DrainPhase, Driver, EndpointState, Phase, State};
 use crate::keys::KeyPair;
 use crate::settings::{ENDPOINT_CREDIT, SocketType};
 use crate::zmtp::CloseReason;
@@ -93,10 +93,10 @@ pub(super) async fn run(
     if let Some(address) = &address {
         driver.input(|core, now| core.endpoints(now).stand(address));
     }
-    let mut phase = driver.phase.clone();
+
     tokio::select! {
         () = direct(&driver, &endpoint, address.as_deref(), &duty) => {}
-        _ = phase.wait_for(|it| *it == Phase::Leaving) => {}
+        () = driver.until_drain(DrainPhase::Senders) => {}
         _ = stopped.changed() => {}
     }
     duty.send_replace(Duty::End);
@@ -161,6 +161,10 @@ impl Dialer {
             .await
             .is_ok_and(|it| *it == Duty::Connect)
         {
+            let socket_type = self.endpoint.config.socket.map_or("", SocketType::name);
+            if driver.is_closed_to(socket_type, Some(&self.endpoint)) {
+                break;
+            }
             let opened = tokio::select! {
                 biased;
                 _ = duty.wait_for(|it| *it != Duty::Connect) => continue,

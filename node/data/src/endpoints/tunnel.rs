@@ -17,7 +17,7 @@ use zmesh_core::output::TunnelId;
 use self::connection::{carry, configure};
 use self::loops::{LOOP, fingerprint};
 use super::{REMOVAL_TIMEOUT, bind, connect};
-use crate::driver::{Driver, EndpointState, Phase, State};
+use crate::driver::{DrainPhase, Driver, EndpointState, Phase, State};
 use crate::listen::Bound;
 use crate::zmtp::stream::{Peer, Stream};
 
@@ -49,7 +49,7 @@ pub(super) async fn run(
     tokio::select! {
         () = listen(&driver, &tunnel, bound), if !tunnel.connects() => {}
         () = report_offer(&driver, &tunnel), if tunnel.connects() => {}
-        _ = phase.wait_for(|it| *it == Phase::Leaving) => {}
+        () = driver.until_drain(DrainPhase::Tunnels) => {}
         _ = stopped.changed() => {}
     }
     tunnel.is_removed.set(true);

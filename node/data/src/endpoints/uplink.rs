@@ -55,7 +55,7 @@ pub(crate) async fn keep_uplink(driver: Rc<Driver>) {
     }
     spawn_local(become_ready(Rc::clone(&driver)));
     let mut dialer = Dialer::new(Rc::clone(&driver), texts);
-    while driver.drain_phase.get() != DrainPhase::Withdrawn {
+    while driver.drain_phase() != DrainPhase::Withdrawn {
         let pause = match holds(&driver) {
             true => dialer.connect().await,
             false if *phase.borrow() == Phase::Joining => STARTING_EVERY,
@@ -166,7 +166,7 @@ impl Dialer {
             driver.input(Core::stay_at_hub_node);
         } else if !is_moving {
             let is_news = !std::mem::replace(&mut self.is_down, true);
-            if is_news && driver.drain_phase.get() == DrainPhase::Running {
+            if is_news && driver.drain_phase() == DrainPhase::Running {
                 tracing::warn!(error, "the uplink is down");
             }
             driver.uplink.borrow_mut().last_error = Some(error);

@@ -278,6 +278,21 @@ impl Pipe {
         self.stream.end();
     }
 
+    /// Holds the last short TCP segment back, so that it carries the end of the connection.
+    pub(crate) fn cork(&self) {
+        #[cfg(target_os = "linux")]
+        if let Some(stream) = self.stream.stream() {
+            // A Unix socket has no segments.
+            let _ = stream.socket().set_tcp_cork(true);
+        }
+    }
+
+    /// Lets all further writes of the peer fail. Returns `false` unless this is a Unix socket.
+    pub(crate) fn refuse_writes(&self) -> bool {
+        let ipc = self.stream.stream().filter(|it| it.as_tcp().is_none());
+        ipc.is_some_and(|it| it.socket().shutdown(std::net::Shutdown::Read).is_ok())
+    }
+
     /// Whether a write has room for more slices.
     pub(crate) fn has_room(&self) -> bool {
         self.out.len() < WRITE_SLICES && self.out_bytes < self.stream.write_bytes()

@@ -49,7 +49,7 @@ class Link:
         self._turns, self._stagger = Turns(nodes), FIRST_STAGGER_SECONDS
         self._dialing: dict[Endpoint, Channel] = {}
         self._failed: set[Endpoint] = set()
-        # An unreachable node, which is used if this round finds no better one.
+        # A node that is not ready, which is used if this round finds no better one.
         self._fallback: Channel | None = None
         self._lingering: list[Connection] = []
         self._warnings: set[str] = set()
@@ -113,7 +113,7 @@ class Link:
             self._refusals.note_success(channel.endpoint)
         if channel.state.is_ready:
             self._use(channel)
-        elif channel.state is NodeState.UNREACHABLE and not self._fallback:
+        elif channel.state.is_last_resort and not self._fallback:
             self._fallback = channel
         else:
             channel.close()

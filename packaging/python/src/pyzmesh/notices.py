@@ -14,7 +14,7 @@ from .nodes import Nodes, Turns
 ASK, NOTICE = b"$zmesh.notices", b"$zmesh.notice"
 # A node has this time for its handshake and its first notice.
 ANSWER_SECONDS = HANDSHAKE_SECONDS + 1
-# The pause between two searches of a client whose node is unreachable.
+# The pause between two searches of a client whose node is not ready.
 SEARCH_SECONDS = 1.0
 
 
@@ -34,6 +34,11 @@ class NodeState(enum.Enum):
     @property
     def is_ready(self) -> bool:
         return self in (NodeState.READY, NodeState.OLD)
+
+    @property
+    def is_last_resort(self) -> bool:
+        """Whether the node serves a client that finds no ready one."""
+        return self in (NodeState.UNREACHABLE, NodeState.LEAVING)
 
     def after(self, message: Frames) -> "NodeState":
         """Later releases can add states, which change nothing."""
@@ -95,7 +100,7 @@ class Search:
         self._resume_at = 0.0
 
     def poll(self) -> Observer | None:
-        """Returns a node that is ready, or an unreachable one after a round without such a node."""
+        """Returns a node that is ready, or a last resort after a round without such a node."""
         if asked := self._asked:
             if (state := asked.state()) is NodeState.UNKNOWN:
                 return None
@@ -103,7 +108,7 @@ class Search:
             if state.is_ready:
                 self.stop()
                 return asked
-            if state is NodeState.UNREACHABLE and not self._fallback:
+            if state.is_last_resort and not self._fallback:
                 self._fallback = asked
             else:
                 asked.close()

@@ -146,7 +146,9 @@ class Publisher:
                 self._is_fallback = False
                 self._search.stop()
             return
-        if self._node and not (self._is_fallback and state is NodeState.UNREACHABLE):
+        if state.is_last_resort and not self._is_told_to_close():
+            self._is_fallback = True
+        elif self._node:
             self._move(now)
         _publishers.get().add(self)
         if not (found := self._search.poll()):
@@ -156,6 +158,10 @@ class Publisher:
         if self._node:
             self._move(now)
         self._choose(found)
+
+    def _is_told_to_close(self) -> bool:
+        """A leaving node sends a second subscription before it ends the connection."""
+        return self._subscribed is not None and sockets.is_readable(self._subscribed)
 
     def _move(self, now: float) -> None:
         self._hold_until = now + ORDER_SECONDS

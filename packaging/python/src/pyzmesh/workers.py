@@ -156,7 +156,7 @@ class Worker:
         self._is_steady = has_full_credit and not link.retired
 
     def _register(self, channel: Channel, is_due: bool) -> None:
-        if self._is_stopping or channel.state is NodeState.LEAVING:
+        if self._is_stopping:
             return self._registration.end(channel, channel.state is NodeState.LEAVING)
         credit = self._credit(channel)
         is_waiting = is_due and len(self._running) < self._concurrency

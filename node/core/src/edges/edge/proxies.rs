@@ -73,6 +73,10 @@ impl Proxies {
         self.all.values().any(Proxy::is_busy)
     }
 
+    pub(in crate::edges) fn has_jobs(&self) -> bool {
+        self.all.values().any(Proxy::has_jobs)
+    }
+
     pub(super) fn wake(&mut self, session: u64) {
         self.due.extend(self.by_session.get(&session));
     }

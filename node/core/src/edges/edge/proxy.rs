@@ -100,6 +100,15 @@ impl Proxy {
         }
     }
 
+    /// Whether its client acks tasks, and may still have some. Call it only in a drain.
+    pub(super) fn has_jobs(&self) -> bool {
+        self.is_busy() && self.acks()
+    }
+
+    fn acks(&self) -> bool {
+        self.registrations.values().any(|it| it.1.is_some())
+    }
+
     pub(super) fn close(&mut self) {
         self.phase = Phase::Closed;
     }
@@ -221,6 +230,7 @@ impl Proxy {
         flushed: Flushed,
     ) -> bool {
         let has_writes = number > flushed.up_to;
+        let must_retire = context.common.is_retiring || context.common.is_leaving && self.acks();
         let is_lost = self.phase == Phase::Retiring && !sessions.is_open(self.slot);
         match self.get.clone() {
             Some(_) if !self.is_busy() => return false,
@@ -249,9 +259,7 @@ impl Proxy {
                 }
             }
             None if is_lost => self.phase = Phase::Idle,
-            None if context.common.is_leaving && self.phase == Phase::Working => {
-                self.retire(sessions)
-            }
+            None if must_retire && self.phase == Phase::Working => self.retire(sessions),
             None => self.reopen(sessions, context.now),
         }
         let is_finishing = self.finish_formers(context, sessions, client);

@@ -43,6 +43,9 @@ struct Direct {
     bytes: usize,
     /// Number of flights without acked messages that a living node has yet to ack.
     unasked: u64,
+    /// The time of [`InFlight::mark`], and how many of these flights had begun by then.
+    marked_at: Option<Time>,
+    marked: u64,
 }
 
 impl InFlight {
@@ -148,6 +151,7 @@ impl InFlight {
     /// All batches for a flight are queued: it stays in flight until the last one is acked.
     pub(crate) fn begin_flight(&mut self, context: &mut Context, flight: Rc<Flight>) {
         self.direct.unasked += u64::from(!flight.is_acked_publish());
+        self.direct.marked += u64::from(self.is_marked(&flight));
         self.answer_if_due(context, &flight);
         if Rc::strong_count(&flight) > 1 {
             if let Source::Client { client, .. } = flight.source {
@@ -210,6 +214,7 @@ impl InFlight {
         };
         let (is_first, receivers) = (last == Stage::Sent, flight.receivers());
         self.direct.unasked -= u64::from(is_first && !flight.is_acked_publish());
+        self.direct.marked -= u64::from(is_first && self.is_marked(flight));
         match flight.source {
             Source::Client {
                 acked_on: Some(of_topic),
@@ -362,6 +367,21 @@ impl InFlight {
             DIRECT => (self.direct.messages, false),
             _ => self.outbox.standing(stream),
         }
+    }
+
+    /// Marks the messages that are in flight now.
+    pub(crate) fn mark(&mut self, now: Time) {
+        (self.direct.marked_at, self.direct.marked) = (Some(now), self.direct.unasked);
+    }
+
+    fn is_marked(&self, flight: &Flight) -> bool {
+        Some(flight.taken_at) <= self.direct.marked_at && !flight.is_acked_publish()
+    }
+
+    /// Whether a living node lacks any of them.
+    pub(crate) fn has_marked(&self) -> bool {
+        let mut undone = self.outbox.undone().filter(|it| !it.1.is_reached);
+        self.direct.marked > 0 || undone.any(|it| Some(it.1.taken_at) <= self.direct.marked_at)
     }
 
     /// Whether nothing is in flight, except acked messages if they are ignored.

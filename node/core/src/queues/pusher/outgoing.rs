@@ -125,6 +125,12 @@ impl Outgoing {
         self.tasks.iter().map(|it| it.task.number)
     }
 
+    pub(super) fn up_to(&self, number: u64) -> impl Iterator<Item = &Push> {
+        self.tasks
+            .iter()
+            .take_while(move |it| it.task.number <= number)
+    }
+
     /// The number of the last task.
     pub(super) fn newest(&self) -> Option<u64> {
         self.tasks.back().map(|it| it.task.number)

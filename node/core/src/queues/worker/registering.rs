@@ -13,6 +13,10 @@ use crate::wire::queues::Registration;
 /// the meantime.
 const SILENT_CREDIT: u32 = 100;
 
+/// The same for a PULL socket. As with the high-water mark of a PUSH socket, it keeps its turns in
+/// a burst until so many tasks wait for it.
+const PULL_CREDIT: u32 = 1000;
+
 impl Workers {
     /// A client joins a group. With a credit, it reports which messages it has done. Without one, a
     /// message is done when it is written. `sticky` keeps the messages of a topic together.
@@ -26,13 +30,13 @@ impl Workers {
     ) {
         let worker = self.clients.entry(client).or_default();
         let is_changed = worker.set_sticky(&queue, sticky);
-        match credit {
-            Some(credit) => {
-                worker.set_silent(&queue, false);
-                self.work(context, client, queue.clone(), credit);
-            }
-            None => self.work_silently(context, client, queue.clone()),
-        }
+        worker.set_silent(&queue, credit.is_none());
+        self.work(
+            context,
+            client,
+            queue.clone(),
+            credit.unwrap_or(SILENT_CREDIT),
+        );
         let worker = self.clients.entry(client).or_default();
         if worker.credits().get(&queue).is_none() {
             // The registration was refused.
@@ -42,8 +46,8 @@ impl Workers {
         }
     }
 
-    /// A client becomes a silent worker for a queue, which does not report outcomes.
-    pub(in crate::queues) fn work_silently(
+    /// A PULL socket becomes a silent worker for a queue, which does not report outcomes.
+    pub(in crate::queues) fn pull(
         &mut self,
         context: &mut Context,
         client: ClientId,
@@ -51,7 +55,7 @@ impl Workers {
     ) {
         let worker = self.clients.entry(client).or_default();
         worker.set_silent(&queue, true);
-        self.work(context, client, queue, SILENT_CREDIT);
+        self.work(context, client, queue, PULL_CREDIT);
     }
 
     /// A client becomes a worker for a queue, or changes its credit. If it repeats the command, it
@@ -118,12 +122,6 @@ impl Workers {
         }
     }
 
-    /// The node is about to stop.
-    pub(in crate::queues) fn handle_leaving(&mut self, context: &mut Context) {
-        self.is_leaving = true;
-        self.update_all(context);
-    }
-
     /// Other workers may have finished the tasks that have waited in this node's sockets during a
     /// pause. So all tasks go back to their owners until those have arrived.
     pub(in crate::queues) fn check_pause(&mut self, context: &mut Context) {
@@ -133,7 +131,7 @@ impl Workers {
         }
     }
 
-    fn update_all(&mut self, context: &mut Context) {
+    pub(super) fn update_all(&mut self, context: &mut Context) {
         for (client, worker) in &self.clients {
             self.reports.update_all(context, *client, worker);
         }
@@ -141,7 +139,7 @@ impl Workers {
 
     /// The current registration of a worker with an owner.
     pub(super) fn registration(&self, (owner, queue, client): Key) -> Registration {
-        let is_closed = self.is_leaving || self.is_held;
+        let is_closed = self.is_closed(client, &queue);
         match self.clients.get(&client) {
             Some(worker) => worker.registration((owner, queue, client), is_closed),
             None => Registration::end(queue, client, Vec::new(), 0),

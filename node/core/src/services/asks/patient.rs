@@ -11,7 +11,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::last_frame;
 
 use super::Asks;
-use crate::mesh::Time;
+use crate::mesh::{ClientId, Time};
 use crate::output::Output;
 use crate::services::context::Context;
 use crate::services::management::IS_SERVED;
@@ -88,6 +88,15 @@ impl Asks {
             Some((service, asks.next()?.since))
         });
         lines.collect()
+    }
+
+    /// The client of each request that was made by this time, and is not parked.
+    pub(in crate::services) fn running_since(&self, time: Time) -> impl Iterator<Item = ClientId> {
+        let asks = self.open.values();
+        let running = asks.filter(|it| it.patient.is_none() || it.owner.is_some());
+        running
+            .filter(move |it| it.since <= time)
+            .map(|it| it.client)
     }
 
     /// Whether a patient client may be read. One without requests gets its turn for longer, so that

@@ -71,7 +71,7 @@ impl Workers {
     fn pick_for(&mut self, context: &Context, direct: &Direct) -> Option<(ClientId, bool)> {
         let (service, requester) = (&direct.service, Instance(direct.id.requester));
         // The reply to a dead node would be dropped.
-        if self.is_leaving || context.needs_owner(service) || !context.mesh.is_live(requester) {
+        if self.is_retiring || context.needs_owner(service) || !context.mesh.is_live(requester) {
             return None;
         }
         let pool = self.pools.get_mut(service)?;
@@ -126,7 +126,7 @@ impl Workers {
 
     /// Tells the owner a worker's free credit.
     fn report(&mut self, context: &mut Context, client: ClientId, service: &Bytes) {
-        let is_registered = !self.is_leaving;
+        let is_registered = !self.is_retiring;
         let Some(served) = self.service(client, service).filter(|_| is_registered) else {
             return;
         };

@@ -81,12 +81,12 @@ impl LocalPools {
 impl Workers {
     /// Whether a worker of this node takes requests of a service.
     pub(in crate::services) fn serves(&self, service: &[u8]) -> bool {
-        !self.is_leaving && self.pools.0.contains_key(service)
+        !self.is_retiring && self.pools.0.contains_key(service)
     }
 
     /// The workers that take requests of a service.
     pub(in crate::services) fn list(&self, service: &Bytes) -> Vec<ClientId> {
-        let pool = self.pools.0.get(service).filter(|_| !self.is_leaving);
+        let pool = self.pools.0.get(service).filter(|_| !self.is_retiring);
         pool.into_iter().flat_map(|it| &it.all).copied().collect()
     }
 

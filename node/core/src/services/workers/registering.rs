@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::credit::FreeCredit;
 use super::{Workers, deregistration};
 use crate::command::MAX_CREDIT;
-use crate::mesh::Instance;
+use crate::mesh::{ClientId, Instance, Time};
 use crate::services::context::Context;
 use crate::services::links::Links;
 use crate::wire::services::Message;
@@ -19,7 +19,7 @@ impl Workers {
         for (service, served) in self
             .workers
             .values()
-            .filter(|_| !self.is_leaving)
+            .filter(|_| !self.is_retiring)
             .flat_map(|it| &it.services)
         {
             let credit = offers.entry(service.clone()).or_insert(0);
@@ -43,7 +43,7 @@ impl Workers {
                 let before = std::mem::replace(&mut served.owner, owner);
                 self.free.remove(&(before, service.clone(), *client));
                 context.send(before, deregistration(*client, service));
-                if !self.is_leaving {
+                if !self.is_retiring {
                     let registration = served.registration(*client, service);
                     context.send(owner, Message::Registration(registration));
                 }
@@ -51,9 +51,30 @@ impl Workers {
         }
     }
 
-    /// The node is about to stop. Removes the registrations of its workers at all owners.
+    /// The node begins to drain. Edges move their workers to another node.
     pub(in crate::services) fn handle_leaving(&mut self, context: &mut Context) {
         self.is_leaving = true;
+        for client in Vec::from_iter(self.workers.range(ClientId::INTERNAL..).map(|it| *it.0)) {
+            self.stop_all(context, client);
+        }
+    }
+
+    /// A worker gets no more requests of any service.
+    pub(in crate::services) fn stop_all(&mut self, context: &mut Context, client: ClientId) {
+        for service in Vec::from_iter(self.services_of(client).cloned()) {
+            self.stop_serving(context, client, &service);
+        }
+    }
+
+    /// When the workers got the requests that they have.
+    pub(in crate::services) fn begin_times(&self) -> impl Iterator<Item = Time> {
+        let requests = self.workers.values().flat_map(|it| it.in_flight.values());
+        requests.map(|it| it.since)
+    }
+
+    /// The node is about to stop. Removes the registrations of its workers at all owners.
+    pub(in crate::services) fn handle_retiring(&mut self, context: &mut Context) {
+        self.is_retiring = true;
         self.free = FreeCredit::default();
         for (client, worker) in &self.workers {
             for (service, served) in &worker.services {
@@ -85,7 +106,7 @@ impl Workers {
         // The registrations include the free credit.
         self.free.retain(|(of, ..)| *of != owner);
         let mut registrations = Vec::new();
-        for (client, worker) in self.workers.iter_mut().filter(|_| !self.is_leaving) {
+        for (client, worker) in self.workers.iter_mut().filter(|_| !self.is_retiring) {
             let served = worker
                 .services
                 .iter_mut()

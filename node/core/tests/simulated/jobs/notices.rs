@@ -40,7 +40,7 @@ fn closed_follows_all_answers_and_nothing_is_executed_after_it() {
 }
 
 #[test]
-fn only_workers_without_notices_must_be_disconnected() {
+fn only_workers_that_ack_tasks_without_notices_must_be_disconnected() {
     let mut jobs = Jobs::new();
     let (worker, server, requester) = (jobs.worker(1, "1"), jobs.dealer(1), jobs.dealer(1));
     let listener = jobs.listener(1);
@@ -50,7 +50,7 @@ fn only_workers_without_notices_must_be_disconnected() {
     let must = |(node, client)| jobs.mesh.nodes[&node].must_reconnect(ClientId(client));
     assert_eq!(
         [worker, server, requester, listener].map(must),
-        [true, true, false, false]
+        [true, false, false, false]
     );
 }
 
@@ -70,7 +70,7 @@ fn a_task_that_reaches_a_leaving_node_goes_to_another_worker_without_a_mark() {
 }
 
 #[test]
-fn a_request_that_reaches_a_leaving_node_goes_to_another_worker() {
+fn a_request_that_reaches_a_node_in_its_last_step_goes_to_another_worker() {
     let mut jobs = Jobs::new();
     // The service has the name of the queue, and so its owner.
     let (owner, third) = (jobs.owner, jobs.third);
@@ -79,6 +79,7 @@ fn a_request_that_reaches_a_leaving_node_goes_to_another_worker() {
     jobs.mesh.separated.insert((owner, third));
     jobs.send(requester, &[QUEUE, "a"]);
     jobs.mesh.input(third, Input::Leaving);
+    jobs.mesh.input(third, Input::Retiring);
     jobs.mesh.separated.clear();
     jobs.send(staying, &["$zmesh.serve", QUEUE, "1"]);
     assert_eq!(jobs.ids(leaving), NONE);

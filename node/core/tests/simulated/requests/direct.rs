@@ -230,6 +230,7 @@ fn a_leaving_host_returns_a_direct_request() {
     world.mesh.separated.insert((world.owner, world.here));
     let next = world.worker(world.owner, "2");
     world.mesh.input(world.there, Input::Leaving);
+    world.mesh.input(world.there, Input::Retiring);
     world.ask(requester, &["x"]);
     assert_eq!([world.echo(worker).len(), world.echo(next).len()], [0, 1]);
 }

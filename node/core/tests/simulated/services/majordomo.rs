@@ -303,7 +303,7 @@ fn a_draining_node_waits_for_replies_and_disconnects_its_workers() {
         let mut node = with_worker(head);
         node.send_from(CLIENT, &[b"", b"echo", b"a"]);
         let request = node.received(WORKER).remove(0);
-        node.services.handle_leaving(node.now);
+        node.services.handle_retiring(node.now);
         assert_eq!(node.received(WORKER), Vec::<Frames>::new());
         let id = &request[head.len() + 1];
         node.worker_sends(head, &[&[answer], id, b"", b"b"]);
@@ -312,7 +312,7 @@ fn a_draining_node_waits_for_replies_and_disconnects_its_workers() {
         assert_eq!(node.received(WORKER), std::slice::from_ref(&out));
         // An idle worker is disconnected immediately.
         let mut node = with_worker(head);
-        node.services.handle_leaving(node.now);
+        node.services.handle_retiring(node.now);
         assert_eq!(node.received(WORKER), [out]);
         assert!(node.services.is_drained());
     }

@@ -58,6 +58,9 @@ impl Session<'_> {
         if self.idle_since.0 == self.pipe.written() {
             self.pipe.compact();
         }
+        if self.arrivals.is_waiting() {
+            self.check_arrivals();
+        }
         self.ping_if_idle();
         if !reading || self.half_closed() || !self.is_awaited() || self.may_be_behind() {
             self.pulse.heard();
@@ -102,22 +105,26 @@ impl Session<'_> {
         let is_open = !self.half_closed() && !self.pipe.peer_has_ended();
         let is_idle = self.drained && self.pipe.unwritten() == 0 && since.elapsed() >= IDLE;
         if self.answers_pings && waits && is_open && is_idle {
-            self.pipe.queue(self.heartbeat());
+            self.send_heartbeat();
         }
     }
 
     /// libzmq answers a PING when it reads it, which a busy program can delay until the node has
     /// stopped. The reset then makes libzmq discard the messages behind it. So subscribers and
     /// silent members get a PONG instead, if they show that they are not of an earlier release.
-    fn heartbeat(&self) -> Bytes {
+    fn send_heartbeat(&mut self) {
         let needs_no_answer = self.driver.read(|core| {
             let is_member = core.queues().is_silent(self.id) && core.has_notices(self.id);
             is_member || core.router().subscribes(self.id, TERM_TOPIC)
         });
-        Bytes::from(match needs_no_answer && !self.sends_pings {
-            true => heartbeat::pong(&[]),
-            false => heartbeat::ping(Duration::ZERO),
-        })
+        self.pipe.queue(match &self.pulling {
+            Some(pulling) => pulling.ping(),
+            None if needs_no_answer && !self.sends_pings => heartbeat::pong(&[]).into(),
+            None => {
+                self.arrivals.note_ping(self.pipe.sent());
+                heartbeat::ping(Duration::ZERO).into()
+            }
+        });
     }
 
     /// Answers PINGs of a client that the node does not read at the moment.
@@ -160,7 +167,7 @@ impl Session<'_> {
                 false => self.pulse.asked(),
             }
         } else if self.answers_pings && !self.pipe.peer_has_ended() {
-            self.pipe.queue(self.heartbeat());
+            self.send_heartbeat();
             self.pulse.asked();
         }
     }
@@ -208,7 +215,7 @@ impl Session<'_> {
             core.services().serves(id) || core.queues().works(id) || core.works_for_hub(id)
         });
         self.kind.uses_requests()
-            && (works || self.is_stalled || driver.drain_phase.get() != DrainPhase::Running)
+            && (works || self.is_stalled || driver.drain_phase() >= DrainPhase::Workers)
     }
 
     /// Whether a client may have more to read than its queue can take (1000 messages in libzmq), so
@@ -227,7 +234,7 @@ impl Session<'_> {
     /// A worker has stopped: its tasks and requests go to others, and it gets no more until it
     /// registers again. Its connection stays, because its program may continue.
     fn give_up_worker(&mut self, is_silent: bool) -> Result<(), CloseReason> {
-        if self.driver.drain_phase.get() != DrainPhase::Running {
+        if self.driver.drain_phase() >= DrainPhase::Workers {
             return Err(CloseReason::HeartbeatTimeout);
         }
         self.pulse.heard();

@@ -6,6 +6,9 @@ use tokio::time::Instant;
 use zmesh_core::core::{ClientKind, Input};
 
 use super::Session;
+use super::calling::Caller;
+use super::lifecycle::subscription;
+use super::pulling::Pulling;
 use crate::driver::DrainPhase;
 use crate::zmtp::CloseReason;
 use crate::zmtp::frames::Span;
@@ -21,6 +24,9 @@ const BATCH_BYTES: usize = 8 << 10;
 /// How long a stopping node waits for a publisher that gets notices over another connection. libzmq
 /// drops the unwritten messages when the node closes first.
 const MOVE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The subscription that tells such a publisher that this wait begins.
+const CLOSING: &str = "$zmesh.closing";
 
 /// Whether a publisher may leave a stopping node by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,15 +46,22 @@ impl Session<'_> {
         let phase = if is_removed || self.is_finishing() {
             DrainPhase::Withdrawn
         } else {
-            self.driver.drain_phase.get()
+            self.driver.drain_phase()
         };
         let is_publisher = self.kind.only_sends();
         let stays = match phase {
             DrainPhase::Running => true,
-            DrainPhase::Leaving => !is_publisher && !self.must_reconnect(),
             DrainPhase::Withdrawn => false,
+            DrainPhase::Senders if is_publisher => false,
+            DrainPhase::Senders if self.caller.is_some() => {
+                self.handle.parting.is_calling.get() && !self.has_last_reply()
+            }
+            _ if is_publisher => !self.handle.parting.is_stopped.get(),
+            _ => !self.has_last_reply() && !self.must_reconnect(),
         };
-        if stays || self.may_move() || !self.driver.read(|core| core.is_idle(self.id)) {
+        let has_tasks = self.pulling.as_ref().is_some_and(Pulling::has_tasks);
+        if stays || has_tasks || self.may_move() || !self.driver.read(|core| core.is_idle(self.id))
+        {
             return Ok(());
         }
         if is_publisher && may_read && self.is_within_large_message() {
@@ -107,7 +120,9 @@ impl Session<'_> {
     pub(super) fn closing_deadline(&self) -> Option<Instant> {
         match self.moving {
             Moving::Until(at) => Some(at),
-            _ => self.close_at.or(self.last_message.and_then(|it| it.1)),
+            _ => (self.close_at.or(self.last_message.and_then(|it| it.1)))
+                .or(self.caller.as_ref().and_then(Caller::deadline))
+                .or(self.tasks.deadline()),
         }
     }
 
@@ -115,7 +130,11 @@ impl Session<'_> {
     fn may_move(&mut self) -> bool {
         let now = Instant::now();
         self.moving = match self.moving {
-            Moving::Possible => Moving::Until(now + MOVE_TIMEOUT),
+            Moving::Possible => {
+                // Every version of ZMTP knows a subscription in this form.
+                self.pipe.queue(subscription(0, CLOSING));
+                Moving::Until(now + MOVE_TIMEOUT)
+            }
             Moving::Until(at) if now < at => Moving::Until(at),
             _ => Moving::Never,
         };

@@ -47,10 +47,12 @@ impl Session<'_> {
     }
 
     /// Whether it is a worker that looks for another node only once this one has disconnected it.
-    /// A program that this node has dialed looks for none.
+    /// A program that this node has dialed looks for none, and one that returns has found none.
     pub(super) fn must_reconnect(&self) -> bool {
         let is_dialed = self.endpoint.as_ref().is_some_and(|it| it.connects());
-        !is_dialed && self.driver.read(|core| core.must_reconnect(self.id))
+        !is_dialed
+            && self.arrivals.is_marked()
+            && self.driver.read(|core| core.must_reconnect(self.id))
     }
 
     /// Lets the endpoint open its next connection while this one stays.

@@ -14,7 +14,7 @@ use zmesh_gossip::MAX_PACKET_IN;
 use super::Session;
 use crate::clients::request::Request;
 use crate::driver::{ReadTurn, after_woken_tasks};
-use crate::zmtp::frames::{FrameError, Span};
+use crate::zmtp::frames::{FrameError, Span, command_parts};
 use crate::zmtp::intake::{Read, Scanned};
 use crate::zmtp::{CloseReason, heartbeat};
 
@@ -93,7 +93,7 @@ impl Session<'_> {
 
     /// Finds the messages in the received data, and executes ZMTP commands.
     pub(super) fn scan(&mut self, data: BytesMut) -> Result<(), CloseReason> {
-        let (mut requests, mut pong) = (Vec::new(), None);
+        let (mut requests, mut pong, mut pongs) = (Vec::new(), None, 0);
         let Self {
             pipe,
             scanned,
@@ -103,12 +103,16 @@ impl Session<'_> {
         pipe.scan::<FrameError>(data, *limits, scanned, |body| {
             requests.extend(Request::of_command(body));
             pong = pong.max(heartbeat::pong_number(body));
+            pongs += usize::from(matches!(command_parts(body), Some((b"PONG", _))));
             ControlFlow::Continue(())
         })?;
         let has_ended = !self.scanned.spans.is_empty();
         self.hold.update(self.pipe.incomplete(), has_ended);
-        if let Some(number) = pong {
-            self.take_pong(number);
+        self.arrivals.note_pongs(pongs);
+        match pong {
+            Some(number) if self.pulling.is_some() => self.confirm_tasks(number),
+            Some(number) => self.take_pong(number),
+            None => {}
         }
         for request in requests {
             self.handle_request(request)?;
@@ -138,6 +142,9 @@ impl Session<'_> {
         } else if !spans.is_empty() {
             if self.half_closed() {
                 self.report_unanswered();
+            }
+            if let Some(caller) = &mut self.caller {
+                caller.note_request(self.driver.now());
             }
             let messages = ClientMessages {
                 identity: &self.identity,

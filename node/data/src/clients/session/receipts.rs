@@ -77,6 +77,15 @@ impl Receipts {
         !self.unacked.is_empty()
     }
 
+    pub(super) fn is_wanted(&self) -> bool {
+        self.is_wanted
+    }
+
+    /// The sent bytes that precede the end of the first unacked segment, if there is one.
+    pub(super) fn acked_bytes(&self) -> Option<u64> {
+        self.unacked.front().map(|it| it.1.saturating_sub(1))
+    }
+
     /// Returns the number of the last segment that was acked, if there are new ones.
     fn take_acked(&mut self, acks: Acks, sent: u64) -> Option<u64> {
         let acked = if acks.is_all {
@@ -142,20 +151,34 @@ impl Session<'_> {
         }
     }
 
-    /// Whether the last data of a stopping node are on their way to the client's host.
+    /// Whether [`Session::check_receipts`] is due at short intervals.
+    pub(super) fn awaits_acks(&self) -> bool {
+        self.receipts.is_waiting() || self.tasks.awaits_ack()
+    }
+
+    /// Whether data of a stopping node are on their way to the client.
     pub(super) fn is_arriving(&self) -> bool {
+        let parting = &self.handle.parting;
+        let is_unconfirmed = self.arrivals.is_waiting() || parting.unconfirmed.get() > 0;
         self.half_closed() && !self.handle.arrived.get()
+            || parting.is_behind.get()
+            || is_unconfirmed && self.driver.drain_phase() != DrainPhase::Running
     }
 
     /// Checks whether they have arrived, or the host does not answer.
-    pub(super) fn check_arrival(&self) {
+    pub(super) fn check_arrival(&mut self) {
+        self.check_arrivals();
         let is_over = self.pipe.is_acked() || self.pipe.silence().is_some();
-        self.handle.arrived.set(is_over);
+        self.handle.arrived.set(is_over && self.half_closed());
     }
 
     /// Reports to the core which messages the client's host has acked, or that it does not answer.
     pub(super) fn check_receipts(&mut self) {
-        let is_running = self.driver.drain_phase.get() == DrainPhase::Running;
+        self.end_written_tasks();
+        if !self.receipts.is_waiting() {
+            return;
+        }
+        let is_running = self.driver.drain_phase() == DrainPhase::Running;
         let acks = self.pipe.acks();
         let is_asked =
             self.answers_pings && !self.half_closed() && (self.sends_pings || acks.is_none());

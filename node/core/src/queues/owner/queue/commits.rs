@@ -222,7 +222,9 @@ impl Commits {
         copy: &ReplicatedCopy,
         synced: u64,
     ) {
-        if synced < copy.feeds().last_change() {
+        // Their clients go on pushing, so the queue needs a limit, with room for its backlog.
+        let is_full = copy.store().bytes() / 2 > context.limits.queue_bytes;
+        if is_full || synced < copy.feeds().last_change() {
             return;
         }
         for (node, origin) in &mut self.origins {

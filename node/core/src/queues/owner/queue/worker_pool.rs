@@ -331,8 +331,11 @@ impl WorkerPool {
     }
 }
 
+/// The tasks of a silent worker are only in transit, and say nothing about its load. So silent
+/// workers take turns.
 fn rank(worker_id: WorkerId, worker: &Worker) -> (usize, u64, WorkerId) {
-    (worker.tasks.len(), worker.picked, worker_id)
+    let load = if worker.silent { 0 } else { worker.tasks.len() };
+    (load, worker.picked, worker_id)
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Silent workers: PULL sockets, and group members without a credit. They do not report outcomes,
-//! so a task is done when it has been written. They are never disconnected for being slow, because
-//! the system would discard the written tasks that it still holds.
+//! so a task is done when the driver reports it as written. For most PULL sockets, the driver waits
+//! for a receipt first. They are never disconnected for being slow, because the system would
+//! discard the written tasks that it still holds.
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -1,0 +1,275 @@
+//! Plain programs that know only the node of their host, while that node restarts.
+
+use std::collections::BTreeSet;
+use std::thread;
+use std::time::Duration;
+
+use chaos_tests::live::socket::{connect, publisher, receive, receive_data, subscriber};
+use chaos_tests::live::wait::{self, TIMEOUT};
+use chaos_tests::live::{Mesh, Node};
+use zmesh_node::report;
+
+/// Two nodes. The second has an `ipc://` endpoint for each of these settings.
+struct Host {
+    mesh: Mesh,
+    context: zmq::Context,
+    ipc: Vec<String>,
+    _folder: tempfile::TempDir,
+}
+
+impl Host {
+    fn start(timeout: &str, endpoints: &[&str]) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let address = |number| format!("ipc://{}/{number}", folder.path().display());
+        let ipc = Vec::from_iter((0..endpoints.len()).map(address));
+        let mesh = Mesh::start_each(2, |_, options| {
+            let mut options =
+                options.flags(&["--drain-timeout", timeout, "--work-queue=full:tasks=1"]);
+            for (address, rest) in ipc.iter().zip(endpoints) {
+                if options.name == "n2" {
+                    options = options.flags(&[&format!("--endpoint=bind={address}{rest}")]);
+                }
+            }
+            options
+        });
+        Self {
+            mesh,
+            context: zmq::Context::new(),
+            ipc,
+            _folder: folder,
+        }
+    }
+
+    fn own(&self) -> &Node {
+        &self.mesh.nodes[1]
+    }
+
+    fn socket(&self, kind: zmq::SocketType, address: &str) -> zmq::Socket {
+        connect(&self.context, kind, &[address.into()])
+    }
+
+    fn elsewhere(&self, kind: zmq::SocketType) -> zmq::Socket {
+        self.socket(kind, &self.mesh.nodes[0].endpoint())
+    }
+
+    /// A socket whose queue has room for ten messages.
+    fn slow(&self, kind: zmq::SocketType) -> zmq::Socket {
+        let socket = self.context.socket(kind).unwrap();
+        socket.set_rcvhwm(10).unwrap();
+        socket
+    }
+
+    /// Returns a worker of this host, and the id of its task.
+    fn begin_job(&self) -> (zmq::Socket, Vec<u8>) {
+        let worker = self.socket(zmq::DEALER, &self.own().endpoint());
+        worker
+            .send_multipart(["$zmesh.work", "long", "1"], 0)
+            .unwrap();
+        self.push("long", 1);
+        let id = next(&worker).remove(0);
+        (worker, id)
+    }
+
+    fn push(&self, queue: &str, count: usize) {
+        let pusher = self.elsewhere(zmq::DEALER);
+        for number in (0..count).map(|it| format!("{it:0100}")) {
+            let id = &number[90..];
+            pusher
+                .send_multipart(["$zmesh.push", id, queue, &number], 0)
+                .unwrap();
+        }
+        (0..count).for_each(|_| assert_eq!(next(&pusher)[0], b"$zmesh.pushed"));
+    }
+
+    fn drain_until(&self, awaited: &str) {
+        self.own().signal("TERM");
+        wait::until_true(awaited, || {
+            let drain = self.own().ask::<report::Drain>("/api/v1/drain");
+            drain.is_some_and(|it| it.waits_for.contains(awaited))
+        });
+    }
+
+    fn wait_end(&mut self) {
+        assert_eq!(
+            self.mesh.nodes[1].wait_end(),
+            Some(0),
+            "{}",
+            self.own().log()
+        );
+    }
+
+    fn restart(&mut self) {
+        self.own().signal("TERM");
+        self.wait_end();
+        self.mesh.nodes[1].restart();
+    }
+}
+
+fn next(socket: &zmq::Socket) -> Vec<Vec<u8>> {
+    receive_data(socket, TIMEOUT).expect("a message")
+}
+
+const REQ: &str = ",socket=REQ,service=echo";
+const REP: &str = ",socket=REP,service=echo";
+const PULL: &str = ",socket=PULL,queue=tasks";
+
+#[test]
+fn all_socket_types_connect_and_work_while_the_drain_waits_for_a_job() {
+    let mut host = Host::start("1h", &[REQ, REP, PULL]);
+    let (own, (worker, id)) = (host.own().endpoint(), host.begin_job());
+    let early = publisher(&host.context, own.clone());
+    host.drain_until("jobs");
+
+    let reader = subscriber(&host.context, own.clone(), &["T"]);
+    for sender in [early, publisher(&host.context, own.clone())] {
+        sender.send_multipart(["T", "message"], 0).unwrap();
+        assert_eq!(next(&reader)[1], b"message");
+    }
+    let (pusher, puller) = (
+        host.socket(zmq::PUSH, &own),
+        host.socket(zmq::PULL, &host.ipc[2]),
+    );
+    pusher.send_multipart(["tasks", "task"], 0).unwrap();
+    assert_eq!(next(&puller), [b"task"]);
+    let (caller, server) = (
+        host.socket(zmq::REQ, &host.ipc[0]),
+        host.socket(zmq::REP, &host.ipc[1]),
+    );
+    caller.send("question", 0).unwrap();
+    server.send_multipart(next(&server), 0).unwrap();
+    assert_eq!(next(&caller), [b"question"]);
+
+    worker.send_multipart([b"$zmesh.done", &id[..]], 0).unwrap();
+    host.wait_end();
+}
+
+#[test]
+fn a_pusher_at_a_full_queue_holds_no_other_sender_up_and_loses_nothing() {
+    let mut host = Host::start("1h", &[PULL]);
+    let [stuck, healthy] = [(); 2].map(|()| host.socket(zmq::PUSH, &host.own().endpoint()));
+    let puller = host.socket(zmq::PULL, &host.ipc[0]);
+    (0..3).for_each(|_| stuck.send_multipart(["full", "task"], 0).unwrap());
+    let passes = |pusher: &zmq::Socket| {
+        pusher.send_multipart(["tasks", "task"], 0).unwrap();
+        assert_eq!(next(&puller), [b"task"]);
+    };
+    passes(&stuck);
+    passes(&healthy);
+    // A hand-off would make room for the waiting tasks.
+    let (worker, id) = host.begin_job();
+    host.drain_until("jobs");
+    stuck.send_multipart(["full", "task"], 0).unwrap();
+    passes(&stuck);
+    worker.send_multipart([b"$zmesh.done", &id[..]], 0).unwrap();
+    wait::until_true("the end of one pusher", || {
+        host.own()
+            .clients()
+            .iter()
+            .filter(|it| it.socket_type == "PUSH")
+            .count()
+            == 1
+    });
+    passes(&healthy);
+    let worker = host.elsewhere(zmq::DEALER);
+    worker
+        .send_multipart(["$zmesh.work", "full", "1"], 0)
+        .unwrap();
+    for _ in 0..4 {
+        worker
+            .send_multipart([b"$zmesh.done", &next(&worker)[0][..]], 0)
+            .unwrap();
+    }
+    host.wait_end();
+}
+
+#[test]
+fn a_pull_socket_that_is_far_behind_loses_no_task() {
+    const COUNT: usize = 900;
+    let mut host = Host::start("1h", &[PULL]);
+    let [tcp, ipc] = [(); 2].map(|()| host.slow(zmq::PULL));
+    tcp.set_plain_username(Some("work:other")).unwrap();
+    tcp.set_plain_password(Some("-")).unwrap();
+    tcp.connect(&host.own().endpoint()).unwrap();
+    ipc.connect(&host.ipc[0]).unwrap();
+    for (queue, puller) in [("other", &tcp), ("tasks", &ipc)] {
+        host.push(queue, COUNT);
+        wait::until_true("a task", || puller.poll(zmq::POLLIN, 0) == Ok(1));
+    }
+    host.restart();
+    for puller in [tcp, ipc] {
+        let (mut tasks, mut repeats) = (BTreeSet::new(), 0);
+        while tasks.len() < COUNT {
+            let task = next(&puller);
+            let is_in_order = tasks.last() < Some(&task);
+            match tasks.insert(task) {
+                true => assert!(is_in_order, "task {} is late", tasks.len()),
+                false => repeats += 1,
+            }
+        }
+        assert!(repeats <= 20, "{repeats} tasks have repeated");
+    }
+}
+
+#[test]
+fn what_a_subscriber_lacks_at_the_end_is_counted_and_later_messages_hold_no_drain() {
+    const COUNT: u64 = 500;
+    let mut host = Host::start("1h", &[""]);
+    let (slow, (worker, id)) = (host.slow(zmq::SUB), host.begin_job());
+    host.drain_until("jobs");
+    slow.connect(&host.ipc[0]).unwrap();
+    slow.set_subscribe(b"$zmesh.ready").unwrap();
+    slow.set_subscribe(b"T").unwrap();
+    while receive(&slow, TIMEOUT).unwrap()[1] != b"T" {}
+    let sender = publisher(&host.context, host.own().endpoint());
+    (0..COUNT).for_each(|_| sender.send_multipart([&b"T"[..], &[0; 200]], 0).unwrap());
+    wait::until_true("all messages", || {
+        host.own().status().taken_messages >= COUNT
+    });
+    worker.send_multipart([b"$zmesh.done", &id[..]], 0).unwrap();
+    host.wait_end();
+
+    let log = host.own().log();
+    let (_, rest) = log.rsplit_once("dropped_messages=").unwrap();
+    let dropped: u64 = rest.split(' ').next().unwrap().parse().unwrap();
+    assert!((1..COUNT + 5).contains(&dropped), "{log}");
+    (dropped..COUNT).for_each(|_| assert_eq!(next(&slow)[0], b"T"));
+}
+
+/// Over TCP, a rare race remains, which `make test-operations` counts.
+#[test]
+fn requesters_in_a_loop_go_on_with_a_worker_of_their_own_host() {
+    let mut host = Host::start("1h", &[REQ, REP]);
+    let callers = [(); 4].map(|()| host.socket(zmq::REQ, &host.ipc[0]));
+    let server = host.socket(zmq::REP, &host.ipc[1]);
+    callers
+        .iter()
+        .for_each(|it| it.send("question", 0).unwrap());
+    let turn = |replies: &mut [u32; 4]| {
+        if let Some(request) = receive(&server, Duration::from_millis(1)) {
+            server.send_multipart(request, 0).unwrap();
+        }
+        for (caller, count) in callers.iter().zip(replies) {
+            if caller.recv_bytes(zmq::DONTWAIT).is_ok() {
+                caller.send("question", 0).unwrap();
+                *count += 1;
+            }
+        }
+    };
+    let all_go_on = || {
+        let mut replies = [0; 4];
+        wait::until_true("replies for every requester", || {
+            turn(&mut replies);
+            replies.iter().all(|it| *it >= 2)
+        });
+    };
+    for _ in 0..3 {
+        all_go_on();
+        thread::scope(|scope| {
+            let restart = scope.spawn(|| host.restart());
+            while !restart.is_finished() {
+                turn(&mut [0; 4]);
+            }
+        });
+    }
+    all_go_on();
+}

@@ -1,0 +1,64 @@
+//! The inputs of a drain, and its questions about what is left.
+
+use super::Core;
+use crate::mesh::{ClientId, Time};
+
+impl Core {
+    /// Whether this node has finished everything for clients and other nodes.
+    pub fn is_drained(&self) -> bool {
+        self.patterns.is_drained()
+            && self.is_disk_drained()
+            && self.tunnels.is_drained(self.mesh())
+            && self.is_uplink_drained()
+    }
+
+    /// Whether a drain need not wait for the disk: it has everything, or it is stuck while other
+    /// nodes take over.
+    pub fn is_disk_drained(&self) -> bool {
+        self.disk.is_drained(&self.context, &self.patterns)
+    }
+
+    pub(super) fn take_leaving(&mut self) {
+        let notices = self.clients.notices_mut();
+        notices.handle_leaving(&mut self.patterns.services);
+        self.disk.handle_leaving();
+        self.context.mesh.handle_leaving();
+        self.patterns.router.handle_mesh(&self.context.mesh);
+        self.patterns.share_mesh(&mut self.context);
+        self.patterns.handle_leaving(self.context.now);
+    }
+
+    pub(super) fn take_withdrawal(&mut self) {
+        self.clients.notices_mut().handle_withdrawal();
+        self.patterns.handle_withdrawal();
+        self.tunnels.handle_withdrawal();
+        self.absences.note_withdrawal(&self.context.mesh);
+        self.review_absences();
+    }
+
+    /// Whether other nodes have taken over, although clients may still be sending.
+    pub(crate) fn has_moved(&self) -> bool {
+        self.queues().has_moved_copies() && self.kept().is_drained() && self.is_uplink_drained()
+    }
+
+    /// Whether a worker that gets no new tasks still has some.
+    pub(crate) fn has_jobs(&self) -> bool {
+        self.queues().has_jobs() || self.has_jobs_of_hub()
+    }
+
+    /// Marks the messages and tasks that clients have sent so far.
+    pub(crate) fn mark_sent(&mut self, now: Time) {
+        self.patterns.router.mark_published(now);
+        self.patterns.queues.mark_pushed();
+    }
+
+    /// Whether other nodes have all of these.
+    pub(crate) fn has_forwarded_marked(&self) -> bool {
+        !self.router().has_marked() && !self.queues().has_marked()
+    }
+
+    /// The end of what waits in a subscriber's queue now.
+    pub fn backlog_end(&self, client: ClientId) -> u64 {
+        self.router().client_positions(client).end
+    }
+}

@@ -1,0 +1,86 @@
+//! The work queues of a node that drains.
+
+use std::collections::BTreeSet;
+
+use super::Queues;
+use super::worker::Stage;
+use crate::mesh::{ClientId, Time};
+
+impl Queues {
+    /// The node begins to drain, so workers that ack get no more tasks.
+    pub fn handle_leaving(&mut self, now: Time) {
+        self.enter_stage(Stage::Leaving, now);
+    }
+
+    /// No worker gets more tasks, and the node no longer waits for jobs.
+    pub fn handle_retiring(&mut self, now: Time) {
+        self.enter_stage(Stage::Retiring, now);
+    }
+
+    fn enter_stage(&mut self, stage: Stage, now: Time) {
+        self.enter(now);
+        self.workers.enter_stage(&mut self.context, stage);
+        self.dispatch_local();
+    }
+
+    /// The node's clients are being disconnected.
+    pub fn handle_withdrawal(&mut self) {
+        self.pushes.withdraw();
+    }
+
+    /// Tasks that would be lost if the node ended now and had no replica.
+    pub fn tasks_left(&self) -> usize {
+        if self.context.mesh.stops_on_disk() {
+            return self.pushes.len();
+        }
+        self.pushes.len() + self.owner.tasks_left() + self.replicas.tasks_at_risk(&self.context)
+    }
+
+    /// Whether the node may stop, because everything is handed over or there is no other node.
+    pub fn is_drained(&self) -> bool {
+        let context = &self.context;
+        if context.mesh.stops_on_disk() {
+            return self.pushes.is_idle();
+        }
+        let has_sent = self.pushes.is_idle() && !context.outbox.has_messages();
+        let has_handed_off = has_sent && self.has_moved_copies() && self.workers.have_reported();
+        // A node that is alone waits for its jobs, too. They may need it for calls and pushes.
+        (has_handed_off || context.mesh.live().is_empty()) && !self.has_busy_workers()
+    }
+
+    /// Whether no other node needs this one as an owner or a replica.
+    pub(crate) fn has_moved_copies(&self) -> bool {
+        let mesh = &self.context.mesh;
+        mesh.stops_on_disk()
+            || mesh.live().is_empty()
+            || self.owner.is_drained(&self.context) && self.replicas.are_released()
+    }
+
+    /// Whether the drain waits for a worker that gets no new tasks. Tasks that stay on the disk
+    /// need no worker to finish them first.
+    pub(crate) fn has_jobs(&self) -> bool {
+        !self.context.mesh.stops_on_disk() && self.workers.have_jobs()
+    }
+
+    /// Whether it waits for any task of a worker.
+    pub(crate) fn has_busy_workers(&self) -> bool {
+        self.workers.is_any_awaited()
+    }
+
+    /// Marks the tasks that clients have pushed so far.
+    pub(crate) fn mark_pushed(&mut self) {
+        self.pushes.mark();
+    }
+
+    /// Whether any of them is uncommitted, and would be lost with this node.
+    pub(crate) fn has_marked(&self) -> bool {
+        let mesh = &self.context.mesh;
+        let is_in_vain = mesh.live().is_empty() && !mesh.stops_on_disk();
+        !is_in_vain && self.pushes.marked().next().is_some()
+    }
+
+    /// The clients that have pushed these uncommitted tasks.
+    pub fn stuck_pushers(&self) -> BTreeSet<ClientId> {
+        self.pushes.marked().flatten().collect()
+    }
+}

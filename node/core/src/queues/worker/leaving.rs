@@ -1,0 +1,67 @@
+//! Which workers of a draining node still get tasks, and which tasks it waits for.
+
+use bytes::Bytes;
+
+use super::Workers;
+use super::client::Worker;
+use crate::mesh::ClientId;
+use crate::queues::context::Context;
+
+/// How far the drain is, for workers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::queues) enum Stage {
+    #[default]
+    Running,
+    /// Only silent workers get tasks, because theirs end at once.
+    Leaving,
+    /// Nobody gets tasks. A job that still runs has outlasted the wait for it.
+    Retiring,
+}
+
+impl Workers {
+    pub(in crate::queues) fn enter_stage(&mut self, context: &mut Context, stage: Stage) {
+        self.stage = stage;
+        self.update_all(context);
+    }
+
+    /// Whether a client gets no tasks of a queue because of the node's state.
+    pub(super) fn is_closed(&self, client: ClientId, queue: &Bytes) -> bool {
+        let goes_on = |it| goes_on(client, it, queue);
+        self.is_held
+            || match self.stage {
+                Stage::Running => false,
+                Stage::Leaving => !self.clients.get(&client).is_some_and(goes_on),
+                Stage::Retiring => true,
+            }
+    }
+
+    /// Whether a worker has a task, and gets no further ones of its queue in a drain.
+    pub(in crate::queues) fn have_jobs(&self) -> bool {
+        let mut workers = self.clients.iter();
+        workers.any(|(client, it)| it.tasks().any(|(_, queue)| !goes_on(*client, it, queue)))
+    }
+
+    /// Whether a client has a task that a drain would wait for.
+    pub(in crate::queues) fn is_awaited(&self, client: ClientId) -> bool {
+        self.clients
+            .get(&client)
+            .is_some_and(|it| match self.stage {
+                Stage::Retiring => it.tasks().any(|(_, queue)| goes_on(client, it, queue)),
+                _ => it.busy() > 0,
+            })
+    }
+
+    pub(in crate::queues) fn is_any_awaited(&self) -> bool {
+        self.clients.keys().any(|it| self.is_awaited(*it))
+    }
+
+    /// Whether no outcome waits for a link.
+    pub(in crate::queues) fn have_reported(&self) -> bool {
+        !self.reports.has_done() && self.relay.is_empty()
+    }
+}
+
+/// The workers of an edge move to another node, which must know all tasks that they have here.
+fn goes_on(client: ClientId, worker: &Worker, queue: &Bytes) -> bool {
+    worker.silent().is_of(queue) && !client.is_internal()
+}
