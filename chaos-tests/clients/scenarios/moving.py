@@ -75,7 +75,7 @@ def workers_move_while_a_long_job_holds_their_node(stage: Stage) -> None:
 
 @scenario(
     nodes=1,
-    lacks={"commands": "a job's command is a new client, which the node refuses"},
+    lacks={"commands": "a job's command is a new client: see the next scenario"},
 )
 def a_job_can_use_its_only_node_while_that_leaves(stage: Stage) -> None:
     [node], name, client = stage.nodes, stage.name("kept"), stage.client()
@@ -91,6 +91,41 @@ def a_job_can_use_its_only_node_while_that_leaves(stage: Stage) -> None:
     stage.open_gate()
     worker.expect("end")
     node.process.succeed()
+
+
+@scenario(nodes=2, is_unreleased=True)
+def clients_with_one_address_use_their_node_while_it_leaves(stage: Stage) -> None:
+    own, name, peer = stage.nodes[0], stage.name(), stage.peer()
+    early, subscriber = stage.client(own), stage.subscriber(name)
+    worker = early.start("work", name)
+    early.start("serve", name)
+    stage.wait_for_worker("services", name, own)
+    peer.push(name, "hold")
+    worker.expect("begin")
+    stage.together(own.process.popen.terminate)
+    until("the drain", lambda: "jobs" in own.http("/api/v1/drain"))
+    for client in [early, stage.client(own)]:
+        client.do("push", name, body="task")
+        client.do("unacked", name, count=3, size=10)
+        assert subscriber.bodies(3) == numbers(3)
+        assert client.do("call", name, body="question") == "question"
+    stage.together(lambda: None)
+    stage.open_gate()
+    own.process.succeed()
+
+
+@scenario(nodes=2, is_new=True, needs_new_nodes=True)
+def clients_leave_a_node_that_lacks_a_replica(stage: Stage) -> None:
+    alone, name = Node(stage.lab, f"alone-{stage.kind}", {"min-copies": 2}), stage.name()
+    alone.start()
+    until("the node", alone.is_ready)
+    client = stage.client(alone, *stage.nodes)
+    worker = client.start("work", name)
+    client.do("push", name, body="task")
+    assert worker.expect("end") == ["task"]
+    # Without a choice, they use it for what needs no replica.
+    assert stage.client(alone).do("publish", name, body="message") == "0"
+    alone.process.popen.kill()
 
 
 @scenario(nodes=2)
