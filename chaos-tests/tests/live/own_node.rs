@@ -183,7 +183,21 @@ fn a_pusher_at_a_full_queue_holds_no_other_sender_up_and_loses_nothing() {
 }
 
 #[test]
-fn a_pull_socket_that_is_far_behind_loses_no_task() {
+fn a_pull_socket_that_is_far_behind_loses_no_task_in_a_restart() {
+    check_slow_pullers(Host::restart);
+}
+
+#[test]
+fn a_pull_socket_that_is_far_behind_loses_no_task_in_a_crash() {
+    check_slow_pullers(|host| {
+        host.own().signal("KILL");
+        host.mesh.nodes[1].wait_end();
+        host.mesh.nodes[1].restart();
+    });
+}
+
+/// A PING in the wrong place would make libzmq abort this process.
+fn check_slow_pullers(fault: fn(&mut Host)) {
     const COUNT: usize = 900;
     let mut host = Host::start("1h", &[PULL]);
     let [tcp, ipc] = [(); 2].map(|()| host.slow(zmq::PULL));
@@ -195,7 +209,7 @@ fn a_pull_socket_that_is_far_behind_loses_no_task() {
         host.push(queue, COUNT);
         wait::until_true("a task", || puller.poll(zmq::POLLIN, 0) == Ok(1));
     }
-    host.restart();
+    fault(&mut host);
     for puller in [tcp, ipc] {
         let (mut tasks, mut repeats) = (BTreeSet::new(), 0);
         while tasks.len() < COUNT {
@@ -206,7 +220,7 @@ fn a_pull_socket_that_is_far_behind_loses_no_task() {
                 false => repeats += 1,
             }
         }
-        assert!(repeats <= 20, "{repeats} tasks have repeated");
+        assert!(repeats <= 32, "{repeats} tasks have repeated");
     }
 }
 

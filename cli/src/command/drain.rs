@@ -30,8 +30,8 @@ Examples:
   zmesh drain --node 10.0.0.7:5555     another
   zmesh drain --json | jq .state       drained or cut_short
 
-The node drains as after SIGTERM or Ctrl-C: it refuses new clients, disconnects its publishers,
-hands over its messages and tasks to other nodes and its subscribers, and exits. The node's setting
+The node drains as after SIGTERM or Ctrl-C: it hands its data to other nodes, and waits for running
+jobs and slow subscribers. Only then does it disconnect its clients, and exit. The node's setting
 --drain-timeout limits the time. Exit code 0: nothing was dropped or left. 1: something was.";
 
 /// `zmesh drain`

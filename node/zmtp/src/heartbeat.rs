@@ -35,6 +35,20 @@ pub fn numbered_ping(number: u64) -> Vec<u8> {
     out
 }
 
+/// PONGs that fill libzmq's read buffer of 8 KiB, so that it never reads a PING together with the
+/// messages before them.
+///
+/// libzmq keeps the rest of a read while the program's queue is full. If the connection breaks
+/// meanwhile, a PING in that rest aborts the program (`Assertion failed: !_io_error`). The PONGs
+/// are short, because `ZMQ_MAXMSGSIZE` applies to commands, too.
+pub fn spacer() -> Vec<u8> {
+    let mut out = Vec::new();
+    while out.len() < 8 << 10 {
+        put_command(&mut out, "PONG", &[0; 200]);
+    }
+    out
+}
+
 /// The number in the body of a command, if it answers such a PING.
 pub fn pong_number(body: &[u8]) -> Option<u64> {
     match command_parts(body)? {

@@ -164,8 +164,8 @@ pub(super) async fn run(driver: &Driver, shaken: Shaken) -> CloseReason {
     };
     connections.inspect(|it| it.set(it.get() - 1));
     session.give_up_unwritten();
-    if session.pipe.peer_has_ended() {
-        session.report_written_tasks();
+    if reason == CloseReason::PeerClosed {
+        session.end_tasks_of_program();
     }
     if reason == CloseReason::Leaving && driver.read(|core| core.services().asks(session.id)) {
         session.report_unanswered();
@@ -224,7 +224,9 @@ impl<'a> Session<'a> {
             tasks: Tasks::default(),
             gives_receipts,
             pulling: (gives_receipts && info.kind.pulls()).then(Pulling::default),
-            caller: info.is_caller().then(Caller::default),
+            caller: info
+                .is_caller()
+                .then(|| Caller::new(gives_receipts && info.socket_type == "REQ")),
             arrivals: Arrivals::default(),
             close_at: None,
             last_message: None,

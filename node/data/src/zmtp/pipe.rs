@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::ops::ControlFlow;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -13,11 +14,11 @@ use super::curve::cipher::Cipher;
 use super::curve::stream::Encrypted;
 use super::encryption::Encryption;
 use super::frames::{FrameError, FrameLimits};
-use super::host;
 use super::intake::{ARENA_BYTES, Arena, Intake, Read, Scanned};
 use super::slices::{WRITE_SLICES, join_short};
 use super::tls::Records;
 use super::transport::Transport;
+use super::{heartbeat, host};
 
 /// Longer slices are a good part of their read buffer.
 const SHORT_BYTES: usize = ARENA_BYTES / 4;
@@ -253,6 +254,17 @@ impl Pipe {
         }
     }
 
+    /// Queues a PING for a client whose queue may be full: see [`heartbeat::spacer`].
+    pub(crate) fn queue_spaced(&mut self, ping: Vec<u8>) {
+        static SPACER: LazyLock<Vec<u8>> = LazyLock::new(heartbeat::spacer);
+        self.queue(Bytes::from_static(&SPACER));
+        self.queue(ping.into());
+    }
+
+    pub(crate) fn is_ipc(&self) -> bool {
+        self.stream.stream().is_some_and(|it| it.as_tcp().is_none())
+    }
+
     /// Copies the short unwritten slices, each of which keeps a whole read buffer in memory.
     pub(crate) fn compact(&mut self) {
         if self.stream.stream().is_none() {
@@ -289,7 +301,7 @@ impl Pipe {
 
     /// Lets all further writes of the peer fail. Returns `false` unless this is a Unix socket.
     pub(crate) fn refuse_writes(&self) -> bool {
-        let ipc = self.stream.stream().filter(|it| it.as_tcp().is_none());
+        let ipc = self.stream.stream().filter(|_| self.is_ipc());
         ipc.is_some_and(|it| it.socket().shutdown(std::net::Shutdown::Read).is_ok())
     }
 

@@ -117,14 +117,22 @@ impl Session<'_> {
             let is_member = core.queues().is_silent(self.id) && core.has_notices(self.id);
             is_member || core.router().subscribes(self.id, TERM_TOPIC)
         });
-        self.pipe.queue(match &self.pulling {
-            Some(pulling) => pulling.ping(),
-            None if needs_no_answer && !self.sends_pings => heartbeat::pong(&[]).into(),
-            None => {
-                self.arrivals.note_ping(self.pipe.sent());
-                heartbeat::ping(Duration::ZERO).into()
+        match &self.pulling {
+            Some(pulling) if !pulling.awaits_receipt() => {
+                self.pipe.queue(heartbeat::ping(Duration::ZERO).into())
             }
-        });
+            None if !needs_no_answer || self.sends_pings => {
+                // Over TCP, only the answer to an earlier PING breaks the connection to a stopped node.
+                match self.pipe.is_ipc()
+                    || self.arrivals.awaits_pong() && self.arrivals.is_waiting()
+                {
+                    true => self.pipe.queue_spaced(heartbeat::ping(Duration::ZERO)),
+                    false => self.pipe.queue(heartbeat::ping(Duration::ZERO).into()),
+                }
+                self.arrivals.note_ping(self.pipe.sent());
+            }
+            _ => self.pipe.queue(heartbeat::pong(&[]).into()),
+        }
     }
 
     /// Answers PINGs of a client that the node does not read at the moment.

@@ -8,11 +8,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::Bytes;
 use zmesh_core::core::ClientKind;
 use zmesh_core::mesh::Time;
 
 use super::Session;
+use crate::driver::DrainPhase;
 use crate::zmtp::heartbeat;
 
 /// Messages are counted together until they have this many bytes.
@@ -23,6 +23,9 @@ const MAX_SPANS: usize = 4096;
 
 /// The least time between two PINGs that ask how far a subscriber has read.
 const ASK_EVERY: Time = Time::from_millis(100);
+
+/// Such a PING takes 8 KiB, so a subscriber on another host gets one only after so many spans.
+const REMOTE_SPANS: usize = 64;
 
 /// The most that the system counts for a handshake, beyond the bytes of the pipe.
 const HANDSHAKE_BYTES: u64 = 1 << 10;
@@ -73,6 +76,10 @@ impl Arrivals {
         };
     }
 
+    pub(super) fn awaits_pong(&self) -> bool {
+        self.pings.0 > 0
+    }
+
     pub(super) fn note_pongs(&mut self, count: usize) {
         if count > 0 {
             self.pings.0 = self.pings.0.saturating_sub(count);
@@ -116,10 +123,12 @@ impl Session<'_> {
             _ if self.kind != ClientKind::Subscriber || !self.gives_receipts => acked,
             (0, _) if acks.is_some() && !self.sends_pings => acked,
             (0, _) => {
-                if self.arrivals.is_waiting() && !self.half_closed() {
+                let is_cheap =
+                    self.peer.ip().is_loopback() || self.arrivals.spans.len() >= REMOTE_SPANS;
+                let is_due = is_cheap || self.driver.drain_phase() != DrainPhase::Running;
+                if is_due && self.arrivals.is_waiting() && !self.half_closed() {
                     self.arrivals.note_ping(sent);
-                    self.pipe
-                        .queue(Bytes::from(heartbeat::ping(Duration::ZERO)));
+                    self.pipe.queue_spaced(heartbeat::ping(Duration::ZERO));
                 }
                 0
             }

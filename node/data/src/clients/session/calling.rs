@@ -20,6 +20,8 @@ const NEXT_CALL: Duration = Duration::from_millis(300);
 /// The state of a plain requester.
 #[derive(Debug, Default)]
 pub(super) struct Caller {
+    /// It answers PINGs, and is a REQ socket, whose queue is never full.
+    takes_ping: bool,
     /// When it made its last request.
     asked_at: Option<Time>,
     /// Until when the drain waits for its next one.
@@ -29,6 +31,13 @@ pub(super) struct Caller {
 }
 
 impl Caller {
+    pub(super) fn new(takes_ping: bool) -> Self {
+        Self {
+            takes_ping,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn note_request(&mut self, now: Time) {
         self.asked_at = Some(now);
     }
@@ -64,7 +73,7 @@ impl Session<'_> {
         if is_last && !std::mem::replace(&mut caller.is_answered, true) {
             self.pipe.cork();
             // libzmq takes no request from its queue until it has written the PONG, which fails.
-            if are_whole && self.gives_receipts && self.pipe.refuse_writes() {
+            if are_whole && caller.takes_ping && self.pipe.refuse_writes() {
                 self.pipe
                     .queue(Bytes::from(heartbeat::ping(Duration::ZERO)));
             }

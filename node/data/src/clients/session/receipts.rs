@@ -15,6 +15,7 @@ use zmesh_core::core::Input;
 use zmesh_core::mesh::Time;
 
 use super::Session;
+use super::pulling::Pulling;
 use crate::driver::DrainPhase;
 use crate::zmtp::heartbeat;
 use crate::zmtp::host::Acks;
@@ -146,14 +147,19 @@ impl Session<'_> {
         let receipts = &mut self.receipts;
         if self.pipe.has_room() && receipts.asked < receipts.written {
             (receipts.asked, receipts.asked_bytes) = (receipts.written, receipts.last_write.1);
-            self.pipe
-                .queue(Bytes::from(heartbeat::numbered_ping(receipts.asked)));
+            let ping = heartbeat::numbered_ping(receipts.asked);
+            match self.pipe.is_ipc() {
+                true => self.pipe.queue_spaced(ping),
+                false => self.pipe.queue(ping.into()),
+            }
         }
     }
 
     /// Whether [`Session::check_receipts`] is due at short intervals.
     pub(super) fn awaits_acks(&self) -> bool {
-        self.receipts.is_waiting() || self.tasks.awaits_ack()
+        self.receipts.is_waiting()
+            || self.tasks.awaits_ack()
+            || self.pulling.as_ref().is_some_and(Pulling::must_ask)
     }
 
     /// Whether data of a stopping node are on their way to the client.

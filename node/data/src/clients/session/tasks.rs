@@ -62,7 +62,17 @@ impl Session<'_> {
         }
     }
 
-    pub(super) fn report_written_tasks(&mut self) {
+    /// The client has closed its connection. Tasks that its program may have taken are done, or one
+    /// that exits after a task would get it again and again. But heartbeats also close the
+    /// connection of a program that is only slow.
+    pub(super) fn end_tasks_of_program(&mut self) {
+        self.report_written_tasks();
+        if let Some(pulling) = self.pulling.as_ref().filter(|_| !self.sends_pings) {
+            self.confirm_tasks(pulling.last_reachable(self.pipe.written()));
+        }
+    }
+
+    fn report_written_tasks(&mut self) {
         if let bytes @ 1.. = std::mem::take(&mut self.tasks.unreported) {
             self.driver.handle(Input::TasksWritten(self.id, bytes));
         }
