@@ -249,6 +249,62 @@ fn what_a_subscriber_lacks_at_the_end_is_counted_and_later_messages_hold_no_drai
     (dropped..COUNT).for_each(|_| assert_eq!(next(&slow)[0], b"T"));
 }
 
+#[test]
+fn a_long_request_pauses_only_its_worker_unless_a_local_program_needs_that() {
+    let mut host = Host::start("1h", &[REQ, REP, PULL]);
+    let (server, remote) = (
+        host.socket(zmq::REP, &host.ipc[1]),
+        host.elsewhere(zmq::DEALER),
+    );
+    let (caller, puller) = (
+        host.socket(zmq::REQ, &host.ipc[0]),
+        host.socket(zmq::PULL, &host.ipc[2]),
+    );
+    let wait_for_answer = |expected: &[u8]| {
+        wait::until_true("the worker to come or go", || {
+            remote.send_multipart(["mmi.service", "echo"], 0).unwrap();
+            next(&remote).pop().unwrap() == expected
+        })
+    };
+    wait_for_answer(b"200");
+    let waiting = host.elsewhere(zmq::DEALER);
+    waiting.send_multipart(["echo", "long"], 0).unwrap();
+    let long = next(&server);
+    host.drain_until("requests");
+    wait_for_answer(b"404");
+    host.push("tasks", 1);
+    assert_eq!(next(&puller).len(), 1);
+    caller.send("local", 0).unwrap();
+    wait_for_answer(b"200");
+    server.send_multipart(long, 0).unwrap();
+    server.send_multipart(next(&server), 0).unwrap();
+    assert_eq!(next(&caller), [b"local"]);
+    host.wait_end();
+}
+
+#[test]
+fn a_node_whose_tasks_would_end_with_it_leaves_them_in_the_push_socket() {
+    let mut host = Host::start("1h", &[PULL]);
+    let (worker, id) = host.begin_job();
+    host.mesh.nodes[0].signal("TERM");
+    assert_eq!(host.mesh.nodes[0].wait_end(), Some(0));
+    let pusher = host.socket(zmq::PUSH, &host.own().endpoint());
+    let has_pusher = || {
+        host.own()
+            .clients()
+            .iter()
+            .any(|it| it.socket_type == "PUSH")
+    };
+    wait::until_true("the pusher", has_pusher);
+    host.drain_until("jobs");
+    wait::until_true("its end", || !has_pusher());
+    pusher.send_multipart(["tasks", "task"], 0).unwrap();
+    worker.send_multipart([b"$zmesh.done", &id[..]], 0).unwrap();
+    host.wait_end();
+    host.mesh.nodes[1].restart();
+    assert_eq!(next(&host.socket(zmq::PULL, &host.ipc[0])), [b"task"]);
+}
+
 /// Over TCP, a rare race remains, which `make test-operations` counts.
 #[test]
 fn requesters_in_a_loop_go_on_with_a_worker_of_their_own_host() {

@@ -210,6 +210,10 @@ impl Core {
         self.edge().is_some_and(|it| it.proxies().has_jobs())
     }
 
+    pub(crate) fn reaches_hub(&self) -> bool {
+        self.edge().is_some_and(Edge::has_terms)
+    }
+
     pub(crate) fn is_edge(&self) -> bool {
         self.edge().is_some()
     }

@@ -53,6 +53,7 @@ use self::pools::Pools;
 pub use self::stats::{ServiceStats, Stats, Step, WorkerStats};
 pub(crate) use self::verbs::NO_PROXY;
 use self::verbs::Sender;
+pub(crate) use self::workers::Pause;
 use self::workers::Workers;
 use crate::mesh::{ClientId, Instance, Mesh, Time};
 use crate::output::Output;

@@ -2,6 +2,7 @@
 
 use super::Core;
 use crate::mesh::{ClientId, Time};
+use crate::services::Pause;
 
 impl Core {
     /// Whether this node has finished everything for clients and other nodes.
@@ -44,6 +45,17 @@ impl Core {
     /// Whether a worker that gets no new tasks still has some.
     pub(crate) fn has_jobs(&self) -> bool {
         self.queues().has_jobs() || self.has_jobs_of_hub()
+    }
+
+    /// Whether new tasks could neither be stored nor done before this node ends.
+    pub(crate) fn would_lose_tasks(&self) -> bool {
+        let is_stored = self.mesh().has_successor() || self.mesh().has_intact_disk();
+        !is_stored && !self.reaches_hub() && !self.queues().has_silent_workers()
+    }
+
+    pub(crate) fn pause_workers(&mut self, pause: Pause, now: Time) {
+        self.enter(now);
+        self.patterns.services.pause_workers(pause, now);
     }
 
     /// Marks the messages and tasks that clients have sent so far.

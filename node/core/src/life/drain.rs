@@ -6,9 +6,10 @@
 //! It does not wait for its workers with that, or a long job would hold up the other drains, too.
 
 use super::members::Members;
-use super::steps::{Act, Facts, Steps};
+use super::steps::{Act, Facts, STUCK_AFTER, Steps};
 use crate::core::{Core, Input};
 use crate::mesh::{Instance, Time};
+use crate::services::Pause;
 
 /// What only the driver knows about the clients of a draining node.
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,11 +35,49 @@ pub struct Connections {
 #[derive(Debug)]
 pub(super) struct Drain {
     steps: Steps,
-    began_at: Time,
-    /// It waits for the requests that plain requesters have made until then.
-    last_calls_at: Time,
+    /// It waits for the requests that were made until then.
+    requests_until: Time,
+    pause: Option<Pause>,
+    senders: Senders,
     awaited: Vec<Instance>,
     has_announced: bool,
+}
+
+/// What a drain knows about the publishers and pushers.
+#[derive(Debug, Default)]
+struct Senders {
+    /// When their messages were last marked, unless those have been judged.
+    marked_at: Option<Time>,
+    /// Some were being disconnected at the last check, so more of their messages can have come.
+    were_closing: bool,
+    are_all_closing: bool,
+    are_pushers_stopped: bool,
+}
+
+impl Senders {
+    /// Stops those whose messages a long wait would only pile up.
+    fn review(&mut self, core: &mut Core, is_waiting: bool, now: Time) -> Option<Act> {
+        if core.would_lose_tasks() && !std::mem::replace(&mut self.are_pushers_stopped, true) {
+            return Some(Act::StopPushers);
+        } else if !is_waiting {
+            return None;
+        } else if self.marked_at.is_none() {
+            core.mark_sent(now);
+            self.marked_at = Some(now);
+        }
+        self.marked_at.take_if(|at| now >= *at + STUCK_AFTER)?;
+        (!core.has_forwarded_marked()).then_some(Act::StopSenders)
+    }
+
+    /// Marks the last messages of those that have gone.
+    fn follow(&mut self, core: &mut Core, connections: Connections, now: Time) {
+        let is_any_left = self.are_all_closing && connections.has_publishers;
+        let are_closing = connections.has_stopped_senders || is_any_left;
+        if std::mem::replace(&mut self.were_closing, are_closing) && !are_closing {
+            core.mark_sent(now);
+            self.marked_at = None;
+        }
+    }
 }
 
 impl Drain {
@@ -47,8 +86,9 @@ impl Drain {
         core.mark_sent(now);
         Self {
             steps: Steps::begin(now).within(timeout),
-            began_at: now,
-            last_calls_at: now,
+            requests_until: now,
+            pause: None,
+            senders: Senders::default(),
             awaited: Vec::new(),
             has_announced: false,
         }
@@ -61,48 +101,60 @@ impl Drain {
         connections: Connections,
         now: Time,
     ) -> Option<Act> {
-        if connections.has_stopped_senders {
-            core.mark_sent(now);
+        self.senders.follow(core, connections, now);
+        if let Some(pause) = self.pause {
+            core.pause_workers(pause, now);
         }
         if connections.has_callers {
-            self.last_calls_at = now;
+            self.requests_until = now;
         }
         let others = Vec::from_iter(members.into_iter().flat_map(Members::handing_off));
         let facts = self.facts(core, &others, connections);
         let Some(act) = self.steps.advance(&facts, now) else {
-            let has_handed_off = !facts.is_in_view && facts.has_moved && facts.has_forwarded;
+            let has_handed_off = !facts.is_in_view && facts.has_moved && facts.do_senders_flow();
             let announces = has_handed_off && !self.has_announced;
             self.has_announced |= announces;
-            return announces.then_some(Act::AnnounceHandOff);
+            let act = announces.then_some(Act::AnnounceHandOff);
+            return act.or_else(|| self.senders.review(core, self.steps.awaits_clients(), now));
         };
         match act {
             Act::MarkSent => core.mark_sent(now),
             Act::AnnounceHandOff => (self.awaited, self.has_announced) = (others, true),
-            Act::CloseCallers => self.last_calls_at = now,
+            Act::CloseCallers => self.requests_until = now,
+            Act::PauseSlowWorkers => {
+                (self.pause, self.requests_until) = (Some(Pause::SlowSince(now)), now)
+            }
+            Act::PauseWorkers => self.pause = Some(Pause::All),
+            Act::CloseSenders => {
+                (self.senders.are_all_closing, self.senders.were_closing) = (true, true)
+            }
             Act::RetireWorkers => core.handle(Input::Retiring, now),
             Act::Withdraw => core.handle(Input::Withdrawal, now),
-            Act::StopSenders | Act::CloseTunnels | Act::CloseSenders | Act::Leave => {}
+            Act::StopSenders | Act::StopPushers | Act::CloseTunnels | Act::Leave => {}
         }
         Some(act)
     }
 
     fn facts(&self, core: &Core, others: &[Instance], connections: Connections) -> Facts {
         let (mesh, services) = (core.mesh(), core.services());
-        let is_sending = connections.has_throttled_senders || connections.has_stopped_senders;
+
         let is_awaited = |it: &Instance| self.awaits(*it) && mesh.is_awaited(*it);
         Facts {
             is_in_view: !mesh.live().is_empty() && mesh.is_in_ring(),
             has_moved: core.has_moved(),
-            has_finished_work: !core.has_jobs() && !services.has_requests_from(self.began_at),
+            has_finished_jobs: !core.has_jobs(),
+            has_long_requests: services.has_requests_from(self.requests_until),
             has_delivered: !connections.are_behind,
-            has_forwarded: !is_sending && core.has_forwarded_marked(),
+            has_forwarded: !connections.has_stopped_senders && core.has_forwarded_marked(),
             others_have_handed_on: !others.iter().any(is_awaited),
+            has_throttled_senders: connections.has_throttled_senders,
             has_tunnels: connections.has_tunnels,
             has_callers: connections.has_callers
-                || services.has_plain_calls_from(self.last_calls_at),
-            has_busy_workers: services.is_serving_since(Time::MAX)
-                || core.queues().has_busy_workers(),
-            has_publishers: connections.has_publishers || connections.has_callers,
+                || services.has_plain_calls_from(self.requests_until),
+            has_busy_workers: services.needs_workers(),
+            has_publishers: connections.has_publishers
+                || connections.has_callers
+                || services.has_local_calls(),
             is_drained: core.is_drained(),
             is_interest_known: core.router().is_withdrawn(),
             sent_away: connections.are_flushed,

@@ -15,7 +15,7 @@ const RESERVE: Time = Time::from_secs(5);
 
 /// A sender whose messages wait this long is ahead of a full queue or a blocking subscriber. It
 /// would always stay ahead, so it is disconnected before the other clients.
-const STUCK_AFTER: Time = Time::from_secs(1);
+pub(super) const STUCK_AFTER: Time = Time::from_secs(2);
 
 /// The conditions that the steps depend on.
 #[derive(Clone, Copy, Debug)]
@@ -24,19 +24,23 @@ pub struct Facts {
     pub is_in_view: bool,
     /// Other nodes have its tasks and values, and its edges.
     pub has_moved: bool,
-    /// The jobs and requests that were open when the drain began have ended.
-    pub has_finished_work: bool,
+    /// The jobs that were running when the drain began have ended.
+    pub has_finished_jobs: bool,
     /// Clients have received what waited for them when the drain began.
     pub has_delivered: bool,
-    /// No sender is throttled, and other nodes have what senders had sent when this step began.
+    /// Other nodes have what senders had sent when this step began.
     pub has_forwarded: bool,
+    /// A sender is not being read, so more of its messages wait in its socket.
+    pub has_throttled_senders: bool,
     /// The nodes that were stopping when this one had handed its messages over have done so, too.
     pub others_have_handed_on: bool,
+    /// A request was open when this step began, or is at a worker that is known to be slow.
+    pub has_long_requests: bool,
     /// Connections through tunnels are open.
     pub has_tunnels: bool,
     /// A plain requester has yet to get the reply with which it is disconnected.
     pub has_callers: bool,
-    /// A worker has a request or a task.
+    /// A worker has a request, or will get one.
     pub has_busy_workers: bool,
     /// Clients that can publish or push are still connected.
     pub has_publishers: bool,
@@ -48,6 +52,12 @@ pub struct Facts {
     pub sent_away: bool,
 }
 
+impl Facts {
+    pub(super) fn do_senders_flow(&self) -> bool {
+        self.has_forwarded && !self.has_throttled_senders
+    }
+}
+
 /// An action at the end of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
@@ -55,16 +65,22 @@ pub enum Act {
     MarkSent,
     /// Disconnect the senders that are throttled, or whose tasks are stuck.
     StopSenders,
+    /// Disconnect all pushers, because their tasks would end with this node.
+    StopPushers,
     /// Notify the other nodes that this one has handed its messages over.
     AnnounceHandOff,
+    /// Give slow workers no more requests.
+    PauseSlowWorkers,
     /// Close the connections through tunnels.
     CloseTunnels,
     /// Disconnect each plain requester with its next reply, while its workers are still here.
     CloseCallers,
-    /// Give no worker anything new.
-    RetireWorkers,
+    /// Give workers only the requests that local programs would wait for without end.
+    PauseWorkers,
     /// Accept no more clients, and disconnect those that publish or push.
     CloseSenders,
+    /// Give no worker anything new.
+    RetireWorkers,
     /// Remove the clients' subscriptions, and disconnect each client when it has read its messages.
     Withdraw,
     /// Announce that this node leaves, because nothing is left.
@@ -76,14 +92,16 @@ pub enum Act {
 enum Step {
     View,
     Copies,
-    Work,
+    Jobs,
     Readers,
     Senders,
     StuckSenders,
     Others,
+    Requests,
     Tunnels,
     Callers,
     Workers,
+    LastMessages,
     HandOn,
     Withdrawal,
     Flush,
@@ -130,17 +148,19 @@ impl Steps {
         while self.is_through(facts, now) {
             let (next, act) = match self.step {
                 Step::View => (Step::Copies, None),
-                Step::Copies => (Step::Work, None),
-                Step::Work => (Step::Readers, None),
+                Step::Copies => (Step::Jobs, None),
+                Step::Jobs => (Step::Readers, None),
                 Step::Readers => (Step::Senders, Some(Act::MarkSent)),
-                Step::Senders if !facts.has_forwarded => {
+                Step::Senders if !facts.do_senders_flow() => {
                     (Step::StuckSenders, Some(Act::StopSenders))
                 }
                 Step::Senders | Step::StuckSenders => (Step::Others, Some(Act::AnnounceHandOff)),
-                Step::Others => (Step::Tunnels, Some(Act::CloseTunnels)),
+                Step::Others => (Step::Requests, Some(Act::PauseSlowWorkers)),
+                Step::Requests => (Step::Tunnels, Some(Act::CloseTunnels)),
                 Step::Tunnels => (Step::Callers, Some(Act::CloseCallers)),
-                Step::Callers => (Step::Workers, Some(Act::RetireWorkers)),
-                Step::Workers => (Step::HandOn, Some(Act::CloseSenders)),
+                Step::Callers => (Step::Workers, Some(Act::PauseWorkers)),
+                Step::Workers => (Step::LastMessages, Some(Act::CloseSenders)),
+                Step::LastMessages => (Step::HandOn, Some(Act::RetireWorkers)),
                 Step::HandOn => (Step::Withdrawal, Some(Act::Withdraw)),
                 Step::Withdrawal => (Step::Flush, None),
                 Step::Flush | Step::Over => (Step::Over, Some(Act::Leave)),
@@ -161,14 +181,17 @@ impl Steps {
         match self.step {
             Step::View => !facts.is_in_view || must_close,
             Step::Copies => facts.has_moved || must_close,
-            Step::Work => facts.has_finished_work || gives_up,
+            Step::Jobs => facts.has_finished_jobs || gives_up,
             Step::Readers => facts.has_delivered || gives_up,
-            Step::Senders => facts.has_forwarded || waited >= STUCK_AFTER || must_close,
+            Step::Senders => facts.do_senders_flow() || waited >= STUCK_AFTER || must_close,
             Step::StuckSenders => facts.has_forwarded || must_close,
             Step::Others => facts.others_have_handed_on || gives_up,
+            Step::Requests => !facts.has_long_requests || must_close,
             Step::Tunnels => !facts.has_tunnels || must_close,
             Step::Callers => !facts.has_callers || must_close,
             Step::Workers => !facts.has_busy_workers || must_close,
+            // A PULL socket of this node may have to make room for the last tasks.
+            Step::LastMessages => !facts.has_publishers && (facts.has_forwarded || must_close),
             Step::HandOn => !facts.has_publishers && is_done,
             Step::Withdrawal => facts.is_interest_known || waited >= WITHDRAWAL_TIMEOUT,
             Step::Flush => facts.sent_away && is_done,
@@ -176,21 +199,26 @@ impl Steps {
         }
     }
 
+    /// Whether its copies have moved, and it waits for its own jobs and readers.
+    pub(super) fn awaits_clients(&self) -> bool {
+        matches!(self.step, Step::Jobs | Step::Readers)
+    }
+
     /// A text that says what the node waits for.
     pub fn waits_for(&self) -> &'static str {
         match self.step {
             Step::View => "other nodes to choose new owners",
-            Step::Copies | Step::Senders | Step::HandOn => {
+            Step::Copies | Step::Senders | Step::LastMessages | Step::HandOn => {
                 "other nodes to take this node's messages"
             }
-            Step::Work => "running jobs and requests",
+            Step::Jobs => "running jobs",
             Step::Readers | Step::Flush => "its subscribers to read their messages",
             Step::StuckSenders => {
                 "room for its senders' messages, in a full queue or at a slow node"
             }
             Step::Others => "messages of other nodes that are leaving",
             Step::Tunnels => "a pause in its tunnels",
-            Step::Callers | Step::Workers => "the last replies",
+            Step::Requests | Step::Callers | Step::Workers => "replies to open requests",
             Step::Withdrawal => "other nodes to remove its subscriptions",
             Step::Over => "",
         }
@@ -205,10 +233,12 @@ mod tests {
     const ALL_DONE: Facts = Facts {
         is_in_view: false,
         has_moved: true,
-        has_finished_work: true,
+        has_finished_jobs: true,
         has_delivered: true,
         has_forwarded: true,
+        has_throttled_senders: false,
         others_have_handed_on: true,
+        has_long_requests: false,
         has_tunnels: false,
         has_callers: false,
         has_busy_workers: false,
@@ -246,16 +276,17 @@ mod tests {
     #[test]
     fn a_node_serves_while_it_waits_and_gives_up_in_time() {
         let in_time = [(CloseTunnels, Some(25)), (Leave, Some(25))];
-        check(|it| it.has_finished_work = false, in_time);
+        check(|it| it.has_finished_jobs = false, in_time);
         check(|it| it.has_delivered = false, in_time);
         check(|it| it.others_have_handed_on = false, in_time);
         check(|it| it.has_moved = false, [(CloseTunnels, Some(29))]);
         check(
             |it| it.has_forwarded = false,
-            [(StopSenders, Some(1)), (CloseTunnels, Some(29))],
+            [(StopSenders, Some(2)), (CloseTunnels, Some(29))],
         );
+        check(|it| it.has_long_requests = true, [(CloseTunnels, Some(29))]);
         check(|it| it.has_tunnels = true, [(CloseCallers, Some(29))]);
-        check(|it| it.has_callers = true, [(RetireWorkers, Some(29))]);
+        check(|it| it.has_callers = true, [(PauseWorkers, Some(29))]);
         check(|it| it.has_busy_workers = true, [(CloseSenders, Some(29))]);
         check(|it| it.is_interest_known = false, [(Leave, Some(2))]);
     }
@@ -264,7 +295,7 @@ mod tests {
     fn no_time_limit_lets_a_node_withdraw_with_its_data() {
         check(|it| it.is_in_view = true, [(Withdraw, None)]);
         check(|it| it.is_drained = false, [(Withdraw, None)]);
-        check(|it| it.has_publishers = true, [(Withdraw, None)]);
+        check(|it| it.has_publishers = true, [(RetireWorkers, None)]);
         check(
             |it| it.sent_away = false,
             [(Withdraw, Some(0)), (Leave, None)],

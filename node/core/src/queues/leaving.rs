@@ -45,7 +45,7 @@ impl Queues {
         let has_sent = self.pushes.is_idle() && !context.outbox.has_messages();
         let has_handed_off = has_sent && self.has_moved_copies() && self.workers.have_reported();
         // A node that is alone waits for its jobs, too. They may need it for calls and pushes.
-        (has_handed_off || context.mesh.live().is_empty()) && !self.has_busy_workers()
+        (has_handed_off || context.mesh.live().is_empty()) && !self.workers.is_any_awaited()
     }
 
     /// Whether no other node needs this one as an owner or a replica.
@@ -62,9 +62,8 @@ impl Queues {
         !self.context.mesh.stops_on_disk() && self.workers.have_jobs()
     }
 
-    /// Whether it waits for any task of a worker.
-    pub(crate) fn has_busy_workers(&self) -> bool {
-        self.workers.is_any_awaited()
+    pub(crate) fn has_silent_workers(&self) -> bool {
+        self.workers.is_any_silent()
     }
 
     /// Marks the tasks that clients have pushed so far.

@@ -1,7 +1,7 @@
 //! The requests and workers of a node that drains.
 
-use super::Services;
 use super::verbs::Sender;
+use super::{Pause, Services};
 use crate::mesh::{ClientId, Time};
 
 impl Services {
@@ -17,6 +17,24 @@ impl Services {
         self.context.now = now;
         self.workers.stop_all(&mut self.context, client);
         self.dispatch_local();
+    }
+
+    /// Takes workers out of service. The drain repeats this, because requests come and go.
+    pub(crate) fn pause_workers(&mut self, pause: Pause, now: Time) {
+        self.context.now = now;
+        let needed = self.asks.blocking_services(&self.context);
+        self.workers.pause(&mut self.context, pause, &needed);
+        self.dispatch_local();
+    }
+
+    /// Whether a worker of this node has a request, or a local program waits for one of them.
+    pub(crate) fn needs_workers(&self) -> bool {
+        self.is_serving_since(Time::MAX) || self.has_local_calls()
+    }
+
+    pub(crate) fn has_local_calls(&self) -> bool {
+        let needed = self.asks.blocking_services(&self.context);
+        needed.iter().any(|it| self.workers.serves(it))
     }
 
     /// The node is about to stop, so its workers get no more requests.
@@ -48,12 +66,15 @@ impl Services {
         self.workers.begin_times().any(|it| it < time)
     }
 
-    /// Whether a requester or worker of this node still has a request that it had at this time.
+    /// Whether a requester or worker of this node still has a request that it had at this time, or
+    /// a paused worker has any.
     pub(crate) fn has_requests_from(&self, time: Time) -> bool {
-        self.is_serving_since(time) || self.asks.running_since(time).next().is_some()
+        self.is_serving_since(time)
+            || self.workers.is_any_paused_busy()
+            || self.asks.running_since(time).next().is_some()
     }
 
-    /// The same for REQ sockets and the requesters at endpoints.
+    /// Whether a REQ socket or a requester at an endpoint still has one that it had at this time.
     pub(crate) fn has_plain_calls_from(&self, time: Time) -> bool {
         let running = self.asks.running_since(time);
         let mut clients = running.filter_map(|it| self.context.clients.get(&it));

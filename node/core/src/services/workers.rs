@@ -7,6 +7,7 @@ mod claims;
 mod credit;
 mod dialed;
 mod direct;
+mod leaving;
 mod local;
 mod registering;
 mod relayed;
@@ -23,6 +24,8 @@ use self::claims::Gates;
 use self::credit::FreeCredit;
 use self::dialed::Dialed;
 use self::direct::DirectLoad;
+use self::leaving::Leaving;
+pub(crate) use self::leaving::Pause;
 use self::local::LocalPools;
 use self::unanswered::CHECK_EVERY;
 pub(super) use self::unchanged::{Offer, Socket};
@@ -116,8 +119,7 @@ pub(super) struct Workers {
     answered: Recent<RequestId>,
     /// The node is about to stop, so its workers get no more requests.
     pub(super) is_retiring: bool,
-    /// The node drains. Its workers go on, unless they move to another node.
-    is_leaving: bool,
+    leaving: Leaving,
 }
 
 impl Queued {
@@ -229,7 +231,7 @@ impl Workers {
         service: Bytes,
         credit: u32,
     ) {
-        if self.is_leaving && client.is_internal() {
+        if self.leaving.holds_back(client, &service, credit) {
             return;
         }
         self.release_late(context, client, &service);
@@ -271,7 +273,7 @@ impl Workers {
             worker,
             service: Bytes::copy_from_slice(service),
         });
-        if !self.stop_serving(context, client, service) && !is_known && !self.is_leaving {
+        if !self.stop_serving(context, client, service) && !is_known && !self.leaving.has_begun() {
             context.refuse(client, &Wrong::plain("it does not serve this".into()));
         }
     }
@@ -284,6 +286,7 @@ impl Workers {
         client: ClientId,
         service: &Bytes,
     ) -> bool {
+        self.leaving.forget(client, Some(service));
         let worker = self.workers.get_mut(&client);
         let Some(served) = worker.and_then(|worker| worker.services.remove(service)) else {
             return false;
@@ -448,6 +451,7 @@ impl Workers {
 
     /// A client has disconnected. Its requests are lost.
     pub(super) fn lose(&mut self, context: &mut Context, client: ClientId) {
+        self.leaving.forget(client, None);
         let Some(worker) = self.workers.remove(&client) else {
             return;
         };

@@ -27,10 +27,11 @@ pub(crate) enum DrainPhase {
     Tunnels,
     /// Plain requesters are disconnected with their next reply.
     Callers,
-    /// Workers get nothing new.
-    Workers,
+
     /// The node accepts no clients, and disconnects its publishers and pushers.
     Senders,
+    /// Silent workers get no new tasks.
+    Workers,
     /// Subscribers get no new messages. They are disconnected when they have read the waiting ones.
     Withdrawn,
 }
@@ -42,8 +43,18 @@ pub(super) struct Draining {
     changed: Notify,
     /// A node that stops before it has joined serves nobody.
     pub(super) was_ready: Cell<bool>,
-    /// The socket types of the senders that were stopped early. They would reconnect at once.
-    stopped: RefCell<BTreeSet<String>>,
+    /// Where the senders came in that were stopped early. They would reconnect at once.
+    stopped: RefCell<BTreeSet<Entrance>>,
+}
+
+/// A socket type, and the address of an endpoint. Nothing else identifies a socket that reconnects.
+type Entrance = (String, Option<String>);
+
+fn entrance(socket_type: &str, endpoint: Option<&EndpointState>) -> Entrance {
+    (
+        socket_type.into(),
+        endpoint.map(|it| it.address.borrow().clone()),
+    )
 }
 
 /// The state of one client in a drain.
@@ -94,14 +105,20 @@ impl Driver {
         } else {
             DrainPhase::Senders
         };
-        self.drain_phase() >= closing || self.draining.stopped.borrow().contains(socket_type)
+        self.drain_phase() >= closing
+            || self
+                .draining
+                .stopped
+                .borrow()
+                .contains(&entrance(socket_type, endpoint))
     }
 
     pub(super) fn perform(&self, act: Act) {
         tracing::debug!(?act, "a step of the drain has ended");
         match act {
-            Act::MarkSent => {}
-            Act::StopSenders => self.stop_senders(),
+            Act::MarkSent | Act::PauseSlowWorkers | Act::PauseWorkers => {}
+            Act::StopSenders => self.stop_stuck_senders(),
+            Act::StopPushers => self.stop_senders(|_, it| it.kind == ClientKind::Pusher),
             Act::AnnounceHandOff => self.gossip.set_handed_off(),
             Act::CloseTunnels => self.enter(DrainPhase::Tunnels),
             Act::CloseCallers => self.enter(DrainPhase::Callers),
@@ -131,16 +148,24 @@ impl Driver {
         }
     }
 
-    fn stop_senders(&self) {
-        let stuck = self.read(|core| core.queues().stuck_pushers());
+    fn stop_stuck_senders(&self) {
+        let pushers = self.read(|core| core.queues().stuck_pushers());
+        self.stop_senders(|id, it| {
+            pushers.contains(&id) || it.kind.only_sends() && it.handle.parting.is_throttled.get()
+        });
+    }
+
+    fn stop_senders(&self, is_meant: impl Fn(ClientId, &ClientInfo) -> bool) {
         let mut stopped = self.draining.stopped.borrow_mut();
-        for (id, client) in self.clients.borrow().iter() {
-            let parting = &client.handle.parting;
-            if client.kind.only_sends() && (parting.is_throttled.get() || stuck.contains(id)) {
-                stopped.insert(client.socket_type.clone());
-                parting.is_stopped.set(true);
-                client.handle.wake.notify_one();
-            }
+        for (_, client) in self
+            .clients
+            .borrow()
+            .iter()
+            .filter(|it| is_meant(*it.0, it.1))
+        {
+            stopped.insert(entrance(&client.socket_type, client.endpoint.as_deref()));
+            client.handle.parting.is_stopped.set(true);
+            client.handle.wake.notify_one();
         }
     }
 

@@ -120,6 +120,11 @@ impl Edge {
             && (mesh.has_intact_disk() || left.tasks + left.values + messages == 0)
     }
 
+    /// Whether the hub answers, here or through another node of the edge.
+    pub(in crate::edges) fn has_terms(&self) -> bool {
+        self.sessions.terms().is_some()
+    }
+
     /// What waits in the outboxes that this node owns.
     pub(super) fn own_backlog(&self, core: &Core) -> Backlog {
         let all = backlog(

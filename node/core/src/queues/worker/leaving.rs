@@ -55,6 +55,10 @@ impl Workers {
         self.clients.keys().any(|it| self.is_awaited(*it))
     }
 
+    pub(in crate::queues) fn is_any_silent(&self) -> bool {
+        self.clients.values().any(|it| it.silent().has_queues())
+    }
+
     /// Whether no outcome waits for a link.
     pub(in crate::queues) fn have_reported(&self) -> bool {
         !self.reports.has_done() && self.relay.is_empty()

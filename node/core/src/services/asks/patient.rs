@@ -99,6 +99,23 @@ impl Asks {
             .map(|it| it.client)
     }
 
+    /// The services of the patient requests whose programs have no other one, like a REQ socket.
+    pub(in crate::services) fn blocking_services(&self, context: &Context) -> BTreeSet<Bytes> {
+        let is_blocked = |client| {
+            context
+                .clients
+                .get(&client)
+                .is_some_and(|it| it.in_flight == 1)
+        };
+        let asks = self
+            .open
+            .values()
+            .filter(|it| it.patient.is_some() && !it.client.is_internal());
+        asks.filter(|it| is_blocked(it.client))
+            .map(|it| it.service.clone())
+            .collect()
+    }
+
     /// Whether a patient client may be read. One without requests gets its turn for longer, so that
     /// a service without workers does not stop the others.
     pub(in crate::services) fn takes_patient(&self, context: &Context, has_requests: bool) -> bool {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::credit::FreeCredit;
 use super::{Workers, deregistration};
 use crate::command::MAX_CREDIT;
-use crate::mesh::{ClientId, Instance, Time};
+use crate::mesh::Instance;
 use crate::services::context::Context;
 use crate::services::links::Links;
 use crate::wire::services::Message;
@@ -49,27 +49,6 @@ impl Workers {
                 }
             }
         }
-    }
-
-    /// The node begins to drain. Edges move their workers to another node.
-    pub(in crate::services) fn handle_leaving(&mut self, context: &mut Context) {
-        self.is_leaving = true;
-        for client in Vec::from_iter(self.workers.range(ClientId::INTERNAL..).map(|it| *it.0)) {
-            self.stop_all(context, client);
-        }
-    }
-
-    /// A worker gets no more requests of any service.
-    pub(in crate::services) fn stop_all(&mut self, context: &mut Context, client: ClientId) {
-        for service in Vec::from_iter(self.services_of(client).cloned()) {
-            self.stop_serving(context, client, &service);
-        }
-    }
-
-    /// When the workers got the requests that they have.
-    pub(in crate::services) fn begin_times(&self) -> impl Iterator<Item = Time> {
-        let requests = self.workers.values().flat_map(|it| it.in_flight.values());
-        requests.map(|it| it.since)
     }
 
     /// The node is about to stop. Removes the registrations of its workers at all owners.

@@ -122,7 +122,7 @@ impl Session<'_> {
                 self.pipe.queue(heartbeat::ping(Duration::ZERO).into())
             }
             None if !needs_no_answer || self.sends_pings => {
-                // Over TCP, only the answer to an earlier PING breaks the connection to a stopped node.
+                // Over TCP, only the answer to an earlier PING gets a stopped node's reset.
                 match self.pipe.is_ipc()
                     || self.arrivals.awaits_pong() && self.arrivals.is_waiting()
                 {

@@ -52,8 +52,8 @@ impl Session<'_> {
         let stays = match phase {
             DrainPhase::Running => true,
             DrainPhase::Withdrawn => false,
-            DrainPhase::Senders if is_publisher => false,
-            DrainPhase::Senders if self.caller.is_some() => {
+            DrainPhase::Senders | DrainPhase::Workers if is_publisher => false,
+            DrainPhase::Senders | DrainPhase::Workers if self.caller.is_some() => {
                 self.handle.parting.is_calling.get() && !self.has_last_reply()
             }
             _ if is_publisher => !self.handle.parting.is_stopped.get(),
