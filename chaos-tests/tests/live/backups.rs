@@ -3,7 +3,9 @@
 use std::fs;
 use std::path::Path;
 
+use chaos_tests::live::socket::{connect, receive};
 use chaos_tests::live::stored::StoredMesh;
+use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Mesh, Node, Options};
 use serde_json::{Value, json};
 
@@ -242,4 +244,23 @@ fn nightly_a_stuck_hand_off_is_saved_and_counted_once() {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     assert!(output.stdout.starts_with(b"saved 30 tasks"), "{output:?}");
     assert_eq!(node.queues().len(), 30);
+}
+
+#[test]
+fn a_group_without_messages_is_restored_and_can_be_deleted() {
+    let (source, target) = (Mesh::start(1), Mesh::start(1));
+    let (source, target) = (&source.nodes[0], &target.nodes[0]);
+    let member = connect(&zmq::Context::new(), zmq::DEALER, &[source.endpoint()]);
+    member
+        .send_multipart(["$zmesh.subscribe", "A", "billing", "9"], 0)
+        .unwrap();
+    receive(&member, TIMEOUT).expect("its confirmation");
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("backup").display().to_string();
+    printed(source, &["backup", &file]);
+    printed(target, &["restore", &file]);
+    for code in [0, 1] {
+        let output = run(target, &["queue", "delete", "$group.billing A"]);
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+    }
 }

@@ -257,10 +257,10 @@ impl Core {
     /// Applies an operator's change to this node's copy of a queue.
     pub fn operate(&mut self, queue: &Bytes, operation: Operation, now: Time) -> Operated {
         self.enter(now);
-        if operation == Operation::Delete {
-            self.patterns.router.delete_group(queue);
-        }
-        self.patterns.queues.operate(queue, operation, now)
+        let is_group = operation == Operation::Delete && self.patterns.router.delete_group(queue);
+        let mut operated = self.patterns.queues.operate(queue, operation, now);
+        operated.exists |= is_group;
+        operated
     }
 
     /// The kept messages of the topics with a prefix that this node owns, by name: those after a

@@ -48,6 +48,13 @@ struct NodeResult {
     owner: Option<u64>,
 }
 
+/// A group without messages is in no list, so only this shows that its name was right.
+#[derive(Serialize)]
+struct DeletedGroup {
+    tasks: u64,
+    group: bool,
+}
+
 /// Stops the deliveries of a queue.
 pub(super) async fn pause(State(shared): Asked, Query(query): Query<TaskQuery>) -> Answer {
     operate(&shared, &query, "pause").await
@@ -101,6 +108,7 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
     parts.extend(query.id.as_deref().map(|id| ("id", id)));
     let path = with_query("/api/v1/tasks-here", &parts);
     let (start, mut tasks, mut complete_with) = (Instant::now(), 0, None);
+    let mut has_existed = false;
     loop {
         let others = ask_all::<NodeResult>(shared.others(), Method::POST, path.clone());
         let (own, mut all) = tokio::join!(operate_at(shared, &query.queue, operation), others);
@@ -114,6 +122,8 @@ async fn operate(shared: &Shared, query: &TaskQuery, action: &str) -> Answer {
             exists |= result.exists;
             open.extend((!result.is_complete || result.owner != owner).then_some(name));
         }
+        has_existed |= exists;
+        exists |= has_existed && operation == Operation::Delete;
         let before = std::mem::replace(&mut complete_with, owner.filter(|_| open.is_empty()));
         if complete_with.is_some() && complete_with == before {
             return Ok(completed(&query.queue, operation, tasks, exists));
@@ -137,6 +147,9 @@ fn completed(queue: &str, operation: Operation, tasks: u64, exists: bool) -> Res
     let paused = match operation {
         Operation::Pause(_) => true,
         Operation::Resume(_) => false,
+        Operation::Delete if exists && queue.starts_with("$group.") => {
+            return Json(DeletedGroup { tasks, group: true }).into_response();
+        }
         _ => return Json(report::Changed { tasks }).into_response(),
     };
     if !exists {
@@ -163,7 +176,7 @@ async fn operate_at(shared: &Shared, queue: &str, operation: Operation) -> Optio
             };
             let (operated, me) = shared.data.ask(ask).await?;
             result.tasks += operated.tasks as u64;
-            result.exists = operated.exists;
+            result.exists |= operated.exists;
             result.is_owner = operated.owner == Some(me);
             result.owner = operated.owner.map(|it| it.0);
             change = (!operated.is_partial).then_some(operated.change);

@@ -2,9 +2,10 @@
 
 use anyhow::{Result, bail};
 use serde::Deserialize;
+use zmesh_core::names::groups;
 use zmesh_node::report::current::{Changed, Queue};
 
-use super::{QueueArgs, find};
+use super::{QueueArgs, find, is_listed};
 use crate::exit::Outcome;
 use crate::http::{self, Answer};
 use crate::missing::Missing;
@@ -24,6 +25,9 @@ pub(super) fn switch(args: &QueueArgs, name: &str, action: &str) -> Result<Outco
 
 /// Removes the waiting tasks of a queue, or with `is_whole` the queue itself.
 pub(super) fn remove(args: &QueueArgs, name: &str, is_whole: bool) -> Result<Outcome> {
+    if is_whole && groups::parts(name.as_bytes()).is_some() && !is_listed(&args.ask, name)? {
+        return end_group(args, name);
+    }
     let Some((report, _)) = find(&args.ask, name)? else {
         return Ok(Outcome::Negative);
     };
@@ -47,6 +51,28 @@ pub(super) fn remove(args: &QueueArgs, name: &str, is_whole: bool) -> Result<Out
         format!("removed {}", counted(it, "task"))
     })?;
     Ok(outcome)
+}
+
+#[derive(Deserialize)]
+struct Deleted {
+    #[serde(default)]
+    group: bool,
+}
+
+/// Ends a group that has no queue, because it has neither members nor messages.
+fn end_group(args: &QueueArgs, name: &str) -> Result<Outcome> {
+    let (node, shown) = (args.ask.target.node(), printable(name));
+    if !args.confirm.ask(&format!("Delete {shown}?"))? {
+        return Ok(Outcome::Negative);
+    }
+    let answer = http::delete(node, "queues", &[("queue", name)])?;
+    if let Answer::Yes(body) = &answer
+        && !http::read::<Deleted>(node, body)?.group
+    {
+        // This prints why there is none.
+        return find(&args.ask, name).map(|_| Outcome::Negative);
+    }
+    Ok(print(args, answer, |_| format!("{shown} is deleted"))?.1)
 }
 
 #[derive(Deserialize)]

@@ -88,8 +88,11 @@ impl Router {
             .release_absent(self.context.at(now), is_cut_off);
     }
 
-    /// Stops waiting for the members of a queue, if it is that of a group.
-    pub(crate) fn delete_group(&mut self, queue: &[u8]) {
+    /// Stops waiting for the members of a queue, if it is that of a group. Returns whether this
+    /// node has known the group.
+    pub(crate) fn delete_group(&mut self, queue: &[u8]) -> bool {
+        let is_known = !self.context.nodes.ids_of(queue).is_empty()
+            || self.expired_groups().any(|it| it == queue);
         if queue.starts_with(GROUP) {
             self.subscriptions.delete_group(&mut self.context, queue);
             Members::delete_group(&mut self.context, queue);
@@ -97,5 +100,6 @@ impl Router {
                 Members::delete_group(&mut self.context, &text);
             }
         }
+        is_known && queue.starts_with(GROUP)
     }
 }
