@@ -66,7 +66,8 @@ pub(crate) struct SubArgs {
     /// if there are none
     #[arg(long, conflicts_with = "group")]
     last: bool,
-    /// Join this group: each message goes to only one of its members
+    /// Join this group: each message goes to only one of its members. The group collects messages
+    /// after the command has ended, until its absence is over or `zmesh queue delete` ends it
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
     /// With --group: messages of one topic go to the same member, in order

@@ -135,6 +135,8 @@ pub enum Inner {
     /// Every member knows that a client has joined the group of this name. The flag says that the
     /// group is new.
     Joined(ClientId, Bytes, bool),
+    /// Other nodes have ended this group of a client for a while.
+    Missed(ClientId, Bytes),
     /// A client has left this group with a command over another connection.
     Left(ClientId, Bytes),
     /// Notifies a publisher that its message for a group is committed, or why not.

@@ -2,11 +2,13 @@
 
 use anyhow::Result;
 use zmesh_client::Source;
+use zmesh_core::names::groups;
+use zmesh_core::text;
 
 use super::{SubArgs, prefixes, print};
 use crate::exit::Outcome;
-use crate::output::Output;
-use crate::worker;
+use crate::output::{Output, StdoutClosed};
+use crate::{stderr, worker};
 
 /// The member's credit. Messages not printed when the member ends go to other members.
 const CREDIT: u64 = 100;
@@ -25,7 +27,7 @@ pub(super) fn run(args: &SubArgs, group: &str) -> Result<Outcome> {
         async |it| it.worker(source, CREDIT.min(count) as usize).await,
     )?;
     let mut output = Output::stdout();
-    worker::run(worker.without_progress_reports(), |worker| {
+    let outcome = worker::run(worker.without_progress_reports(), |worker| {
         for left in (0..count).rev() {
             let Some((task, ack)) = worker::next(worker, args.timeout)? else {
                 return Ok(worker::outcome_without_task(args.count));
@@ -39,5 +41,18 @@ pub(super) fn run(args: &SubArgs, group: &str) -> Result<Outcome> {
             worker::ack_printed(ack, printed)?;
         }
         Ok(Outcome::Done)
-    })
+    });
+    // Other errors can mean that the node has refused the member.
+    let has_joined = outcome
+        .as_ref()
+        .err()
+        .is_none_or(|it| it.is::<StdoutClosed>());
+    for prefix in prefixes(args).into_iter().filter(|_| has_joined) {
+        let queue = text::of(&groups::name(group.as_bytes(), prefix.as_bytes()));
+        stderr::print(&format!(
+            "the group goes on collecting messages. If nobody needs it: zmesh queue delete '{}'",
+            queue.replace('\'', r"'\''")
+        ));
+    }
+    outcome
 }

@@ -1,6 +1,7 @@
 //! Joins and leaves groups for durable subscribers, and follows the absences of members.
 
 use super::{Core, Segment};
+use crate::clients::answers::notify_joined;
 use crate::mesh::ClientId;
 use crate::patterns::Patterns;
 use crate::pubsub::SubscribeError;
@@ -11,6 +12,17 @@ impl Core {
         let Patterns { router, queues, .. } = &mut self.patterns;
         router.review_groups(|| queues.groups_with_jobs(now), is_cut_off, now);
         queues.note_durable_groups(|name| router.is_durable(name));
+    }
+
+    pub(super) fn confirm_join(&mut self, client: ClientId, name: &[u8], is_new: bool) {
+        let is_new = self.clients.wants_continuity(client).then_some(is_new);
+        notify_joined(&mut self.patterns.services, client, name, is_new);
+    }
+
+    pub(super) fn report_gap(&mut self, client: ClientId, name: &[u8]) {
+        if self.clients.wants_continuity(client) {
+            self.confirm_join(client, name, true);
+        }
     }
 
     pub(super) fn subscribe_member(

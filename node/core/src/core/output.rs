@@ -1,7 +1,7 @@
 //! Polls the parts of the core, and passes outputs from one part to another.
 
 use super::Core;
-use crate::clients::answers::{notify_joined, notify_published, notify_unpublished};
+use crate::clients::answers::{notify_published, notify_unpublished};
 use crate::clients::cancelling::notify_cancelled;
 use crate::clients::pushing::{notify_identified, notify_pushed};
 use crate::mesh::Mesh;
@@ -88,10 +88,8 @@ impl Core {
             Inner::Unpublished { client, id, why } => {
                 notify_unpublished(services, client, &id, why)
             }
-            Inner::Joined(client, name, is_new) => {
-                let is_wanted = self.clients.wants_continuity(client);
-                notify_joined(services, client, &name, is_wanted.then_some(is_new));
-            }
+            Inner::Joined(client, name, is_new) => self.confirm_join(client, &name, is_new),
+            Inner::Missed(client, name) => self.report_gap(client, &name),
             Inner::Left(client, group) => router.handle_unsubscribe(client, &group),
             Inner::GroupHas(receipt, error) => router.handle_group_has(receipt, error),
             Inner::Keep(record, stamp) => kept.handle_record(record, stamp, now),

@@ -67,7 +67,7 @@ impl Rows {
             all: Vec::new(),
             bytes: PART_BYTES,
         };
-        // A name stays with the mark that follows it.
+        // A name stays with the marks that follow it.
         let groups = self.groups.unwrap_or_default();
         for group in groups.chunk_by(|_, next| !next.starts_with(GROUP)) {
             let part = parts.with_room(group.iter().map(|it| NAME_BYTES + it.len()).sum());

@@ -2,6 +2,7 @@
 
 pub(super) mod absent;
 pub(super) mod expired;
+mod gaps;
 pub(super) mod groups;
 pub(super) mod prefixes;
 pub(super) mod subscriptions;

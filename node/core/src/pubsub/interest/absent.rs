@@ -37,7 +37,7 @@ pub(crate) fn no_credit_mark(name: &[u8]) -> Vec<u8> {
 }
 
 /// A mark has a hash, because the name can have the maximum length.
-fn mark(start: &[u8], name: &[u8]) -> Vec<u8> {
+pub(super) fn mark(start: &[u8], name: &[u8]) -> Vec<u8> {
     [start, &blake3::hash(name).to_hex().as_bytes()[..32]].concat()
 }
 
@@ -112,6 +112,11 @@ impl AbsentMembers {
             self.with_credit.remove(name);
         }
         is_changed
+    }
+
+    /// The present members that have a credit, by name.
+    pub(super) fn with_credit(&self) -> &BTreeMap<Vec<u8>, BTreeSet<ClientId>> {
+        &self.with_credit
     }
 
     /// Whether a group outlives a member. One without a credit or a rule does not mind missing

@@ -31,7 +31,7 @@ pub(crate) fn name_in(announcement: &[u8]) -> Option<&[u8]> {
 /// Invariant: this node announces each name.
 #[derive(Debug, Default)]
 pub(super) struct ExpiredGroups {
-    /// Whether each misses messages. It does not while its absence runs at another node.
+    /// Whether each has missed messages. That begins when its absence has ended at all nodes.
     names: BTreeMap<Vec<u8>, bool>,
     /// The version of the subscriptions at the last review.
     seen: Option<u64>,
@@ -58,6 +58,10 @@ impl ExpiredGroups {
         self.names.remove(name).is_some()
     }
 
+    pub(super) fn has_missed(&self, name: &[u8]) -> bool {
+        self.names.get(name) == Some(&true)
+    }
+
     pub(super) fn missing(&self) -> impl Iterator<Item = &[u8]> {
         self.names.iter().filter(|it| *it.1).map(|it| &it.0[..])
     }
@@ -74,7 +78,8 @@ impl ExpiredGroups {
         for (name, is_missing) in &mut self.names {
             let starts = lengths.range(..=name.len()).map(|end| &name[..*end]);
             let covering = Vec::from_iter(starts.filter(|it| !nodes.ids_of(it).is_empty()));
-            let was_missing = std::mem::replace(is_missing, covering.is_empty());
+            let was_missing = *is_missing;
+            *is_missing |= covering.is_empty();
             if *is_missing && !was_missing {
                 changes.missing.push(name.clone());
             }

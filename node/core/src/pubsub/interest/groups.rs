@@ -134,7 +134,7 @@ impl Groups {
 
 /// How the members of a name have gone, unless a node has some. A node that a member has moved away
 /// from still awaits it, so an unsubscription at any node decides.
-pub(super) fn departure(nodes: &PrefixIndex, name: &[u8]) -> Option<Departure> {
+pub(crate) fn departure(nodes: &PrefixIndex, name: &[u8]) -> Option<Departure> {
     let all = [Departure::Disconnected, Departure::Unsubscribed];
     let [disconnected, unsubscribed] = all.map(|it| nodes.ids_of(&it.mark(name)));
     let mut announcers = nodes.ids_of(name).iter();

@@ -10,6 +10,7 @@ use self::members::most_absent;
 use super::Interest;
 use super::absent::{AbsentMembers, Departure};
 use super::expired::ExpiredGroups;
+use super::gaps::Gaps;
 use super::prefixes::Prefix;
 use crate::mesh::ClientId;
 use crate::names::groups::GROUP;
@@ -53,6 +54,7 @@ pub(crate) struct Subscriptions {
     interest: Interest,
     absent: AbsentMembers,
     expired: ExpiredGroups,
+    gaps: Gaps,
     /// The unconfirmed members that have begun a new group.
     founders: BTreeSet<(ClientId, Vec<u8>)>,
     known_clients: BTreeSet<Vec<u8>>,

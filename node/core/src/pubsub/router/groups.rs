@@ -8,8 +8,9 @@ use super::Router;
 use crate::mesh::Time;
 use crate::names::MAX_PREFIX_BYTES;
 use crate::names::groups::{GROUP, is_nameless, parts};
-use crate::pubsub::interest::absent::{Orphan, has_credit, no_credit_mark};
+use crate::pubsub::interest::absent::{Departure, Orphan, has_credit, no_credit_mark};
 use crate::pubsub::interest::expired::{EXPIRED, announcement, name_in};
+use crate::pubsub::interest::groups::departure;
 use crate::pubsub::remote::members::Members;
 use crate::settings::WorkQueueRule;
 
@@ -19,13 +20,15 @@ impl Router {
         self.subscriptions.expired_groups()
     }
 
-    /// What disks and backups store: each name, followed by its mark if it has no credit, and the
-    /// announcements of expired groups.
+    /// What disks and backups store: each name, followed by its marks, and the announcements of
+    /// expired groups.
     pub(crate) fn stored_groups(&self) -> Vec<Vec<u8>> {
         let nodes = &self.context.nodes;
         let groups = nodes.beginning_with(GROUP).into_iter().flat_map(|name| {
             let mark = (!has_credit(nodes, &name)).then(|| no_credit_mark(&name));
-            [name].into_iter().chain(mark)
+            let left = departure(nodes, &name).filter(|it| *it == Departure::Unsubscribed);
+            let left = left.map(|it| it.mark(&name));
+            [name].into_iter().chain(mark).chain(left)
         });
         groups.chain(nodes.beginning_with(EXPIRED)).collect()
     }

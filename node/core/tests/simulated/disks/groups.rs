@@ -103,3 +103,22 @@ fn the_groups_of_a_backup_collect_messages() {
         assert_eq!(target.expired(1), [b"$group.billing a"]);
     }
 }
+
+#[test]
+fn an_unsubscribed_prefix_still_yields_after_a_restart() {
+    let mut stored = Stored::with_groups(1);
+    stored.send(1, &["$zmesh.unsubscribe", "a", "billing"]);
+    let node = stored.replace(1);
+    stored.send(node, &["$zmesh.subscribe", "", "billing", "9"]);
+    let answers = stored.send(node, &["$zmesh.publish", "1", "a", "x"]);
+    assert!(answers.iter().any(|it| it.ends_with(" a x")), "{answers:?}");
+}
+
+#[test]
+fn a_disk_brings_its_groups_to_a_node_that_has_started_empty() {
+    let mut stored = Stored::with_groups(1);
+    let table = stored.kill(1);
+    let empty = stored.start(Table::new());
+    stored.start(table);
+    assert_eq!(stored.collects(empty), [true; 2]);
+}

@@ -8,10 +8,11 @@ use super::{NODE_PREFIX_BYTES, SubscribeError, Subscriptions};
 use crate::mesh::ClientId;
 use crate::names::MAX_PREFIX_BYTES;
 use crate::names::groups::GROUP;
-use crate::output::Output;
+use crate::output::{Inner, Output};
 use crate::pubsub::context::Context;
 use crate::pubsub::interest::absent::{Departure, Orphan};
 use crate::pubsub::interest::expired::announcement;
+use crate::pubsub::interest::gaps::missed_mark;
 use crate::settings::WorkQueueRule;
 
 /// For how many prefixes of groups absent members are awaited. Further ones expire at once.
@@ -38,7 +39,9 @@ impl Subscriptions {
                 return Ok(());
             } else if !self.has_room_for(context, client, name) {
                 return Err(SubscribeError::TooMany);
-            } else if context.nodes.ids_of(name).is_empty() {
+            }
+            let has_gap = self.gaps.note_join(&context.nodes, client, name);
+            if has_gap || context.nodes.ids_of(name).is_empty() {
                 self.founders.insert((client, name.into()));
             }
             context.clients.subscribe(client, name);
@@ -63,6 +66,7 @@ impl Subscriptions {
         if !prefix.starts_with(GROUP) {
             return self.release(context, prefix);
         }
+        self.gaps.note_gone(client, prefix);
         self.founders.remove(&(client, prefix.into()));
         let had_credit = self.absent.set_credit(client, prefix, false);
         let stays =
@@ -139,10 +143,32 @@ impl Subscriptions {
         }
         let changes = self.expired.review(&context.nodes);
         for name in changes.missing {
+            if self.gaps.mark(&name) {
+                self.keep(context, &missed_mark(&name));
+            }
             context.outputs.push_back(Output::GroupExpired(name.into()));
         }
         for name in changes.over {
             self.forget_expired(context, &name);
+        }
+        self.review_gaps(context);
+    }
+
+    fn review_gaps(&mut self, context: &mut Context) {
+        let warns = |name: &[u8]| self.expired.has_missed(name);
+        for name in self.gaps.take_ended(warns, context.awake_time()) {
+            self.release(context, &missed_mark(&name));
+        }
+        for (client, name) in self
+            .gaps
+            .take_untold(&context.nodes, self.absent.with_credit())
+        {
+            if self.interest.is_ready(&name) {
+                let missed = Inner::Missed(client, name.into());
+                context.outputs.push_back(Output::Inner(missed));
+            } else {
+                self.founders.insert((client, name));
+            }
         }
     }
 

@@ -146,3 +146,56 @@ fn the_backlog_of_a_durable_subscriber_outlasts_its_absence() {
     let next = jobs.member(2, SOME, true);
     assert_eq!(jobs.read(next).len(), 1 + 3);
 }
+
+#[test]
+fn a_group_that_the_majority_has_ended_in_a_cut_is_new_for_its_member() {
+    for stays in [true, false] {
+        let (mut jobs, join) = (Jobs::new(), ["$zmesh.subscribe", SOME, GROUP, "9"]);
+        let mut member = jobs.listener(1);
+        jobs.send(member, &join);
+        jobs.pass(1);
+        jobs.read(member);
+        let pairs = [(1, 2), (1, 3), (2, 1), (3, 1)];
+        jobs.mesh.separated.extend(pairs);
+        for (node, other) in pairs {
+            jobs.mesh.input(node, Input::LinkDown(Instance(other)));
+            jobs.mesh.input(node, Input::LinkClosed(Instance(other)));
+            jobs.mesh.misreport_until(node, other, Time::MAX);
+        }
+        if !stays {
+            jobs.close(member);
+        }
+        // `pass` would let pings cross the cut.
+        for _ in 0..360 {
+            for pong in [Input::LinkHeard, Input::LinkAlive] {
+                jobs.mesh.input(2, pong(Instance(3)));
+                jobs.mesh.input(3, pong(Instance(2)));
+            }
+            jobs.mesh.wait(Time::from_millis(250));
+            jobs.mesh.carry_all();
+        }
+        assert!(jobs.warns());
+        jobs.mesh.separated.clear();
+        for (node, other) in pairs {
+            jobs.mesh.view_of(node, &[1, 2, 3], &[1, 2, 3]);
+            jobs.mesh.input(node, Input::LinkAccepted(Instance(other)));
+            jobs.mesh.link(node, other);
+        }
+        jobs.pass(5);
+        assert_eq!(jobs.warns(), !stays);
+        if !stays {
+            member = jobs.listener(1);
+            jobs.send(member, &join);
+        }
+        jobs.pass(2);
+        assert_eq!(
+            jobs.read(member),
+            [["$zmesh.subscribed", SOME, GROUP, "new"]]
+        );
+        assert!(!jobs.warns());
+        let next = jobs.listener(2);
+        jobs.send(next, &join);
+        jobs.pass(1);
+        assert_eq!(jobs.frames(next, 3), ["continued"]);
+    }
+}

@@ -1,0 +1,82 @@
+//! Tells members that their group has missed messages, although their own node has kept it.
+//!
+//! That happens when the majority ends a group behind a cut. Its nodes then announce a mark.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::absent::mark;
+use super::expired::announcement;
+use super::prefixes::PrefixIndex;
+use crate::mesh::{Awake, ClientId, Time};
+
+const MISSED: &[u8] = b"$zmesh.announced missed ";
+
+/// A mark outlasts its warning by this time, because the nodes of a minority return one by one.
+const LINGER: Time = Time::from_secs(60);
+
+/// Further marks end with their warnings.
+const MOST_MARKS: usize = 2000;
+
+pub(super) fn missed_mark(name: &[u8]) -> Vec<u8> {
+    mark(MISSED, name)
+}
+
+/// Invariant: this node announces the mark of each name in `marked`.
+#[derive(Debug, Default)]
+pub(super) struct Gaps {
+    /// With the end of each mark, once its warning has ended.
+    marked: BTreeMap<Vec<u8>, Option<Awake>>,
+    /// The members that need no notice of a current mark.
+    told: BTreeSet<(ClientId, Vec<u8>)>,
+    /// The version of the subscriptions that `told` is from.
+    seen: u64,
+}
+
+impl Gaps {
+    /// Returns whether the mark is new.
+    pub(super) fn mark(&mut self, name: &[u8]) -> bool {
+        self.marked.insert(name.into(), None).is_none()
+    }
+
+    /// Removes and returns the names whose marks end now.
+    pub(super) fn take_ended(&mut self, warns: impl Fn(&[u8]) -> bool, now: Awake) -> Vec<Vec<u8>> {
+        let (is_full, mut ended) = (self.marked.len() > MOST_MARKS, Vec::new());
+        self.marked.retain(|name, until| {
+            let stays = warns(name) || !is_full && now < *until.get_or_insert(now + LINGER);
+            ended.extend((!stays).then(|| name.clone()));
+            stays
+        });
+        ended
+    }
+
+    /// A member joins. Returns whether it is the first since its group has missed messages.
+    pub(super) fn note_join(&mut self, nodes: &PrefixIndex, client: ClientId, name: &[u8]) -> bool {
+        let marking = nodes.ids_of(&missed_mark(name));
+        if !marking.is_empty() {
+            self.told.insert((client, name.into()));
+        }
+        announcement(name).is_some_and(|it| nodes.ids_of(&it).iter().any(|id| marking.contains(id)))
+    }
+
+    pub(super) fn note_gone(&mut self, client: ClientId, name: &[u8]) {
+        self.told.remove(&(client, name.into()));
+    }
+
+    /// The members whose group has got a mark since they have joined.
+    pub(super) fn take_untold(
+        &mut self,
+        nodes: &PrefixIndex,
+        members: &BTreeMap<Vec<u8>, BTreeSet<ClientId>>,
+    ) -> Vec<(ClientId, Vec<u8>)> {
+        if std::mem::replace(&mut self.seen, nodes.changes()) == self.seen {
+            return Vec::new();
+        }
+        let marks = nodes.beginning_with(MISSED);
+        let marked = members
+            .iter()
+            .filter(|it| !marks.is_empty() && marks.binary_search(&missed_mark(it.0)).is_ok());
+        let all = marked.flat_map(|(name, clients)| clients.iter().map(|it| (*it, name.clone())));
+        let before = std::mem::replace(&mut self.told, all.collect());
+        self.told.difference(&before).cloned().collect()
+    }
+}
