@@ -57,3 +57,10 @@ fn may_be_forgotten(
     was_unshared
         || losses.any(|it| history.breaks_promise(it) || history.had(&[Outage], it.at, it.at))
 }
+
+/// Whether one side of a long cut may have moved the message to another prefix of its group, under
+/// a new id, while the other side has kept it.
+pub(super) fn may_have_forked(history: &History, task: &Task, at: Time) -> bool {
+    let mut cuts = history.minorities.iter();
+    task.has_several_queues && cuts.any(|it| (task.sent.at..at).contains(&it.0))
+}

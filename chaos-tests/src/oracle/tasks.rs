@@ -58,7 +58,11 @@ fn flaws(history: &History, task: &Task, earlier: &[Delivery], it: &Delivery) ->
     }
     if let Some(finished) = task.finished.filter(|at| history.arrival(*at) < it.at) {
         let is_done_lost = history.had(&[Crash], finished, history.arrival(finished));
-        let is_allowed = is_done_lost || had(APART, it.at) || has_lost_ids() || is_second_task();
+        let is_allowed = is_done_lost
+            || had(APART, it.at)
+            || has_lost_ids()
+            || is_second_task()
+            || groups::may_have_forked(history, task, it.at);
         flaws.push((Kind::TaskReturned, is_allowed));
     }
     if !earlier.is_empty() && history.is_quiet(sent.at) {

@@ -94,6 +94,8 @@ impl Plan {
         let is_small = self.nodes <= 5 && self.backlog.is_empty();
         if is_small && self.acked.publishers > 0 && dice.chance(0.5) {
             self.groups.long_cut = Some(dice.time(seconds(120), seconds(300)));
+            // In tiny pieces, the backlog of such a cut would need minutes to move.
+            self.tasks.window_bytes = None;
         }
         self
     }
