@@ -62,7 +62,7 @@ fn a_req_socket_that_tries_to_serve_gets_an_error() {
 }
 
 #[test]
-fn a_leaving_node_disconnects_each_plain_worker_when_it_has_no_open_work() {
+fn a_leaving_node_disconnects_a_plain_worker_that_acks_when_it_has_no_open_work() {
     let mut mesh = Mesh::start_with(2, &["--drain-timeout", "1h"]);
     let node = &mesh.nodes[0];
     let open = |frames: &[&str]| {
@@ -80,10 +80,11 @@ fn a_leaving_node_disconnects_each_plain_worker_when_it_has_no_open_work() {
         node.queues().len() == 2 && node.services().len() == 1
     });
     node.signal("TERM");
-    idle.iter_mut().for_each(|it| _ = it.until_closed());
+    idle[1].until_closed();
     // The job holds the drain, and the node serves other clients meanwhile.
     pusher.send(&[frame(b"$zmesh.sync", true), frame(b"2", false)].concat());
     while pusher.frame().1 != b"$zmesh.synced" {}
+    assert!(!idle[0].is_closed(), "a service goes on");
     busy.send(&[frame(b"$zmesh.done", true), frame(&id, false)].concat());
     busy.until_closed();
     drop((idle, busy, pusher));

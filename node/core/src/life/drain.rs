@@ -130,7 +130,11 @@ impl Drain {
             }
             Act::RetireWorkers => core.handle(Input::Retiring, now),
             Act::Withdraw => core.handle(Input::Withdrawal, now),
-            Act::StopSenders | Act::StopPushers | Act::CloseTunnels | Act::Leave => {}
+            Act::StopSenders
+            | Act::StopPushers
+            | Act::CloseTunnels
+            | Act::CloseSubscribers
+            | Act::Leave => {}
         }
         Some(act)
     }

@@ -81,8 +81,10 @@ pub enum Act {
     CloseSenders,
     /// Give no worker anything new.
     RetireWorkers,
-    /// Remove the clients' subscriptions, and disconnect each client when it has read its messages.
+    /// Remove the clients' subscriptions, and disconnect other clients when they are idle.
     Withdraw,
+    /// Disconnect each subscriber when it has read its messages.
+    CloseSubscribers,
     /// Announce that this node leaves, because nothing is left.
     Leave,
 }
@@ -162,7 +164,7 @@ impl Steps {
                 Step::Workers => (Step::LastMessages, Some(Act::CloseSenders)),
                 Step::LastMessages => (Step::HandOn, Some(Act::RetireWorkers)),
                 Step::HandOn => (Step::Withdrawal, Some(Act::Withdraw)),
-                Step::Withdrawal => (Step::Flush, None),
+                Step::Withdrawal => (Step::Flush, Some(Act::CloseSubscribers)),
                 Step::Flush | Step::Over => (Step::Over, Some(Act::Leave)),
             };
             (self.step, self.since) = (next, now);
@@ -305,7 +307,7 @@ mod tests {
     #[test]
     fn a_node_that_was_alone_stays_if_it_meets_another_at_the_end() {
         let (mut steps, mut facts) = (Steps::begin(Time::ZERO), ALL_DONE);
-        while steps.advance(&facts, Time::ZERO) != Some(Withdraw) {}
+        while steps.advance(&facts, Time::ZERO) != Some(CloseSubscribers) {}
         facts.is_in_view = true;
         assert_eq!(steps.advance(&facts, Time::ZERO), None);
     }

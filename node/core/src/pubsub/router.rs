@@ -332,9 +332,13 @@ impl Router {
                 .outputs
                 .push_back(Output::Link(peer.instance()));
         }
-        self.subscriptions.withdraw(&mut self.context);
+        let withdrawn = self.subscriptions.withdraw(&mut self.context);
         self.named.withdraw();
         self.propagate();
+        // A client without another node has lost its name by now.
+        for (client, prefix) in withdrawn {
+            self.context.clients.linger(client, prefix);
+        }
     }
 
     /// Notifies a client that a subscription is not allowed, or only these parts of it.

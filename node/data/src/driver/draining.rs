@@ -32,8 +32,10 @@ pub(crate) enum DrainPhase {
     Senders,
     /// Silent workers get no new tasks.
     Workers,
-    /// Subscribers get no new messages. They are disconnected when they have read the waiting ones.
+    /// Other nodes send their last messages. All clients but subscribers are disconnected.
     Withdrawn,
+    /// Subscribers are disconnected when they have read their messages.
+    Subscribers,
 }
 
 #[derive(Debug, Default)]
@@ -125,6 +127,7 @@ impl Driver {
             Act::RetireWorkers => self.enter(DrainPhase::Workers),
             Act::CloseSenders => self.enter(DrainPhase::Senders),
             Act::Withdraw => self.enter(DrainPhase::Withdrawn),
+            Act::CloseSubscribers => self.enter(DrainPhase::Subscribers),
             Act::Leave => self.drained.notify_one(),
         }
     }
@@ -181,7 +184,7 @@ impl Driver {
             has_tunnels: tunnels.any(|it| it.connections.get() > 0),
             has_callers: partings().any(|it| it.is_calling.get()),
             has_publishers: senders().next().is_some(),
-            are_flushed: self.drain_phase() == DrainPhase::Withdrawn
+            are_flushed: self.drain_phase() == DrainPhase::Subscribers
                 && clients
                     .iter()
                     .all(|(id, it)| self.is_flushed(core, *id, it, now)),

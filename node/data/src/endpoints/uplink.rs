@@ -55,7 +55,7 @@ pub(crate) async fn keep_uplink(driver: Rc<Driver>) {
     }
     spawn_local(become_ready(Rc::clone(&driver)));
     let mut dialer = Dialer::new(Rc::clone(&driver), texts);
-    while driver.drain_phase() != DrainPhase::Withdrawn {
+    while driver.drain_phase() < DrainPhase::Withdrawn {
         let pause = match holds(&driver) {
             true => dialer.connect().await,
             false if *phase.borrow() == Phase::Joining => STARTING_EVERY,

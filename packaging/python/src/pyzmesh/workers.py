@@ -54,6 +54,9 @@ class Worker:
     jobs from there run, or may still arrive.
     """
 
+    # Whether a leaving node still gives it jobs.
+    WORKS_IN_DRAIN = False
+
     def __init__(
         self,
         name: bytes,
@@ -156,7 +159,7 @@ class Worker:
         self._is_steady = has_full_credit and not link.retired
 
     def _register(self, channel: Channel, is_due: bool) -> None:
-        if self._is_stopping:
+        if self._is_stopping or (channel.state is NodeState.LEAVING and not self.WORKS_IN_DRAIN):
             return self._registration.end(channel, channel.state is NodeState.LEAVING)
         credit = self._credit(channel)
         is_waiting = is_due and len(self._running) < self._concurrency
@@ -279,6 +282,8 @@ class Worker:
 
 
 class ServiceWorker(Worker):
+    WORKS_IN_DRAIN = True
+
     def __init__(self, service: Frame, handler: RequestHandler, concurrency: int) -> None:
         [name] = encode(service)
         registration = Registration(b"$zmesh.serve", b"$zmesh.unserve", [[name]])

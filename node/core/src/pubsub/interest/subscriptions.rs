@@ -168,12 +168,14 @@ impl Subscriptions {
         self.end(context, (client, most), prefix, Departure::Unsubscribed);
     }
 
-    /// The node is about to stop: removes all subscriptions of its clients.
-    pub(crate) fn withdraw(&mut self, context: &mut Context) {
-        for (client, prefix) in context.clients.withdraw() {
-            self.interest.forget_prefix(client, &prefix);
-            self.release(context, &prefix);
+    /// The node is about to stop: removes all subscriptions of its clients, and returns them.
+    pub(crate) fn withdraw(&mut self, context: &mut Context) -> Vec<(ClientId, Vec<u8>)> {
+        let withdrawn = context.clients.withdraw();
+        for (client, prefix) in &withdrawn {
+            self.interest.forget_prefix(*client, prefix);
+            self.release(context, prefix);
         }
+        withdrawn
     }
 
     /// A connection has ended.

@@ -1,6 +1,6 @@
 //! This node's clients as subscribers: the table of them, and what must agree with it.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use foldhash::fast::FixedState;
 
@@ -32,6 +32,8 @@ pub(crate) struct Clients {
     pub(crate) matcher: Matcher,
     slow: SlowSubscribers,
     withdrawn: bool,
+    /// The withdrawn prefixes that still match for each client.
+    lingering: BTreeMap<ClientId, Vec<Vec<u8>>>,
     /// Clients that are connected to several nodes.
     named: BTreeSet<ClientId>,
     record: Option<Record>,
@@ -46,6 +48,7 @@ impl Clients {
             matcher: Matcher::new(queue),
             slow: SlowSubscribers::default(),
             withdrawn: false,
+            lingering: BTreeMap::new(),
             named: BTreeSet::new(),
             record: None,
             memory: Memory::default(),
@@ -131,6 +134,15 @@ impl Clients {
         held
     }
 
+    /// A withdrawn prefix still gets the messages that are on their way, which their origins count
+    /// as received. Named clients and edges get these from their next node instead.
+    pub(crate) fn linger(&mut self, id: ClientId, prefix: Vec<u8>) {
+        if !id.is_internal() && self.get(id).is_some_and(|it| it.progress().is_none()) {
+            self.matcher.insert(&prefix, id);
+            self.lingering.entry(id).or_default().push(prefix);
+        }
+    }
+
     pub(crate) fn is_withdrawn(&self) -> bool {
         self.withdrawn
     }
@@ -143,7 +155,8 @@ impl Clients {
         self.named.remove(&id);
         self.slow.close(id);
         let prefixes = client.close(stats);
-        for prefix in &prefixes {
+        let lingering = self.lingering.remove(&id).unwrap_or_default();
+        for prefix in prefixes.iter().chain(&lingering) {
             self.matcher.remove(prefix, id);
         }
         prefixes

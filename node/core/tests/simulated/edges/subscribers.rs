@@ -136,6 +136,18 @@ fn a_message_on_its_way_to_one_that_leaves_is_counted() {
 }
 
 #[test]
+fn a_message_on_its_way_to_a_node_that_drains_is_delivered() {
+    let (mut world, books) = with_books_at(HUB + 1);
+    world.mesh(HUB).separated.insert((HUB, HUB + 1));
+    sell(&mut world, A, "a");
+    world.mesh(HUB).input(HUB + 1, Input::Withdrawal);
+    world.mesh(HUB).separated.clear();
+    world.pass(1);
+    assert_eq!(world.read(books), ["sale a"]);
+    world.close(books);
+}
+
+#[test]
 fn a_message_for_nobody_becomes_a_dead_letter_also_if_its_edge_subscribes() {
     for own in ["other", "sale"] {
         let (mut world, books) = with_books_at(HUB);

@@ -44,14 +44,15 @@ impl Session<'_> {
     pub(super) fn half_close(&mut self, may_read: bool) -> Result<(), CloseReason> {
         let is_removed = self.endpoint.as_ref().is_some_and(|it| it.is_removed.get());
         let phase = if is_removed || self.is_finishing() {
-            DrainPhase::Withdrawn
+            DrainPhase::Subscribers
         } else {
             self.driver.drain_phase()
         };
         let is_publisher = self.kind.only_sends();
         let stays = match phase {
             DrainPhase::Running => true,
-            DrainPhase::Withdrawn => false,
+            DrainPhase::Subscribers => false,
+            DrainPhase::Withdrawn => self.kind == ClientKind::Subscriber,
             DrainPhase::Senders | DrainPhase::Workers if is_publisher => false,
             DrainPhase::Senders | DrainPhase::Workers if self.caller.is_some() => {
                 self.handle.parting.is_calling.get() && !self.has_last_reply()
