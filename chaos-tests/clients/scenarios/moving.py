@@ -114,6 +114,17 @@ def clients_with_one_address_use_their_node_while_it_leaves(stage: Stage) -> Non
     own.process.succeed()
 
 
+@scenario(nodes=2, is_unreleased=True)
+def a_drain_fails_no_call_to_a_worker_of_the_same_host(stage: Stage) -> None:
+    own, service = stage.nodes[0], stage.name()
+    worker = stage.client(own).start("serve", service)
+    stage.wait_for_worker("services", service, own)
+    calls = stage.client(own).start("series", service, of="call")
+    worker.expect("end", PROGRESS)
+    stage.together(lambda: drain(own))
+    assert not calls.has_ended(), calls.error()
+
+
 @scenario(nodes=2, is_new=True, needs_new_nodes=True)
 def clients_leave_a_node_that_lacks_a_replica(stage: Stage) -> None:
     alone, name = Node(stage.lab, f"alone-{stage.kind}", {"min-copies": 2}), stage.name()

@@ -76,6 +76,8 @@ impl Remaining {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Unread {
     messages: u64,
+    /// The senders whose messages the node has not read.
+    senders: usize,
     /// Some of it has waited since before the drain.
     pub(super) has_backlog: bool,
 }
@@ -85,6 +87,7 @@ impl Unread {
         let mut unread = Self::default();
         for (id, info) in driver.clients.borrow().iter() {
             let parting = &info.handle.parting;
+            unread.senders += usize::from(info.kind.only_sends() && parting.is_throttled.get());
             unread.has_backlog |= parting.is_behind.get();
             if !driver.read(|core| core.router().is_served_elsewhere(*id)) {
                 unread.messages +=
@@ -95,6 +98,13 @@ impl Unread {
     }
 
     pub(super) fn count_as_dropped(self, report: &mut report::Drain) {
+        if self.senders > 0 {
+            tracing::warn!(
+                senders = self.senders,
+                "throttled PUB or PUSH sockets were not read to the end: their last messages \
+                 are lost, and in no count. Make room in full queues before a stop"
+            );
+        }
         if self.messages > 0 {
             let (reason, _) = DropReason::ALL[DropReason::SubscriberGone as usize];
             *report.dropped_messages.entry(reason.into()).or_default() += self.messages;

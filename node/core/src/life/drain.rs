@@ -124,7 +124,7 @@ impl Drain {
             Act::PauseSlowWorkers => {
                 (self.pause, self.requests_until) = (Some(Pause::SlowSince(now)), now)
             }
-            Act::PauseWorkers => self.pause = Some(Pause::All),
+            Act::PauseWorkers => self.pause = Some(Pause::AllSince(now)),
             Act::CloseSenders => {
                 (self.senders.are_all_closing, self.senders.were_closing) = (true, true)
             }

@@ -75,7 +75,7 @@ pub enum Act {
     CloseTunnels,
     /// Disconnect each plain requester with its next reply, while its workers are still here.
     CloseCallers,
-    /// Give workers only the requests that local programs would wait for without end.
+    /// Give workers only the requests that clients of this node wait for.
     PauseWorkers,
     /// Accept no more clients, and disconnect those that publish or push.
     CloseSenders,

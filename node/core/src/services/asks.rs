@@ -12,7 +12,7 @@ mod searches;
 mod shortcuts;
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap};
+use std::collections::{BTreeSet, BinaryHeap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -100,6 +100,8 @@ pub(super) struct Asks {
     pub(super) retries: Retries,
     /// The node is disconnecting its clients, and refuses new requests.
     pub(super) is_withdrawn: bool,
+    /// It does so earlier for the services of its own workers, which are about to go.
+    pub(super) closed: BTreeSet<Bytes>,
     /// How long replies took.
     pub(super) times: Times,
     /// Outcomes by service.
@@ -223,7 +225,7 @@ impl Asks {
             Some("this client has too many requests in flight: ask later".into())
         } else if self.open.len() > context.limits.node_in_flight {
             Some("this node has too many requests that wait: ask later".into())
-        } else if self.is_withdrawn {
+        } else if self.is_withdrawn || self.closed.contains(&ask.service) {
             Some("this node is about to stop: ask another one".into())
         } else {
             breaks

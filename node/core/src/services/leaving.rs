@@ -22,8 +22,11 @@ impl Services {
     /// Takes workers out of service. The drain repeats this, because requests come and go.
     pub(crate) fn pause_workers(&mut self, pause: Pause, now: Time) {
         self.context.now = now;
-        let needed = self.asks.blocking_services(&self.context);
+        let needed = self.asks.awaited_services(&self.context);
         self.workers.pause(&mut self.context, pause, &needed);
+        if let Pause::AllSince(time) = pause {
+            self.asks.closed = self.workers.closing_services(time);
+        }
         self.dispatch_local();
     }
 
@@ -33,7 +36,7 @@ impl Services {
     }
 
     pub(crate) fn has_local_calls(&self) -> bool {
-        let needed = self.asks.blocking_services(&self.context);
+        let needed = self.asks.awaited_services(&self.context);
         needed.iter().any(|it| self.workers.serves(it))
     }
 

@@ -67,7 +67,7 @@ pub struct Parting {
     /// The published messages that were written to it, and are not known to have arrived.
     pub unconfirmed: Cell<u64>,
     /// The node does not read it at the moment.
-    pub(crate) is_throttled: Cell<bool>,
+    pub is_throttled: Cell<bool>,
     /// It is a sender that is disconnected before the others.
     pub(crate) is_stopped: Cell<bool>,
     /// It is a plain requester, whose next request is expected.

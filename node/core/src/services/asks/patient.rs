@@ -99,21 +99,18 @@ impl Asks {
             .map(|it| it.client)
     }
 
-    /// The services of the patient requests whose programs have no other one, like a REQ socket.
-    pub(in crate::services) fn blocking_services(&self, context: &Context) -> BTreeSet<Bytes> {
+    /// The services that this node's clients wait for. A patient client counts only with a single
+    /// request, like a REQ socket: with more, it might never pause, and it takes no refusal.
+    pub(in crate::services) fn awaited_services(&self, context: &Context) -> BTreeSet<Bytes> {
         let is_blocked = |client| {
             context
                 .clients
                 .get(&client)
                 .is_some_and(|it| it.in_flight == 1)
         };
-        let asks = self
-            .open
-            .values()
-            .filter(|it| it.patient.is_some() && !it.client.is_internal());
-        asks.filter(|it| is_blocked(it.client))
-            .map(|it| it.service.clone())
-            .collect()
+        let asks = self.open.values().filter(|it| !it.client.is_internal());
+        let awaited = asks.filter(|it| it.patient.is_none() || is_blocked(it.client));
+        awaited.map(|it| it.service.clone()).collect()
     }
 
     /// Whether a patient client may be read. One without requests gets its turn for longer, so that

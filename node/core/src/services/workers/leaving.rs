@@ -1,7 +1,7 @@
 //! Takes the workers of a draining node out of service: first the slow ones, and then all.
 //!
-//! A request at an endpoint has no deadline, and its program may have no worker elsewhere. So a
-//! paused worker returns while such a request of this node is open.
+//! A program may have no worker on another host. So a paused worker returns while a client of this
+//! node waits for its service.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ const SLOW_AFTER: Time = Time::from_millis(300);
 pub(crate) enum Pause {
     /// Those that a slow request blocks, or that have got one since this time.
     SlowSince(Time),
-    All,
+    AllSince(Time),
 }
 
 /// Invariant: a paused worker still offers its service, but no owner has its registration.
@@ -118,6 +118,17 @@ impl Workers {
             self.leaving.forget(client, Some(&service));
             self.serve(context, client, service, credit);
         }
+    }
+
+    /// The services of this node, except those that a request from before this time may still call.
+    pub(in crate::services) fn closing_services(&self, time: Time) -> BTreeSet<Bytes> {
+        let requests = self.workers.values().flat_map(|it| it.in_flight.values());
+        let busy = BTreeSet::from_iter(requests.filter(|it| it.since < time).map(|it| &it.service));
+        let active = self.workers.values().flat_map(|it| it.services.keys());
+        let all = active.chain(self.leaving.paused.values().flat_map(BTreeMap::keys));
+        all.filter(|service| busy.iter().all(|it| it == service))
+            .cloned()
+            .collect()
     }
 
     /// Whether a worker still has a request of a service for which it is paused.
