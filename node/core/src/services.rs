@@ -232,7 +232,10 @@ impl Services {
     fn dispatch(&mut self, from: Instance, message: Message) {
         let (context, asks, pools) = (&mut self.context, &mut self.asks, &mut self.pools);
         match message {
-            Message::Ask { .. } | Message::AskBy { .. } => pools.handle_ask(context, message),
+            Message::Ask { .. } | Message::AskBy { .. } => {
+                leaving::revoke_placement(context, from, &message);
+                pools.handle_ask(context, message);
+            }
             Message::Work { .. } | Message::WorkBy { .. } => {
                 self.workers.handle_work(context, from, message)
             }
@@ -240,7 +243,7 @@ impl Services {
                 number,
                 attempt,
                 node,
-            } => asks.set_worker(context, number, attempt, Some(Instance(node))),
+            } => asks.set_worker(context, number, attempt, leaving::placed_at(node)),
             Message::Answer { number, body } => asks.end(context, number, Ok(body.0)),
             Message::Part { number, body } => asks.write_partial(context, number, &body),
             Message::AnswerWithin {

@@ -1,8 +1,13 @@
 //! The requests and workers of a node that drains.
 
+use super::context::Context;
 use super::verbs::Sender;
 use super::{Pause, Services};
-use crate::mesh::{ClientId, Time};
+use crate::mesh::{ClientId, Instance, Time};
+use crate::wire::services::Message;
+
+/// In [`Message::Placed`]: no node has the request any more.
+const NOWHERE: u64 = 0;
 
 impl Services {
     /// The node begins to drain. Its own workers still get requests.
@@ -83,4 +88,27 @@ impl Services {
         let mut clients = running.filter_map(|it| self.context.clients.get(&it));
         clients.any(|it| matches!(it.sender, Sender::Req) || it.target.is_some())
     }
+}
+
+/// If a draining node has returned a request, its requester must not fail it when that node ends.
+pub(super) fn revoke_placement(context: &mut Context, from: Instance, message: &Message) {
+    if let Message::Ask {
+        id,
+        passed_on: true,
+        ..
+    } = message
+        && context.mesh.is_peer_draining(from)
+        && context.mesh.supports(Instance(id.requester), 15)
+    {
+        let placed = Message::Placed {
+            number: id.number,
+            attempt: id.attempt,
+            node: NOWHERE,
+        };
+        context.send(Instance(id.requester), placed);
+    }
+}
+
+pub(super) fn placed_at(node: u64) -> Option<Instance> {
+    (node != NOWHERE).then_some(Instance(node))
 }

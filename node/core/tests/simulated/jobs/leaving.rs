@@ -4,6 +4,7 @@ use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::mesh::ClientId;
 
 use super::{Jobs, NONE, QUEUE};
+use crate::support::{member, topology};
 
 #[test]
 fn a_pull_socket_gets_tasks_until_the_last_step() {
@@ -79,4 +80,31 @@ fn a_node_that_lacks_a_replica_sends_its_clients_elsewhere() {
     assert_eq!(jobs.bodies(listener), ["unreachable"]);
     jobs.mesh.input(1, Input::MinCopies(1));
     assert_eq!(jobs.bodies(listener), ["ready"]);
+}
+
+#[test]
+fn a_request_that_a_leaving_node_has_returned_outlives_that_node() {
+    let mut jobs = Jobs::new();
+    // The service has the name of the queue, and so its owner.
+    let (owner, third) = (jobs.owner, jobs.third);
+    let [leaving, next, requester] = [third, owner, jobs.replica].map(|it| jobs.dealer(it));
+    let mut view = topology(owner, &jobs.mesh.ids(), &jobs.mesh.ids());
+    view.record = member(owner).encode().into();
+    for peer in &mut view.peers {
+        let mut record = member(peer.instance.0);
+        record.leaving = peer.instance.0 == third;
+        peer.record = record.encode().into();
+    }
+    jobs.mesh.input(owner, Input::Topology(view));
+    jobs.send(leaving, &["$zmesh.serve", QUEUE, "1"]);
+    jobs.mesh.separated.insert((owner, third));
+    jobs.send(requester, &[QUEUE, "a"]);
+    jobs.mesh.input(third, Input::Retiring);
+    jobs.mesh.separated.clear();
+    jobs.mesh.carry_all();
+    jobs.kill(third);
+    jobs.send(next, &["$zmesh.serve", QUEUE, "1"]);
+    let id = jobs.ids(next).remove(0);
+    jobs.send(next, &[&id, "reply"]);
+    assert_eq!(jobs.ids(requester), ["reply"]);
 }
