@@ -10,11 +10,11 @@ from .machines import Node
 from .scene import Play, scene
 
 
-def hub_and_edge(play: Play, **settings_of_hub: Any) -> tuple[Node, Node]:
+def hub_and_edge(play: Play, has_disk: bool = False, **settings_of_hub: Any) -> tuple[Node, Node]:
     """Prometheus scrapes the edge."""
     hub = play.single(**settings_of_hub)
     key = {"uplink_server_key": "mesh.key"} if hub.password else {}
-    edge = play.node("edge", False, False, uplink=[hub.address], **key)
+    edge = play.node("edge", disk=has_disk, remote=False, uplink=[hub.address], **key)
     edge.start()
     play.scraped = [edge]
     lab.until("the uplink", lambda: hub.list("edges"))
@@ -23,7 +23,7 @@ def hub_and_edge(play: Play, **settings_of_hub: Any) -> tuple[Node, Node]:
 
 @scene("edge_away", seconds=15)
 def an_edge_is_switched_off(play: Play) -> None:
-    hub, edge = hub_and_edge(play)
+    hub, edge = hub_and_edge(play, has_disk=True)
     play.scraped = [hub]
     with play.watch("edge_away", hub) as finding:
         edge.kill()
@@ -102,6 +102,23 @@ def the_subscriber_of_a_stored_message_stays_away(play: Play) -> None:
         books.subscribe("sale")
         play.run(edge, "queue", "retry", outbox)
         assert books.bodies(1) == ["late"]
+
+
+@scene(seconds=10)
+def nothing_waits_for_a_passing_command(play: Play) -> None:
+    nodes = play.mesh(2)
+    edge = play.node("edge", uplink=[nodes[0].address])
+    edge.start()
+    till, outbox = play.peer(edge), "$zmesh.uplink messages"
+    for node in nodes:
+        command = play.start(node, "sub", "news")
+        lab.until("its subscription", lambda: till.publish("news", "early"))
+        lab.until("the delivery", lambda: not edge.find("queues", outbox).get("ready"))
+        command.popen.kill()
+        lab.until("the end of the demand", lambda: not till.publish("news", "late"))
+        # An awaited subscriber would leave one for each attempt in 30 s.
+        left = edge.find("queues", outbox)
+        assert left.get("dead", 0) + left.get("ready", 0) < 50
 
 
 @scene("outbox_full", seconds=15)

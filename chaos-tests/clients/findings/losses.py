@@ -64,36 +64,65 @@ def a_node_that_was_alone_loses_its_disk(play: Play) -> None:
     assert not b.find("queues", "alone")
 
 
-@scene("member_dead", seconds=20)
+@scene("data_at_risk", seconds=20)
 def a_node_is_lost_behind_a_cut(play: Play) -> None:
     a, b = nodes = play.mesh(2, remote=True)
-    with play.watch("member_dead", a, beside=["single_copy", "seeds_gone"]) as finding:
+    with play.watch("data_at_risk", a) as finding:
         a.drop(f"ip saddr {b.host}")
         b.drop(f"ip saddr {a.host}")
         push_later(play, b, "alone", 1)
         b.kill()
-        finding.appears(b)
+        lab.until("its absence", lambda: a.metric("zmesh_finding", "member_dead"))
         for node in nodes:
             node.open_firewall()
         b.start()
         lab.wait_for_mesh(nodes)
+        finding.appears(None, says=b.name)
+        assert "a member has lost its data" in a.process.errors()
         play.run(a, "accept-loss")
     assert not a.find("queues", "alone")
 
 
-@scene("edge_away", seconds=15)
-def an_edge_is_lost_with_its_backlog(play: Play) -> None:
+@scene("data_at_risk", seconds=15)
+def nodes_without_disks_are_replaced_under_new_names(play: Play) -> None:
+    a, *others = play.mesh(3)
+    for number in range(QUEUES):
+        push_later(play, a, f"jobs{number}", 1)
+    with play.watch("data_at_risk", a, beside=["member_dead", "seeds_gone"]) as finding:
+        crash_together(others)
+        play.node("new", seed=[a.gossip]).start()
+        finding.appears(None, says="ended with data")
+        play.run(a, "accept-loss")
+        for node in others:
+            node.start()
+
+
+@scene()
+def an_edge_without_a_disk_restarts_in_order(play: Play) -> None:
     hub, edge = hub_and_edge(play)
+    for number in range(3):
+        play.peer(edge).push(f"before{number}", "x")
+        edge.drain()
+        edge.start()
+        play.peer(edge).push(f"after{number}", "x")
+        assert play.peer(hub).take(f"after{number}", 1) == ["x"]
+    assert not hub.metric("zmesh_finding", "data_at_risk")
+
+
+@scene("data_at_risk", seconds=15)
+def an_edge_is_lost_with_its_backlog(play: Play) -> None:
+    hub, edge = hub_and_edge(play, has_disk=True)
     play.scraped = [hub]
-    with play.watch("edge_away", hub) as finding:
+    with play.watch("data_at_risk", hub) as finding:
         edge.restart(uplink=[f"{play.lab.new_host()}:{lab.PORT}"])
         lab.wait_for_mesh([edge])
         play.peer(edge).push("jobs", "lost")
-        edge.kill()
-        hub.reload(edge_warn_after="2s")
-        finding.appears(None)
+        crash_together([edge])
         edge.change(uplink=[hub.address])
         edge.start()
+        finding.appears(None, says=edge.name)
+        assert "an edge has lost its data" in hub.process.errors()
+        assert edge.name in play.run(hub, "accept-loss")
     play.peer(edge).push("jobs", "next")
     assert play.peer(hub).take("jobs", 1) == ["next"]
 

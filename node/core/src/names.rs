@@ -38,6 +38,9 @@ pub const TERM_TOPIC: &[u8] = b"$zmesh.term";
 /// subscriptions in sorted order, and this one must precede `$zmesh.ready`.
 pub const CURRENT_TOPIC: &[u8] = b"$zmesh.current";
 
+/// No outbox of an edge waits for a client that subscribes to exactly this topic.
+pub(crate) const CASUAL_TOPIC: &[u8] = b"$zmesh.casual";
+
 /// The queue in which an edge's writes of last values wait for its hub.
 pub(crate) const VALUES_OUTBOX: &[u8] = b"$zmesh.uplink values";
 

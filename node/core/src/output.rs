@@ -36,6 +36,10 @@ pub enum Output {
     JoinedWithout(Instance),
     /// The group with this queue gets no more messages. Its members had a credit.
     GroupExpired(Bytes),
+    /// The data of this member is gone, and may have had no other copy.
+    MemberEmptied(String),
+    /// This edge has returned without its data, and may have had a backlog.
+    EdgeEmptied(String),
     /// A subscriber does not keep up, or does so again.
     Slow(ClientId, Slow),
     /// A trace message has reached a stage.

@@ -33,8 +33,9 @@ pub(crate) struct Local {
     /// Why its last reload was refused.
     pub(crate) refused_reload: Option<String>,
     pub(crate) has_peer_with_disk: bool,
-    /// The members without disks that may have taken last copies with them.
-    pub(crate) lost_in_memory: Vec<String>,
+    /// The members and the edges whose data is gone, and may have had no other copy.
+    pub(crate) emptied: Vec<String>,
+    pub(crate) emptied_edges: Vec<String>,
     /// No other node can have a replica.
     pub(crate) is_alone: bool,
     /// It has `min-copies = 2`.

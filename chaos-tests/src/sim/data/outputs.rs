@@ -99,6 +99,8 @@ impl Data {
             | Output::TasksDropped(..)
             | Output::BacklogDropped { .. }
             | Output::GroupExpired(_)
+            | Output::MemberEmptied(_)
+            | Output::EdgeEmptied(_)
             | Output::RouterBlocked(_)
             | Output::Edge(..)
             | Output::Tunnel(_)

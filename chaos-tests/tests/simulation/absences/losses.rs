@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chaos_tests::sim::disk::DiskPlan;
+use chaos_tests::sim::faults::Absence;
 use chaos_tests::sim::network::HostId;
 use chaos_tests::sim::process::ProcessId;
 use zmesh_core::mesh::Coverage;
@@ -135,6 +136,7 @@ fn disks_are_added_replaced_and_removed_one_by_one_without_a_loss() {
                 mesh.0.disks.clear();
                 start(&mut mesh, &[host]);
                 assert_losses(&mesh, 0);
+                assert_eq!(emptied(&mesh), 0);
             }
         }
         assert_eq!(get(&mut mesh), Ok(NAMES));
@@ -175,7 +177,54 @@ fn a_node_without_a_disk_is_named_only_if_it_may_have_run_alone() {
         mesh.0.kill(FIRST);
         mesh.run(10.0);
         start(&mut mesh, &[0]);
-        let named = mesh.node(other).core.absences().lost_in_memory().count();
+        let named = mesh.node(other).core.absences().emptied().len();
         assert_eq!(named, usize::from(was_alone));
+    }
+}
+
+fn emptied(mesh: &Mesh) -> usize {
+    mesh.node(mesh.0.ids()[0]).core.absences().emptied().len()
+}
+
+#[test]
+fn a_node_that_ends_behind_a_cut_is_named_unless_its_disk_returns() {
+    let cases = [
+        (0, &[][..], 20, 1),
+        (3, &[2], 20, 1),
+        (3, &[], 20, 0),
+        (3, &[2], 620, 1),
+    ];
+    for (disks, wiped, seconds, named) in cases {
+        let mut mesh = with_values(3, disks);
+        (mesh.0).take_away(HostId(2), Absence::Cut, Duration::from_secs(20));
+        mesh.0.enter_script();
+        mesh.run(15.0);
+        crash(&mut mesh, 2, wiped);
+        mesh.run(seconds.into());
+        start(&mut mesh, &[2]);
+        assert_eq!(emptied(&mesh), named, "{disks} {wiped:?} {seconds}");
+        assert_eq!(get(&mut mesh), Ok(NAMES));
+        super::accept_loss(&mut mesh);
+        assert_eq!(emptied(&mesh), 0);
+    }
+}
+
+#[test]
+fn a_cut_that_has_healed_does_not_make_a_crash_a_loss() {
+    let mut mesh = with_values(3, 0);
+    (mesh.0).take_away(HostId(2), Absence::Cut, Duration::from_secs(15));
+    mesh.0.enter_script();
+    mesh.run(45.0);
+    crash(&mut mesh, 2, &[]);
+    start(&mut mesh, &[2]);
+    assert_eq!(emptied(&mesh), 0);
+}
+
+#[test]
+fn nodes_that_crash_together_are_named_only_if_they_have_had_data() {
+    for (mut mesh, named) in [(Mesh::start(3, 0), 0), (with_values(3, 0), 2)] {
+        crash(&mut mesh, 1, &[]);
+        start(&mut mesh, &[1, 2]);
+        assert_eq!(emptied(&mesh), named);
     }
 }

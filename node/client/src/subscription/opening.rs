@@ -11,6 +11,9 @@ use crate::{Client, ErrorKind, Frames, Result};
 /// How long [`Client::subscribe_all`] waits to learn whether the client may have a name.
 const NAME_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Tells a hub that the outboxes of its edges need not wait for this subscriber.
+const CASUAL: &[u8] = b"$zmesh.casual";
+
 impl Client {
     /// Subscribes to the topics with a prefix. Returns when every node knows the subscription, or
     /// when 16 MiB of messages wait. One node delivers, and another takes over without loss.
@@ -53,13 +56,13 @@ impl Client {
     }
 
     /// Like [`Self::subscribe_raw`] with the topics `$zmesh.denied`, `$zmesh.dropped` and
-    /// `$zmesh.ready`, but at all nodes if the client may have a name.
+    /// `$zmesh.ready`, but at all nodes if the client may have a name. No edge waits for it.
     #[doc(hidden)]
     pub async fn subscribe_all(&self, prefixes: &[&[u8]]) -> Result<Subscription> {
         let (dialers, name) = (self.dialer("SUB").each().await, self.subscriber_name());
         if dialers.len() > 1 {
             // Nodes of 0.2.0 report only the denials before the name.
-            let topics = [&[DENIED, DROPPED], prefixes, &[&name, TERM, READY]].concat();
+            let topics = [&[CASUAL, DENIED, DROPPED], prefixes, &[&name, TERM, READY]].concat();
             let mut all = self.subscription(Kind::Raw, open(dialers, &topics)?, prefixes);
             all.name = Some(name);
             // Other errors come again with the first read.
@@ -68,7 +71,7 @@ impl Client {
                 return Ok(all);
             }
         }
-        self.subscribe_raw([&[DENIED, DROPPED, READY], prefixes].concat())
+        self.subscribe_raw([&[CASUAL, DENIED, DROPPED, READY], prefixes].concat())
     }
 
     async fn subscribe_as(&self, kind: Kind, prefix: &[u8]) -> Result<Subscription> {

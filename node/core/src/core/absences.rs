@@ -21,7 +21,8 @@ impl Core {
     /// the same, their copies are merged.
     pub fn accept_loss(&mut self, now: Time) -> Vec<String> {
         self.enter(now);
-        let names = self.absences.accept_loss(&self.context.mesh);
+        let mut names = self.absences.accept_loss(&self.context.mesh);
+        names.extend(self.accept_loss_of_edges());
         self.patterns.kept.accept_loss();
         self.review_absences();
         names
@@ -61,8 +62,17 @@ impl Core {
         Some(Carried::Core(Message::Partners(records)))
     }
 
+    /// Whether this node has its first queue or value, and has yet to state that.
+    pub(super) fn is_newly_used(&self) -> bool {
+        self.absences.is_unused()
+            && (self.queues().sizes().next().is_some() || self.kept().stats().topics > 0)
+    }
+
     /// Renews this node's statement, and judges the coverage. The patterns must know the mesh.
     pub(super) fn review_absences(&mut self) {
+        if self.is_newly_used() {
+            self.absences.note_use();
+        }
         let (is_restoring, context, all) = (self.is_restoring(), &mut self.context, &self.patterns);
         let (mesh, now) = (&context.mesh, context.now);
         let holdings = Holdings {
@@ -77,6 +87,8 @@ impl Core {
         };
         self.absences.state(mesh, holdings, is_settled, now);
         self.absences.review(&mut context.mesh, now);
+        let emptied = self.absences.review_emptied(&context.mesh).into_iter();
+        context.outputs.extend(emptied.map(Output::MemberEmptied));
         if std::mem::replace(&mut self.announced, self.absences.changes()) != self.announced {
             let peers = context.mesh.current().map(Output::Link);
             context.outputs.extend(peers);

@@ -91,6 +91,7 @@ impl Core {
     }
 
     fn dispatch(&mut self, peer: Instance, message: Carried, now: Time) {
+        let is_data = matches!(message, Carried::Queue(_) | Carried::Kept(_));
         let (context, patterns) = (&mut self.context, &mut self.patterns);
         match message {
             Carried::Request(message) => patterns.services.handle_message(peer, message, now),
@@ -136,6 +137,10 @@ impl Core {
                 .disk
                 .handle_status(context, patterns, peer, status, paused_ms),
             Carried::Core(_) => {}
+        }
+        // An owner hears from its replica before it acks, so the statement does not lag behind.
+        if is_data && self.is_newly_used() {
+            self.review_absences();
         }
     }
 

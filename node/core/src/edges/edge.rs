@@ -8,6 +8,7 @@
 mod clients;
 mod clock;
 mod comparison;
+mod custody;
 mod due;
 mod facts;
 mod flushes;
@@ -99,6 +100,8 @@ pub(super) struct Edge {
     lingering: Lingering,
     review: Review,
     is_due: bool,
+    /// The edge has begun without data, and the hub may not know that yet.
+    is_founder: bool,
 }
 
 impl Edge {
@@ -159,6 +162,9 @@ impl Edge {
             self.requests.note_heard(context.now);
         }
         let is_session = matches!(packet, Packet::Session(..));
+        self.is_founder |= matches!(packet, Packet::Welcome(_)) && self.is_blank(context.core);
+        // Sessions follow the report, so their answers confirm it.
+        self.is_founder &= !is_session;
         let uplink = self.moving.find(client).unwrap_or(&mut self.uplink);
         if let Some((number, step)) = uplink.handle(context, client, packet, &mut self.clock)? {
             self.proxies.wake(number);
@@ -166,6 +172,7 @@ impl Edge {
             self.wake();
         } else if !is_session {
             self.complete_move(context);
+            self.report_custody(context);
             self.share_uplink(context);
         }
         Ok(())
@@ -320,6 +327,7 @@ impl Edge {
 
     /// Returns whether anything was due.
     pub(super) fn advance(&mut self, context: &mut Context<'_>) -> bool {
+        self.report_custody(context);
         if self.review.is_due(context.now) {
             self.review_now(context);
         }

@@ -2,6 +2,7 @@
 
 mod budget;
 mod connection;
+mod custodies;
 mod demand;
 mod handover;
 mod known;
@@ -67,6 +68,7 @@ pub(super) struct Hub {
     /// The last step of the clock that the edges have heard of.
     steady_since: Time,
     roster: Roster,
+    custodies: custodies::Custodies,
     waits: waits::Waits,
     carriers: Carriers,
     leaving: Option<Leaving>,
@@ -83,6 +85,7 @@ impl Hub {
         self.carriers.send_all(context, peer);
         self.subscribers.send_all(context, peer);
         self.roster.send_all(context, peer);
+        self.custodies.send_all(context, peer);
         self.waits.send_all(context, peer);
         self.published.send_all(context, peer);
     }
@@ -107,6 +110,7 @@ impl Hub {
                 .for_each(|it| self.roster.merge_contact(it, context.now)),
             Notice::EdgeWaits(all) => self.waits.handle_member(all, context.now),
             Notice::Forget(name) => _ = self.roster.forget(context, &name),
+            Notice::Custodies(all) => self.custodies.merge(all, context.now),
             Notice::Published(all) => self.published.merge(all, context.now),
             Notice::Subscribers(prefixes) => {
                 self.subscribers.handle_member(from, prefixes);
@@ -126,7 +130,7 @@ impl Hub {
     }
 
     fn is_idle(&self) -> bool {
-        self.sessions.is_empty() && !self.subscribers.is_shared()
+        self.sessions.is_empty() && self.roster.is_empty() && !self.subscribers.is_shared()
     }
 
     pub(super) fn note_change(&mut self) {
@@ -195,19 +199,16 @@ impl Hub {
             }
             (Packet::Ping(sent, backlog), Some(edge)) => {
                 edge.backlog = backlog.unwrap_or(edge.backlog);
-                if connection.departure != Departure::Moved {
-                    self.roster.note(context, client, connection, true);
-                }
-                for id in (connection.sessions.iter()).take_while(|_| connection.protocol < 2) {
-                    (self.sessions.get_mut(id).into_iter())
-                        .for_each(|it| it.note_heard(context.now));
-                }
-                let steady = context.common.steady.millis(context.now);
-                context.write(client, &Packet::Pong(sent, context.clock(), steady));
+                self.handle_ping(context, client, sent);
             }
             (Packet::Aliases(mut names), Some(edge)) => {
                 names.retain(|it| it.len() <= MAX_NAME_BYTES);
                 edge.aliases = names.iter().take(MAX_ALIASES).cloned().collect();
+                self.custodies.judge(context, connection);
+            }
+            (Packet::Custody(custody), Some(_)) => {
+                connection.custody = Some(custody);
+                self.custodies.judge(context, connection);
             }
             (Packet::Pings(every), Some(_)) => {
                 connection.pings = Pings::new(every);
@@ -426,6 +427,7 @@ impl Hub {
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
         let now = context.now;
         self.roster.handle_tick(context);
+        self.custodies.handle_tick(context, &self.roster);
         self.carriers.handle_tick(context);
         self.watch_waits(context);
         self.published.handle_tick(context);

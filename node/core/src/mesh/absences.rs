@@ -5,6 +5,7 @@
 //! Nodes pass on what they know about processes that are away (`sharing`).
 
 mod copies;
+mod emptied;
 mod history;
 mod record;
 mod roster;
@@ -16,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use zmesh_gossip::{Member, Standby};
 
 pub use self::copies::Copies;
+use self::emptied::Cut;
 pub use self::history::{History, Stored};
 pub use self::record::Record;
 use self::roster::Roster;
@@ -63,6 +65,7 @@ pub struct Absences {
     awaited: BTreeSet<String>,
     unmerged: BTreeSet<String>,
     disks: BTreeSet<String>,
+    emptied: BTreeSet<String>,
 }
 
 /// Another process, and what only this node knows about it.
@@ -81,6 +84,7 @@ struct Process {
     /// It has not answered since a cut.
     is_returning: bool,
     had_last_copies: bool,
+    cut: Cut,
     /// It has been awaited since it went.
     was_awaited: bool,
     /// When it or its disk has returned after that, until its copies have arrived.
@@ -155,6 +159,7 @@ impl Absences {
     pub(crate) fn review(&mut self, mesh: &mut Mesh, now: Time) {
         self.observe(mesh, now);
         self.assume(mesh);
+        self.follow_cuts(mesh, now);
         self.forget(mesh, now);
         (self.awaited, self.unmerged, self.disks) = Default::default();
         let concerned = self.processes.iter();
@@ -258,6 +263,7 @@ impl Absences {
         for it in self.processes.values_mut().filter(|it| it.away.is_none()) {
             returned
                 .iter()
+                .filter(|id| **id != it.record.process)
                 .for_each(|id| _ = it.record.statement.released.remove(id));
         }
     }
@@ -267,7 +273,7 @@ impl Absences {
         self.processes.retain(|id, it| {
             let fate = it.record.fate;
             let is_needed = it.age(now) < NAMED_FOR && it.had_last_copies
-                || it.age(now) < LOST_AFTER && !is_full;
+                || (it.age(now) < LOST_AFTER || it.cut != Cut::None) && !is_full;
             is_needed
                 || fate.is_lost && !fate.is_accepted
                 || mesh.state_of(*id).standing().is_current()
@@ -332,6 +338,7 @@ impl Process {
             is_current: false,
             is_returning: false,
             had_last_copies: false,
+            cut: Cut::None,
             was_awaited: false,
             returned_at: None,
             shared: None,

@@ -1,6 +1,8 @@
 //! The permissions of clients.
 
-use crate::names::{CURRENT_TOPIC, DENIED_TOPIC, TERM_TOPIC, asks_for, is_name, is_reserved};
+use crate::names::{
+    CASUAL_TOPIC, CURRENT_TOPIC, DENIED_TOPIC, TERM_TOPIC, asks_for, is_name, is_reserved,
+};
 
 /// How many bytes of a refused name are shown.
 pub const SHOWN_BYTES: usize = 100;
@@ -130,7 +132,9 @@ impl ClientRule {
     /// The permitted part of a subscription, as prefixes. A subscription to everything does not
     /// include system topics. Every client may subscribe to `$zmesh.denied` and to marks.
     pub fn narrowed(&self, asked: &[u8]) -> Vec<Vec<u8>> {
-        if self.allows(Right::Subscribe, asked) || [TERM_TOPIC, CURRENT_TOPIC].contains(&asked) {
+        if self.allows(Right::Subscribe, asked)
+            || [TERM_TOPIC, CURRENT_TOPIC, CASUAL_TOPIC].contains(&asked)
+        {
             return vec![asked.to_vec()];
         }
         let all = self.prefixes(Right::Subscribe).unwrap_or_default().iter();

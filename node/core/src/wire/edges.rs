@@ -3,6 +3,7 @@
 
 pub(crate) mod clocks;
 pub(crate) mod comparison;
+pub(crate) mod custody;
 pub(crate) mod guard;
 pub(crate) mod offers;
 pub mod waits;
@@ -16,12 +17,13 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use self::clocks::{Era, Readings};
 use self::comparison::Compare;
+use self::custody::{Custody, KnownCustody};
 use self::waits::Wait;
 use crate::mesh::Time;
 use crate::names::Prefixes;
 
 /// The newest version of this format.
-pub const UPLINK_PROTOCOL: u16 = 2;
+pub const UPLINK_PROTOCOL: u16 = 3;
 
 /// In [`Frame::Delivered`]: the member has notices. Earlier hubs ignore this number, but would end
 /// the session at a new frame.
@@ -84,6 +86,8 @@ pub(crate) enum Packet {
     Moved(bool),
     /// What waits at the sender, when that has changed.
     Waits(#[serde(deserialize_with = "list")] Vec<Wait>),
+    /// From version 3 on: before the first session, and after each change.
+    Custody(Custody),
 }
 
 impl Packet {
@@ -387,6 +391,7 @@ pub(crate) enum Notice {
     Published(Vec<Published>),
     /// The shortest prefixes of the sender's programs, as opposed to those of its edges.
     Subscribers(#[serde(deserialize_with = "list")] Vec<Bytes>),
+    Custodies(Vec<KnownCustody>),
 }
 
 /// The hub has published the stored messages of an edge's process above `after`, up to `last`.

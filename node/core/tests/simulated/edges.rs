@@ -3,6 +3,7 @@
 mod absences;
 mod ages;
 mod durable;
+mod emptied;
 mod handovers;
 mod limits;
 mod losses;

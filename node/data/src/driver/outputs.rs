@@ -74,6 +74,8 @@ impl Driver {
                 needs_room,
             } => log_backlog(&queue, messages, needs_room),
             Output::GroupExpired(queue) => log_expired_group(&queue),
+            Output::MemberEmptied(name) => log_emptied("a member", &name),
+            Output::EdgeEmptied(name) => log_emptied("an edge", &name),
             Output::TasksDropped(queue, why) => log_dropped_tasks(&queue, why),
             Output::Evicting => tracing::warn!("{EVICTING}"),
             Output::RuleRemoved(prefix, left) => log_removed_rule(&prefix, left),
@@ -259,6 +261,14 @@ fn log_backlog(queue: &[u8], messages: usize, needs_room: bool) {
         ?queue,
         messages,
         "a group has lost its backlog, because {why}"
+    );
+}
+
+fn log_emptied(what: &str, name: &str) {
+    tracing::warn!(
+        name = crate::text::printable(name),
+        "{what} has lost its data, and may have acked some that has no other copy: send that \
+         again or restore a backup, and run `zmesh accept-loss`"
     );
 }
 

@@ -139,10 +139,12 @@ fn absences(facts: Facts) -> Option<Finding> {
         let mut alive = facts.members.iter().filter(|it| it.state == "alive");
         alive.any(|it| it.name == **name && it.standby.as_deref() != Some("unreachable"))
     };
-    let lost = absent_disks.iter().chain(&facts.local.lost_in_memory);
+    let lost = absent_disks.iter().chain(&facts.local.emptied);
     let lost = Vec::from_iter(BTreeSet::from_iter(lost.filter(is_running)));
     let awaited = Vec::from_iter(missing.iter().filter(|it| !lost.contains(it)));
     let away = Vec::from_iter(absent_disks.iter().filter(|it| !lost.contains(it)));
+    // Their successors may have other names.
+    let ended = Vec::from_iter(facts.local.emptied.iter().filter(|it| !lost.contains(it)));
     let says = |names: &[&String], before: &str, after: &str| {
         (!names.is_empty()).then(|| format!("{before}{}{after}", some_of(names)))
     };
@@ -153,6 +155,7 @@ fn absences(facts: Facts) -> Option<Finding> {
             "",
             " returned without data that may have no other copy",
         ),
+        says(&ended, "", " ended with data that may have no other copy"),
         says(&away, "the disks of ", " may have data that the mesh lacks")
             .filter(|_| awaited.is_empty()),
     ];
@@ -161,15 +164,17 @@ fn absences(facts: Facts) -> Option<Finding> {
     let awaits_seeds =
         !awaited.is_empty() && awaited.iter().all(|it| node.silent_seeds.contains(it));
     let kind = [DATA_MISSING, DATA_AT_RISK][usize::from(missing.is_empty())];
-    Some(match (awaited.is_empty(), lost.is_empty()) {
-        _ if text.is_empty() => return None,
-        _ if awaits_seeds && standby::is_alone(facts.members, node) => return None,
-        _ if awaits_seeds => kind
-            .found(ABSENT, format!("{text}, unless the mesh is new"))
-            .advise("start these seeds, or run `zmesh doctor`"),
-        (true, false) => kind
-            .found(ABSENT, text)
-            .advise("restore a backup, and run `zmesh accept-loss`"),
-        _ => kind.found(ABSENT, text),
-    })
+    Some(
+        match (awaited.is_empty(), lost.is_empty() && ended.is_empty()) {
+            _ if text.is_empty() => return None,
+            _ if awaits_seeds && standby::is_alone(facts.members, node) => return None,
+            _ if awaits_seeds => kind
+                .found(ABSENT, format!("{text}, unless the mesh is new"))
+                .advise("start these seeds, or run `zmesh doctor`"),
+            (true, false) => kind
+                .found(ABSENT, text)
+                .advise("restore a backup, and run `zmesh accept-loss`"),
+            _ => kind.found(ABSENT, text),
+        },
+    )
 }

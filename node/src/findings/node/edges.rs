@@ -22,6 +22,12 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         let names = some_of(&facts.edges.duplicates);
         found.push(EDGE_DUPLICATE.found("names", format!("several edges are called {names}")));
     }
+    if !facts.local.emptied_edges.is_empty() {
+        let names = some_of(&facts.local.emptied_edges);
+        let text = format!("edges returned without data that the hub may lack: {names}");
+        let remedy = "send their last data again, give them disks, and run `zmesh accept-loss`";
+        found.push(DATA_AT_RISK.found("edges", text).advise(remedy));
+    }
     let edge = uplink.map_or("", |_| edge_name(facts.members));
     if let Some(uplink) = uplink.filter(|it| it.hub_node.is_none()) {
         found.push(UPLINK_OFFLINE.found(edge, format!("the uplink is {}", uplink_state(uplink))));

@@ -8,6 +8,7 @@ use crate::edges::context::Context;
 use crate::edges::pings::Pings;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
+use crate::wire::edges::custody::Custody;
 use crate::wire::edges::{Backlog, Notice, Packet, Step, Terms, UPLINK_PROTOCOL};
 
 /// A changed backlog is reported so soon after the last ping.
@@ -27,6 +28,8 @@ pub(super) struct Uplink {
     pinged_at: Option<Time>,
     reported: Backlog,
     aliases: Vec<String>,
+    /// What it has last reported as [`Custody::is_open`].
+    has_custody: Option<bool>,
     /// The nodes that have sessions on it, each with its highest number.
     nodes: BTreeMap<Instance, u64>,
     /// The hub's node has said that it drains.
@@ -90,6 +93,17 @@ impl Uplink {
         {
             context.write(connection, &Packet::Aliases(aliases.clone()));
             self.aliases = aliases;
+        }
+    }
+
+    pub(super) fn report_custody(&mut self, context: &mut Context<'_>, custody: Custody) {
+        if let Some(connection) = self
+            .terms()
+            .filter(|it| it.protocol >= 3)
+            .and(self.connection)
+            && self.has_custody.replace(custody.is_open) != Some(custody.is_open)
+        {
+            context.write(connection, &Packet::Custody(custody));
         }
     }
 

@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::Hub;
 use super::leaving::Departure;
 use crate::edges::context::{Context, SessionId};
 use crate::edges::pings::Pings;
 use crate::edges::terms::{HubRules, allowed};
 use crate::mesh::{ClientId, Time};
 use crate::settings::{ClientRule, Right};
+use crate::wire::edges::custody::Custody;
 use crate::wire::edges::{KnownEdge, Packet, Terms, UPLINK_PROTOCOL};
 
 #[derive(Debug)]
@@ -20,6 +22,7 @@ pub(super) struct Connection {
     pub(super) edge_id: Option<u64>,
     /// The version in its hello. It applies to packets, and each session has its own for frames.
     pub(super) protocol: u16,
+    pub(super) custody: Option<Custody>,
     pub(super) departure: Departure,
     pub(super) heard_at: Time,
     pub(super) pings: Pings,
@@ -35,6 +38,7 @@ impl Connection {
             edge: None,
             edge_id: None,
             protocol: 1,
+            custody: None,
             departure: Departure::Untold,
             heard_at: now,
             pings: Pings::default(),
@@ -51,6 +55,8 @@ impl Connection {
         version: String,
     ) {
         self.protocol = protocol;
+        // An older edge would not report its orderly end.
+        self.custody = (protocol < 3).then(Custody::default);
         self.edge = Some(KnownEdge {
             name,
             client: self.rule.iter().map(|it| &*it.name).collect(),
@@ -78,5 +84,20 @@ impl Connection {
             topics: rules.all().to_vec(),
         };
         context.write(client, &Packet::Welcome(terms));
+    }
+}
+
+impl Hub {
+    pub(super) fn handle_ping(&mut self, context: &mut Context<'_>, client: ClientId, sent: u64) {
+        let connection = &self.connections[&client];
+        if connection.departure != Departure::Moved {
+            self.roster.note(context, client, connection, true);
+            self.custodies.confirm(connection);
+        }
+        for id in (connection.sessions.iter()).take_while(|_| connection.protocol < 2) {
+            (self.sessions.get_mut(id).into_iter()).for_each(|it| it.note_heard(context.now));
+        }
+        let steady = context.common.steady.millis(context.now);
+        context.write(client, &Packet::Pong(sent, context.clock(), steady));
     }
 }

@@ -235,7 +235,7 @@ impl Messages {
         let is_split = context.core.mesh().may_hide_clients();
         receivers.count_wait(next, is_split, published.waited(), context.now);
         if std::mem::take(&mut self.is_demand_new) {
-            receivers.set_demand(demand, published.waited());
+            receivers.set_demand(demand, published.waited(), context.now);
         }
         if stream.has_room()
             && let Some(news) = receivers.take_news()

@@ -26,6 +26,10 @@ const LEAST_PATIENCE: Time = Time::from_secs(5);
 /// much longer than it has been free to move.
 const MAX_HOLD: Time = Time::from_secs(120);
 
+/// For a subscriber that has stayed this long, the limit is twice as high. So passing ones cannot
+/// use up its time.
+const STEADY_AFTER: Time = Time::from_secs(60);
+
 /// Waits are counted in steps of at least this time, not for each message.
 const COUNT_EVERY: Time = Time::from_millis(100);
 
@@ -44,8 +48,8 @@ pub(super) struct Receivers {
     node: u64,
     opened_at: Time,
     counted_until: Time,
-    /// The hub's demand, and its prefixes.
-    present: BTreeSet<Bytes>,
+    /// The hub's demand with the time at which each name has entered it, and its prefixes.
+    present: BTreeMap<Bytes, Time>,
     wanted: Prefixes,
     /// The edge's names that have not returned in this session, and the subscribers that have left.
     absent: BTreeMap<Bytes, Absence>,
@@ -67,6 +71,8 @@ struct Absence {
     /// Its key in [`Waited`].
     key: u128,
     waited: Time,
+    /// See [`MAX_HOLD`].
+    max_hold: Time,
 }
 
 impl Receivers {
@@ -75,7 +81,14 @@ impl Receivers {
         let absent = told.iter().map(|name| {
             let key = message_key(&node.to_le_bytes(), name);
             let waited = earlier.0.get(&key).copied().unwrap_or_default();
-            (name.clone(), Absence { key, waited })
+            (
+                name.clone(),
+                Absence {
+                    key,
+                    waited,
+                    max_hold: MAX_HOLD,
+                },
+            )
         });
         Self {
             node,
@@ -92,16 +105,26 @@ impl Receivers {
         !self.absent.is_empty() || !self.held.is_zero()
     }
 
-    pub(super) fn set_demand(&mut self, demand: &BTreeSet<Bytes>, earlier: &mut Waited) {
-        let before = std::mem::replace(&mut self.present, demand.clone());
-        for name in before.difference(demand) {
+    pub(super) fn set_demand(&mut self, demand: &BTreeSet<Bytes>, earlier: &mut Waited, now: Time) {
+        let mut before = std::mem::take(&mut self.present);
+        let dated = |name: &Bytes| (name.clone(), before.remove(name).unwrap_or(now));
+        self.present = demand.iter().map(dated).collect();
+        for (name, since) in &before {
             if groups::parts(name).is_some() && self.told.contains(name) {
                 self.gone.push(name.clone());
             } else if subscribers::would_list(demand, name)
                 && self.absent.len() < 2 * MAX_SUBSCRIBERS
             {
                 let (key, waited) = (message_key(&self.node.to_le_bytes(), name), Time::ZERO);
-                self.absent.insert(name.clone(), Absence { key, waited });
+                let max_hold = MAX_HOLD * (1 + u32::from(*since + STEADY_AFTER <= now));
+                self.absent.insert(
+                    name.clone(),
+                    Absence {
+                        key,
+                        waited,
+                        max_hold,
+                    },
+                );
             }
         }
         self.wanted = prefixes_in(demand);
@@ -176,7 +199,7 @@ impl Receivers {
         }
         // A subscriber's prefix can be wider than what the edge may publish.
         let awaited = Prefixes::from_iter(self.absent_subscribers()).and(&prefixes_in(&self.told));
-        let all = self.present.iter().chain(self.absent.keys());
+        let all = self.present.keys().chain(self.absent.keys());
         let new = BTreeSet::from_iter(all.chain(awaited.iter()).take(MAX_ITEMS).cloned());
         let added = Vec::from_iter(new.difference(&self.told).cloned());
         let removed = Vec::from_iter(self.told.difference(&new).cloned());
@@ -204,7 +227,9 @@ impl Receivers {
     }
 
     fn awaits_subscriber(&self, topic: &[u8]) -> bool {
-        self.held < MAX_HOLD && self.misses_subscriber(topic)
+        let awaited = self.absent.iter().filter(|it| self.held < it.1.max_hold);
+        let mut prefixes = awaited.filter_map(|it| subscribers::prefix_in(it.0));
+        prefixes.any(|it| topic.starts_with(&it))
     }
 
     fn misses_subscriber(&self, topic: &[u8]) -> bool {

@@ -13,7 +13,7 @@ use crate::output::{EdgeChange, Output};
 use crate::wire::edges::{Contact, KnownEdge, Notice};
 
 /// Beyond so many edges, the rule with the most loses the one that has been silent longest.
-const MAX_EDGES: usize = 20_000;
+pub(super) const MAX_EDGES: usize = 20_000;
 
 /// An edge is forgotten after this time without contact.
 const REMEMBERED: Time = Time::from_secs(7 * 24 * 3600);
@@ -67,6 +67,14 @@ impl Roster {
                 context.common.members.send(context.core, peer, notice);
             }
         }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.edges.is_empty()
+    }
+
+    pub(super) fn is_shared(&self, key: &Key) -> bool {
+        self.presence.is_shared(key)
     }
 
     pub(super) fn has(&self, key: &Key) -> bool {

@@ -1,7 +1,7 @@
 //! The prefixes of the hub's own programs, for which the outboxes of edges wait.
 //!
 //! The subscriptions of a member include those of its edges. An outbox must not wait for these, or
-//! an edge that changes its node would wait for itself. So members with edges name the others.
+//! an edge that changes its node would wait for itself. So each member of a hub names the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,7 +63,7 @@ impl Subscribers {
     /// Tells the members if this node's list has changed.
     pub(super) fn share(&mut self, context: &mut Context<'_>, rules: &HubRules) {
         self.live = context.core.mesh().live().iter().copied().collect();
-        let own = context.core.router().subscriptions_of_programs();
+        let own = context.core.router().awaited_subscriptions();
         let own = shortest(own.filter(|it| is_awaited(it, rules)));
         if self.shared.as_ref().is_none_or(|it| *it != own) {
             let own = Vec::from_iter(own.into_iter().map(Bytes::copy_from_slice));
@@ -83,7 +83,7 @@ impl Subscribers {
             core.mesh().is_live(*node)
                 && self.members.get(node).is_none_or(|it| may_list(it, prefix))
         });
-        let all = (router.subscriptions_of_programs()).chain(others.map(|it| it.1));
+        let all = (router.awaited_subscriptions()).chain(others.map(|it| it.1));
         all.filter(|it| is_awaited(it, rules)).collect()
     }
 }

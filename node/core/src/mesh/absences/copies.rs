@@ -52,27 +52,11 @@ impl Absences {
         self.awaited.contains(name) || self.away().filter(|it| it.name() == name).any(is_open)
     }
 
-    /// The members without disks that have ended with the last copies of whatever they had. Nothing
-    /// can return, so nobody waits for them.
-    pub fn lost_in_memory(&self) -> impl Iterator<Item = &str> {
-        let emptied = || {
-            self.away()
-                .filter(|it| it.is_emptied() && it.statement.version > 0)
-        };
-        let lost = emptied().filter(move |one| {
-            !one.has_disk()
-                && !one.fate.is_accepted
-                && !one.statement.is_drained
-                && (self.had_only_copy(one) || emptied().any(|it| one.is_partner_of(it)))
-        });
-        lost.map(Record::name)
-    }
-
     /// Stops waiting for the members that are away, and accepts the losses. Returns their names.
     pub(crate) fn accept_loss(&mut self, mesh: &Mesh) -> Vec<String> {
         self.accepted = mesh.current().filter(|it| !mesh.is_live(*it)).collect();
         let mut names = self.awaited.clone();
-        names.extend(self.lost_in_memory().map(String::from));
+        names.extend(self.emptied.iter().cloned());
         for it in self.processes.values_mut() {
             let record = &it.record;
             let is_lost = record.fate.is_lost && !record.fate.is_accepted;

@@ -51,6 +51,11 @@ impl Record {
         self.statement.stored != Stored::NoDisk
     }
 
+    /// Whether it has stated that it has never had a queue or a value.
+    pub(super) fn is_unused(&self) -> bool {
+        self.statement.released.contains(&self.process)
+    }
+
     /// Whether neither has said that it no longer depends on the other. Two processes of one node
     /// have the same copies.
     pub(super) fn went_with(&self, other: &Self) -> bool {

@@ -28,7 +28,8 @@ pub(super) struct Statement {
     pub(super) has_only_copy: bool,
     /// It has started with data that the owners may lack.
     pub(super) is_merging: bool,
-    /// Processes that are away. What it shared with them has new replicas.
+    /// Processes that are away. What it shared with them has new replicas. A process without a disk
+    /// lists itself until it has a queue or a value, because older nodes pass on no new field.
     pub(super) released: BTreeSet<Instance>,
     /// The processes with the only copy of values for which it lacks the memory.
     sources: BTreeSet<Instance>,
@@ -51,6 +52,8 @@ pub(super) struct Own {
     stated: Statement,
     /// It has acked something alone, or may.
     was_alone: bool,
+    /// It has had a queue or a value.
+    is_used: bool,
     is_merging: bool,
     is_drained: bool,
     stored: Stored,
@@ -119,6 +122,21 @@ impl Absences {
         (own.stored, own.is_merging, own.was_alone) = (stored, has_data, was_alone);
     }
 
+    /// Whether this node states that it has never had a queue or a value.
+    pub(crate) fn is_unused(&self) -> bool {
+        !self.own.is_used && self.own.stored == Stored::NoDisk
+    }
+
+    pub(crate) fn note_use(&mut self) {
+        self.own.is_used = true;
+    }
+
+    /// Whether this node or a live member has started with the data of an earlier process.
+    pub(crate) fn has_restored_disk(&self) -> bool {
+        let mut others = self.live().map(|it| it.record.statement.stored);
+        self.own.stored == Stored::Intact || others.any(|it| it == Stored::Intact)
+    }
+
     /// This node has handed everything off, unless no other one stays.
     pub(crate) fn note_withdrawal(&mut self, mesh: &Mesh) {
         self.own.is_drained = mesh.has_successor();
@@ -153,6 +171,7 @@ impl Absences {
             sources: holdings.sources,
             overdue: BTreeSet::new(),
         };
+        new.released.extend(self.is_unused().then_some(mesh.me));
         let is_wide = !kept.is_empty() || (reach, is_empty) != (new.reach, new.is_empty);
         let may_narrow =
             mesh.has_successor() && (is_wide || self.own.was_alone || self.own.is_merging);

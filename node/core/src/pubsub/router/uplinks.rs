@@ -5,7 +5,7 @@ use zmesh_zmtp::frames::Span;
 
 use super::Router;
 use crate::mesh::{ClientId, Instance, Time};
-use crate::names::{Prefixes, groups, is_reserved};
+use crate::names::{CASUAL_TOPIC, Prefixes, groups, is_reserved};
 use crate::output::{Output, Receipt};
 use crate::pubsub::{Guarded, Storing, system};
 
@@ -43,6 +43,17 @@ impl Router {
         let programs = self.context.clients.iter().filter(|it| !it.0.is_internal());
         programs
             .flat_map(|it| it.1.subscribed().prefixes())
+            .map(Vec::as_slice)
+            .filter(|it| !is_reserved(it))
+    }
+
+    /// The same, without the clients for which no outbox waits.
+    pub(crate) fn awaited_subscriptions(&self) -> impl Iterator<Item = &[u8]> {
+        let programs = self.context.clients.iter().filter(|it| !it.0.is_internal());
+        let sets = programs.map(|it| it.1.subscribed().prefixes());
+        let awaited = sets.filter(|it| !it.contains(CASUAL_TOPIC));
+        awaited
+            .flatten()
             .map(Vec::as_slice)
             .filter(|it| !is_reserved(it))
     }

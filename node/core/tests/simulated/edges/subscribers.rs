@@ -242,3 +242,21 @@ fn a_long_break_loses_acked_messages_to_an_edge_and_unacked_ones_from_it() {
         assert_eq!(got, [GAP]);
     }
 }
+
+#[test]
+fn those_that_leave_in_turn_do_not_use_up_the_time_of_a_steady_one() {
+    let (mut world, books) = with_books_at(HUB);
+    world.subscriber(HUB, &[""]);
+    for round in 0..6 {
+        let visitor = world.subscriber(HUB, &[["s", "sa"][round % 2]]);
+        world.pass(1);
+        world.close(visitor);
+        if round == 0 {
+            sell(&mut world, A, "a");
+        }
+        world.pass(18);
+    }
+    world.close(books);
+    world.pass(25);
+    assert_gets_on_return(&mut world, HUB, &["sale a"]);
+}

@@ -1,0 +1,36 @@
+//! Tells the hub if this edge has begun without data, or ends without a backlog.
+
+use super::Edge;
+use crate::core::Core;
+use crate::edges::context::Context;
+use crate::mesh::Coverage;
+use crate::names::MESSAGES_OUTBOX;
+use crate::wire::edges::custody::Custody;
+use crate::wire::edges::{Backlog, Profile};
+
+impl Edge {
+    /// Whether neither a node nor a disk remembers a hub.
+    pub(super) fn is_blank(&self, core: &Core) -> bool {
+        let is_whole = core.mesh().live().is_empty()
+            && core.mesh().coverage() == Coverage::Complete
+            && !core.is_restoring();
+        // Among several nodes, the stored profile can arrive after the hub's answer.
+        !self.knows_hub()
+            && Profile::load(core).is_none()
+            && (is_whole || !core.absences().has_restored_disk())
+    }
+
+    /// An edge with a disk must return with it, because it may run offline in between.
+    pub(super) fn report_custody(&mut self, context: &mut Context<'_>) {
+        let core = &*context.core;
+        let ends_empty = context.common.is_leaving
+            && !core.mesh().knows_disks()
+            && self.own_backlog(core) == Backlog::default()
+            && core.queues().waiting_in(MESSAGES_OUTBOX) == 0;
+        let custody = Custody {
+            is_open: !ends_empty,
+            founder: self.is_founder.then_some(core.mesh().me().0),
+        };
+        self.uplink.report_custody(context, custody);
+    }
+}

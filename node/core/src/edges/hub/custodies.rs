@@ -1,0 +1,154 @@
+//! Notices edges that return without their data. The hub cannot know what an edge has acked since
+//! its last contact, so only an orderly end without a backlog rules out a loss.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Connection;
+use super::roster::{Key, MAX_EDGES, Roster};
+use crate::core::Core;
+use crate::edges::Role;
+use crate::edges::context::Context;
+use crate::mesh::{Instance, Time};
+use crate::output::Output;
+use crate::wire::edges::Notice;
+use crate::wire::edges::custody::{Custody, KnownCustody};
+
+/// A loss is reported for this long, unless an operator accepts it.
+const NAMED_FOR: Time = Time::from_secs(3600);
+
+/// Invariant: of two entries for an edge, all members keep that with the higher version.
+#[derive(Debug, Default)]
+pub(super) struct Custodies {
+    edges: BTreeMap<Key, Entry>,
+    /// Those that the other members have yet to learn.
+    changed: BTreeSet<Key>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+struct Entry {
+    version: u64,
+    custody: Custody,
+    named_until: Time,
+}
+
+impl Core {
+    /// The edges that have lately returned without their data, and may have had a backlog.
+    pub fn emptied_edges(&self) -> Vec<String> {
+        let Some(Role::Hub(hub)) = self.edges.as_ref().map(|it| &it.role) else {
+            return Vec::new();
+        };
+        let named = hub.custodies.named(self.context.now);
+        named.into_iter().map(|it| it.0).collect()
+    }
+
+    pub(crate) fn accept_loss_of_edges(&mut self) -> Vec<String> {
+        let names = self.emptied_edges();
+        if let Some(Role::Hub(hub)) = self.edges.as_mut().map(|it| &mut it.role) {
+            for key in hub.custodies.named(self.context.now) {
+                hub.custodies.change(key, |it| it.named_until = Time::ZERO);
+            }
+        }
+        names
+    }
+}
+
+impl Custodies {
+    /// An edge has reported its custody or its aliases. It may have had any of these names.
+    pub(super) fn judge(&mut self, context: &mut Context<'_>, connection: &Connection) {
+        let (Some(edge), Some(new)) = (&connection.edge, connection.custody) else {
+            return;
+        };
+        let names = edge.aliases.iter().chain([&edge.name]);
+        for name in names.filter(|_| new.founder.is_some()) {
+            self.change((name.clone(), edge.client.clone()), |it| {
+                if it.custody.is_open && it.custody.founder != new.founder {
+                    it.named_until = context.now + NAMED_FOR;
+                    context.output(Output::EdgeEmptied(name.clone()));
+                }
+                it.custody = if *name == edge.name {
+                    new
+                } else {
+                    Custody::default()
+                };
+            });
+        }
+        self.confirm(connection);
+        // An edge can restart and reach another member before the next tick.
+        let key = (edge.name.clone(), edge.client.clone());
+        if !new.is_open
+            && let Some(notice) = self.notice(self.changed.get(&key).into_iter(), context.now)
+        {
+            context.broadcast(&notice);
+        }
+    }
+
+    /// The current uplink corrects what a former one has reported late.
+    pub(super) fn confirm(&mut self, connection: &Connection) {
+        if let (Some(edge), Some(new)) = (&connection.edge, connection.custody) {
+            let key = (edge.name.clone(), edge.client.clone());
+            self.change(key, |it| it.custody.is_open = new.is_open);
+        }
+    }
+
+    pub(super) fn merge(&mut self, all: Vec<KnownCustody>, now: Time) {
+        for new in all {
+            let old = self.edges.entry(new.edge).or_default();
+            if (new.version, new.custody) > (old.version, old.custody) {
+                (old.version, old.custody) = (new.version, new.custody);
+                old.named_until = now + new.named_for.min(NAMED_FOR);
+            }
+        }
+    }
+
+    pub(super) fn send_all(&self, context: &mut Context<'_>, peer: Instance) {
+        if let Some(notice) = self.notice(self.edges.keys(), context.now) {
+            context.common.members.send(context.core, peer, notice);
+        }
+    }
+
+    pub(super) fn handle_tick(&mut self, context: &mut Context<'_>, roster: &Roster) {
+        let now = context.now;
+        // The earlier edge still runs, and the new one has only taken its name.
+        for key in self
+            .named(now)
+            .into_iter()
+            .filter(|it| roster.is_shared(it))
+        {
+            self.change(key, |it| it.named_until = Time::ZERO);
+        }
+        // The roster has just sent its news, so the members know these edges.
+        let changed = std::mem::take(&mut self.changed);
+        if let Some(notice) = self.notice(changed.iter(), now) {
+            context.broadcast(&notice);
+        }
+        self.edges
+            .retain(|key, it| now < it.named_until || roster.has(key));
+    }
+
+    fn named(&self, now: Time) -> Vec<Key> {
+        let named = self.edges.iter().filter(|it| now < it.1.named_until);
+        named.map(|it| it.0.clone()).collect()
+    }
+
+    fn change(&mut self, key: Key, change: impl FnOnce(&mut Entry)) {
+        let old = self.edges.get(&key).copied();
+        let mut new = old.unwrap_or_default();
+        change(&mut new);
+        if new != old.unwrap_or_default() && (old.is_some() || self.edges.len() < 2 * MAX_EDGES) {
+            new.version = new.version.saturating_add(1);
+            self.changed.insert(key.clone());
+            self.edges.insert(key, new);
+        }
+    }
+
+    fn notice<'a>(&self, keys: impl Iterator<Item = &'a Key>, now: Time) -> Option<Notice> {
+        let entries = keys.filter_map(|it| self.edges.get_key_value(it));
+        let all = Vec::from_iter(entries.map(|(key, it)| KnownCustody {
+            edge: key.clone(),
+            version: it.version,
+            custody: it.custody,
+            named_for: it.named_until.saturating_sub(now),
+        }));
+        (!all.is_empty()).then_some(Notice::Custodies(all))
+    }
+}

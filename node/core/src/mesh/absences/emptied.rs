@@ -1,0 +1,86 @@
+//! Names the members whose data is gone, and may have had no other copy. Nothing can return, so
+//! nobody waits for them.
+
+use std::collections::BTreeSet;
+
+use super::{Absences, NAMED_FOR, Process, Record, Stored};
+use crate::mesh::{Mesh, Standing, Time};
+
+/// Whether a process may have acked something behind a cut. A host that fails looks the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cut {
+    None,
+    /// It has fallen silent, and neither it nor its disk has returned.
+    Open,
+    /// Since this time, its data is known to be gone.
+    Lost(Time),
+}
+
+impl Absences {
+    /// The members whose data is gone, although it may have had no other copy.
+    pub fn emptied(&self) -> &BTreeSet<String> {
+        &self.emptied
+    }
+
+    /// Returns the names that are new.
+    pub(crate) fn review_emptied(&mut self, mesh: &Mesh) -> Vec<String> {
+        let lost = self.processes.values().filter(|it| {
+            matches!(it.cut, Cut::Lost(_))
+                || it.away.is_some() && self.is_lost_in_memory(&it.record)
+        });
+        let names = BTreeSet::from_iter(lost.map(|it| it.record.name().to_owned()));
+        let before = std::mem::replace(&mut self.emptied, names);
+        // If a mesh stops as a whole, each drain reports what it leaves behind.
+        let new = self.emptied.difference(&before);
+        new.filter(|_| !mesh.is_leaving).cloned().collect()
+    }
+
+    pub(super) fn follow_cuts(&mut self, mesh: &Mesh, now: Time) {
+        let cuts = Vec::from_iter(self.processes.values().map(|it| self.cut_of(mesh, it, now)));
+        for (process, cut) in self.processes.values_mut().zip(cuts) {
+            process.cut = cut;
+        }
+    }
+
+    fn cut_of(&self, mesh: &Mesh, process: &Process, now: Time) -> Cut {
+        let (one, state) = (&process.record, mesh.state_of(process.record.process));
+        let may_ack = one.fate.has_joined && !one.statement.is_drained;
+        // Its statement then tells whether it has the only copy of anything.
+        let is_back = || process.away.is_none() && !mesh.is_apart_from(one.process);
+        let is_silent = state.is_cut_off() && state.standing() != Standing::Unreachable;
+        match process.cut {
+            _ if !may_ack || one.fate.is_accepted => Cut::None,
+            Cut::None if is_silent && !one.fate.has_ended && !mesh.needs_replica() => Cut::Open,
+            Cut::None => Cut::None,
+            _ if is_back() => Cut::None,
+            Cut::Open if process.away.is_some() => match self.found_after(one) {
+                _ if !one.has_disk() && one.fate.has_ended => Cut::Lost(now),
+                Some(Stored::Intact | Stored::Empty) => Cut::None,
+                Some(_) => Cut::Lost(now),
+                None => Cut::Open,
+            },
+            Cut::Lost(at) if at + NAMED_FOR <= now => Cut::None,
+            cut => cut,
+        }
+    }
+
+    /// What the next process of its node has found. After a long absence, no record tells that.
+    fn found_after(&self, one: &Record) -> Option<Stored> {
+        let mut live = self.live().map(|it| &it.record.statement);
+        let next = live.find(|it| it.version > 0 && it.name == one.name());
+        one.fate.successor.or(next.map(|it| it.stored))
+    }
+
+    fn is_lost_in_memory(&self, one: &Record) -> bool {
+        let is_emptied = |it: &Record| it.is_emptied() && it.statement.version > 0;
+        let mut partners = self
+            .away()
+            .filter(|it| is_emptied(it) && one.is_partner_of(it));
+        is_emptied(one)
+            && !one.has_disk()
+            && !one.fate.is_accepted
+            && !one.statement.is_drained
+            && (self.had_only_copy(one) || partners.next().is_some())
+            && !(one.fate.is_witnessed && self.away().all(Record::is_unused))
+    }
+}

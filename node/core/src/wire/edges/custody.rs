@@ -1,0 +1,48 @@
+//! What tells a hub that an edge has lost its data.
+
+use serde::{Deserialize, Serialize};
+
+use crate::mesh::Time;
+
+/// What an edge says about its data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Custody {
+    /// It may have acked data that the hub lacks, now or later.
+    pub(crate) is_open: bool,
+    /// The sending process, if the edge remembers no earlier contact.
+    pub(crate) founder: Option<u64>,
+}
+
+/// What the members of a hub tell each other about that.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct KnownCustody {
+    /// The names of the edge and of its rule.
+    pub(crate) edge: (String, String),
+    pub(crate) version: u64,
+    pub(crate) custody: Custody,
+    /// For how long a loss is still reported.
+    pub(crate) named_for: Time,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::edges::{Notice, Packet, encode};
+
+    #[test]
+    fn the_bytes_stay_the_same() {
+        let custody = Custody {
+            is_open: true,
+            founder: Some(7),
+        };
+        assert_eq!(encode(&Packet::Custody(custody)), [12, 1, 1, 7]);
+        let known = KnownCustody {
+            edge: ("a".into(), "b".into()),
+            version: 2,
+            custody,
+            named_for: Time::from_secs(3),
+        };
+        let bytes = encode(&Notice::Custodies(vec![known]));
+        assert_eq!(bytes, [17, 1, 1, b'a', 1, b'b', 2, 1, 1, 7, 3, 0]);
+    }
+}
