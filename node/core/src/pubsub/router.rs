@@ -213,6 +213,7 @@ impl Router {
         if !Arc::ptr_eq(&before, &context.ring) {
             context.refresh.handle_ring(&before, &context.ring);
             catching_up::handle_ring(context);
+            snapshots::handle_ring(context);
         }
         self.subscriptions.check_ready(context);
         self.propagate();

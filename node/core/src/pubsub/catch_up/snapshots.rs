@@ -120,6 +120,18 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
     }
 }
 
+/// Partitions have new owners. `refresh` finds what has changed, except the values that may just
+/// have expired without `notify-expiry`. Other watchers are spared the cost of a snapshot.
+pub(crate) fn handle_ring(context: &mut Context) {
+    for client in Vec::from_iter(context.snapshots.watchers.keys().copied()) {
+        if context.snapshots.phase(client) == Some(Phase::Complete)
+            && prefixes(context, client).any(|it| context.orders.may_expire_silently(it))
+        {
+            context.snapshots.doubt(client);
+        }
+    }
+}
+
 /// A subscription is about to be read. That begins a snapshot, if the others are unread, too.
 pub(super) fn handle_start(context: &mut Context, client: ClientId) {
     if context.snapshots.is_watcher(client)

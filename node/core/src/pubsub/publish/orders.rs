@@ -46,6 +46,12 @@ impl Orders {
         rules.any(|rule| rule.shows_values() && rule.overlaps(prefix))
     }
 
+    /// Whether values with this prefix can expire without a deletion for their subscribers.
+    pub(crate) fn may_expire_silently(&self, prefix: &[u8]) -> bool {
+        let mut rules = self.rules.iter().filter(|it| it.overlaps(prefix));
+        rules.any(|it| it.keep_for.is_some() && !it.notifies_expiry)
+    }
+
     /// The rules that hide values or report their expiry.
     pub(crate) fn hiding_or_notifying(&self) -> Vec<TopicRule> {
         let rules = self.rules.iter();

@@ -1,7 +1,7 @@
 //! The snapshots of watchers.
 
 use zmesh_core::core::{ClientKind, Input, Rules};
-use zmesh_core::mesh::ClientId;
+use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::names::CURRENT_TOPIC;
 
 use super::{DYING, NEXT, Nodes, Program, READER, TOPICS, crash, keep_one, settled};
@@ -64,4 +64,22 @@ fn a_watcher_gets_another_snapshot_when_it_asks() {
     mesh.input(READER, Input::Unsubscribe(WATCHER, CURRENT_TOPIC));
     mesh.subscribe(READER, WATCHER, CURRENT_TOPIC);
     assert_eq!(program.run(&mut mesh, 3), snapshot(TOPICS, 1));
+}
+
+#[test]
+fn new_owners_bring_a_snapshot_only_if_values_expire_in_silence() {
+    for keep_for in [None, Some(Time::from_secs(3))] {
+        let (mut mesh, mut topics) = (Nodes::with_values(), [keep_one()]);
+        topics[0].keep_for = keep_for;
+        for node in mesh.ids() {
+            let (topics, rules) = (&topics, plain_rules(&wide_limits()));
+            mesh.input(node, Input::Rules(Rules { topics, ..rules }));
+        }
+        let mut program = watch(&mut mesh);
+        assert_eq!(program.run(&mut mesh, 4), snapshot(TOPICS, 1));
+        crash(&mut mesh);
+        let mut marks = program.run(&mut mesh, 3);
+        marks.retain(|it| !it.is_empty());
+        assert_eq!(marks, keep_for.map_or_else(Vec::new, |_| snapshot(0, 1)));
+    }
 }
