@@ -231,7 +231,7 @@ fn awaits_old_messages(context: &Context) -> bool {
 
 /// Whether pages count. After a cut, published messages may still be on their way from a former
 /// owner. They must arrive before a page that includes them.
-fn is_calm(context: &Context) -> bool {
+pub(super) fn is_calm(context: &Context) -> bool {
     let is_over = context.now >= context.refresh.calm_at + MOST_UNSETTLED;
     !awaits_old_messages(context) || is_over && !context.mesh.was_paused()
 }

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::catching_up;
+use super::{catching_up, refresh};
 use crate::mesh::{ClientId, Coverage, Time};
 use crate::names::is_reserved;
 use crate::output::Output;
@@ -104,7 +104,10 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
             continue;
         }
         if phase == Phase::Complete {
-            if context.clients.is_named(client) {
+            if take_skipped_value(context, client) {
+                // The snapshot may have replaced that value with an older one.
+                context.snapshots.doubt(client);
+            } else if context.clients.is_named(client) {
                 enter(context, client, Phase::Complete);
             }
         } else if prefixes(context, client).next().is_some()
@@ -112,7 +115,10 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
         {
             let kept = kept_prefixes(context, client);
             if !kept.is_empty() {
-                catching_up::repeat(context, client, &kept);
+                // While members are silent, this node may be the one that is cut off.
+                if refresh::is_calm(context) {
+                    catching_up::repeat(context, client, &kept);
+                }
             } else if phase != Phase::NoRule && !context.lacks_rules {
                 enter(context, client, Phase::NoRule);
             }
@@ -141,6 +147,7 @@ pub(super) fn handle_start(context: &mut Context, client: ClientId) {
             .all(|it| context.catching_up.is_reading(client, it) || !context.orders.may_keep(it))
     {
         context.refresh.note_snapshot(client);
+        take_skipped_value(context, client);
         enter(context, client, Phase::Reading);
         handle_page(context, client, true);
     }
@@ -151,6 +158,11 @@ pub(super) fn handle_page(context: &mut Context, client: ClientId, is_of_owner: 
     if !is_of_owner || !may_complete(context, client) {
         context.snapshots.doubt(client);
     }
+}
+
+/// Whether the open snapshot of a client can still become complete.
+pub(super) fn is_valid(context: &Context, client: ClientId) -> bool {
+    context.snapshots.phase(client) == Some(Phase::Reading) && may_complete(context, client)
 }
 
 /// A subscription has been read.
@@ -201,6 +213,11 @@ pub(crate) fn prefixes(context: &Context, client: ClientId) -> impl Iterator<Ite
 fn kept_prefixes(context: &Context, client: ClientId) -> BTreeSet<Vec<u8>> {
     let kept = prefixes(context, client).filter(|it| context.orders.may_keep(it));
     kept.map(<[u8]>::to_vec).collect()
+}
+
+fn take_skipped_value(context: &mut Context, client: ClientId) -> bool {
+    let client = context.clients.get_mut(client);
+    client.is_some_and(|it| it.take_skipped_value())
 }
 
 fn may_complete(context: &Context, client: ClientId) -> bool {

@@ -39,6 +39,8 @@ pub(crate) struct Client {
     /// Segments taken out of its queue.
     segments: u64,
     acks_late: bool,
+    /// A value has arrived that another node had already delivered.
+    has_skipped_value: bool,
     share: Option<Box<str>>,
 }
 
@@ -77,6 +79,7 @@ impl Client {
             delivered: 0,
             segments: 0,
             acks_late: false,
+            has_skipped_value: false,
             share: None,
         }
     }
@@ -175,6 +178,7 @@ impl Client {
         if let Some(progress) = &mut self.progress
             && !progress.admit(record, messages)
         {
+            self.has_skipped_value |= held.kept().is_some();
             stats.deliver_elsewhere(messages, bytes);
             return (Asked::Nothing, None);
         }

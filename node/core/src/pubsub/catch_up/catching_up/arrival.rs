@@ -76,6 +76,7 @@ fn take_page(
     let Some((client, prefix)) = context.catching_up.asked.get(&page.id).cloned() else {
         return Ok(());
     };
+    let is_valid = snapshots::is_valid(context, client);
     let readings = context.catching_up.clients.get_mut(&client);
     let reading = readings.and_then(|all| all.get_mut(&prefix));
     let Some(reading) = reading.filter(|it| it.reader.has_asked_for(from, page)) else {
@@ -83,6 +84,12 @@ fn take_page(
     };
     if page.is_warning() {
         context.snapshots.doubt(client);
+        return Ok(());
+    }
+    if reading.is_repeated && !is_valid {
+        // The watcher may have later values than this page.
+        context.snapshots.doubt(client);
+        finish(context, client, &prefix, true);
         return Ok(());
     }
     let owners = &mut context.catching_up.owners;
@@ -93,35 +100,14 @@ fn take_page(
         stale.unite(&foreign);
     }
     // The page of a former owner may lack a message that was left out.
-    let (heard, mut got) = (Heard::of(page), BTreeSet::new());
+    let heard = Heard::of(page);
     let left_out = page.partitions.and(&reading.left_out);
     let is_ahead = |it: &u16| received.is_ahead_of(&heard, *it);
     stale.extend(left_out.iter().filter(is_ahead));
     let reader = &mut reading.reader;
     let read = reader.take(from, page, &stale, context.now);
     let (is_complete, is_repeated) = (reader.pending.is_empty(), reading.is_repeated);
-    context.clients.matcher.trim();
-    let queued = queued_values(context, client);
-    let mut stamps = page.stamps.iter();
-    page.batch.for_each_record(|header, chunk, range| {
-        let partition = header.partition & !KEPT;
-        let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
-        let topics = topics.stamped(&mut stamps);
-        if read.contains(partition) {
-            for topic in topics.iter() {
-                if topic.value().is_some() {
-                    deliver(context, client, &prefix, &topic, &queued, is_repeated);
-                } else if may_be_ahead(context, client) {
-                    // It counts as unread, so that the watcher gets the deletion.
-                    continue;
-                }
-                refresh::note_first_read(context, client, &prefix, &topic);
-                got.insert(topic.key());
-            }
-        }
-        Ok(())
-    })?;
-    refresh::note_unread(context, client, &prefix, &read, &got);
+    deliver_page(context, client, &prefix, page, &read, is_repeated)?;
     // A former owner may not know yet that another one has newer values.
     let moved = read.and(&foreign);
     snapshots::handle_page(context, client, moved.is_empty());
@@ -133,6 +119,41 @@ fn take_page(
         true => finish(context, client, &prefix, is_repeated),
         false => ask(context, client, Some(&prefix)),
     }
+    Ok(())
+}
+
+/// Queues the topics of the partitions that are `read` with a page.
+fn deliver_page(
+    context: &mut Context,
+    client: ClientId,
+    prefix: &[u8],
+    page: &Page,
+    read: &PartitionSet,
+    is_repeated: bool,
+) -> Result<(), BadMessage> {
+    let mut got = BTreeSet::new();
+    context.clients.matcher.trim();
+    let queued = queued_values(context, client);
+    let mut stamps = page.stamps.iter();
+    page.batch.for_each_record(|header, chunk, range| {
+        let partition = header.partition & !KEPT;
+        let topics = PageTopics::new(partition, chunk, range, context.limits.frames)?;
+        let topics = topics.stamped(&mut stamps);
+        if read.contains(partition) {
+            for topic in topics.iter() {
+                if topic.value().is_some() {
+                    deliver(context, client, prefix, &topic, &queued, is_repeated);
+                } else if may_be_ahead(context, client) {
+                    // It counts as unread, so that the watcher gets the deletion.
+                    continue;
+                }
+                refresh::note_first_read(context, client, prefix, &topic);
+                got.insert(topic.key());
+            }
+        }
+        Ok(())
+    })?;
+    refresh::note_unread(context, client, prefix, read, &got);
     Ok(())
 }
 

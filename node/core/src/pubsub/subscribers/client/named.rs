@@ -21,6 +21,11 @@ impl Client {
         })
     }
 
+    /// Whether a value was left out since the last call, because another node had delivered it.
+    pub(crate) fn take_skipped_value(&mut self) -> bool {
+        std::mem::take(&mut self.has_skipped_value)
+    }
+
     /// It has connected to another node, which does not have the messages that wait here.
     pub(crate) fn handle_other_node(&mut self) {
         if let Some(progress) = &mut self.progress

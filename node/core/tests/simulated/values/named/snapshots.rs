@@ -1,10 +1,14 @@
 //! The snapshots of watchers.
 
 use zmesh_core::core::{ClientKind, Input, Rules};
-use zmesh_core::mesh::{ClientId, Time};
+use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::names::CURRENT_TOPIC;
+use zmesh_core::wire::Carried;
+use zmesh_core::wire::pubsub::{Message, Position};
+use zmesh_core::wire::values::KEPT;
+use zmesh_partition::Partition;
 
-use super::{DYING, NEXT, Nodes, Program, READER, TOPICS, crash, keep_one, settled};
+use super::{DYING, NEXT, Nodes, Program, READER, TOPICS, crash, isolate, keep_one, settled};
 use crate::support::{plain_rules, wide_limits};
 
 const WATCHER: ClientId = ClientId(20);
@@ -82,4 +86,45 @@ fn new_owners_bring_a_snapshot_only_if_values_expire_in_silence() {
         marks.retain(|it| !it.is_empty());
         assert_eq!(marks, keep_for.map_or_else(Vec::new, |_| snapshot(0, 1)));
     }
+}
+
+#[test]
+fn a_node_that_is_cut_off_repeats_no_value() {
+    let (mut mesh, mut program) = settled();
+    mesh.subscribe(READER, ClientId(11), CURRENT_TOPIC);
+    mesh.cut_off(READER, &[DYING, NEXT], Time::MAX);
+    let mut received = program.run(&mut mesh, 4);
+    isolate(&mut mesh, READER);
+    received.extend(program.run(&mut mesh, 20));
+    assert_eq!(received, ["begin", "pending"]);
+}
+
+/// As after a merge, the value reaches its owner only after the snapshot.
+#[test]
+fn a_value_that_another_node_has_delivered_before_a_snapshot_comes_again() {
+    let (mut mesh, mut program) = settled();
+    mesh.subscribe(READER, ClientId(11), CURRENT_TOPIC);
+    mesh.intercept = |_, _, message| {
+        if let Carried::Core(Message::Clients(states)) = message {
+            let stream = (Instance(NEXT), Partition::of_topic(b"1").get() | KEPT);
+            states[0].received.push((
+                stream,
+                Position {
+                    last: 99,
+                    messages: 1,
+                },
+            ));
+        }
+    };
+    program.run(&mut mesh, 1);
+    crash(&mut mesh);
+    assert!(program.run(&mut mesh, 5).contains(&"complete".into()));
+    mesh.publish(NEXT, "1", "new");
+    let received = program.run(&mut mesh, 3);
+    assert!(
+        received
+            .iter()
+            .skip_while(|it| *it != "begin")
+            .any(|it| it == "new")
+    );
 }
