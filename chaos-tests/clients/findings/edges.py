@@ -110,6 +110,8 @@ def nothing_waits_for_a_passing_command(play: Play) -> None:
     edge = play.node("edge", uplink=[nodes[0].address])
     edge.start()
     till, outbox = play.peer(edge), "$zmesh.uplink messages"
+    # Until a member knows of an edge, all its subscribers are awaited.
+    lab.until("the edge at each node", lambda: all(it.list("edges") for it in nodes))
     for node in nodes:
         command = play.start(node, "sub", "news")
         lab.until("its subscription", lambda: till.publish("news", "early"))

@@ -37,11 +37,9 @@ class Site:
         self.key = self.password = ""
         lab.run("init", "a.example.org", "b.example.org", "c.example.org")
         written = (lab.folder / "mesh/a.example.org.toml").read_text()
-        settings, rule = written.split("[[work-queue]]\n")
+        settings, *rules = written.split("[[work-queue]]\n")
         self._min_copies = int(settings.split("min-copies = ")[1].split()[0])
-        keys = (line.split(" = ") for line in rule.splitlines())
-        retries = {key: json.loads(value) for key, value in keys}
-        self.queue_rules = [retries, {"prefix": "report.", "tasks": QUEUE_ROOM}]
+        self.queue_rules = [*map(_parse_rule, rules), {"prefix": "report.", "tasks": QUEUE_ROOM}]
         self._launcher = Launcher(lab, self.history, load)
         self._hosts, self._keys = itertools.count(1), itertools.count(1)
 
@@ -234,3 +232,8 @@ def _reload(node: Node) -> None:
     before = applied()
     node.process.popen.send_signal(signal.SIGHUP)
     until(f"the reload of {node.name}", lambda: applied() > before)
+
+
+def _parse_rule(text: str) -> dict[str, object]:
+    pairs = (it.split(" = ") for it in text.splitlines() if it and not it.startswith("#"))
+    return {key: json.loads(value) for key, value in pairs}

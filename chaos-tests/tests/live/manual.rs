@@ -386,7 +386,7 @@ fn the_publisher_that_binds_reaches_the_mesh() {
 
 #[test]
 fn unchanged_programs_work_in_a_mesh_with_a_key() {
-    let endpoints = block("docs/from-plain-zeromq.md", "toml", 1);
+    let endpoints = block("docs/from-plain-zeromq.md", "toml", 2);
     let (requester, server) = endpoints.split_at(endpoints.rfind("[[endpoint]]").unwrap());
     at_nodes([requester, server, ""], true, |desk| {
         let start = |code: &str| {

@@ -178,8 +178,8 @@ fn the_program_reports_denied_subscriptions() {
     for prefixes in [&["ORDER.", "STOCK."][..], &[]] {
         let subscribed = subscribe(prefixes);
         wait::until_true("the part that is allowed", || {
-            // The other one is for what is refused.
-            node.clients().iter().any(|it| it.subscriptions == 2)
+            // The others are `$zmesh.denied` and `$zmesh.casual`.
+            node.clients().iter().any(|it| it.subscriptions == 3)
         });
         let quote = ["pub", "STOCK.A", "1", "--key", &key, "--node", &node.client];
         assert!(run(&quote).status.success());
