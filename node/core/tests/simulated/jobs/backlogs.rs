@@ -1,11 +1,11 @@
 //! What a group gets and keeps after its last member has gone.
 
-use zmesh_core::core::{ClientKind, Input};
+use zmesh_core::core::{ClientKind, Core, Input};
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::output::Output;
 use zmesh_core::settings::WorkQueueRule;
 
-use super::{Jobs, QUEUE};
+use super::{Jobs, Mesh, QUEUE, START};
 use crate::support::wide_limits;
 
 const WITH_CREDIT: [&str; 4] = ["$zmesh.subscribe", "ORDER", "billing", "1"];
@@ -104,8 +104,17 @@ fn a_backlog_goes_only_when_another_queue_waits_for_its_room() {
 
 #[test]
 fn a_pause_of_the_node_does_not_use_up_the_absence_of_a_member() {
-    let mut jobs = Jobs::new();
-    jobs.leave_one_node();
+    // A node that had lost its peers would suspend the absence anyway.
+    let mesh = Mesh::of_seed(0, 1, |me| Core::new(me, wide_limits(), START));
+    let mut jobs = Jobs {
+        mesh,
+        owner: 1,
+        replica: 1,
+        third: 1,
+        last_client: 0,
+    };
+    jobs.mesh.input(1, Input::Joined);
+    jobs.pass(5);
     jobs.abandon(&WITH_CREDIT);
     jobs.mesh.wait(Time::from_secs(40));
     for _ in 0..2 {
