@@ -24,6 +24,10 @@ use crate::{Error, ErrorKind, Event};
 /// How long the last messages of a connection or a link may take.
 const LINGER_TICKS: u32 = 10 * TICKS_PER_SECOND;
 
+/// How long a connection that its node has ended stays open for a reset. A leaving node waits for
+/// the close, and so do all programs of its host.
+const RESET_TICKS: u32 = TICKS_PER_SECOND / 2;
+
 /// The longest silence before another node is tried.
 const MAX_PATIENCE: u32 = 8 * SILENT_TICKS;
 
@@ -254,7 +258,8 @@ impl<P: Protocol> Driver<P> {
         };
         outbox.write();
         let is_written = outbox.is_written();
-        if outbox.is_reset() || *ticks >= LINGER_TICKS || is_written && !P::REPORTS_LOSS {
+        let is_over = is_written && (!P::REPORTS_LOSS || *ticks >= RESET_TICKS);
+        if outbox.is_reset() || *ticks >= LINGER_TICKS || is_over {
             self.judge_former();
         }
         is_written || self.former.is_none()
