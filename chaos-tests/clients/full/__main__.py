@@ -4,6 +4,7 @@ It fails if data is lost or out of order, a healthy node or disk is reported as 
 a phase does not end. The figures depend on the machine, so a missed target is only marked.
 """
 
+import os
 import sys
 
 import lab
@@ -26,16 +27,22 @@ def main() -> int:
     ]:
         parser.add_argument(f"--{name}", type=int, default=default, help=f"{text} ({default})")
     parser.add_argument("--phases", nargs="+", choices=phases.NAMES, default=phases.NAMES)
-    parser.add_argument("--from", dest="older", help="an older program: each restart upgrades it")
+    parser.add_argument(
+        "--from",
+        dest="older",
+        type=os.path.abspath,
+        help="an older program: each restart upgrades it",
+    )
     parser.add_argument("--keep-logs", action="store_true", help="also if the test passes")
     options = parser.parse_args()
     lab.isolate()
     place = lab.Lab(options)
     hosts.prepare(place)
     data = Data(options.tasks, options.task_bytes, options.values, options.queues)
+    current, place.node = place.node, options.older or place.node
     mesh = Mesh(place, data, int(options.disk_rate * MB), options.limit, options.drain)
     try:
-        phases.run(mesh, options.phases, options.older)
+        phases.run(mesh, options.phases, current)
     finally:
         mesh.traffic.stop()
         mesh.destroy(mesh.nodes)

@@ -234,7 +234,9 @@ class Mesh:
 
 def _settings_of_init(place: lab.Lab) -> dict[str, Any]:
     """All but the addresses. Clients need no key, which saves the processor time of the test."""
-    place.run("init", "--plain-clients=loopback", *(f"{it}.example.org" for it in "abc"))
+    hosts = [f"{it}.example.org" for it in "abc"]
+    # A mesh that is upgraded has the settings of its first release.
+    place.start("init", [place.node, "init", "--plain-clients=loopback", *hosts]).succeed()
     text = (place.folder / "mesh/a.example.org.toml").read_text()
 
     def parse(part: str) -> dict[str, Any]:

@@ -1,7 +1,6 @@
 """What happens to the full mesh."""
 
 import math
-import os
 import time
 from collections.abc import Callable, Sequence
 
@@ -154,9 +153,7 @@ EVENTS: dict[str, Callable[[Mesh], None]] = {
 NAMES = [*EVENTS, "backup", "restore"]
 
 
-def run(mesh: Mesh, names: Sequence[str], older: str | None) -> None:
-    current = mesh.lab.node
-    mesh.lab.node = os.path.abspath(older or current)
+def run(mesh: Mesh, names: Sequence[str], current: str) -> None:
     fill(mesh)
     mesh.lab.node = current
     if mesh.failures:
