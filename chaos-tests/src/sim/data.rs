@@ -292,9 +292,9 @@ impl Data {
                 Some(Event::Rules) => gossiper.machine.set_rules(self.life.rules(), now),
                 Some(Event::Ready) => self.phase = Phase::Ready,
                 Some(Event::Drain(Act::AnnounceHandOff)) => gossiper.machine.set_handed_off(now),
-                Some(Event::Drain(Act::StopSenders | Act::StopPushers | Act::CloseSenders)) => {
-                    self.close_senders(now, outside)
-                }
+                Some(Event::Drain(
+                    Act::StopSenders | Act::StopPushers | Act::StopAllSenders | Act::CloseSenders,
+                )) => self.close_senders(now, outside),
                 Some(Event::Drain(Act::Withdraw)) => self.withdrawn = true,
                 Some(Event::Drain(Act::Leave)) => {
                     self.gone = true;

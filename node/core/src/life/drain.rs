@@ -52,6 +52,7 @@ struct Senders {
     were_closing: bool,
     are_all_closing: bool,
     are_pushers_stopped: bool,
+    are_all_stopped: bool,
 }
 
 impl Senders {
@@ -102,6 +103,10 @@ impl Drain {
         now: Time,
     ) -> Option<Act> {
         self.senders.follow(core, connections, now);
+        let do_all_stop = !core.mesh().live().is_empty() && !core.mesh().has_successor();
+        if do_all_stop && !std::mem::replace(&mut self.senders.are_all_stopped, true) {
+            return Some(Act::StopAllSenders);
+        }
         if let Some(pause) = self.pause {
             core.pause_workers(pause, now);
         }
@@ -132,6 +137,7 @@ impl Drain {
             Act::Withdraw => core.handle(Input::Withdrawal, now),
             Act::StopSenders
             | Act::StopPushers
+            | Act::StopAllSenders
             | Act::CloseTunnels
             | Act::CloseSubscribers
             | Act::Leave => {}

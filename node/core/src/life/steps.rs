@@ -67,6 +67,9 @@ pub enum Act {
     StopSenders,
     /// Disconnect all pushers, because their tasks would end with this node.
     StopPushers,
+    /// Disconnect all publishers and pushers, because the whole mesh stops. Their messages need the
+    /// other nodes, which leave once this one has announced its hand-off.
+    StopAllSenders,
     /// Notify the other nodes that this one has handed its messages over.
     AnnounceHandOff,
     /// Give slow workers no more requests.

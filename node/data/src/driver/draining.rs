@@ -120,6 +120,7 @@ impl Driver {
         match act {
             Act::MarkSent | Act::PauseSlowWorkers | Act::PauseWorkers => {}
             Act::StopSenders => self.stop_stuck_senders(),
+            Act::StopAllSenders => self.stop_senders(|_, it| it.kind.only_sends()),
             Act::StopPushers => self.stop_senders(|_, it| it.kind == ClientKind::Pusher),
             Act::AnnounceHandOff => self.gossip.set_handed_off(),
             Act::CloseTunnels => self.enter(DrainPhase::Tunnels),
