@@ -122,8 +122,8 @@ fn a_restarted_node_is_the_same_member_again() {
 fn an_idle_node_takes_little_memory() {
     let mesh = Mesh::start(3);
     for node in &mesh.nodes {
-        // The code of an unoptimized program takes up to 35 MiB of that.
-        assert!(node.memory() < 48 << 20, "{} MiB", node.memory() >> 20);
+        // The code of an unoptimized program takes up to 44 MiB of that.
+        assert!(node.memory() < 56 << 20, "{} MiB", node.memory() >> 20);
         let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
         let mut words = status.split_whitespace().skip_while(|it| *it != "RssAnon:");
         let kilobytes: u64 = words.nth(1).unwrap().parse().unwrap();
