@@ -45,10 +45,6 @@ fn the_memory_of_tasks_returns_to_the_system() {
     wait::until_true("all tasks to wait", || {
         node.queues().iter().map(|it| it.ready).sum::<u64>() > TASKS
     });
-    // The node measures its backlog once a second, and a fast machine is done sooner.
-    let ticks = || node.metric("zmesh_data_lag_seconds_count", "");
-    let filled = ticks();
-    wait::until_true("the node to see its backlog", || ticks() > filled + 30);
     let full = node.memory() - idle;
     let purge = ["queue", "purge", "jobs", "--yes", "--node", &node.client];
     let purged = zmesh().args(purge).output().unwrap();

@@ -18,11 +18,19 @@ const WORTHWHILE_BYTES: usize = 4 << 20;
 struct Peak {
     bytes: usize,
     checks_below: u32,
+    /// The use and the resident memory at the last check.
+    last: Option<(usize, usize)>,
 }
 
 impl Peak {
     /// Notes the current use. Returns whether it is time to trim.
-    fn has_passed(&mut self, bytes: usize) -> bool {
+    fn has_passed(&mut self, bytes: usize, resident: usize) -> bool {
+        // A backlog that comes and goes between two checks shows only in the resident memory.
+        if let Some((last_bytes, last_resident)) = self.last.replace((bytes, resident)) {
+            self.bytes = self
+                .bytes
+                .max(last_bytes + resident.saturating_sub(last_resident));
+        }
         self.bytes = self.bytes.max(bytes);
         let is_below = self.bytes - bytes >= WORTHWHILE_BYTES.max(self.bytes / 4);
         self.checks_below = if is_below { self.checks_below + 1 } else { 0 };
@@ -36,15 +44,27 @@ impl Peak {
 
 /// Runs as long as the data thread.
 pub(super) async fn trim_after_backlogs(driver: Rc<Driver>) {
-    let mut peak = Peak::default();
+    let mut peak = Peak {
+        last: resident_bytes().map(|it| (0, it)),
+        ..Peak::default()
+    };
     loop {
         driver.second.notified().await;
         let mut arena = driver.arena.borrow_mut();
         arena.pool().expire(driver.now());
-        if peak.has_passed(driver.read(Core::held_bytes) + arena.pool().bytes()) {
+        let held = driver.read(Core::held_bytes) + arena.pool().bytes();
+        if peak.has_passed(held, resident_bytes().unwrap_or(0)) {
             trim();
         }
     }
+}
+
+/// The memory of this process without its code, on Linux.
+fn resident_bytes() -> Option<usize> {
+    let status = cfg!(target_os = "linux").then(|| std::fs::read_to_string("/proc/self/status"));
+    let status = status?.ok()?;
+    let kilobytes = status.split_once("RssAnon:")?.1.split_whitespace().next()?;
+    Some(kilobytes.parse::<usize>().ok()? << 10)
 }
 
 /// Maps each large buffer separately, so that freeing it returns its memory. Otherwise the heap of
@@ -88,10 +108,19 @@ mod tests {
     fn memory_is_trimmed_once_after_a_backlog_and_never_under_a_steady_load() {
         let trims = |mebibytes: &mut dyn Iterator<Item = usize>| {
             let mut peak = Peak::default();
-            mebibytes.filter(|it| peak.has_passed(it << 20)).count()
+            mebibytes.filter(|it| peak.has_passed(it << 20, 0)).count()
         };
         assert_eq!(trims(&mut [200].into_iter().chain([1; 100])), 1);
         assert_eq!(trims(&mut [200, 1, 1, 1].into_iter().cycle().take(400)), 0);
         assert_eq!(trims(&mut [3].into_iter().chain([0; 100])), 0);
+    }
+
+    #[test]
+    fn memory_is_trimmed_after_a_backlog_that_no_check_has_seen() {
+        let (mut peak, resident) = (Peak::default(), [5].into_iter().chain([200; 100]));
+        assert_eq!(
+            resident.filter(|it| peak.has_passed(0, it << 20)).count(),
+            1
+        );
     }
 }
