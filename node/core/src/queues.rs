@@ -282,6 +282,12 @@ impl Queues {
             || merging.any(|(queue, _)| self.context.owner_of(queue) == peer)
     }
 
+    /// A peer has the ring of this node. The next check returns the queues that the peer has sent
+    /// under an older ring.
+    pub(crate) fn note_same_ring(&mut self, peer: Instance) {
+        self.owner.note_same_ring(&self.context, peer);
+    }
+
     /// Whether a time limit waits for the ack of a message: tasks in transit do not time out, and
     /// an ack that nobody asks for takes a good part of a second.
     pub(crate) fn awaits_ack(&self, message: &Message) -> bool {

@@ -17,6 +17,7 @@ mod outages;
 mod progress;
 mod pushes;
 mod requests;
+mod rings;
 
 use std::sync::Arc;
 

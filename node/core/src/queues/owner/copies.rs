@@ -151,6 +151,20 @@ impl QueueOwner {
         }
     }
 
+    /// See [`Queues::note_same_ring`](crate::queues::Queues::note_same_ring).
+    pub(in crate::queues) fn note_same_ring(&mut self, context: &Context, peer: Instance) {
+        let delayed = self
+            .queues
+            .all()
+            .iter()
+            .filter(|it| it.1.delays_handoff(context, peer));
+        for queue in Vec::from_iter(delayed.map(|it| it.0.clone())) {
+            if let Some(owned) = self.queues.get_mut(&queue) {
+                owned.note_same_ring(peer);
+            }
+        }
+    }
+
     /// A node has the bodies of these tasks.
     pub(in crate::queues) fn handle_has(
         &mut self,

@@ -10,8 +10,8 @@ use crate::queues::context::Context;
 use crate::queues::copy::{State, Store};
 use crate::wire::queues::{Message, TaskId};
 
-/// The delay before a queue is handed back to its sender. That probably has the newer ring, and a
-/// needless hand-off would mark the tasks.
+/// The longest delay before a queue is handed back to its sender. The sender may have the newer
+/// ring, and a needless hand-off would mark the tasks.
 const RETURN_DELAY: Time = Time::from_secs(1);
 
 /// If a piece gets no ack for this long, a disk may be full. Only finished tasks make room there.
@@ -33,6 +33,8 @@ struct UnackedPiece {
     from: Instance,
     seq: u64,
     at: Time,
+    /// The sender has since stated that it has the ring of this node.
+    has_same_ring: bool,
     tasks: Vec<TaskId>,
     /// The change that the replica must include.
     change: u64,
@@ -61,10 +63,16 @@ impl Arrival {
         now >= first.at + STALLED_AFTER && waiting.count() <= last.tasks.len() / 2
     }
 
-    /// Whether an unacked piece has just arrived from this node.
-    pub(super) fn is_recent_from(&self, node: Instance, now: Time) -> bool {
+    /// Whether a node has just sent a piece, and so may have a newer ring.
+    pub(super) fn may_be_ahead(&self, node: Instance, now: Time) -> bool {
         let mut pieces = self.unacked.iter();
-        pieces.any(|it| it.from == node && now < it.at + RETURN_DELAY)
+        pieces.any(|it| it.from == node && !it.has_same_ring && now < it.at + RETURN_DELAY)
+    }
+
+    pub(super) fn note_same_ring(&mut self, node: Instance) {
+        self.unacked
+            .iter_mut()
+            .for_each(|it| it.has_same_ring |= it.from == node);
     }
 
     /// This node has passed tasks on, so it can no longer vouch for the pieces that it has
@@ -85,6 +93,7 @@ impl Arrival {
             from,
             seq,
             at: now,
+            has_same_ring: false,
             tasks,
             change,
         });

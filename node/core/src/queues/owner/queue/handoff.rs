@@ -95,8 +95,7 @@ impl Handoff {
             matches!(self.phase, Phase::Acked(it) if it == to) && self.merges == copy.merges();
         if self.transfer_to(to).is_none() && !(has_ids && self.is_complete(copy)) {
             self.stop(context);
-            // A node that has just handed the queue over probably has the newer ring.
-            if to != context.me && !arrival.is_recent_from(to, now) {
+            if to != context.me && !arrival.may_be_ahead(to, now) {
                 let reader = if has_ids {
                     Reader::of_tasks()
                 } else {

@@ -142,6 +142,10 @@ impl OwnedQueue {
         is_waiting || self.handoff.is_sending_to(to) && !context.knows_backlogs(to)
     }
 
+    pub(in crate::queues::owner) fn note_same_ring(&mut self, node: Instance) {
+        self.arrival.note_same_ring(node);
+    }
+
     /// Repeats the unacked pieces of a hand-off to this node.
     pub(in crate::queues::owner) fn repeat_handoff(&mut self, context: &mut Context, to: Instance) {
         if let Some(transfer) = self.handoff.transfer_to(to) {
