@@ -415,13 +415,20 @@ fn a_closed_port_does_not_confirm_the_death_of_a_node_that_has_announced_it() {
 
 #[test]
 fn a_node_that_the_subscribers_node_had_not_heard_of_counts_only_what_was_missed() {
-    for has_published in [true, false] {
+    for (has_published, is_group) in [(true, false), (false, false), (true, true), (false, true)] {
         let mut world = World::of(&LIVING, false);
         for node in LIVING {
             let view = topology(node, &LIVING.into(), &LIVING.into());
             world.mesh.input(node, Input::Topology(view));
         }
-        world.subscribe(2, "P.");
+        if is_group {
+            world
+                .mesh
+                .send_frames(2, WRITER, &[b"$zmesh.subscribe", b"P.", b"billing", b"1"]);
+            world.pass(500);
+        } else {
+            world.subscribe(2, "P.");
+        }
         world.mesh.start(BAD);
         world.mesh.cut_off(BAD, &LIVING, Time::MAX);
         world.view(&[BAD], &[BAD]);

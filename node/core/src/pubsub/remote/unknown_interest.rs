@@ -86,7 +86,7 @@ impl UnknownInterest {
         }
     }
 
-    /// One of them is a client's subscription of topics.
+    /// One of them is a client's subscription of topics, or a group with a credit.
     pub(crate) fn note_subscriber(&mut self, version: u64, now: Time) {
         self.unknown.get_or_insert((now, version)).1 = version;
     }

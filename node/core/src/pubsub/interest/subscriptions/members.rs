@@ -110,6 +110,12 @@ impl Subscriptions {
                 self.keep(context, name);
             }
             self.update_marks(context, name);
+            if has_credit {
+                let version = self.interest.version();
+                context
+                    .unknown_interest
+                    .note_subscriber(version, context.now);
+            }
         } else if has_credit {
             self.note_expired(context, name);
         }
