@@ -1,6 +1,7 @@
 """Losses that docs/guarantees.md lists, with their counter or finding if they have one."""
 
 import shutil
+from functools import partial
 
 import lab
 import zmq
@@ -80,6 +81,28 @@ def a_node_is_lost_behind_a_cut(play: Play) -> None:
         finding.appears(None, says=b.name)
         assert "a member has lost its data" in a.process.errors()
         play.run(a, "accept-loss")
+    assert not a.find("queues", "alone")
+
+
+@scene(seconds=30)
+def a_node_is_lost_behind_a_cut_that_no_running_process_has_seen(play: Play) -> None:
+    a, b, c = nodes = play.mesh(3, disk=True, remote=True)
+    for node in (a, b):
+        node.drop(f"ip saddr {c.host}")
+        c.drop(f"ip saddr {node.host}")
+    push_later(play, c, "alone", 1)
+    crash_together([c])
+    lab.until("its absence", lambda: a.metric("zmesh_finding", "member_dead"))
+    for node in (a, b):
+        node.restart()
+        lab.until("its join", partial(node.metric, "zmesh_finding", "member_dead"))
+        push_later(play, node, "shared", 1)
+    for node in nodes:
+        node.open_firewall()
+    c.start()
+    lab.wait_for_mesh(nodes)
+    lab.until("the warning", lambda: a.metric("zmesh_finding", "data_at_risk"))
+    assert "a member has lost its data" in a.process.errors()
     assert not a.find("queues", "alone")
 
 

@@ -189,6 +189,17 @@ impl Disk {
         (self.storage.as_ref()).is_some_and(|it| it.members().contains(name))
     }
 
+    /// The edges on the disk, once, if the whole mesh has restarted.
+    pub(crate) fn take_unread_edges(&mut self) -> Option<Vec<Vec<u8>>> {
+        self.storage.as_mut()?.groups.take_unread_edges()
+    }
+
+    pub(crate) fn store_edges(&mut self, edges: impl FnOnce() -> Vec<Vec<u8>>) {
+        if let Some(storage) = &mut self.storage {
+            storage.groups.set_edges(edges());
+        }
+    }
+
     pub(crate) fn is_forgetting(&self) -> bool {
         (self.storage.as_ref()).is_some_and(|it| it.members().is_forgetting())
     }

@@ -36,6 +36,8 @@ pub(crate) struct Local {
     /// The members and the edges whose data is gone, and may have had no other copy.
     pub(crate) emptied: Vec<String>,
     pub(crate) emptied_edges: Vec<String>,
+    /// The edges whose outbox has lately been full.
+    pub(crate) overflowed_edges: Vec<String>,
     /// No other node can have a replica.
     pub(crate) is_alone: bool,
     /// It has `min-copies = 2`.

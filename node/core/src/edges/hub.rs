@@ -16,6 +16,7 @@ mod receivers;
 mod requests;
 mod roster;
 mod session;
+mod stored;
 mod subscribers;
 mod values;
 mod waits;
@@ -69,6 +70,8 @@ pub(super) struct Hub {
     steady_since: Time,
     roster: Roster,
     custodies: custodies::Custodies,
+    /// The revision of the roster and the custodies that the disk has.
+    stored: Option<u64>,
     waits: waits::Waits,
     carriers: Carriers,
     leaving: Option<Leaving>,
@@ -154,6 +157,7 @@ impl Hub {
     }
 
     pub(super) fn connect(&mut self, context: &mut Context<'_>, client: ClientId) {
+        self.restore_edges(context);
         let rule = context.core.clients.rights_mut().rule_of(client).cloned();
         let connection = Connection::new(rule, context.now);
         self.connections.insert(client, connection);
@@ -193,7 +197,7 @@ impl Hub {
                 },
                 None,
             ) if name.len().max(version.len()) <= MAX_NAME_BYTES => {
-                connection.handle_hello(context, protocol, name, version);
+                connection.handle_hello(context, &self.roster, protocol, name, version);
                 connection.welcome(context, client, &self.rules);
                 self.tell_leaving(context);
             }
@@ -283,7 +287,10 @@ impl Hub {
             Kind::Topics(epoch) | Kind::NextTopics(epoch) => Some(epoch),
             _ => None,
         };
-        let session = Session::open(context, owner, kind, client)?;
+        let mut session = Session::open(context, owner, kind, client)?;
+        if context.now < connection.unknown_until {
+            session.expect_lost_groups();
+        }
         let carrier = epoch.zip(session.subscriber());
         self.review.is_needed |= session.carries_messages();
         self.sessions.insert(id, session);
@@ -426,8 +433,10 @@ impl Hub {
 
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
         let now = context.now;
+        self.restore_edges(context);
         self.roster.handle_tick(context);
         self.custodies.handle_tick(context, &self.roster);
+        self.store_edges(context);
         self.carriers.handle_tick(context);
         self.watch_waits(context);
         self.published.handle_tick(context);

@@ -1,28 +1,50 @@
 //! The names of the groups on the disk, so that they get messages again after a restart.
+//! The edges of a hub share their row, because the previous release knows no further kind of row.
 
 use std::collections::BTreeSet;
 
+use crate::mesh::Time;
 use crate::pubsub::Router;
+
+/// In the row, this precedes the entry of an edge. No topic or group begins with it.
+const EDGE: &[u8] = b"$zmesh.announced edge ";
 
 /// Invariant: the names are those of the last batch, unless they are marked as changed.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     names: Vec<Vec<u8>>,
+    edges: Vec<Vec<u8>>,
+    /// The whole mesh has restarted, and the hub has yet to take the edges.
+    has_unread_edges: bool,
     is_changed: bool,
     /// The version of the subscriptions that the names are from.
     version: u64,
 }
 
 impl Groups {
-    pub(super) fn new(names: Vec<Vec<u8>>) -> Self {
+    pub(super) fn new(mut names: Vec<Vec<u8>>) -> Self {
+        let edges = names.extract_if(.., |it| it.starts_with(EDGE));
+        let edges = edges.map(|it| it[EDGE.len()..].to_vec()).collect();
         Self {
             names,
+            edges,
             ..Self::default()
         }
     }
 
-    pub(super) fn names(&self) -> &[Vec<u8>] {
-        &self.names
+    /// The whole mesh has restarted, so only the disks know its groups and edges.
+    pub(super) fn restore(&mut self, router: &mut Router, now: Time) {
+        router.keep_groups(self.names.clone(), now);
+        self.has_unread_edges = true;
+    }
+
+    pub(super) fn take_unread_edges(&mut self) -> Option<Vec<Vec<u8>>> {
+        std::mem::take(&mut self.has_unread_edges).then(|| self.edges.clone())
+    }
+
+    pub(super) fn set_edges(&mut self, edges: Vec<Vec<u8>>) {
+        self.is_changed |= edges != self.edges;
+        self.edges = edges;
     }
 
     pub(super) fn is_changed(&self) -> bool {
@@ -45,6 +67,8 @@ impl Groups {
 
     /// The names for a batch, if the disk does not have them.
     pub(super) fn take_changed(&mut self) -> Option<Vec<Vec<u8>>> {
-        std::mem::take(&mut self.is_changed).then(|| self.names.clone())
+        let edges = self.edges.iter().map(|it| [EDGE, it].concat());
+        std::mem::take(&mut self.is_changed)
+            .then(|| self.names.iter().cloned().chain(edges).collect())
     }
 }

@@ -43,7 +43,7 @@ pub(super) struct Storage {
     sequence: u64,
     phase: Phase,
     members: Members,
-    groups: Groups,
+    pub(super) groups: Groups,
     recent: Recent,
     /// See [`Extension::rules`].
     rules: Vec<u8>,
@@ -397,9 +397,7 @@ impl Storage {
         absences.note_remembered(&rows.members(), now);
         if is_reboot {
             absences.note_restart((&rows.members(), &rows.member_disks()), &missing, now);
-            patterns
-                .router
-                .keep_groups(self.groups.names().to_vec(), now);
+            self.groups.restore(&mut patterns.router, now);
         }
         // A running member may have started empty, so it does not prove that groups are abandoned.
         if is_reboot || rows.has_group_messages() {

@@ -19,6 +19,7 @@ mod subscribers;
 mod tasks;
 mod thin;
 mod topics;
+mod unheard;
 mod values;
 
 use std::collections::{BTreeMap, VecDeque};

@@ -28,6 +28,13 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         let remedy = "send their last data again, give them disks, and run `zmesh accept-loss`";
         found.push(DATA_AT_RISK.found("edges", text).advise(remedy));
     }
+    if !facts.local.overflowed_edges.is_empty() {
+        let names = some_of(&facts.local.overflowed_edges);
+        let text = format!("edges with a full outbox within the last hour: {names}");
+        let remedy =
+            "raise their tasks-budget, resend missing messages, and run `zmesh accept-loss`";
+        found.push(OUTBOX_FULL.found("", text).advise(remedy));
+    }
     let edge = uplink.map_or("", |_| edge_name(facts.members));
     if let Some(uplink) = uplink.filter(|it| it.hub_node.is_none()) {
         found.push(UPLINK_OFFLINE.found(edge, format!("the uplink is {}", uplink_state(uplink))));

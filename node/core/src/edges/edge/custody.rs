@@ -1,4 +1,4 @@
-//! Tells the hub if this edge has begun without data, or ends without a backlog.
+//! Tells the hub if this edge has begun without data, has a full outbox, or ends without a backlog.
 
 use super::Edge;
 use crate::core::Core;
@@ -30,6 +30,7 @@ impl Edge {
         let custody = Custody {
             is_open: !ends_empty,
             founder: self.is_founder.then_some(core.mesh().me().0),
+            is_outbox_full: core.router().overflow().0,
         };
         self.uplink.report_custody(context, custody);
     }

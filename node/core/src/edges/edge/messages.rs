@@ -29,6 +29,9 @@ const DEMAND: Bytes = Bytes::from_static(b"$zmesh.uplink demand");
 /// Subscriptions can change all the time, and an edge's disk may be a memory card.
 const STORE_PAUSE: Time = Time::from_secs(1);
 
+/// How long an edge that is back online waits for the hub's groups. Later ones have missed nothing.
+const DEMAND_PATIENCE: Time = Time::from_secs(30);
+
 /// The outbox is full from this usage on, until it falls below the next. The rest is room for the
 /// messages that are on their way, so that their publishers never wait for the line.
 const FULL: f64 = 0.9;
@@ -49,6 +52,7 @@ pub(super) struct Messages {
     is_full: bool,
     /// The last node of the hub takes nothing from the outbox, so nothing may enter it.
     is_hub_old: bool,
+    online_since: Option<Time>,
     slot: Slot,
     /// The position of the last message that was looked at.
     after: u64,
@@ -68,6 +72,7 @@ impl Messages {
 
     pub(super) fn follow_hub(&mut self, sessions: &Sessions) {
         self.is_hub_old = (sessions.terms()).map_or(self.is_hub_old, |it| it.protocol < 2);
+        self.online_since = sessions.terms().map(|_| sessions.since());
     }
 
     /// Shares the state of the outbox or adopts its owner's, and tells the publishers' side.
@@ -105,6 +110,23 @@ impl Messages {
         (storing.wanted, storing.local) = (prefixes.cloned().collect(), local.clone());
         storing.is_full = self.is_full;
         storing.refuses = context.common.settings.refuses_overflow;
+        storing.is_offline = self.online_since.is_none();
+        if let Some(since) = self.online_since.filter(|_| !storing.unstored.is_empty()) {
+            self.count_unstored(context, since);
+        }
+    }
+
+    fn count_unstored(&self, context: &mut Context<'_>, online_since: Time) {
+        let router = &mut context.core.patterns.router;
+        let groups = self
+            .demand
+            .iter()
+            .flatten()
+            .filter_map(|it| groups::parts(it));
+        router.count_unstored(&groups.map(|it| Bytes::copy_from_slice(it.1)).collect());
+        if online_since + DEMAND_PATIENCE <= context.now {
+            router.storing().unstored = Default::default();
+        }
     }
 
     /// A merge or a retry can put messages before those that were sent.

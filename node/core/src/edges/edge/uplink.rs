@@ -28,8 +28,8 @@ pub(super) struct Uplink {
     pinged_at: Option<Time>,
     reported: Backlog,
     aliases: Vec<String>,
-    /// What it has last reported as [`Custody::is_open`].
-    has_custody: Option<bool>,
+    /// The last reported [`Custody::is_open`] and [`Custody::is_outbox_full`].
+    custody: Option<(bool, bool)>,
     /// The nodes that have sessions on it, each with its highest number.
     nodes: BTreeMap<Instance, u64>,
     /// The hub's node has said that it drains.
@@ -97,11 +97,12 @@ impl Uplink {
     }
 
     pub(super) fn report_custody(&mut self, context: &mut Context<'_>, custody: Custody) {
+        let state = (custody.is_open, custody.is_outbox_full);
         if let Some(connection) = self
             .terms()
             .filter(|it| it.protocol >= 3)
             .and(self.connection)
-            && self.has_custody.replace(custody.is_open) != Some(custody.is_open)
+            && self.custody.replace(state) != Some(state)
         {
             context.write(connection, &Packet::Custody(custody));
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::Hub;
 use super::leaving::Departure;
+use super::roster::Roster;
 use crate::edges::context::{Context, SessionId};
 use crate::edges::pings::Pings;
 use crate::edges::terms::{HubRules, allowed};
@@ -12,6 +13,9 @@ use crate::mesh::{ClientId, Time};
 use crate::settings::{ClientRule, Right};
 use crate::wire::edges::custody::Custody;
 use crate::wire::edges::{KnownEdge, Packet, Terms, UPLINK_PROTOCOL};
+
+/// An edge names the groups that it remembers within this time after its hello.
+const INTRODUCTION: Time = Time::from_secs(60);
 
 #[derive(Debug)]
 pub(super) struct Connection {
@@ -23,6 +27,8 @@ pub(super) struct Connection {
     /// The version in its hello. It applies to packets, and each session has its own for frames.
     pub(super) protocol: u16,
     pub(super) custody: Option<Custody>,
+    /// Set if the hub had no record of this edge, as after a restart without its data.
+    pub(super) unknown_until: Time,
     pub(super) departure: Departure,
     pub(super) heard_at: Time,
     pub(super) pings: Pings,
@@ -39,6 +45,7 @@ impl Connection {
             edge_id: None,
             protocol: 1,
             custody: None,
+            unknown_until: Time::ZERO,
             departure: Departure::Untold,
             heard_at: now,
             pings: Pings::default(),
@@ -50,6 +57,7 @@ impl Connection {
     pub(super) fn handle_hello(
         &mut self,
         context: &Context<'_>,
+        roster: &Roster,
         protocol: u16,
         name: String,
         version: String,
@@ -57,9 +65,13 @@ impl Connection {
         self.protocol = protocol;
         // An older edge would not report its orderly end.
         self.custody = (protocol < 3).then(Custody::default);
+        let client: String = self.rule.iter().map(|it| &*it.name).collect();
+        if !roster.has(&(name.clone(), client.clone())) {
+            self.unknown_until = context.now + INTRODUCTION;
+        }
         self.edge = Some(KnownEdge {
             name,
-            client: self.rule.iter().map(|it| &*it.name).collect(),
+            client,
             version,
             node: context.common.settings.name.clone(),
             instance: context.core.mesh().me().0,
@@ -92,7 +104,7 @@ impl Hub {
         let connection = &self.connections[&client];
         if connection.departure != Departure::Moved {
             self.roster.note(context, client, connection, true);
-            self.custodies.confirm(connection);
+            self.custodies.confirm(connection, context.now);
         }
         for id in (connection.sessions.iter()).take_while(|_| connection.protocol < 2) {
             (self.sessions.get_mut(id).into_iter()).for_each(|it| it.note_heard(context.now));

@@ -1,5 +1,6 @@
-//! Notices edges that return without their data. The hub cannot know what an edge has acked since
-//! its last contact, so only an orderly end without a backlog rules out a loss.
+//! Notices edges that return without their data, or with a full outbox. The hub cannot know what an
+//! edge has acked since its last contact, so only an orderly end without a backlog rules out
+//! a loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +23,11 @@ pub(super) struct Custodies {
     edges: BTreeMap<Key, Entry>,
     /// Those that the other members have yet to learn.
     changed: BTreeSet<Key>,
+    /// Rises with each change of an entry.
+    revision: u64,
+    /// Until when this node names each edge that has reported a full outbox. An outbox empties
+    /// soon after a break, so the present state would hardly ever show.
+    overflowed: BTreeMap<String, Time>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -41,9 +47,18 @@ impl Core {
         named.into_iter().map(|it| it.0).collect()
     }
 
+    /// The edges of this node whose outbox of acked messages has lately been full.
+    pub fn overflowed_edges(&self) -> Vec<String> {
+        match self.edges.as_ref().map(|it| &it.role) {
+            Some(Role::Hub(hub)) => hub.custodies.overflowed.keys().cloned().collect(),
+            _ => Vec::new(),
+        }
+    }
+
     pub(crate) fn accept_loss_of_edges(&mut self) -> Vec<String> {
-        let names = self.emptied_edges();
+        let names = [self.emptied_edges(), self.overflowed_edges()].concat();
         if let Some(Role::Hub(hub)) = self.edges.as_mut().map(|it| &mut it.role) {
+            hub.custodies.overflowed.clear();
             for key in hub.custodies.named(self.context.now) {
                 hub.custodies.change(key, |it| it.named_until = Time::ZERO);
             }
@@ -72,7 +87,7 @@ impl Custodies {
                 };
             });
         }
-        self.confirm(connection);
+        self.confirm(connection, context.now);
         // An edge can restart and reach another member before the next tick.
         let key = (edge.name.clone(), edge.client.clone());
         if !new.is_open
@@ -83,17 +98,42 @@ impl Custodies {
     }
 
     /// The current uplink corrects what a former one has reported late.
-    pub(super) fn confirm(&mut self, connection: &Connection) {
+    pub(super) fn confirm(&mut self, connection: &Connection, now: Time) {
         if let (Some(edge), Some(new)) = (&connection.edge, connection.custody) {
             let key = (edge.name.clone(), edge.client.clone());
             self.change(key, |it| it.custody.is_open = new.is_open);
+            if new.is_outbox_full && self.overflowed.len() < MAX_EDGES {
+                self.overflowed.insert(edge.name.clone(), now + NAMED_FOR);
+            }
         }
+    }
+
+    /// Adds an entry from the disk. It has the version 0, so that any report replaces it.
+    pub(super) fn restore(&mut self, key: Key, is_open: bool) {
+        let custody = Custody {
+            is_open,
+            ..Custody::default()
+        };
+        self.changed.insert(key.clone());
+        self.edges.entry(key).or_insert(Entry {
+            custody,
+            ..Entry::default()
+        });
+    }
+
+    pub(super) fn is_open(&self, key: &Key) -> bool {
+        self.edges.get(key).is_some_and(|it| it.custody.is_open)
+    }
+
+    pub(super) fn revision(&self) -> u64 {
+        self.revision
     }
 
     pub(super) fn merge(&mut self, all: Vec<KnownCustody>, now: Time) {
         for new in all {
             let old = self.edges.entry(new.edge).or_default();
             if (new.version, new.custody) > (old.version, old.custody) {
+                self.revision += 1;
                 (old.version, old.custody) = (new.version, new.custody);
                 old.named_until = now + new.named_for.min(NAMED_FOR);
             }
@@ -108,6 +148,7 @@ impl Custodies {
 
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>, roster: &Roster) {
         let now = context.now;
+        self.overflowed.retain(|_, until| now < *until);
         // The earlier edge still runs, and the new one has only taken its name.
         for key in self
             .named(now)
@@ -136,6 +177,7 @@ impl Custodies {
         change(&mut new);
         if new != old.unwrap_or_default() && (old.is_some() || self.edges.len() < 2 * MAX_EDGES) {
             new.version = new.version.saturating_add(1);
+            self.revision += 1;
             self.changed.insert(key.clone());
             self.edges.insert(key, new);
         }

@@ -57,6 +57,8 @@ struct Demand<'a> {
     prefixes: BTreeMap<Bytes, bool>,
     /// The prefix and the name of each group.
     groups: BTreeSet<(&'a [u8], &'a [u8])>,
+    /// The marks of the groups without a credit.
+    marks: BTreeMap<&'a [u8], Bytes>,
     /// The prefixes of the hub's programs.
     subscribers: BTreeSet<&'a [u8]>,
     /// The names of these for each set of wanted prefixes. Many edges have the same set.
@@ -69,7 +71,7 @@ struct Demand<'a> {
 
 impl<'a> Demand<'a> {
     fn of(router: &'a Router, rules: &HubRules, subscribers: Vec<&'a [u8]>) -> Self {
-        let (mut prefixes, mut groups) = (BTreeMap::new(), BTreeSet::new());
+        let (mut prefixes, mut groups) = (BTreeMap::new(), BTreeSet::<(&[u8], &[u8])>::new());
         for (name, is_single) in router.all_subscriptions() {
             groups.extend(groups::parts(name).map(|it| (it.1, name)));
             let (prefix, is_single) =
@@ -81,8 +83,12 @@ impl<'a> Demand<'a> {
                     .or_insert(is_single);
             }
         }
+        let marks = groups
+            .iter()
+            .filter_map(|it| Some((it.1, router.mark_of_group(it.1)?.into())));
         Self {
             router,
+            marks: marks.collect(),
             work: prefixes.len() + subscribers.len(),
             subscribers: subscribers.into_iter().collect(),
             names: BTreeMap::new(),
@@ -106,7 +112,10 @@ impl<'a> Demand<'a> {
             later.take_while(move |it| it.0 == prefix)
         });
         let groups = within.chain(around).take(MAX_GROUPS);
-        let groups = groups.map(|it| Bytes::copy_from_slice(it.1));
+        let groups = groups.flat_map(|(_, name)| {
+            let mark = self.marks.get(name).cloned();
+            mark.into_iter().chain([Bytes::copy_from_slice(name)])
+        });
         let mut all = BTreeSet::from_iter(groups.chain(wanted.iter().cloned()));
         all.extend(self.subscribers_of(wanted).iter().cloned());
         self.work += all.len();

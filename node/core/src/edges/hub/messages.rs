@@ -13,7 +13,7 @@ use crate::edges::context::{Context, Owner, answer_in, spans};
 use crate::edges::stream::Stream;
 use crate::edges::terms::HubRules;
 use crate::mesh::{ClientId, Time};
-use crate::names::is_reserved;
+use crate::names::{Prefixes, is_reserved};
 use crate::settings::Right;
 use crate::values::protection::REFUSAL;
 use crate::wire::edges::guard::GUARDED;
@@ -37,6 +37,8 @@ pub(super) struct Messages {
     is_demand_new: bool,
     /// They are known once the edge has said whom it has stored for.
     receivers: Option<Receivers>,
+    /// A group of these topics that only the edge knows was lost, not deleted.
+    doubtful: Prefixes,
     /// They are read ahead, so that the edge sees that they do not wait for the line.
     waiting: VecDeque<Waiting>,
     unanswered: VecDeque<Unanswered>,
@@ -77,11 +79,16 @@ impl Messages {
             demand: None,
             is_demand_new: false,
             receivers: None,
+            doubtful: Prefixes::default(),
             waiting: VecDeque::new(),
             unanswered: VecDeque::new(),
             bytes: 0,
             has_failed: false,
         }
+    }
+
+    pub(super) fn expect_lost_groups(&mut self, topics: Prefixes) {
+        self.doubtful = topics;
     }
 
     /// Returns whether the session is due.
@@ -132,7 +139,7 @@ impl Messages {
 
     fn read_frames(
         &mut self,
-        context: &Context<'_>,
+        context: &mut Context<'_>,
         stream: &mut Stream,
         published: &mut Published,
     ) -> Result<(), Broken> {
@@ -141,6 +148,8 @@ impl Messages {
         {
             match (frame, &self.receivers) {
                 (Frame::Subscribe { added, .. }, None) => {
+                    let router = &mut context.core.patterns.router;
+                    router.note_lost_groups(&added, &self.doubtful, context.now);
                     let waited = published.waited();
                     self.receivers = Some(Receivers::new(self.node, added, waited, context.now));
                 }

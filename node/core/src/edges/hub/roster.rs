@@ -32,6 +32,8 @@ pub(in crate::edges) struct Roster {
     /// Those that the other members have yet to learn.
     changed: BTreeSet<Key>,
     presence: Presence,
+    /// Rises when an edge is added or removed, or has another version.
+    revision: u64,
 }
 
 #[derive(Debug, Default)]
@@ -79,6 +81,24 @@ impl Roster {
 
     pub(super) fn has(&self, key: &Key) -> bool {
         self.edges.contains_key(key)
+    }
+
+    pub(super) fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// Each edge with the version of its program.
+    pub(super) fn versions(&self) -> impl Iterator<Item = (&Key, &str)> {
+        self.edges
+            .iter()
+            .map(|(key, row)| (key, &*row.edge.version))
+    }
+
+    /// Adds an edge from this node's disk, and tells the members.
+    pub(super) fn restore(&mut self, context: &mut Context<'_>, edge: KnownEdge) {
+        self.changed
+            .insert((edge.name.clone(), edge.client.clone()));
+        self.merge(context, edge);
     }
 
     /// This node has heard from one of its edges, or closed its connection.
@@ -137,6 +157,7 @@ impl Roster {
                 }
             }
             let row = self.edges.entry(key).or_default();
+            self.revision += u64::from(row.until.is_zero() || row.edge.version != edge.version);
             (row.edge, row.until) = (edge, until);
         }
         if self.edges.len() > MAX_EDGES {
@@ -162,6 +183,7 @@ impl Roster {
     }
 
     fn remove(&mut self, context: &mut Context<'_>, key: &Key) {
+        self.revision += u64::from(self.has(key));
         if let Some(row) = self.edges.remove(key).filter(|it| it.was_online) {
             row.report(context, EdgeChange::Offline);
         }
@@ -173,6 +195,7 @@ impl Roster {
             context.broadcast(&Notice::Contacts(contacts));
         }
         self.report_changes(context);
+        self.revision += u64::from(self.edges.values().any(|it| it.until <= context.now));
         self.edges.retain(|_, it| context.now < it.until);
         let changed = std::mem::take(&mut self.changed)
             .into_iter()

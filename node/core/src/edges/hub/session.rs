@@ -18,11 +18,12 @@ use crate::core::{ClientKind, Core};
 use crate::edges::Broken;
 use crate::edges::context::{Context, Owner};
 use crate::edges::stream::Stream;
-use crate::edges::terms::HubRules;
+use crate::edges::terms::{HubRules, allowed};
 use crate::edges::topics::{Filter, Topics};
 use crate::edges::waits::Lag;
 use crate::mesh::{ClientId, Time};
 use crate::names::Prefixes;
+
 use crate::settings::Right;
 use crate::wire::edges::waits::{Item, Reason, Wait};
 use crate::wire::edges::{Kind, Packet, Step};
@@ -211,6 +212,13 @@ impl Session {
 
     pub(super) fn carries_messages(&self) -> bool {
         matches!(self.part, Part::Messages(_))
+    }
+
+    /// The hub had forgotten this edge, so it may have forgotten the edge's groups, too.
+    pub(super) fn expect_lost_groups(&mut self) {
+        if let Part::Messages(messages) = &mut self.part {
+            messages.expect_lost_groups(allowed(self.owner.rule.as_deref(), Right::Publish));
+        }
     }
 
     /// See [`Messages::set_demand`].

@@ -6,6 +6,7 @@ mod acked;
 mod backlog;
 mod guarded;
 mod storing;
+mod unstored;
 
 use std::collections::{BTreeMap, VecDeque};
 

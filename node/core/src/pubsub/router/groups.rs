@@ -6,13 +6,14 @@ use bytes::Bytes;
 
 use super::Router;
 use crate::mesh::Time;
-use crate::names::MAX_PREFIX_BYTES;
 use crate::names::groups::{GROUP, is_nameless, parts};
+use crate::names::{MAX_PREFIX_BYTES, Prefixes};
 use crate::pubsub::interest::absent::{Departure, Orphan, has_credit, no_credit_mark};
 use crate::pubsub::interest::expired::{EXPIRED, announcement, name_in};
 use crate::pubsub::interest::groups::departure;
 use crate::pubsub::remote::members::Members;
 use crate::settings::WorkQueueRule;
+use crate::wire::edges::MAX_GROUPS;
 
 impl Router {
     /// The groups that miss messages, because their members with a credit have not returned.
@@ -25,7 +26,7 @@ impl Router {
     pub(crate) fn stored_groups(&self) -> Vec<Vec<u8>> {
         let nodes = &self.context.nodes;
         let groups = nodes.beginning_with(GROUP).into_iter().flat_map(|name| {
-            let mark = (!has_credit(nodes, &name)).then(|| no_credit_mark(&name));
+            let mark = self.mark_of_group(&name);
             let left = departure(nodes, &name).filter(|it| *it == Departure::Unsubscribed);
             let left = left.map(|it| it.mark(&name));
             [name].into_iter().chain(mark).chain(left)
@@ -76,6 +77,29 @@ impl Router {
         let unknown =
             queues.filter(|it| self.context.nodes.ids_of(it).is_empty() && !self.has_expired(it));
         self.keep_groups(unknown.map(|it| it.to_vec()).collect(), now);
+    }
+
+    /// The mark that goes with the name of a group whose members have no credit.
+    pub(crate) fn mark_of_group(&self, name: &[u8]) -> Option<Vec<u8>> {
+        (!has_credit(&self.context.nodes, name)).then(|| no_credit_mark(name))
+    }
+
+    /// An edge has `remembered` groups and their marks. Warns of the groups with a credit that the
+    /// mesh no longer has, if they get any of the `topics`.
+    pub(crate) fn note_lost_groups(&mut self, remembered: &[Bytes], topics: &Prefixes, now: Time) {
+        let all = BTreeSet::from_iter(remembered.iter().map(|it| &it[..]));
+        let lost = all.iter().filter(|name| {
+            parts(name).is_some_and(|it| topics.overlaps(it.1))
+                && name.len() <= MAX_PREFIX_BYTES
+                && self.context.nodes.ids_of(name).is_empty()
+                && !all.contains(&no_credit_mark(name)[..])
+        });
+        let lost = lost
+            .take(MAX_GROUPS)
+            .map(|it| Orphan::Expired(it.to_vec()))
+            .collect();
+        self.subscriptions
+            .inherit_groups(self.context.at(now), lost);
     }
 
     /// Lets the absences run. A member that still finishes messages of the `busy` groups is not

@@ -7,7 +7,7 @@ use super::Router;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::{CASUAL_TOPIC, Prefixes, groups, is_reserved};
 use crate::output::{Output, Receipt};
-use crate::pubsub::{Guarded, Storing, system};
+use crate::pubsub::{DropReason, Guarded, Storing, system};
 
 impl Router {
     /// A number that changes with the subscriptions of any member.
@@ -110,6 +110,19 @@ impl Router {
     /// Which acked messages an edge stores for its hub.
     pub(crate) fn storing(&mut self) -> &mut Storing {
         &mut self.origin.storing
+    }
+
+    /// The hub has groups for these prefixes. Counts the acked messages that they have missed,
+    /// because the edge was offline and had not heard of them.
+    pub(crate) fn count_unstored(&mut self, prefixes: &Prefixes) {
+        let storing = &mut self.origin.storing;
+        let missed = storing.unstored.take(&prefixes.and(&storing.wanted));
+        let stats = &mut self.context.stats;
+        stats.drop(
+            DropReason::InterestUnknown,
+            missed.messages,
+            missed.bytes as usize,
+        );
     }
 
     /// Whether its outbox is full, and how many messages have met it so.

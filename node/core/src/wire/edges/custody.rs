@@ -11,6 +11,8 @@ pub(crate) struct Custody {
     pub(crate) is_open: bool,
     /// The sending process, if the edge remembers no earlier contact.
     pub(crate) founder: Option<u64>,
+    /// It cannot store further acked messages.
+    pub(crate) is_outbox_full: bool,
 }
 
 /// What the members of a hub tell each other about that.
@@ -34,8 +36,9 @@ mod tests {
         let custody = Custody {
             is_open: true,
             founder: Some(7),
+            is_outbox_full: false,
         };
-        assert_eq!(encode(&Packet::Custody(custody)), [12, 1, 1, 7]);
+        assert_eq!(encode(&Packet::Custody(custody)), [12, 1, 1, 7, 0]);
         let known = KnownCustody {
             edge: ("a".into(), "b".into()),
             version: 2,
@@ -43,6 +46,6 @@ mod tests {
             named_for: Time::from_secs(3),
         };
         let bytes = encode(&Notice::Custodies(vec![known]));
-        assert_eq!(bytes, [17, 1, 1, b'a', 1, b'b', 2, 1, 1, 7, 3, 0]);
+        assert_eq!(bytes, [17, 1, 1, b'a', 1, b'b', 2, 1, 1, 7, 0, 3, 0]);
     }
 }

@@ -2,6 +2,7 @@
 
 use zmesh_core::core::Input;
 
+use super::losses::restart;
 use super::{A, HUB, NOTHING, World};
 
 /// What the first node of the hub reports after the edge has returned to the second.
@@ -69,4 +70,29 @@ fn an_offline_edge_that_replaces_its_nodes_in_turn_is_not_named() {
     world.pass(4);
     world.kill(A);
     assert_eq!(named_on_return(&mut world, next), NOTHING);
+}
+
+#[test]
+fn a_hub_remembers_its_edges_through_restarts_until_they_are_forgotten() {
+    for (is_lost, is_forgotten, named) in [(true, false, 1), (false, false, 0), (true, true, 0)] {
+        let mut world = World::new(&[1, 1]);
+        let disk = Some(world.kill(A)).filter(|_| !is_lost);
+        let hub = restart(&mut world, HUB);
+        if is_forgotten {
+            assert_eq!(
+                world
+                    .mesh(hub)
+                    .at(hub, |it, now| it.forget_edge("site1", now)),
+                1
+            );
+            world.pass(1);
+        }
+        let hub = restart(&mut world, hub);
+        assert_eq!(world.core(hub).known_edges().is_empty(), is_forgotten);
+        let edge = world.sites[1].start(disk.unwrap_or_default());
+        world.pass(4);
+        world.connect(edge, hub);
+        world.pass(3);
+        assert_eq!(world.core(hub).emptied_edges().len(), named);
+    }
 }

@@ -266,4 +266,10 @@ fn a_full_outbox_lets_them_pass_or_refuses_them_and_leaves_room_for_tasks() {
     join(&mut world, HUB);
     assert_eq!(overflow(&mut world, 3001), ["$zmesh.published last 0"]);
     assert_error(&overflow(&mut world, 4001), "busy");
+    world.connect(3001, HUB);
+    world.pass(10);
+    assert_eq!(world.core(HUB).overflowed_edges(), ["site3"]);
+    world.mesh(HUB).at(HUB, |it, now| it.accept_loss(now));
+    world.pass(10);
+    assert_eq!(world.core(HUB).overflowed_edges(), NOTHING);
 }

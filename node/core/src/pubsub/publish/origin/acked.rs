@@ -59,7 +59,11 @@ impl Origin {
         let is_value = is_kept(Self::stream_of(context, &topic));
         let is_stored = match self.refusal(context, &topic, rest.len()) {
             Some(why) => Err(why),
-            None => (self.storing).takes(client, &topic, if is_value { &groups } else { &[] }),
+            None => {
+                let value_of = if is_value { &groups[..] } else { &[] };
+                self.storing
+                    .takes(client, &topic, topic.len() + rest.len(), value_of)
+            }
         };
         let is_stored = match is_stored {
             Ok(is_stored) => is_stored,

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::unstored::Unstored;
 use crate::mesh::ClientId;
 use crate::names::{Prefixes, groups};
 use crate::output::PublishError;
@@ -18,6 +19,9 @@ pub(crate) struct Storing {
     pub(crate) refuses: bool,
     /// The messages that have met a full outbox.
     pub(crate) overflowed: u64,
+    /// While the edge is offline, the hub may want more than the edge knows.
+    pub(crate) is_offline: bool,
+    pub(crate) unstored: Unstored,
 }
 
 impl Storing {
@@ -26,13 +30,19 @@ impl Storing {
         &mut self,
         client: ClientId,
         topic: &[u8],
+        bytes: usize,
         value_of: &[Bytes],
     ) -> Result<bool, PublishError> {
         if client.is_internal()
-            || !self.wanted.covers(topic)
             || self.local.covers(topic)
             || value_of.iter().any(|it| groups::is_nameless(it))
         {
+            return Ok(false);
+        }
+        if !self.wanted.covers(topic) {
+            if self.is_offline {
+                self.unstored.note(topic, bytes);
+            }
             return Ok(false);
         }
         self.overflowed += u64::from(self.is_full);

@@ -1,0 +1,77 @@
+//! Keeps the edges on the hub's disks. Otherwise, nobody would miss an edge that is lost while the
+//! whole hub restarts.
+
+use serde::{Deserialize, Serialize};
+
+use super::Hub;
+use crate::edges::context::Context;
+use crate::wire::edges::{KnownEdge, encode};
+
+/// The disk writes the whole list with each change of an edge or a group.
+const MAX_STORED: usize = 4096;
+
+/// The entry of an edge. It has nothing that changes with each contact.
+#[derive(Debug, Serialize, Deserialize)]
+struct StoredEdge {
+    name: String,
+    rule: String,
+    version: String,
+    /// The edge may have acked data that the hub lacks.
+    has_custody: bool,
+}
+
+impl Hub {
+    /// Adds the edges that only the disk knows. Their silence counts from now.
+    pub(super) fn restore_edges(&mut self, context: &mut Context<'_>) {
+        let entries = context.core.disk.take_unread_edges().into_iter().flatten();
+        for stored in entries.filter_map(|it| postcard::from_bytes::<StoredEdge>(&it).ok()) {
+            let key = (stored.name.clone(), stored.rule.clone());
+            if !self.roster.has(&key) {
+                let edge = KnownEdge {
+                    name: stored.name,
+                    client: stored.rule,
+                    version: stored.version,
+                    ..KnownEdge::default()
+                };
+                self.roster.restore(context, edge);
+                self.custodies.restore(key, stored.has_custody);
+            }
+        }
+    }
+
+    pub(super) fn store_edges(&mut self, context: &mut Context<'_>) {
+        let revision = Some(self.roster.revision() + self.custodies.revision());
+        if context.core.is_restoring() || std::mem::replace(&mut self.stored, revision) == revision
+        {
+            return;
+        }
+        let entries = self.roster.versions().map(|(key, version)| {
+            encode(&StoredEdge {
+                name: key.0.clone(),
+                rule: key.1.clone(),
+                version: version.into(),
+                has_custody: self.custodies.is_open(key),
+            })
+        });
+        context
+            .core
+            .disk
+            .store_edges(|| entries.take(MAX_STORED).collect());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_stay_the_same() {
+        let edge = StoredEdge {
+            name: "a".into(),
+            rule: "b".into(),
+            version: "c".into(),
+            has_custody: true,
+        };
+        assert_eq!(encode(&edge), b"\x01a\x01b\x01c\x01");
+    }
+}

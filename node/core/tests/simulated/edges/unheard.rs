@@ -1,0 +1,72 @@
+//! If only one side of an uplink knows a group, the operator learns that it misses messages.
+
+use zmesh_core::pubsub::DropReason::InterestUnknown;
+use zmesh_core::queues::Operation;
+
+use super::messages::join;
+use super::{A, HUB, World};
+
+fn expired(world: &World, hub: u64) -> Vec<&[u8]> {
+    world.core(hub).router().expired_groups().collect()
+}
+
+#[test]
+fn a_hub_that_has_restarted_empty_warns_of_the_groups_that_an_edge_remembers() {
+    let mut world = World::new(&[1, 1]);
+    world.dealer(HUB, "$zmesh.subscribe sale without-credit");
+    join(&mut world, HUB);
+    world.kill(HUB);
+    let hub = world.sites[0].start(Default::default());
+    world.pass(3);
+    world.connect(A, hub);
+    world.pass(60);
+    assert_eq!(expired(&world, hub), [b"$group.billing sale"]);
+    join(&mut world, hub);
+    assert!(expired(&world, hub).is_empty());
+}
+
+#[test]
+fn a_group_that_was_deleted_while_an_edge_was_offline_raises_no_warning() {
+    let mut world = World::new(&[1, 1]);
+    let member = join(&mut world, HUB);
+    world.cut(A);
+    world.close(member);
+    world.pass(1);
+    let queue = "$group.billing sale".into();
+    world
+        .mesh(HUB)
+        .at(HUB, |it, now| it.operate(&queue, Operation::Delete, now));
+    world.pass(2);
+    let hub = super::losses::restart(&mut world, HUB);
+    world.connect(A, hub);
+    world.pass(60);
+    assert!(expired(&world, hub).is_empty());
+}
+
+#[test]
+fn an_edge_counts_the_acked_messages_for_a_group_that_it_had_not_heard_of() {
+    for has_met_hub in [false, true] {
+        let mut world = World::apart(&[1, 2]);
+        if has_met_hub {
+            world.connect(A, HUB);
+            world.pass(3);
+            world.cut(A);
+        }
+        join(&mut world, HUB);
+        for (node, topic) in [
+            (A, "sale1"),
+            (A + 1, "sale2"),
+            (A + 1, "sale3"),
+            (A, "news"),
+        ] {
+            let answers = world.ask(node, &format!("$zmesh.publish {topic} {topic} x"));
+            assert_eq!(answers, [format!("$zmesh.published {topic} 0")]);
+        }
+        world.connect(A, HUB);
+        world.pass(40);
+        world.dealer(HUB, "$zmesh.subscribe news later 1");
+        world.pass(3);
+        let missed = |it| world.core(it).router().stats().dropped[InterestUnknown as usize];
+        assert_eq!([A, A + 1].map(missed), [1, 2]);
+    }
+}
