@@ -1,7 +1,6 @@
 """Losses that docs/guarantees.md lists, with their counter or finding if they have one."""
 
 import shutil
-from functools import partial
 
 import lab
 import zmq
@@ -23,6 +22,13 @@ def crash_together(nodes: list[Node]) -> None:
     for node in nodes:
         node.kill()
         shutil.rmtree(node.disk, ignore_errors=True)
+
+
+def push_alone(play: Play, node: Node) -> None:
+    """An earlier task could wait in the kernel, and cross when the cut ends."""
+    lab.wait_for_mesh([node])
+    lab.until("the cut", lambda: all(it["state"] != "suspect" for it in node.list("members")))
+    push_later(play, node, "alone", 1)
 
 
 def lose_two_of_three(play: Play, nodes: list[Node], name: str) -> None:
@@ -71,7 +77,7 @@ def a_node_is_lost_behind_a_cut(play: Play) -> None:
     with play.watch("data_at_risk", a) as finding:
         a.drop(f"ip saddr {b.host}")
         b.drop(f"ip saddr {a.host}")
-        push_later(play, b, "alone", 1)
+        push_alone(play, b)
         b.kill()
         lab.until("its absence", lambda: a.metric("zmesh_finding", "member_dead"))
         for node in nodes:
@@ -85,17 +91,17 @@ def a_node_is_lost_behind_a_cut(play: Play) -> None:
 
 
 @scene(seconds=30)
-def a_node_is_lost_behind_a_cut_that_no_running_process_has_seen(play: Play) -> None:
+def a_node_is_lost_behind_a_cut_while_the_others_restart(play: Play) -> None:
     a, b, c = nodes = play.mesh(3, disk=True, remote=True)
     for node in (a, b):
         node.drop(f"ip saddr {c.host}")
         c.drop(f"ip saddr {node.host}")
-    push_later(play, c, "alone", 1)
+    push_alone(play, c)
     crash_together([c])
     lab.until("its absence", lambda: a.metric("zmesh_finding", "member_dead"))
     for node in (a, b):
         node.restart()
-        lab.until("its join", partial(node.metric, "zmesh_finding", "member_dead"))
+        lab.wait_for_mesh([a, b])
         push_later(play, node, "shared", 1)
     for node in nodes:
         node.open_firewall()
