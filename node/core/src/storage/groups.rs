@@ -1,5 +1,5 @@
 //! The names of the groups on the disk, so that they get messages again after a restart.
-//! The edges of a hub share their row, because the previous release knows no further kind of row.
+//! A hub stores its edges in the same row, because the previous release cannot read a new kind.
 
 use std::collections::BTreeSet;
 

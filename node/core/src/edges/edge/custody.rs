@@ -20,7 +20,7 @@ impl Edge {
             && (is_whole || !core.absences().has_restored_disk())
     }
 
-    /// An edge with a disk must return with it, because it may run offline in between.
+    /// With a disk, the custody stays open: the edge may restart offline and ack more.
     pub(super) fn report_custody(&mut self, context: &mut Context<'_>) {
         let core = &*context.core;
         let ends_empty = context.common.is_leaving

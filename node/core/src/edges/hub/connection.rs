@@ -27,7 +27,7 @@ pub(super) struct Connection {
     /// The version in its hello. It applies to packets, and each session has its own for frames.
     pub(super) protocol: u16,
     pub(super) custody: Option<Custody>,
-    /// Set if the hub had no record of this edge, as after a restart without its data.
+    /// Until then, groups that only the edge knows count as lost. Zero if the hub knew the edge.
     pub(super) unknown_until: Time,
     pub(super) departure: Departure,
     pub(super) heard_at: Time,

@@ -37,7 +37,7 @@ pub(super) struct Messages {
     is_demand_new: bool,
     /// They are known once the edge has said whom it has stored for.
     receivers: Option<Receivers>,
-    /// A group of these topics that only the edge knows was lost, not deleted.
+    /// If only the edge knows a group for these topics, the hub has lost it rather than deleted it.
     doubtful: Prefixes,
     /// They are read ahead, so that the edge sees that they do not wait for the line.
     waiting: VecDeque<Waiting>,

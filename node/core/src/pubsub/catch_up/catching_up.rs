@@ -294,7 +294,7 @@ pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) 
     let range = only.map_or((Unbounded, Unbounded), |it| (Included(it), Included(it)));
     let readings = readings.range_mut::<[u8], _>(range);
     for (prefix, reading) in readings.filter(|it| it.1.is_ready) {
-        // A node that is cut off has old values, so it repeats its own when all have answered.
+        // This node may be cut off and have old values. So it reads its own partitions last.
         let skips_own = reading.is_repeated && (only.is_some() || reading.reader.is_waiting());
         let nodes = nodes[..nodes.len() - usize::from(skips_own)]
             .iter()

@@ -84,8 +84,8 @@ impl Router {
         (!has_credit(&self.context.nodes, name)).then(|| no_credit_mark(name))
     }
 
-    /// An edge has `remembered` groups and their marks. Warns of the groups with a credit that the
-    /// mesh no longer has, if they get any of the `topics`.
+    /// Warns of each group with a credit that an edge remembers and the mesh lacks, if its prefix
+    /// overlaps `topics`. `remembered` has the names and their marks.
     pub(crate) fn note_lost_groups(&mut self, remembered: &[Bytes], topics: &Prefixes, now: Time) {
         let all = BTreeSet::from_iter(remembered.iter().map(|it| &it[..]));
         let lost = all.iter().filter(|name| {

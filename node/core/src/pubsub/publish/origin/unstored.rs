@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::names::Prefixes;
 use crate::stats::Amount;
 
-/// Beyond these limits, topics count by their beginnings. That can only raise a result.
+/// Beyond these limits, topics are cut to prefixes. A count can then be too high, but not too low.
 const MAX_TOPICS: usize = 1024;
 const MAX_TOPIC_BYTES: usize = 64;
 
