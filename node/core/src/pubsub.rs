@@ -40,6 +40,7 @@ mod system;
 
 pub use self::catch_up::reader::READ_TICK;
 pub(crate) use self::catch_up::reader::Reader;
+pub(crate) use self::interest::absent::no_credit_mark;
 pub(crate) use self::interest::prefixes::PrefixIndex;
 pub use self::interest::subscriptions::SubscribeError;
 pub use self::limits::Limits;

@@ -47,6 +47,8 @@ pub(super) struct Draining {
     pub(super) was_ready: Cell<bool>,
     /// Where the senders came in that were stopped early. They would reconnect at once.
     stopped: RefCell<BTreeSet<Entrance>>,
+    /// The whole mesh stops, so no sender may come in anywhere.
+    are_all_stopped: Cell<bool>,
 }
 
 /// A socket type, and the address of an endpoint. Nothing else identifies a socket that reconnects.
@@ -107,7 +109,9 @@ impl Driver {
         } else {
             DrainPhase::Senders
         };
+        let is_sender = ["PUB", "XPUB", "PUSH"].contains(&socket_type);
         self.drain_phase() >= closing
+            || is_sender && self.draining.are_all_stopped.get()
             || self
                 .draining
                 .stopped
@@ -120,7 +124,10 @@ impl Driver {
         match act {
             Act::MarkSent | Act::PauseSlowWorkers | Act::PauseWorkers => {}
             Act::StopSenders => self.stop_stuck_senders(),
-            Act::StopAllSenders => self.stop_senders(|_, it| it.kind.only_sends()),
+            Act::StopAllSenders => {
+                self.draining.are_all_stopped.set(true);
+                self.stop_senders(|_, it| it.kind.only_sends());
+            }
             Act::StopPushers => self.stop_senders(|_, it| it.kind == ClientKind::Pusher),
             Act::AnnounceHandOff => self.gossip.set_handed_off(),
             Act::CloseTunnels => self.enter(DrainPhase::Tunnels),

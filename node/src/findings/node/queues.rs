@@ -31,7 +31,7 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     }
     found.extend(facts.local.drops.iter().map(dropped));
     found.extend(facts.local.expired_groups.iter().map(|name| {
-        let text = format!("{name} misses messages: its absence has ended");
+        let text = format!("{name} misses messages: no member has returned in time");
         GROUP_EXPIRED.found(name, text)
     }));
     if has_many {

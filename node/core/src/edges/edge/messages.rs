@@ -16,7 +16,7 @@ use crate::edges::stream::Stream;
 use crate::edges::terms::TOO_LARGE;
 use crate::mesh::Time;
 use crate::names::{MESSAGES_OUTBOX, Prefixes, groups, is_reserved};
-use crate::pubsub::plain;
+use crate::pubsub::{no_credit_mark, plain};
 use crate::wire::edges::{
     Fact, Frame, Kind, MAX_GROUPS, MAX_ITEMS, MESSAGE_WINDOW, OutboxId, Terms, cost_of, encode,
 };
@@ -118,11 +118,13 @@ impl Messages {
 
     fn count_unstored(&self, context: &mut Context<'_>, online_since: Time) {
         let router = &mut context.core.patterns.router;
-        let groups = self
-            .demand
+        let Some(demand) = &self.demand else {
+            return;
+        };
+        let with_credit = demand
             .iter()
-            .flatten()
-            .filter_map(|it| groups::parts(it));
+            .filter(|it| !demand.contains(&no_credit_mark(it)[..]));
+        let groups = with_credit.filter_map(|it| groups::parts(it));
         router.count_unstored(&groups.map(|it| Bytes::copy_from_slice(it.1)).collect());
         if online_since + DEMAND_PATIENCE <= context.now {
             router.storing().unstored = Default::default();

@@ -232,9 +232,7 @@ impl Subscriptions {
                 .note_ready(&context.peers, level, context.now);
         }
         for ready in self.interest.acked(level) {
-            if !is_reserved(&ready.prefix)
-                || self.absent.with_credit().contains_key(&ready.prefix[..])
-            {
+            if !is_reserved(&ready.prefix) {
                 context.unknown_interest.note_subscriber(level, context.now);
             }
             let took = context.now.saturating_sub(ready.since);

@@ -52,12 +52,14 @@ fn an_edge_counts_the_acked_messages_for_a_group_that_it_had_not_heard_of() {
             world.pass(3);
             world.cut(A);
         }
+        world.dealer(HUB, "$zmesh.subscribe other without-credit");
         join(&mut world, HUB);
         for (node, topic) in [
             (A, "sale1"),
             (A + 1, "sale2"),
             (A + 1, "sale3"),
             (A, "news"),
+            (A, "other"),
         ] {
             let answers = world.ask(node, &format!("$zmesh.publish {topic} {topic} x"));
             assert_eq!(answers, [format!("$zmesh.published {topic} 0")]);

@@ -50,6 +50,7 @@ impl Subscriptions {
         }
         if self.absent.set_credit(client, name, has_credit) || is_first {
             self.update_marks(context, name);
+            self.note_promise(context, has_credit);
         }
         Ok(())
     }
@@ -110,14 +111,20 @@ impl Subscriptions {
                 self.keep(context, name);
             }
             self.update_marks(context, name);
-            if has_credit {
-                let version = self.interest.version();
-                context
-                    .unknown_interest
-                    .note_subscriber(version, context.now);
-            }
+            self.note_promise(context, has_credit);
         } else if has_credit {
             self.note_expired(context, name);
+        }
+    }
+
+    /// A node that this one has not met yet must count the messages that a group with a credit
+    /// misses from now on.
+    fn note_promise(&self, context: &mut Context, has_credit: bool) {
+        if has_credit {
+            let version = self.interest.version();
+            context
+                .unknown_interest
+                .note_subscriber(version, context.now);
         }
     }
 
