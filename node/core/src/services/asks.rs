@@ -8,6 +8,7 @@ mod lost;
 mod patient;
 mod retries;
 mod routes;
+mod sample;
 mod searches;
 mod shortcuts;
 
@@ -336,7 +337,12 @@ impl Asks {
         {
             return self.ask(context, ask.client, *otherwise);
         }
-        self.by_service.count(&ask.service, code, context.now);
+        match code {
+            Some(Code::Timeout) if ask.is_hasty => {
+                self.by_service.count_hasty(&ask.service, context.now)
+            }
+            _ => self.by_service.count(&ask.service, code, context.now),
+        }
         context.note(ask.id, Step::Ended(code));
         match outcome {
             outcome if ask.survey.is_some() => self.end_part(context, &ask, outcome),

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use foldhash::HashMap;
 
 use super::failing::{FAILED, Failing, Streak, Trouble, WITHOUT_REPLY};
+use super::sample::{Sample, is_without_reply};
 use crate::command;
 use crate::memory::compact;
 use crate::mesh::Time;
@@ -18,14 +19,8 @@ const REMEMBERED: usize = 1000;
 /// When a service without requests is no longer listed.
 const LISTED_FOR: Time = Time::from_secs(600);
 
-/// The seconds over which rates are measured, and those over which failures are judged.
-const WINDOW: u64 = 5;
-const LONG_WINDOW: u64 = 15;
-
-/// The parts of a service's requests that may go without a reply, and that may fail in all. Workers
-/// also fail requests because of their content.
-const TOLERATED_WITHOUT_REPLY: f64 = 0.01;
-const TOLERATED_FAILING: f64 = 0.25;
+/// The time over which rates are measured.
+const WINDOW: Time = Time::from_secs(5);
 
 /// The outcomes of one service's requests.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -46,9 +41,9 @@ pub struct AskedStats {
 struct Counts {
     answered: u64,
     failed: [u64; Code::ALL.len()],
-    all: Rate<WINDOW>,
-    failing: Rate<WINDOW>,
-    lately: Lately,
+    all: Rate,
+    failing: Rate,
+    sample: Sample,
     last: Time,
     last_code: Option<Code>,
     /// The failures since a worker last replied or failed a request, and since the last success.
@@ -56,34 +51,34 @@ struct Counts {
     unsuccessful: Option<Streak>,
 }
 
-#[derive(Debug, Default)]
-struct Lately {
-    all: Rate<LONG_WINDOW>,
-    failing: Rate<LONG_WINDOW>,
-    without_reply: Rate<LONG_WINDOW>,
-}
-
 impl Counts {
-    fn add(&mut self, failed: Option<Code>, now: Time) {
+    fn count(&mut self, failed: Option<Code>, now: Time) {
         self.last = now;
         self.all.count(now);
-        self.lately.all.count(now);
+        match failed {
+            Some(code) => {
+                self.failed[code as usize] += 1;
+                self.failing.count(now);
+            }
+            None => self.answered += 1,
+        }
+    }
+
+    /// Counts an outcome that tells something about the service.
+    fn add(&mut self, failed: Option<Code>, now: Time) {
+        self.count(failed, now);
+        self.sample.add(failed, now);
         let Some(code) = failed else {
-            self.answered += 1;
             (self.unreplied, self.unsuccessful) = (None, None);
             return;
         };
-        self.failed[code as usize] += 1;
         self.last_code = Some(code);
-        self.failing.count(now);
-        self.lately.failing.count(now);
         match code {
-            Code::NoWorker | Code::Timeout | Code::WorkerLost | Code::Busy => {
-                self.lately.without_reply.count(now);
-                self.unreplied = Some(Streak::extend(self.unreplied, now));
+            _ if is_without_reply(code) => {
+                self.unreplied = Some(Streak::extend(self.unreplied, now))
             }
             Code::Failed => self.unreplied = None,
-            Code::BadRequest | Code::Denied => return,
+            _ => return,
         }
         self.unsuccessful = Some(Streak::extend(self.unsuccessful, now));
     }
@@ -94,30 +89,24 @@ impl Counts {
         if !has_rule && !has_replied && self.last_code == Some(Code::NoWorker) {
             return self.unreplied?.is_current(now).then_some(Trouble::Unknown);
         }
-        let part = |rate: Rate<LONG_WINDOW>| rate.per_second(now) / self.lately.all.per_second(now);
-        let failing = part(self.lately.failing);
-        let is_failing = failing > TOLERATED_FAILING
-            || part(self.lately.without_reply) > TOLERATED_WITHOUT_REPLY;
         let silent = self.unreplied.and_then(|it| it.down(WITHOUT_REPLY, now));
         let broken = self.unsuccessful.and_then(|it| it.down(FAILED, now));
         silent
             .or(broken)
-            .or(is_failing.then_some(Trouble::Partly(failing)))
+            .or_else(|| self.sample.excess(now).map(Trouble::Partly))
     }
 }
 
 /// A rate in a sliding window, so that it is 0 soon after the last event.
 #[derive(Clone, Copy, Debug, Default)]
-struct Rate<const SECONDS: u64> {
+struct Rate {
     /// When the window began, its count so far, and the count of the previous window.
     since: Time,
     count: u32,
     before: u32,
 }
 
-impl<const SECONDS: u64> Rate<SECONDS> {
-    const WINDOW: Time = Time::from_secs(SECONDS);
-
+impl Rate {
     fn count(&mut self, now: Time) {
         self.slide(now);
         self.count += 1;
@@ -125,22 +114,18 @@ impl<const SECONDS: u64> Rate<SECONDS> {
 
     fn slide(&mut self, now: Time) {
         let passed = now.saturating_sub(self.since);
-        if passed < Self::WINDOW {
+        if passed < WINDOW {
             return;
         }
-        let is_next = passed < 2 * Self::WINDOW;
+        let is_next = passed < 2 * WINDOW;
         self.before = if is_next { self.count } else { 0 };
-        self.since = if is_next {
-            self.since + Self::WINDOW
-        } else {
-            now
-        };
+        self.since = if is_next { self.since + WINDOW } else { now };
         self.count = 0;
     }
 
     fn per_second(mut self, now: Time) -> f64 {
         self.slide(now);
-        let window = Self::WINDOW.as_secs_f64();
+        let window = WINDOW.as_secs_f64();
         let passed = now.saturating_sub(self.since).as_secs_f64();
         let before = f64::from(self.before) * (1.0 - passed / window);
         (before + f64::from(self.count)) / window
@@ -156,15 +141,21 @@ pub(in crate::services) struct Asked {
 impl Asked {
     /// A request has got a reply, or has failed.
     pub(super) fn count(&mut self, service: &Bytes, failed: Option<Code>, now: Time) {
+        self.change(service, |it| it.add(failed, now));
+    }
+
+    /// A request has timed out before the deadline of its service, which may well be healthy.
+    pub(super) fn count_hasty(&mut self, service: &Bytes, now: Time) {
+        self.change(service, |it| it.count(Some(Code::Timeout), now));
+    }
+
+    fn change(&mut self, service: &Bytes, change: impl FnOnce(&mut Counts)) {
         if let Some(counts) = self.services.get_mut(service) {
-            return counts.add(failed, now);
+            change(counts);
+        } else if !command::is_management(service) {
+            self.forget_oldest();
+            change(self.services.entry(compact(service)).or_default());
         }
-        if command::is_management(service) {
-            return;
-        }
-        self.forget_oldest();
-        let counts = self.services.entry(compact(service)).or_default();
-        counts.add(failed, now);
     }
 
     fn forget_oldest(&mut self) {
@@ -251,9 +242,8 @@ mod tests {
         assert_eq!(trouble(&[GONE; 3], 3, true, 6), down(6));
         assert_eq!(trouble(&[Some(Code::Timeout); 3], 3, false, 6), down(6));
         assert_eq!(trouble(&[GONE; 3], 3, false, 6), Some(Trouble::Unknown));
-        let partly = Some(Trouble::Partly(0.75));
-        assert_eq!(trouble(&[None, GONE, GONE, GONE], 1, false, 3), partly);
-        assert_eq!(trouble(&[GONE, GONE, GONE, None], 3, false, 9), partly);
+        assert_eq!(trouble(&[None, GONE, GONE, GONE], 1, false, 3), None);
+        assert_eq!(trouble(&[GONE, GONE, GONE, None], 3, false, 9), None);
     }
 
     #[test]
@@ -268,10 +258,10 @@ mod tests {
 
     #[test]
     fn a_worker_may_fail_more_requests_than_the_mesh() {
-        let one_in_ten = |code| [[Some(code)].as_slice(), &[None; 9]].concat();
-        assert_eq!(trouble(&one_in_ten(Code::Failed), 1, false, 9), None);
-        assert!(trouble(&one_in_ten(Code::Timeout), 1, false, 9).is_some());
-        let broken = trouble(&[Some(Code::Failed); 9], 1, false, 9);
+        let one_in_ten = |code| [[Some(code)].as_slice(), &[None; 9]].concat().repeat(10);
+        assert_eq!(trouble(&one_in_ten(Code::Failed), 1, false, 99), None);
+        assert!(trouble(&one_in_ten(Code::Timeout), 1, false, 99).is_some());
+        let broken = trouble(&[Some(Code::Failed); 10], 1, false, 9);
         assert_eq!(broken, Some(Trouble::Partly(1.0)));
         let broken = trouble(&[Some(Code::Failed); 20], 2, false, 38);
         assert_eq!(broken, Some(Trouble::Down(Time::from_secs(38))));
@@ -322,7 +312,7 @@ mod tests {
         let all = asked.list(REMEMBERED, now);
         let last = all.iter().find(|it| it.name == "typo2999");
         assert!(last.is_some_and(|it| it.failed_per_second > 0.0));
-        let stats = asked.list(1, now + 2 * Time::from_secs(WINDOW));
+        let stats = asked.list(1, now + 2 * WINDOW);
         assert_eq!(stats[0].requests_per_second, 0.0, "it is over");
         assert_eq!(asked.list(9, now + 2 * LISTED_FOR), []);
     }

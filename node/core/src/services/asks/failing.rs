@@ -62,7 +62,7 @@ impl Streak {
 
     /// Whether the next request would probably fail, too.
     pub(super) fn is_current(&self, now: Time) -> bool {
-        now.saturating_sub(self.last) < (2 * self.longest_gap).clamp(MIN_HOLD, MAX_HOLD)
+        now.saturating_sub(self.last) < hold(self.longest_gap)
     }
 
     /// [`Trouble::Down`], if it has this many failures over this time.
@@ -70,4 +70,9 @@ impl Streak {
         let is_down = self.count >= count && self.last - self.first >= time;
         (is_down && self.is_current(now)).then(|| Trouble::Down(now.saturating_sub(self.first)))
     }
+}
+
+/// For how long failures with this gap between them are assumed to go on.
+pub(super) fn hold(gap: Time) -> Time {
+    (2 * gap).clamp(MIN_HOLD, MAX_HOLD)
 }

@@ -169,3 +169,19 @@ fn a_requester_chooses_its_deadline_up_to_the_maximum_of_the_rule() {
     assert_eq!(jobs.reply(worker, "noon"), 1);
     assert_eq!(jobs.read(requester), [["$zmesh.reply", "n", "noon"]]);
 }
+
+#[test]
+fn only_timeouts_at_the_deadline_of_a_service_make_it_fail() {
+    for (millis, failing) in [("100", 0), ("5000", 1)] {
+        let mut jobs = Jobs::new();
+        let (worker, requester) = (jobs.dealer(1), jobs.dealer(2));
+        jobs.send(worker, &["$zmesh.serve", "search", "100"]);
+        for _ in 0..12 {
+            jobs.send(requester, &["$zmesh.request-within", "n", "search", millis]);
+            jobs.pass(1);
+        }
+        let (services, now) = (jobs.mesh.nodes[&2].services(), jobs.mesh.now);
+        assert!(services.asked(1, now)[0].failed_per_second > 0.0);
+        assert_eq!(services.failing(now).len(), failing);
+    }
+}

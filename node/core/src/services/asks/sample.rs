@@ -1,0 +1,135 @@
+//! The last requests of a service: enough of them for a rate of failures, however rare they are.
+
+use std::collections::VecDeque;
+
+use super::failing::hold;
+use crate::mesh::Time;
+use crate::wire::services::Code;
+
+/// The sample covers at least this time and this number of requests, but no older ones than
+/// `MAX_SECONDS`. In a smaller sample, ordinary bad input would often exceed its share by chance.
+const MIN_SECONDS: u64 = 15;
+const MIN_REQUESTS: u64 = 100;
+const MAX_SECONDS: u64 = 3600;
+
+/// From which share and number on requests without a reply are a finding.
+const WITHOUT_REPLY: (f64, u64) = (0.01, 5);
+
+/// The same for all failures. Workers also fail requests because of their content.
+const FAILED: (f64, u64) = (0.25, 10);
+
+/// The seconds in which requests have ended, the latest first.
+///
+/// **Invariant:** each has a request, so there are no more than [`MIN_REQUESTS`] and one.
+#[derive(Debug, Default)]
+pub(super) struct Sample(VecDeque<Second>);
+
+#[derive(Debug, Default)]
+struct Second {
+    at: u64,
+    all: u32,
+    failed: u32,
+    without_reply: u32,
+}
+
+impl Sample {
+    pub(super) fn add(&mut self, failed: Option<Code>, now: Time) {
+        let at = now.as_secs();
+        if self.0.front().is_none_or(|it| it.at < at) {
+            self.0.truncate(self.seconds(now).count());
+            self.0.push_front(Second {
+                at,
+                ..Second::default()
+            });
+        }
+        let second = &mut self.0[0];
+        second.all += 1;
+        second.failed += u32::from(failed.is_some());
+        second.without_reply += u32::from(failed.is_some_and(is_without_reply));
+    }
+
+    /// The share of failed requests, if it is too high, and the failures go on.
+    pub(super) fn excess(&self, now: Time) -> Option<f64> {
+        let is_excessive = self.exceeds(|it| it.failed, FAILED, now)
+            || self.exceeds(|it| it.without_reply, WITHOUT_REPLY, now);
+        is_excessive.then(|| self.share(|it| it.failed, now))
+    }
+
+    fn exceeds(&self, of: fn(&Second) -> u32, (share, least): (f64, u64), now: Time) -> bool {
+        if self.sum(of, now) < least || self.share(of, now) <= share {
+            return false;
+        }
+        // The sample of a quiet service keeps the failures of a deployment for long. With the
+        // second longest gap, one earlier failure does not make them look regular.
+        let times = Vec::from_iter(self.seconds(now).filter(|it| of(it) > 0).map(|it| it.at));
+        let mut gaps = Vec::from_iter(times.windows(2).map(|it| it[0] - it[1]));
+        gaps.sort_unstable();
+        let gap = gaps.into_iter().nth_back(1).unwrap_or(0);
+        now < Time::from_secs(times[0]) + hold(Time::from_secs(gap))
+    }
+
+    fn share(&self, of: fn(&Second) -> u32, now: Time) -> f64 {
+        self.sum(of, now) as f64 / self.sum(|it| it.all, now) as f64
+    }
+
+    fn sum(&self, of: fn(&Second) -> u32, now: Time) -> u64 {
+        self.seconds(now).map(of).map(u64::from).sum()
+    }
+
+    fn seconds(&self, now: Time) -> impl Iterator<Item = &Second> {
+        let mut later = 0;
+        self.0.iter().take_while(move |it| {
+            let age = now.as_secs().saturating_sub(it.at);
+            let is_needed = age <= MIN_SECONDS || later < MIN_REQUESTS && age <= MAX_SECONDS;
+            later += u64::from(it.all);
+            is_needed
+        })
+    }
+}
+
+pub(super) fn is_without_reply(code: Code) -> bool {
+    matches!(
+        code,
+        Code::NoWorker | Code::Timeout | Code::WorkerLost | Code::Busy
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Before how many of 300 requests, one every `gap` seconds, too many have failed.
+    fn findings(gap: u64, code: Code, fails: fn(u64) -> bool) -> usize {
+        let mut sample = Sample::default();
+        let found = (0..300).filter(|number| {
+            let now = Time::from_secs(number * gap);
+            let excess = sample.excess(now);
+            sample.add(fails(*number).then_some(code), now);
+            assert!(sample.0.len() as u64 <= MIN_REQUESTS + 1);
+            excess.is_some()
+        });
+        found.count()
+    }
+
+    #[test]
+    fn single_failures_and_some_bad_input_are_no_rate() {
+        for gap in [1, 5, 60] {
+            assert_eq!(findings(gap, Code::Timeout, |it| it % 50 == 0), 0);
+            assert_eq!(findings(gap, Code::Failed, |it| it % 20 < 3), 0);
+        }
+    }
+
+    #[test]
+    fn lasting_failures_are_a_finding_without_gaps_at_any_pace() {
+        for gap in [1, 5, 60] {
+            assert_eq!(findings(gap, Code::Timeout, |it| it % 5 == 0), 300 - 21);
+            assert_eq!(findings(gap, Code::Failed, |it| it % 2 == 0), 300 - 19);
+        }
+    }
+
+    #[test]
+    fn the_failures_of_a_deployment_count_only_briefly() {
+        let fails = |it| it == 10 || (90..95).contains(&it);
+        assert_eq!(findings(5, Code::NoWorker, fails), 4);
+    }
+}
