@@ -16,7 +16,7 @@ const HEAD: &str = "  # Generated from node/src/findings/catalogue by `cargo run
                     alerts`. Do not edit below.\n";
 
 /// Adds the label `edge`, because a hub and its edges can have the same `cluster`.
-const EDGE: &str = "on (cluster, node, instance) group_left (edge) zmesh:node_info";
+const EDGE: &str = "on (job, cluster, node, instance) group_left (edge) zmesh:node_info";
 
 /// The runbook at some node that answers.
 const RUNBOOK: &str = "{{ with query `up{job=~\"zmesh.*\"} == 1` | sortByLabel `instance` }}\
@@ -56,7 +56,8 @@ fn alert(kind: &Kind) -> String {
     }
     expression += " > 0";
     if !kind.about.is_of_one_node() {
-        expression = format!("max by (cluster, edge, finding, subject) (({expression}) * {EDGE})");
+        expression =
+            format!("max by (job, cluster, edge, finding, subject) (({expression}) * {EDGE})");
     }
     if let Some(unless) = alert.unless {
         expression = format!("{expression} unless {unless}");
@@ -72,7 +73,7 @@ fn alert(kind: &Kind) -> String {
     }
     let place = match kind.about.is_of_one_node() {
         true => "{{ $labels.node }}",
-        false => "cluster {{ $labels.cluster }}",
+        false => "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}",
     };
     let (title, subject) = (kind.title, "{{ with $labels.subject }}: {{ . }}{{ end }}");
     let remedy = kind.remedy.replace("NAME", "{{ $labels.subject }}");

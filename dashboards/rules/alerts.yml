@@ -2,6 +2,7 @@
 # `page` needs immediate attention, `ticket` does not.
 # The rules need recording.yml, a scrape every 5 to 15 s (at 60 s, they miss short drains, and ZmeshViewsDisagree can
 # fire when members change), and a job whose name begins with `zmesh`. For another name, change `job=~"zmesh.*"` in both files.
+# They need Prometheus 2.42 or later. Scrape all nodes of a mesh in one job. Meshes with the same `cluster` need a job each.
 #
 # A state that a node can know is a finding, and its alert is generated at the end of this file. The rules above that
 # need a silent node, several nodes, or history. One that shares its name with a generated alert has the label `cause`,
@@ -16,11 +17,11 @@ groups:
       - alert: ZmeshNodeDown
         expr: |
           up{job=~"zmesh.*"} == 0
-          unless on (instance) (zmesh:node_last_seen and on (cluster, node) zmesh:member_dead)
+          unless on (instance) (zmesh:node_last_seen and on (job, cluster, node) zmesh:member_dead)
           unless on (instance) (
             (up unless on (instance) zmesh:node_last_seen)
             and on () count(up{job=~"zmesh.*"} == 0 unless on (instance) zmesh:node_last_seen)
-              <= count(zmesh:member_dead unless on (cluster, node) zmesh:node_last_seen)
+              <= count(zmesh:member_dead unless on (job, cluster, node) zmesh:node_last_seen)
           )
           and on () up{job=~"zmesh.*"} == 1
         for: 1m
@@ -43,32 +44,34 @@ groups:
       - alert: ZmeshNodeLost
         expr: |
           (
-            count by (cluster) (
+            count by (job, cluster) (
               last_over_time(zmesh:node_info{edge=""}[1h])
               unless on (instance) zmesh:node_last_seen
-              unless on (cluster, node) zmesh:node_last_seen
+              unless on (job, cluster, node) zmesh:node_last_seen
             )
-            unless on (cluster) zmesh:node_last_seen{edge=""}
+            unless on (job, cluster) zmesh:node_last_seen{edge=""}
+            # Earlier rules have recorded their series without `job`.
+            unless on (job, cluster) group by (cluster) (zmesh:node_last_seen{edge=""})
             and on () up{job=~"zmesh.*"} == 1
           ) or (
             zmesh:members_missing > 0
-            unless on (cluster) zmesh_finding{finding="member_dead"}
-            unless on (cluster) (zmesh:node_last_seen and on (instance) up == 0)
-            unless on (cluster) count by (cluster) (zmesh_ready == 1 unless zmesh_partitions_owned == 0) > max by (cluster) (zmesh_view_members)
+            unless on (job, cluster) zmesh_finding{finding="member_dead"}
+            unless on (job, cluster) (zmesh:node_last_seen and on (instance) up == 0)
+            unless on (job, cluster) count by (job, cluster) (zmesh_ready == 1 unless zmesh_partitions_owned == 0) > max by (job, cluster) (zmesh_view_members)
           )
         for: 30s
         labels: { severity: page }
         annotations:
-          summary: "cluster {{ $labels.cluster }}: lost nodes that Prometheus no longer scrapes: {{ $value }}"
+          summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: lost nodes that Prometheus no longer scrapes: {{ $value }}"
           description: "Service discovery no longer lists them, and no node names them in a finding: the whole mesh is gone, or its nodes export no findings. Start them again."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshnodelost'
       # A node exports a series for each finding, also while it has none.
       - alert: ZmeshFindingsMissing
-        expr: count by (cluster) (zmesh_ready unless on (cluster, node, instance) zmesh_finding{finding="member_dead"})
+        expr: count by (job, cluster) (zmesh_ready unless on (job, cluster, node, instance) zmesh_finding{finding="member_dead"})
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "cluster {{ $labels.cluster }}: nodes that export no findings: {{ $value }}"
+          summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: nodes that export no findings: {{ $value }}"
           description: "Most alerts cannot fire for them. Upgrade these nodes, or let Prometheus keep the metric `zmesh_finding`."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshfindingsmissing'
 
@@ -80,75 +83,75 @@ groups:
         for: 30s
         labels: { severity: page }
         annotations:
-          summary: "cluster {{ $labels.cluster }}{{ with $labels.edge }}, edge {{ . }}{{ end }}: nodes disagree about the members: {{ $value }} different views"
+          summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}{{ with $labels.edge }}, edge {{ . }}{{ end }}: nodes disagree about the members: {{ $value }} different views"
           description: "The network between nodes is interrupted, perhaps in one direction only, and each side continues alone. Compare `zmesh members` at several nodes, and repair the network."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshviewsdisagree'
       # No process is older than five minutes, none has seen another one leave, and before, there were several. In
       # a rolling restart, a node can be gone for one scrape before the others report that it has left.
       - alert: ZmeshAllRestarted
         expr: |
-          max by (cluster, edge) ((time() - process_start_time_seconds) * on (cluster, node, instance) group_left (edge) zmesh:node_info) < 300
-          and max by (cluster, edge) (zmesh_gossip_leaves_total * on (cluster, node, instance) group_left (edge) zmesh:node_info) == 0
-          and max by (cluster, edge) (last_over_time(zmesh:members_alive[1h] offset 5m)) > 1
+          max by (job, cluster, edge) ((time() - process_start_time_seconds) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info) < 300
+          and max by (job, cluster, edge) (zmesh_gossip_leaves_total * on (job, cluster, node, instance) group_left (edge) zmesh:node_info) == 0
+          and max by (job, cluster, edge) (last_over_time(zmesh:members_alive[1h] offset 5m)) > 1
         for: 30s
         labels: { severity: page }
         annotations:
-          summary: "cluster {{ $labels.cluster }}{{ with $labels.edge }}, edge {{ . }}{{ end }}: all nodes stopped at the same time, and have restarted"
+          summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}{{ with $labels.edge }}, edge {{ . }}{{ end }}: all nodes stopped at the same time, and have restarted"
           description: "Queued messages are lost. So are tasks and last values, unless the nodes have a `data-dir`. The logs and hosts show why the nodes stopped."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshallrestarted'
       # After a restart of all nodes, none reports the absent ones as dead. The sum has every member that a node knows,
       # or has seen die and then forgotten. A target that is still listed has ZmeshNodeDown instead.
       - alert: ZmeshMembersMissing
         expr: |
-          max by (cluster, edge) (max_over_time(zmesh:members_alive[1h]))
-          - max by (cluster, edge) (
+          max by (job, cluster, edge) (max_over_time(zmesh:members_alive[1h]))
+          - max by (job, cluster, edge) (
             (sum without (state) (zmesh_members) + zmesh_gossip_deaths_total)
-            * on (cluster, node, instance) group_left (edge) zmesh:node_info
+            * on (job, cluster, node, instance) group_left (edge) zmesh:node_info
           ) > 0
-          and on (cluster, edge) last_over_time(ALERTS{alertname="ZmeshAllRestarted", alertstate="firing"}[1h])
-          unless on (cluster, edge) (zmesh:node_last_seen and on (instance) up == 0)
-          unless on (cluster, edge) zmesh:views > 1
+          and on (job, cluster, edge) last_over_time(ALERTS{alertname="ZmeshAllRestarted", alertstate="firing"}[1h])
+          unless on (job, cluster, edge) (zmesh:node_last_seen and on (instance) up == 0)
+          unless on (job, cluster, edge) zmesh:views > 1
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "cluster {{ $labels.cluster }}{{ with $labels.edge }}, edge {{ . }}{{ end }}: members that have not returned after a restart of all nodes: {{ $value }}"
+          summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}{{ with $labels.edge }}, edge {{ . }}{{ end }}: members that have not returned after a restart of all nodes: {{ $value }}"
           description: "The mesh was larger within the last hour, and no running node knows these members. Start them again."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshmembersmissing'
       - alert: ZmeshJoinsRefused
-        expr: sum by (cluster, node, reason) (increase(zmesh_joins_refused_total[5m])) > 0
+        expr: sum by (job, cluster, node, reason) (increase(zmesh_joins_refused_total[5m])) > 0
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.node }}: refused joins, because of a different {{ $labels.reason }}"
           description: "Refused within 5 minutes: {{ $value | humanize }}. A node was started with wrong settings, or with a seed of another mesh. Its log shows both values."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshjoinsrefused'
       - alert: ZmeshSuspicionStorm
-        expr: sum by (cluster) (rate(zmesh_gossip_suspicions_total[2m])) > on (cluster) 0.2 * max by (cluster) (zmesh_view_members)
+        expr: sum by (job, cluster) (rate(zmesh_gossip_suspicions_total[2m])) > on (job, cluster) 0.2 * max by (job, cluster) (zmesh_view_members)
         for: 30s
         labels: { severity: ticket }
         annotations:
-          summary: "cluster {{ $labels.cluster }}: suspected members per second: {{ $value | humanize }}"
+          summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: suspected members per second: {{ $value | humanize }}"
           description: "Members repeatedly respond too late to probes: the network loses packets, or hosts are overloaded. The dashboard Gossip shows at which nodes probes fail."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshsuspicionstorm'
       - alert: ZmeshOwnershipFlapping
         # A rolling restart changes the view twice for each member. A few more changes are normal, too.
         expr: |
-          max by (cluster) (increase(zmesh_view_changes_total[10m]) > 6 + 2 * zmesh_view_members)
-          or max by (cluster) (increase(zmesh_gossip_flaps_total[10m])) > 4
+          max by (job, cluster) (increase(zmesh_view_changes_total[10m]) > 6 + 2 * zmesh_view_members)
+          or max by (job, cluster) (increase(zmesh_gossip_flaps_total[10m])) > 4
         for: 1m
         labels: { severity: ticket }
         annotations:
-          summary: "cluster {{ $labels.cluster }}: members join and leave repeatedly: {{ $value | printf \"%.0f\" }} changes within 10 minutes"
+          summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: members join and leave repeatedly: {{ $value | printf \"%.0f\" }} changes within 10 minutes"
           description: "Each time, partitions move to other owners, which delays requests and tasks. The log names the members."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshownershipflapping'
       - alert: ZmeshNodeRestarts
-        expr: sum by (cluster, node) (changes(process_start_time_seconds{job=~"zmesh.*"}[10m])) > 2
+        expr: sum by (job, cluster, node) (changes(process_start_time_seconds{job=~"zmesh.*"}[10m])) > 2
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.node }} has restarted {{ $value }} times within 10 minutes"
           description: "It stops repeatedly, and its service manager restarts it. The last lines of its log show why it stops."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshnoderestarts'
       - alert: ZmeshGossipStarved
-        expr: histogram_quantile(0.9, sum by (cluster, node, le) (rate(zmesh_gossip_lag_seconds_bucket[2m]))) > 0.1
+        expr: histogram_quantile(0.9, sum by (job, cluster, node, le) (rate(zmesh_gossip_lag_seconds_bucket[2m]))) > 0.1
         for: 1m
         labels: { severity: ticket }
         annotations:
@@ -157,7 +160,7 @@ groups:
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshgossipstarved'
       # A node without descriptors retries ten times a second. A single failure is not worth a page.
       - alert: ZmeshNoDescriptors
-        expr: sum by (cluster, node) (increase(zmesh_descriptor_shortages_total[2m])) > 10
+        expr: sum by (job, cluster, node) (increase(zmesh_descriptor_shortages_total[2m])) > 10
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.node }} has no free file descriptors"
@@ -166,14 +169,14 @@ groups:
       # Nodes exchange only some of their settings.
       - alert: ZmeshConfigDrift
         expr: |
-          count by (cluster, edge) (count_values by (cluster, edge) ("settings", max by (cluster, edge, node) (
-            zmesh_config_hash * on (cluster, node, instance) group_left (edge) zmesh:node_info
+          count by (job, cluster, edge) (count_values by (job, cluster, edge) ("settings", max by (job, cluster, edge, node) (
+            zmesh_config_hash * on (job, cluster, node, instance) group_left (edge) zmesh:node_info
           ))) > 1
-          unless on (cluster, edge) (zmesh:node_info and on (cluster, node, instance) zmesh_finding{finding="settings_differ"} > 0)
+          unless on (job, cluster, edge) (zmesh:node_info and on (job, cluster, node, instance) zmesh_finding{finding="settings_differ"} > 0)
         for: 10m
         labels: { severity: ticket, cause: hash }
         annotations:
-          summary: "cluster {{ $labels.cluster }}{{ with $labels.edge }}, edge {{ . }}{{ end }}: nodes have {{ $value }} different configurations"
+          summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}{{ with $labels.edge }}, edge {{ . }}{{ end }}: nodes have {{ $value }} different configurations"
           description: "Their limits or queues have differed for 10 minutes, which is longer than a rolling update takes. Compare the output of `zmesh node --print-config` on each host."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshconfigdrift'
 
@@ -182,11 +185,11 @@ groups:
       # Messages for the clients of a dead member belong to its alert, which fires within this minute.
       - alert: ZmeshDrops
         expr: |
-          sum by (cluster, node, reason, place) (
+          sum by (job, cluster, node, reason, place) (
             increase(zmesh_messages_dropped_total{reason!="subscriber_gone"}[2m])
             unless (
               zmesh_messages_dropped_total{reason="unreachable"}
-              and on (cluster) last_over_time(ALERTS{alertname="ZmeshMemberDead", alertstate="firing"}[3m])
+              and on (job, cluster) last_over_time(ALERTS{alertname="ZmeshMemberDead", alertstate="firing"}[3m])
             )
           ) > 0
         for: 1m
@@ -198,8 +201,8 @@ groups:
       # With the policy `disconnect`, no subscriber stays slow, but each disconnected one loses messages.
       - alert: ZmeshSlowConsumer
         expr: |
-          sum by (cluster, node) (increase(zmesh_slow_consumers_total{action="disconnect"}[2m])) > 0
-          unless on (cluster, node) zmesh_finding{finding="subscriber_slow"} > 0
+          sum by (job, cluster, node) (increase(zmesh_slow_consumers_total{action="disconnect"}[2m])) > 0
+          unless on (job, cluster, node) zmesh_finding{finding="subscriber_slow"} > 0
         for: 15s
         labels: { severity: ticket, cause: disconnects }
         annotations:
@@ -211,7 +214,7 @@ groups:
         for: 2m
         labels: { severity: ticket }
         annotations:
-          summary: "cluster {{ $labels.cluster }}: p99 latency is {{ $value | humanizeDuration }}"
+          summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: p99 latency is {{ $value | humanizeDuration }}"
           description: "One message in a hundred takes longer to reach the nodes of all its subscribers. The dashboard Messages shows the cause."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshlatencyhigh'
       - alert: ZmeshMessagesUnexplained
@@ -219,30 +222,51 @@ groups:
         for: 1m
         labels: { severity: ticket }
         annotations:
-          summary: "cluster {{ $labels.cluster }}: messages that the counters do not explain: {{ $value }}"
+          summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: messages that the counters do not explain: {{ $value }}"
           description: "The number of incoming messages differs from the sum of delivered, dropped and waiting ones. This is a bug in zmesh. Please report it with the `/metrics` page of each node."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshmessagesunexplained'
       - alert: ZmeshValuesEvicted
-        expr: sum by (cluster, node) (increase(zmesh_kept_evicted_total[5m])) > 0
+        expr: sum by (job, cluster, node) (increase(zmesh_kept_evicted_total[5m])) > 0
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.node }}: topics that lost their last values: {{ $value | humanize }}"
           description: "Within the last 5 minutes, the last values of all topics exceeded `kept-size`. New subscribers do not receive the evicted ones. Raise `kept-size`, or set `keep-for`."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshvaluesevicted'
       - alert: ZmeshTasksDead
-        expr: sum by (cluster) (increase(zmesh_tasks_ended_total{outcome="dead"}[5m])) > 0
+        expr: sum by (job, cluster) (increase(zmesh_tasks_ended_total{outcome="dead"}[5m])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "cluster {{ $labels.cluster }}: new dead letters: {{ $value | printf \"%.0f\" }}"
+          summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: new dead letters: {{ $value | printf \"%.0f\" }}"
           description: "These tasks failed too often within the last 5 minutes, and are no longer delivered. `zmesh queue dead QUEUE` lists them, and `zmesh queue retry QUEUE` delivers them again."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshtasksdead'
       - alert: ZmeshGroupDrops
-        expr: sum by (cluster) (increase(zmesh_tasks_ended_total{outcome="unclaimed"}[5m])) > 0
+        expr: sum by (job, cluster) (increase(zmesh_tasks_ended_total{outcome="unclaimed"}[5m])) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "cluster {{ $labels.cluster }}: messages that groups did not get: {{ $value | humanize }}"
+          summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: messages that groups did not get: {{ $value | humanize }}"
           description: "A group's queue was full, or the group had no member for too long. The messages were dropped within the last 5 minutes. Start more members: `zmesh queues` shows the groups as `$group.GROUP PREFIX`."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshgroupdrops'
+      # Each change between two findings restarts the `for` of their alerts. A worker that keeps crashing causes this.
+      - alert: ZmeshFindingsAlternate
+        expr: |
+          count by (job, cluster, edge, subject, queue, service) (last_over_time(ALERTS{finding=~"queue_(without_workers|behind|failing|outage)|service_(down|unknown)|requests_fail", alertstate="pending"}[2m])) > 1
+          unless on (job, cluster, edge, queue, service) last_over_time(ALERTS{finding=~"queue_(without_workers|behind|failing|outage)|service_(down|unknown)|requests_fail", alertstate="firing"}[2m])
+        for: 4m
+        labels: { severity: ticket }
+        annotations:
+          summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: {{ or $labels.subject `a work queue or service` }} has one finding after another"
+          description: "Its tasks or requests wait or fail, while its workers come and go. `zmesh check` shows the current finding."
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshfindingsalternate'
+      - alert: ZmeshFindingsAlternate
+        expr: |
+          group by (job, cluster, edge, node, subject) (ALERTS{finding=~"link_(down|relayed)|member_(suspect|unreachable|flapping)|values_(nearly_full|over_limit)|uplink_(offline|behind)", alertstate="pending"})
+          unless on (job, cluster, edge, node, subject) ALERTS{finding=~"link_(down|relayed)|member_(suspect|unreachable|flapping)|values_(nearly_full|over_limit)|uplink_(offline|behind)", alertstate="firing"}
+        for: 15m
+        labels: { severity: ticket, cause: node }
+        annotations:
+          summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: {{ or $labels.node $labels.subject }} has one finding after another"
+          description: "Its links, its uplink or its memory for last values have been in trouble for 15 minutes. `zmesh check` shows the current finding."
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshfindingsalternate'
 
   # A forecast ends when its finding begins, but keeps firing for as long as the finding's alert is pending.
   - name: zmesh-forecasts
@@ -253,7 +277,7 @@ groups:
           zmesh:work_queue_usage:ratio > 0.1
           and predict_linear(zmesh:work_queue_usage:ratio[10m], 3600) > 1
           and deriv(zmesh:work_queue_usage:ratio[2m]) > 0
-          unless on (cluster, node, queue) label_replace(zmesh_finding{finding="queue_full"} > 0, "queue", "$1", "subject", "(.+)")
+          unless on (job, cluster, node, queue) label_replace(zmesh_finding{finding="queue_full"} > 0, "queue", "$1", "subject", "(.+)")
         for: 5m
         keep_firing_for: 5m
         labels: { severity: ticket, cause: forecast }
@@ -266,7 +290,7 @@ groups:
           zmesh_kept_bytes / zmesh_kept_limit_bytes > 0.25
           and predict_linear(zmesh_kept_bytes[30m], 4 * 3600) > zmesh_kept_limit_bytes
           and deriv(zmesh_kept_bytes[5m]) > 0
-          unless on (cluster, node) zmesh_finding{finding=~"values_nearly_full|values_over_limit"} > 0
+          unless on (job, cluster, node) zmesh_finding{finding=~"values_nearly_full|values_over_limit"} > 0
         for: 10m
         keep_firing_for: 10m
         labels: { severity: ticket, cause: forecast }
@@ -279,7 +303,7 @@ groups:
           zmesh_disk_free_bytes
           and predict_linear(zmesh_disk_free_bytes[30m], 4 * 3600) < 0
           and deriv(zmesh_disk_free_bytes[5m]) < 0
-          unless on (cluster, node) zmesh_finding{finding="disk_nearly_full"} > 0
+          unless on (job, cluster, node) zmesh_finding{finding="disk_nearly_full"} > 0
         for: 10m
         keep_firing_for: 10m
         labels: { severity: ticket, cause: forecast }
@@ -290,17 +314,17 @@ groups:
       # A node that lacks room already has an alert of its own.
       - alert: ZmeshNoRoomAfterLoss
         expr: |
-          max by (cluster, edge, setting) (
+          max by (job, cluster, edge, setting) (
             zmesh:owner_bytes:after_loss{setting="tasks-budget"} / ignoring (edge, setting) group_left () zmesh_tasks_budget_bytes
-            unless on (cluster, edge) (zmesh:node_info and on (cluster, node, instance) zmesh_finding{finding="tasks_over_budget"} > 0)
+            unless on (job, cluster, edge) (zmesh:node_info and on (job, cluster, node, instance) zmesh_finding{finding="tasks_over_budget"} > 0)
             or
             zmesh:owner_bytes:after_loss{setting="kept-size"} / ignoring (edge, setting) group_left () zmesh_kept_limit_bytes
-            unless on (cluster, edge) (zmesh:node_info and on (cluster, node, instance) zmesh_finding{finding=~"values_nearly_full|values_over_limit"} > 0)
+            unless on (job, cluster, edge) (zmesh:node_info and on (job, cluster, node, instance) zmesh_finding{finding=~"values_nearly_full|values_over_limit"} > 0)
           ) > 1
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "cluster {{ $labels.cluster }}{{ with $labels.edge }}, edge {{ . }}{{ end }}: after the loss of a node, another would need {{ $value | humanizePercentage }} of its {{ $labels.setting }}"
+          summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}{{ with $labels.edge }}, edge {{ . }}{{ end }}: after the loss of a node, another would need {{ $value | humanizePercentage }} of its {{ $labels.setting }}"
           description: "The other nodes lack the room for its tasks or last values. Raise `{{ $labels.setting }}` on all nodes, or add a node."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshnoroomafterloss'
 
@@ -308,19 +332,19 @@ groups:
   - name: zmesh-findings
     rules:
       - alert: ZmeshDataMissing
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="data_missing"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info) unless on (cluster, edge) zmesh:views > 1
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="data_missing"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info) unless on (job, cluster, edge) zmesh:views > 1
         for: 1m
         labels: { severity: page, finding: data_missing }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: Tasks or last values may be missing{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Tasks or last values may be missing{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: bring the members back with their disks, or restore a backup and run `zmesh accept-loss`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdatamissing'
       - alert: ZmeshMemberDead
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="member_dead"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info) unless on (cluster, edge, subject) label_replace(zmesh:node_info and on (cluster, node, instance) zmesh_ready == 1, "subject", "$1", "node", "(.+)")
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="member_dead"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info) unless on (job, cluster, edge, subject) label_replace(zmesh:node_info and on (job, cluster, node, instance) zmesh_ready == 1, "subject", "$1", "node", "(.+)")
         for: 15s
         labels: { severity: page, finding: member_dead, node: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: A member is dead{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A member is dead{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: start it again, or run `zmesh forget {{ $labels.subject }}` if it is gone for good.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshmemberdead'
       - alert: ZmeshDiskFails
@@ -339,7 +363,7 @@ groups:
           description: 'To do: if this lasts, look at its log and at the load of its host.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshnotready'
       - alert: ZmeshNodeAlone
-        expr: zmesh_finding{finding="node_alone"} > 0 unless on (cluster) zmesh:views > 1
+        expr: zmesh_finding{finding="node_alone"} > 0 unless on (job, cluster) zmesh:views > 1
         for: 2m
         labels: { severity: page, finding: node_alone }
         annotations:
@@ -347,7 +371,7 @@ groups:
           description: 'To do: start its seeds or correct them; `zmesh doctor` tests the addresses.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshnodealone'
       - alert: ZmeshAcksWait
-        expr: zmesh_finding{finding="acks_wait"} > 0 unless on (cluster) zmesh:views > 1
+        expr: zmesh_finding{finding="acks_wait"} > 0 unless on (job, cluster) zmesh:views > 1
         for: 2m
         labels: { severity: page, finding: acks_wait }
         annotations:
@@ -363,35 +387,35 @@ groups:
           description: 'To do: put the gossip addresses of live members into `seed`, and reload.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshseedsgone'
       - alert: ZmeshMemberSuspect
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="member_suspect"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="member_suspect"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m
         labels: { severity: ticket, finding: member_suspect, node: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: A member does not answer probes{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A member does not answer probes{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: look at its host and its network.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshmembersuspect'
       - alert: ZmeshStandby
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="member_unreachable"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="member_unreachable"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m
-        labels: { severity: ticket, finding: member_unreachable, node: '{{ $labels.subject }}', reason: unreachable }
+        labels: { severity: page, finding: member_unreachable, node: '{{ $labels.subject }}', reason: unreachable }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: The links of a member fail{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: The links of a member fail{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: open the link ports in the firewall, and check its --bind, --advertise and MTU.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshstandby'
       - alert: ZmeshStandby
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="member_disk_failing"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info) unless on (cluster, subject) label_replace(zmesh_finding{finding="disk_failing"} > 0, "subject", "$1", "node", "(.+)")
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="member_disk_failing"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info) unless on (job, cluster, subject) label_replace(zmesh_finding{finding="disk_failing"} > 0, "subject", "$1", "node", "(.+)")
         for: 1m
-        labels: { severity: ticket, finding: member_disk_failing, node: '{{ $labels.subject }}', reason: disk_failing }
+        labels: { severity: page, finding: member_disk_failing, node: '{{ $labels.subject }}', reason: disk_failing }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: A member owns no data, because its disk fails{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A member owns no data, because its disk fails{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: free some space, or repair the disk.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshstandby'
       - alert: ZmeshStandby
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="member_flapping"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="member_flapping"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m
         labels: { severity: ticket, finding: member_flapping, node: '{{ $labels.subject }}', reason: flapping }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: A member fails and returns repeatedly{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A member fails and returns repeatedly{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: check its host and its network; it owns data again within 30 s.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshstandby'
       - alert: ZmeshDrainStuck
@@ -405,7 +429,7 @@ groups:
       - alert: ZmeshLinkDown
         expr: zmesh_finding{finding="link_down"} > 0
         for: 1m
-        labels: { severity: ticket, finding: link_down }
+        labels: { severity: page, finding: link_down }
         annotations:
           summary: '{{ $labels.node }}: A node has no link to a live member{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: `zmesh doctor` tests the addresses; if they work, read the logs of both nodes.'
@@ -427,12 +451,12 @@ groups:
           description: 'To do: look at the host of the other node, and at the bandwidth between them.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshlinkbacklog'
       - alert: ZmeshLinkLossy
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="link_lossy"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="link_lossy"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 2m
         labels: { severity: ticket, finding: link_lossy, node: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: The links of a member lose packets{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: look at its network interface, its cable and its route.'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: The links of a member lose packets{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: unless other traffic fills its line, look at its interface, its cable and its route.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshlinklossy'
       - alert: ZmeshValuesFillingUp
         expr: zmesh_finding{finding="values_nearly_full"} > 0
@@ -459,11 +483,11 @@ groups:
           description: 'To do: give it more memory, or add a node.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshvalueslackmemory'
       - alert: ZmeshDataAtRisk
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="data_at_risk"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="data_at_risk"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 5m
         labels: { severity: ticket, finding: data_at_risk }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: Absent disks may have data that the mesh lacks{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Absent disks may have data that the mesh lacks{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: bring the members back with their disks, or restore a backup and run `zmesh accept-loss` and `zmesh forget`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdataatrisk'
       - alert: ZmeshMoveStuck
@@ -577,27 +601,27 @@ groups:
           description: 'To do: look for a slow link, or for a slow subscriber with the policy `block`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshpublishersthrottled'
       - alert: ZmeshServiceDown
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="service_down"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="service_down"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m
         labels: { severity: page, finding: service_down, service: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: All requests of a service fail{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: All requests of a service fail{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: start its workers, or repair them; `zmesh services` lists them.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshservicedown'
       - alert: ZmeshServiceUnknown
-        expr: max by (cluster, edge, finding, subject) ((max_over_time(zmesh_finding{finding="service_unknown"}[1m]) > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info) unless on (cluster, subject) zmesh_finding{finding="service_down"} > 0
+        expr: max by (job, cluster, edge, finding, subject) ((max_over_time(zmesh_finding{finding="service_unknown"}[1m]) > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info) unless on (job, cluster, subject) (zmesh_finding{finding="service_down"} > 0 or last_over_time(ALERTS{alertname="ZmeshServiceDown", alertstate="firing"}[5m]))
         for: 5m
         labels: { severity: ticket, finding: service_unknown, service: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: Requests name a service without workers, perhaps by mistake{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Requests name a service without workers, perhaps by mistake{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: start its workers, or correct the name.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshserviceunknown'
       - alert: ZmeshRequestsFail
-        expr: max by (cluster, edge, finding, subject) ((max_over_time(zmesh_finding{finding="requests_fail"}[1m]) > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info) unless on (cluster, subject) zmesh_finding{finding="service_down"} > 0
+        expr: max by (job, cluster, edge, finding, subject) ((max_over_time(zmesh_finding{finding="requests_fail"}[1m]) > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info) unless on (job, cluster, subject) (zmesh_finding{finding="service_down"} > 0 or last_over_time(ALERTS{alertname="ZmeshServiceDown", alertstate="firing"}[5m]))
         for: 2m
         labels: { severity: ticket, finding: requests_fail, service: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: Some requests of a service fail{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Some requests of a service fail{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: read the logs of its workers, start more, or raise its deadline.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshrequestsfail'
       - alert: ZmeshEndpointDown
@@ -609,95 +633,103 @@ groups:
           description: 'To do: `zmesh check` names its address and its last error.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshendpointdown'
       - alert: ZmeshQueuePaused
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="queue_paused"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="queue_paused"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1h
         labels: { severity: ticket, finding: queue_paused, queue: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: A work queue is paused{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A work queue is paused{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: `zmesh queue resume` ends that.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshqueuepaused'
       - alert: ZmeshQueueOutage
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="queue_outage"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="queue_outage"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m
         labels: { severity: page, finding: queue_outage, queue: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: All tasks of a work queue fail{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: All tasks of a work queue fail{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: repair its workers before its `outage` ends, or pause the queue.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshqueueoutage'
+      - alert: ZmeshQueueFailing
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="queue_failing"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
+        for: 1m
+        labels: { severity: ticket, finding: queue_failing, queue: '{{ $labels.subject }}' }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: The tasks of a work queue keep failing, and none is done{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: `zmesh queue tasks QUEUE` shows why; repair the workers, or let them reject bad tasks.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshqueuefailing'
       - alert: ZmeshWorkerBroken
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="worker_broken"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="worker_broken"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 2m
         labels: { severity: ticket, finding: worker_broken, queue: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: A worker fails tasks that other workers then do{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A worker fails tasks that other workers then do{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: repair or stop it: `zmesh connections` at its node shows its address.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshworkerbroken'
       - alert: ZmeshStrayQueues
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="stray_queues"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="stray_queues"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m
         labels: { severity: ticket, finding: stray_queues }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: A PUSH socket probably sends no queue name{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A PUSH socket probably sends no queue name{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: add an [[endpoint]] with socket = "PUSH" and a queue, and connect the program to it.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshstrayqueues'
       - alert: ZmeshGroupExpired
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="group_expired"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="group_expired"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         labels: { severity: ticket, finding: group_expired, queue: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: A group misses messages, because its members have stayed away{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A group misses messages, because its members have stayed away{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: start a member and raise the group''s `absence`, or end it with `zmesh queue delete QUEUE`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshgroupexpired'
       - alert: ZmeshTasksUnattended
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="queue_without_workers"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="queue_without_workers"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m
         labels: { severity: ticket, finding: queue_without_workers, queue: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: Tasks wait in a work queue without workers{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: start its workers, or correct the queue''s name.'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Tasks wait in a work queue without workers{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: start its workers, or correct the queue''s name; for a worker from cron, set `warn-after`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshtasksunattended'
       - alert: ZmeshQueueWithoutCopy
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="queue_without_replica"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="queue_without_replica"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         labels: { severity: ticket, finding: queue_without_replica, queue: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: A work queue has no complete replica{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A work queue has no complete replica{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: check the link to the replica''s node, and stop the owner only with a drain.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshqueuewithoutcopy'
       - alert: ZmeshQueueFillingUp
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="queue_full"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="queue_full"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 5m
         labels: { severity: ticket, finding: queue_full, queue: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: A work queue is full{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A work queue is full{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: start more workers or restart hung ones, or raise its `tasks`, `size` or tasks-budget.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshqueuefillingup'
       - alert: ZmeshQueueBehind
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="queue_behind"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="queue_behind"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m
         labels: { severity: ticket, finding: queue_behind, queue: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: Tasks wait too long for a free worker{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Tasks wait too long for a free worker{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: start more workers or restart hung ones, or raise `warn-after` of the queue.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshqueuebehind'
       - alert: ZmeshDeadLetters
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="dead_letters"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="dead_letters"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1h
         labels: { severity: ticket, finding: dead_letters, queue: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: A work queue has dead letters{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A work queue has dead letters{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: read them with `zmesh queue dead QUEUE`, and retry or discard them.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdeadletters'
       - alert: ZmeshDeadLettersDropped
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="dead_letters_dropped"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="dead_letters_dropped"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         labels: { severity: ticket, finding: dead_letters_dropped, queue: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: Dead letters were dropped to make room for new tasks{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Dead letters were dropped to make room for new tasks{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: repair the workers and run `zmesh queue retry QUEUE`, or save the other dead letters.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdeadlettersdropped'
       - alert: ZmeshTasksTooOld
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="tasks_too_old"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="tasks_too_old"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         labels: { severity: ticket, finding: tasks_too_old, queue: '{{ $labels.subject }}' }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: Tasks were dropped because of their age{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Tasks were dropped because of their age{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: start more workers, or raise `max-age` of the queue.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshtaskstooold'
       - alert: ZmeshTasksOverBudget
@@ -709,27 +741,27 @@ groups:
           description: 'To do: raise tasks-budget, or add workers or a node.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshtasksoverbudget'
       - alert: ZmeshConfigDrift
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="settings_differ"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="settings_differ"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 10m
         labels: { severity: ticket, finding: settings_differ }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: The rules of the nodes differ{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: The rules of the nodes differ{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: give all nodes the same settings, and reload them.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshconfigdrift'
       - alert: ZmeshRuleEnding
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="rule_ending"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="rule_ending"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 15m
         labels: { severity: ticket, finding: rule_ending }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: A rule that only an absent member had is about to end{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A rule that only an absent member had is about to end{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: if the rule should stay, add it to the other nodes before then, and reload them.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshruleending'
       - alert: ZmeshRuleRemoved
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="rule_removed"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="rule_removed"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m
         labels: { severity: page, finding: rule_removed }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: Last values have lost their rule, and are erased within an hour{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Last values have lost their rule, and are erased within an hour{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: to keep them, add the rule again at all nodes, and reload them.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshruleremoved'
       - alert: ZmeshReloadRefused
@@ -763,57 +795,57 @@ groups:
           description: 'To do: renew tls-cert and tls-key, and send SIGHUP.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshcertificateexpired'
       - alert: ZmeshEdgeAway
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="edge_away"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="edge_away"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m
         labels: { severity: ticket, finding: edge_away }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: Edges have had no contact for too long{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Edges have had no contact for too long{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: `zmesh edges` lists them, and --forget removes one that is gone for good.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshedgeaway'
       - alert: ZmeshEdgeDuplicate
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="edge_duplicate"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="edge_duplicate"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 1m
         labels: { severity: ticket, finding: edge_duplicate }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: Several edges use one name, so the loss of one would go unnoticed{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Several edges use one name, so the loss of one would go unnoticed{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: give each a name or a key of its own, as `zmesh init --edge` does.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshedgeduplicate'
       - alert: ZmeshUplinkOffline
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="uplink_offline"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="uplink_offline"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 5m
         labels: { severity: ticket, finding: uplink_offline }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: An edge cannot reach its hub{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: An edge cannot reach its hub{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: check its uplink, its key and the network; it keeps trying, and its backlog waits.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshuplinkoffline'
       - alert: ZmeshUplinkBehind
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="uplink_behind"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="uplink_behind"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 5m
         labels: { severity: ticket, finding: uplink_behind }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: Something has waited for an uplink for 15 seconds{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Something has waited for an uplink for 15 seconds{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: send less or get a faster line; if it waits for the hub, make room there or start its missing consumer.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshuplinkbehind'
       - alert: ZmeshUplinkRefused
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="uplink_denied"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="uplink_denied"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 5m
         labels: { severity: ticket, finding: uplink_denied }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: An edge lacks a permission at its hub{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: An edge lacks a permission at its hub{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: extend its [[client]] rule at the hub, or add the names to local.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshuplinkrefused'
       - alert: ZmeshUplinkRefused
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="uplink_refused"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="uplink_refused"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 5m
         labels: { severity: ticket, finding: uplink_refused }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: A hub does not take tasks, values or messages of an edge{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: A hub does not take tasks, values or messages of an edge{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: they wait at the edge for a permission or rule, or as dead letters: `zmesh queues`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshuplinkrefused'
       - alert: ZmeshOutboxFull
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="outbox_full"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="outbox_full"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         labels: { severity: ticket, finding: outbox_full }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: An edge has no room to store acked messages for its hub{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: An edge has no room to store acked messages for its hub{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: repair the uplink, publish less, or raise the edge''s tasks-budget.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshoutboxfull'

@@ -399,3 +399,50 @@ tests:
               summary: "cluster m: after the loss of a node, another would need 120% of its kept-size"
               description: "The other nodes lack the room for its tasks or last values. Raise `kept-size` on all nodes, or add a node."
               runbook_url: "docs/runbook.md#zmeshnoroomafterloss"
+
+  - interval: 1m
+    name: two meshes with one cluster and a job each are no split, and suppress no page
+    input_series:
+      - { series: 'up{job="zmesh", instance="a"}', values: "1x16" }
+      - { series: 'zmesh_ready{job="zmesh", cluster="m", node="a", instance="a"}', values: "1x16" }
+      - { series: 'zmesh_finding{job="zmesh", cluster="m", node="a", instance="a", finding="member_dead"}', values: "0x16" }
+      - { series: 'zmesh_view_hash{job="zmesh", cluster="m", node="a", instance="a"}', values: "7x16" }
+      - { series: 'zmesh_config_hash{job="zmesh", cluster="m", node="a", instance="a"}', values: "7x16" }
+      - { series: 'up{job="zmesh-staging", instance="x"}', values: "1x16" }
+      - { series: 'zmesh_ready{job="zmesh-staging", cluster="m", node="x", instance="x"}', values: "1x16" }
+      - { series: 'zmesh_finding{job="zmesh-staging", cluster="m", node="x", instance="x", finding="member_dead"}', values: "0x16" }
+      - { series: 'zmesh_view_hash{job="zmesh-staging", cluster="m", node="x", instance="x"}', values: "8x16" }
+      - { series: 'zmesh_config_hash{job="zmesh-staging", cluster="m", node="x", instance="x"}', values: "8x16" }
+      - { series: 'zmesh_finding{job="zmesh", cluster="m", node="a", instance="a", finding="acks_wait"}', values: "0x12 1x3" }
+    promql_expr_test:
+      - { expr: *ever, eval_time: 16m, exp_samples: [ { labels: '{alertname="ZmeshAcksWait", severity="page", instance="a"}', value: 1 } ] }
+
+  - interval: 1m
+    name: two findings alternate, while one that only comes and goes is harmless
+    input_series:
+      - { series: 'up{job="zmesh", instance="a"}', values: "1x17" }
+      - { series: 'zmesh_ready{cluster="m", node="a", instance="a"}', values: "1x17" }
+      - { series: 'zmesh_finding{cluster="m", node="a", instance="a", finding="member_dead"}', values: "0x17" }
+      - { series: 'zmesh_finding{cluster="m", node="a", instance="a", finding="queue_behind", subject="mails"}', values: "1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0" }
+      - { series: 'zmesh_finding{cluster="m", node="a", instance="a", finding="queue_without_workers", subject="mails"}', values: "0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1" }
+      - { series: 'zmesh_finding{cluster="m", node="a", instance="a", finding="queue_without_workers", subject="cron"}', values: "1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0" }
+      - { series: 'zmesh_finding{cluster="m", node="a", instance="a", finding="service_down", subject="risk"}', values: "0x7 1 0 1 0 1 0 1 0 1 0" }
+      - { series: 'zmesh_finding{cluster="m", node="a", instance="a", finding="requests_fail", subject="risk"}', values: "0x7 0 1 0 1 0 1 0 1 0 1" }
+      - { series: 'zmesh_finding{cluster="m", node="a", instance="a", finding="link_down"}', values: "1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0" }
+      - { series: 'zmesh_finding{cluster="m", node="a", instance="a", finding="link_relayed"}', values: "0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1" }
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: ZmeshFindingsAlternate
+        exp_alerts:
+          - exp_labels: { severity: ticket, cluster: m, subject: mails, queue: mails }
+            exp_annotations:
+              summary: "cluster m: mails has one finding after another"
+              description: "Its tasks or requests wait or fail, while its workers come and go. `zmesh check` shows the current finding."
+              runbook_url: "http://a/runbook#zmeshfindingsalternate"
+    promql_expr_test:
+      - expr: *ever
+        eval_time: 17m
+        exp_samples:
+          - { labels: '{alertname="ZmeshFindingsAlternate", severity="ticket", subject="mails"}', value: 1 }
+          - { labels: '{alertname="ZmeshFindingsAlternate", severity="ticket", subject="risk"}', value: 1 }
+          - { labels: '{alertname="ZmeshFindingsAlternate", severity="ticket", cause="node"}', value: 1 }

@@ -4,14 +4,15 @@ groups:
   - name: zmesh-recording
     rules:
       # 1 for each node that responds. A hub and its edges are separate meshes, even if they share `cluster`, so
-      # rules about a whole mesh join with this series, and group by `cluster` and `edge`.
+      # rules about a whole mesh join with this series, and group by `cluster` and `edge`. All rules also group by
+      # `job`, because meshes with different keys can have the same `cluster`.
       - record: zmesh:node_info
-        expr: group by (cluster, edge, node, instance) (zmesh_edge_info or on (cluster, node, instance) zmesh_ready)
+        expr: group by (job, cluster, edge, node, instance) (zmesh_edge_info or on (job, cluster, node, instance) zmesh_ready)
       # 1 for each member that some node reports as dead. `node` is that member.
       - record: zmesh:member_dead
         expr: |
-          group by (cluster, edge, node) (label_replace(
-            (zmesh_finding{finding="member_dead"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info,
+          group by (job, cluster, edge, node) (label_replace(
+            (zmesh_finding{finding="member_dead"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info,
             "node", "$1", "subject", "(.*)"
           ))
       # When each target last responded, and as which node. The rule reads its own result, so that the name stays
@@ -21,31 +22,31 @@ groups:
           topk by (instance) (1,
             zmesh:node_info * time()
             or last_over_time(zmesh:node_last_seen[1h]) and on (instance) up
-            or last_over_time(zmesh:node_last_seen[1h]) and on (cluster, node) zmesh:member_dead
+            or last_over_time(zmesh:node_last_seen[1h]) and on (job, cluster, node) zmesh:member_dead
           )
       - record: zmesh:members_alive
         expr: |
-          sum by (cluster, node, instance) (zmesh_members{state=~"alive|suspect"})
-          * on (cluster, node, instance) group_left (edge) zmesh:node_info
+          sum by (job, cluster, node, instance) (zmesh_members{state=~"alive|suspect"})
+          * on (job, cluster, node, instance) group_left (edge) zmesh:node_info
 
       # The difference between the counters of messages in flight (see below) and the numbers that the
       # nodes report. It is 0 at any time, also under load. This must be one expression: a scrape
       # between two rules would change the counters.
       - record: zmesh:messages_unexplained
         expr: |
-          sum by (cluster) (
+          sum by (job, cluster) (
               zmesh_messages_taken_total - zmesh_messages_done_total
-            - on (cluster, node, instance) sum by (cluster, node, instance) (zmesh_messages_dropped_total{place="origin"})
+            - on (job, cluster, node, instance) sum by (job, cluster, node, instance) (zmesh_messages_dropped_total{place="origin"})
           )
-          + sum by (cluster) (
+          + sum by (job, cluster) (
               zmesh_messages_routed_total - zmesh_messages_acked_total
-            - on (cluster, node, instance) sum by (cluster, node, instance) (zmesh_messages_dropped_total{place="owner", reason!="interest_unknown"})
+            - on (job, cluster, node, instance) sum by (job, cluster, node, instance) (zmesh_messages_dropped_total{place="owner", reason!="interest_unknown"})
           )
-          + sum by (cluster) (
+          + sum by (job, cluster) (
               zmesh_messages_matched_total - zmesh_messages_delivered_total
-            - on (cluster, node, instance) sum by (cluster, node, instance) (zmesh_messages_dropped_total{place="subscriber"})
+            - on (job, cluster, node, instance) sum by (job, cluster, node, instance) (zmesh_messages_dropped_total{place="subscriber"})
           )
-          - sum by (cluster) (zmesh_undone_messages + zmesh_unacked_messages + zmesh_queued_messages)
+          - sum by (job, cluster) (zmesh_undone_messages + zmesh_unacked_messages + zmesh_queued_messages)
 
       # Messages in flight: taken but not done, routed but not acked, matched but neither delivered nor
       # dropped. Each difference is within one process, so a crash removes both of its sides. If the sum
@@ -56,17 +57,17 @@ groups:
       - record: zmesh:messages_unaccounted
         expr: |
           zmesh:messages_unexplained
-          + sum by (cluster) (zmesh_undone_messages + zmesh_unacked_messages + zmesh_queued_messages)
+          + sum by (job, cluster) (zmesh_undone_messages + zmesh_unacked_messages + zmesh_queued_messages)
 
       - record: zmesh:messages_taken:rate2m
-        expr: sum by (cluster) (rate(zmesh_messages_taken_total[2m]))
+        expr: sum by (job, cluster) (rate(zmesh_messages_taken_total[2m]))
       - record: zmesh:messages_delivered:rate2m
-        expr: sum by (cluster) (rate(zmesh_messages_delivered_total[2m]))
+        expr: sum by (job, cluster) (rate(zmesh_messages_delivered_total[2m]))
       - record: zmesh:messages_dropped:rate2m
-        expr: sum by (cluster, reason, place) (rate(zmesh_messages_dropped_total[2m]))
+        expr: sum by (job, cluster, reason, place) (rate(zmesh_messages_dropped_total[2m]))
 
       - record: zmesh:message_done_seconds:p99
-        expr: histogram_quantile(0.99, sum by (cluster, le) (rate(zmesh_message_done_seconds_bucket[2m])))
+        expr: histogram_quantile(0.99, sum by (job, cluster, le) (rate(zmesh_message_done_seconds_bucket[2m])))
 
       # Number of different views; 1 if all nodes agree. count_values turns the value into a label, so
       # equal views count once. A view counts after a minute without a change: nodes are scraped at
@@ -75,16 +76,16 @@ groups:
       # one name count once, because they are edges that were installed from one image.
       - record: zmesh:views
         expr: |
-          count by (cluster, edge) (count_values by (cluster, edge) ("view", max by (cluster, edge, node) (
-            (zmesh_view_hash and zmesh_ready == 1) * on (cluster, node, instance) group_left (edge) zmesh:node_info
-            unless on (cluster, node, instance) (
-              zmesh:node_info and on (cluster, node, instance) changes(zmesh_view_hash[1m]) > 0
-              unless on (cluster, edge) (
-                zmesh:node_info and on (cluster, edge, node) zmesh:member_dead and on (cluster, node, instance) zmesh_ready == 1
+          count by (job, cluster, edge) (count_values by (job, cluster, edge) ("view", max by (job, cluster, edge, node) (
+            (zmesh_view_hash and zmesh_ready == 1) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info
+            unless on (job, cluster, node, instance) (
+              zmesh:node_info and on (job, cluster, node, instance) changes(zmesh_view_hash[1m]) > 0
+              unless on (job, cluster, edge) (
+                zmesh:node_info and on (job, cluster, edge, node) zmesh:member_dead and on (job, cluster, node, instance) zmesh_ready == 1
               )
             )
           )))
-          or group by (cluster, edge) (zmesh:node_info and on (cluster, node, instance) zmesh_ready == 1)
+          or group by (job, cluster, edge) (zmesh:node_info and on (job, cluster, node, instance) zmesh_ready == 1)
 
       # Live members plus members that have left, as each node counts them. A graceful leave does not
       # change this sum, a lost member decreases it, and a new one increases it. (It uses zmesh_members,
@@ -104,45 +105,45 @@ groups:
       # `started`: they do not count for an hour after their count of leaves began again.
       - record: zmesh:members_missing
         expr: |
-          max by (cluster, edge) (
+          max by (job, cluster, edge) (
             (
               (max_over_time(zmesh:members_and_goodbyes[1h]) - zmesh:members_and_goodbyes)
               unless resets(zmesh_gossip_leaves_total[1h]) > 0
-              and on (cluster, node, instance) zmesh_ready == 1
+              and on (job, cluster, node, instance) zmesh_ready == 1
             )
             * ignoring (started, state) group_left () (zmesh_members{state="dead"} > bool 0)
-            * on (cluster, node, instance) group_left (edge) zmesh:node_info
+            * on (job, cluster, node, instance) group_left (edge) zmesh:node_info
           )
 
       # How full each work queue is. A scrape without the password names no queue, and has only the fullest.
       - record: zmesh:work_queue_usage:ratio
-        expr: zmesh_work_queue_usage_ratio or on (cluster, node, instance) zmesh_work_queues_usage_ratio
+        expr: zmesh_work_queue_usage_ratio or on (job, cluster, node, instance) zmesh_work_queues_usage_ratio
 
       # What counts against each `setting` at the nodes that own data. Edges with one name count once.
       - record: zmesh:owner_bytes
         expr: |
-          topk by (cluster, edge, node, setting) (1,
+          topk by (job, cluster, edge, node, setting) (1,
             (
               label_replace(zmesh_tasks_open_bytes and zmesh_partitions_owned > 0, "setting", "tasks-budget", "", "")
               or label_replace(zmesh_kept_bytes and zmesh_partitions_owned > 0, "setting", "kept-size", "", "")
-            ) * on (cluster, node, instance) group_left (edge) zmesh:node_info
+            ) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info
           )
       # The same at the fullest other owner. For the fullest one, that is the second.
       - record: zmesh:owner_bytes:fullest_other
         expr: |
-          0 * zmesh:owner_bytes + on (cluster, edge, setting) group_left ()
-            max by (cluster, edge, setting) (zmesh:owner_bytes) > zmesh:owner_bytes
-          or 0 * zmesh:owner_bytes + on (cluster, edge, setting) group_left ()
-            max by (cluster, edge, setting) (zmesh:owner_bytes unless topk by (cluster, edge, setting) (1, zmesh:owner_bytes))
+          0 * zmesh:owner_bytes + on (job, cluster, edge, setting) group_left ()
+            max by (job, cluster, edge, setting) (zmesh:owner_bytes) > zmesh:owner_bytes
+          or 0 * zmesh:owner_bytes + on (job, cluster, edge, setting) group_left ()
+            max by (job, cluster, edge, setting) (zmesh:owner_bytes unless topk by (job, cluster, edge, setting) (1, zmesh:owner_bytes))
       # The same after the loss of that owner, as `zmesh check` estimates it. Tasks spread evenly. Values include
       # replicas, so they grow in proportion, and of two owners, each has all of them already.
       - record: zmesh:owner_bytes:after_loss
         expr: |
           zmesh:owner_bytes{setting="tasks-budget"} + zmesh:owner_bytes:fullest_other
-            / on (cluster, edge, setting) group_left () (count by (cluster, edge, setting) (zmesh:owner_bytes) - 1)
+            / on (job, cluster, edge, setting) group_left () (count by (job, cluster, edge, setting) (zmesh:owner_bytes) - 1)
           or zmesh:owner_bytes{setting="kept-size"} / (1 - zmesh:owner_bytes:fullest_other
-            / on (cluster, edge, setting) group_left () clamp_min(sum by (cluster, edge, setting) (zmesh:owner_bytes), 1))
-            and on (cluster, edge, setting) count by (cluster, edge, setting) (zmesh:owner_bytes) > 2
+            / on (job, cluster, edge, setting) group_left () clamp_min(sum by (job, cluster, edge, setting) (zmesh:owner_bytes), 1))
+            and on (job, cluster, edge, setting) count by (job, cluster, edge, setting) (zmesh:owner_bytes) > 2
 
   # Generated from node/src/findings/catalogue by `cargo run -p chaos-tests -- alerts`. Do not edit below.
   - name: zmesh-finding-info
@@ -209,7 +210,7 @@ groups:
         labels: { finding: link_backlog, runbook: zmeshlinkbacklog, title: 'Data waits for a link', remedy: 'look at the host of the other node, and at the bandwidth between them' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: link_lossy, runbook: zmeshlinklossy, title: 'The links of a member lose packets', remedy: 'look at its network interface, its cable and its route' }
+        labels: { finding: link_lossy, runbook: zmeshlinklossy, title: 'The links of a member lose packets', remedy: 'unless other traffic fills its line, look at its interface, its cable and its route' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: values_nearly_full, runbook: zmeshvaluesfillingup, title: 'Last values almost fill their memory', remedy: 'raise kept-size, or set keep-for' }
@@ -293,6 +294,9 @@ groups:
         labels: { finding: queue_outage, runbook: zmeshqueueoutage, title: 'All tasks of a work queue fail', remedy: 'repair its workers before its `outage` ends, or pause the queue' }
       - record: zmesh:finding_info
         expr: vector(1)
+        labels: { finding: queue_failing, runbook: zmeshqueuefailing, title: 'The tasks of a work queue keep failing, and none is done', remedy: '`zmesh queue tasks QUEUE` shows why; repair the workers, or let them reject bad tasks' }
+      - record: zmesh:finding_info
+        expr: vector(1)
         labels: { finding: worker_broken, runbook: zmeshworkerbroken, title: 'A worker fails tasks that other workers then do', remedy: 'repair or stop it: `zmesh connections` at its node shows its address' }
       - record: zmesh:finding_info
         expr: vector(1)
@@ -302,7 +306,7 @@ groups:
         labels: { finding: group_expired, runbook: zmeshgroupexpired, title: 'A group misses messages, because its members have stayed away', remedy: 'start a member and raise the group''s `absence`, or end it with `zmesh queue delete QUEUE`' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: queue_without_workers, runbook: zmeshtasksunattended, title: 'Tasks wait in a work queue without workers', remedy: 'start its workers, or correct the queue''s name' }
+        labels: { finding: queue_without_workers, runbook: zmeshtasksunattended, title: 'Tasks wait in a work queue without workers', remedy: 'start its workers, or correct the queue''s name; for a worker from cron, set `warn-after`' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: queue_without_replica, runbook: zmeshqueuewithoutcopy, title: 'A work queue has no complete replica', remedy: 'check the link to the replica''s node, and stop the owner only with a drain' }

@@ -457,7 +457,7 @@ tests:
       - eval_time: 5m
         alertname: ZmeshNodeRestarts
         exp_alerts:
-          - exp_labels: { severity: ticket, cluster: m, node: b }
+          - exp_labels: { severity: ticket, job: zmesh, cluster: m, node: b }
             exp_annotations:
               summary: "b has restarted 3 times within 10 minutes"
               description: "It stops repeatedly, and its service manager restarts it. The last lines of its log show why it stops."
@@ -508,9 +508,9 @@ tests:
       - eval_time: 11m30s
         alertname: ZmeshAllRestarted
         exp_alerts: &restarted
-          - exp_labels: { severity: page, cluster: m }
+          - exp_labels: { severity: page, job: zmesh, cluster: m }
             exp_annotations:
-              summary: "cluster m: all nodes stopped at the same time, and have restarted"
+              summary: "cluster m, job zmesh: all nodes stopped at the same time, and have restarted"
               description: "Queued messages are lost. So are tasks and last values, unless the nodes have a `data-dir`. The logs and hosts show why the nodes stopped."
               runbook_url: "docs/runbook.md#zmeshallrestarted"
       - { eval_time: 12m15s, alertname: ZmeshAllRestarted, exp_alerts: *restarted }

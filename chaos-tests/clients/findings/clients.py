@@ -1,5 +1,7 @@
 """Programs that are refused, denied or too slow."""
 
+import signal
+
 import lab
 import zmq
 
@@ -42,6 +44,20 @@ def a_program_lacks_a_right(play: Play) -> None:
         finding.appears("push")
 
 
+@scene()
+def only_a_subscription_that_gets_nothing_counts_as_denied(play: Play) -> None:
+    rule = {"name": "*", "subscribe": ["STOCK."]}
+    a = play.single(key=KEY, plain_clients="allow", client=[rule])
+    program = play.peer(a, zmq.SUB)
+    program.socket.subscribe("$zmesh.denied")
+    program.socket.subscribe("$zmesh.dropped")
+    for prefix, findings in [("$zmesh.ready", 0), ("", 0), ("ORDER.", 1)]:
+        program.socket.subscribe(prefix)
+        assert program.receive()[:2] == ["$zmesh.denied", prefix]
+        assert a.metric("zmesh_finding", '"clients_denied"') == findings, prefix
+    assert "such as ORDER." in play.run(a, "check", "--json")
+
+
 @scene("subscriber_duplicate", seconds=35)
 def two_subscribers_have_one_name(play: Play) -> None:
     a, programs = play.single(), [play.socket(zmq.SUB) for _ in range(2)]
@@ -77,6 +93,23 @@ def a_subscriber_stops_reading(play: Play) -> None:
         lab.until("a full buffer", overflows)
         finding.appears(a)
         subscriber.close()
+
+
+@scene("subscriber_slow", seconds=120)
+def subscribers_are_stuck_at_a_low_rate(play: Play) -> None:
+    a = play.single()
+    plain, publisher = stuck_subscriber(play, a), play.peer(a)
+    paused, _healthy = (play.start(a, "sub", "news") for _ in range(2))
+    play.peer(a, zmq.SUB).subscribe("news")
+    with (
+        play.repeating(lambda: publisher.publish("news", "x" * 500)),
+        play.watch("subscriber_slow", a) as finding,
+    ):
+        lab.until("a message", lambda: paused.lines)
+        paused.popen.send_signal(signal.SIGSTOP)
+        assert "nothing read" in finding.appears(a, says="2 slow subscribers", after=90)["text"]
+        paused.popen.send_signal(signal.SIGCONT)
+        plain.close()
 
 
 @scene("publishers_throttled")

@@ -86,7 +86,7 @@ def a_certificate_is_not_renewed(play: Play) -> None:
 
 @scene()
 def doctor_and_top_show_the_findings_of_check(play: Play) -> None:
-    a = play.single(work_queue=[{"name": "full", "tasks": 1}])
+    a = play.single()
 
     def agree(names: set[str], doctors_code: int) -> None:
         findings = result(play.start(a, "check", "--json"))[1]["findings"]
@@ -97,9 +97,10 @@ def doctor_and_top_show_the_findings_of_check(play: Play) -> None:
             text = " ".join(" ".join(command.lines).split())
             assert all(it["text"] in text for it in findings), f"{findings} are not in {text}"
 
-    push_later(play, a, "full", 1)
-    eventually(lambda: agree({"queue_full"}, 0))
+    play.run(a, "push", "jobs", "broken")
+    play.start(a, "pull", "jobs", "--command=exit 65")
+    eventually(lambda: agree({"dead_letters"}, 0))
     push_later(play, a, "paused", 1)
     play.run(a, "queue", "pause", "paused")
     a.reload(queue_sise="1MiB")
-    eventually(lambda: agree({"queue_full", "queue_paused", "reload_refused"}, 1))
+    eventually(lambda: agree({"dead_letters", "queue_paused", "reload_refused"}, 1))

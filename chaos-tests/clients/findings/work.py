@@ -87,6 +87,19 @@ def the_database_of_the_workers_is_down(play: Play) -> None:
         database.touch()
 
 
+@scene("queue_failing")
+def the_only_task_of_a_quiet_queue_keeps_failing(play: Play) -> None:
+    rule = {"name": "jobs", "warn-after": "1s", "attempts": 100, "max-retry-delay": "1s"}
+    a, database = play.single(work_queue=[rule]), play.lab.folder / f"{play.title}.database"
+    with play.watch("queue_failing", a) as finding:
+        play.run(a, "push", "jobs", "invoice")
+        play.start(a, "pull", "jobs", f"--command=test -e {database.name} || exit 42")
+        finding.appears("jobs", says="42")
+        lab.until("the reason", lambda: "last failure" in play.run(a, "queue", "tasks", "jobs"))
+        assert a.metric("zmesh_work_queue_workers", 'queue="jobs"') == 1
+        database.touch()
+
+
 @scene("worker_broken")
 def one_of_two_workers_has_a_full_disk(play: Play) -> None:
     a = play.single()

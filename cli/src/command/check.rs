@@ -31,8 +31,8 @@ It warns while data is copied to a new owner or replica: wait for OK before you 
 CRITICAL  programs fail, or data is at risk: for example, the node does not respond, a member is
           dead, a link is down, a disk fails, or all requests of a service fail
 WARNING   the mesh works, but needs attention: for example, clients are refused, a subscriber is
-          slow, or tasks wait in a queue without workers
-OK        there are no findings, or only minor ones, such as dead letters or a full queue
+          slow, a queue is full, or tasks wait without workers
+OK        there are no findings, or only minor ones, such as dead letters
 UNKNOWN   the address is not that of a zmesh node of this version, the arguments are invalid, or a
           key file cannot be read
 

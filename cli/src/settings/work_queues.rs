@@ -75,7 +75,7 @@ impl Named for WorkQueueRule {
                 .duration(TIMES)
                 .map(|it| jobs.max_retry_delay = Some(it)),
             "outage" => given.duration(OUTAGES).map(|it| jobs.outage = Some(it)),
-            "warn-after" => given.duration(TIMES).map(|it| jobs.warn_after = Some(it)),
+            "warn-after" => given.duration(AGES).map(|it| jobs.warn_after = Some(it)),
             "max-age" => given.duration(AGES).map(|it| jobs.max_age = Some(it)),
             _ => return None,
         })

@@ -27,6 +27,13 @@ pub const RESERVED_RULE: &str = "names that begin with $zmesh., $group. or $clie
 /// The prefix of announced clients, among subscriptions. No topic begins with it.
 pub(crate) const CLIENT: &[u8] = b"$client.";
 
+/// Notifies a client that every member knows its subscription.
+pub(crate) const READY_TOPIC: &[u8] = b"$zmesh.ready";
+
+/// Reports to a client, at the position of the gap in its queue, how many messages were dropped
+/// there.
+pub(crate) const DROPPED_TOPIC: &[u8] = b"$zmesh.dropped";
+
 /// Notifies a client that a subscription is not allowed.
 pub const DENIED_TOPIC: &[u8] = b"$zmesh.denied";
 

@@ -54,7 +54,7 @@ use self::owner::QueueOwner;
 pub(crate) use self::pusher::AckedPush;
 use self::pusher::Pushes;
 use self::replica::Replicas;
-pub use self::stats::{Counts, DeadTask, QueueStats, Stats};
+pub use self::stats::{Counts, DeadTask, FailingTasks, QueueStats, Stats};
 use self::worker::Workers;
 use crate::mesh::{Instance, Mesh, Time};
 pub use crate::output::DropReason;

@@ -62,6 +62,7 @@ pub use self::http::{
 pub(crate) use self::incomplete::{Hold, Incomplete};
 pub use self::permits::HttpPermit;
 pub use self::settings::frame_limits;
+pub use self::signals::Losses;
 use self::steps::Step;
 pub(crate) use self::turn::{ReadTurn, Taken, after_woken_tasks};
 use crate::auth::Guards;
@@ -109,8 +110,10 @@ pub struct Handle {
     pub(crate) is_ping_due: Cell<bool>,
     /// The round-trip time of a link's last ping.
     pub(crate) rtt: Cell<Option<Time>>,
-    /// In how many of the last 30 seconds it has lost packets.
-    pub(crate) lossy_seconds: Cell<u32>,
+    /// The packets that a link has lost lately.
+    pub(crate) losses: Cell<Losses>,
+    /// Since when a subscriber has read none of its messages, if that is long ago.
+    pub stuck_since: Cell<Option<Time>>,
     /// The address of the peer, if this node has dialed it directly.
     pub(crate) address: Cell<Option<SocketAddr>>,
     /// Set if the connection must be closed.

@@ -14,7 +14,7 @@ use zmesh_core::text;
 use super::Shared;
 use super::api::list_members;
 use super::api::queues::describe;
-use crate::driver::Driver;
+use crate::driver::{Driver, Losses};
 use crate::findings::catalogue::KINDS;
 use crate::findings::{self, Entry, Facts, Finding, Local, Refusal, Signal, Source};
 use crate::gossip::view::View;
@@ -29,10 +29,11 @@ pub(super) struct Sources {
     /// All of them, because the overview lists only some.
     queues: Vec<QueueStats>,
     drops: Vec<(String, DropReason, u64)>,
+    refused_queues: Vec<String>,
     expired_groups: Vec<String>,
     failing: Vec<Failing>,
     denials: Vec<Refusal>,
-    lossy_seconds: HashMap<Instance, u32>,
+    losses: HashMap<Instance, Losses>,
     has_peer_with_disk: bool,
     emptied: Vec<String>,
     emptied_edges: Vec<String>,
@@ -48,14 +49,20 @@ pub(super) struct Sources {
 impl Sources {
     pub(super) fn at(driver: &Driver, peers: &[PeerStats]) -> Self {
         let (now, edges) = (driver.now(), driver.edges_report(0));
-        let (denials, lossy_seconds) = (driver.lasting_denials(), driver.lossy_seconds());
+        let (denials, losses) = (driver.lasting_denials(), driver.losses());
         driver.read(|core| Self {
             queues: core.queues().list(usize::MAX),
             drops: drops(core.queues(), now),
+            refused_queues: Vec::from_iter(
+                core.queues()
+                    .refused()
+                    .take(SUBJECTS)
+                    .map(|it| text::of(it)),
+            ),
             expired_groups: Vec::from_iter(core.router().expired_groups().map(text::of)),
             failing: core.services().failing(now),
             denials,
-            lossy_seconds,
+            losses,
             has_peer_with_disk: peers.iter().any(|it| core.mesh().has_disk(it.instance)),
             emptied: core.absences().emptied().iter().cloned().collect(),
             emptied_edges: core.emptied_edges(),
@@ -84,10 +91,12 @@ impl Sources {
         let queues = self.queues.into_iter();
         let queues = Vec::from_iter(queues.map(|it| describe(it, &shared.name, &names, self.now)));
         let links = peers.iter().filter_map(|it| {
+            let losses = self.losses.get(&it.instance).copied().unwrap_or_default();
             Some(Signal {
                 peer: (*names.get(&it.instance.0).filter(|_| it.up)?).into(),
                 pending_bytes: it.pending_bytes as u64,
-                lossy_seconds: self.lossy_seconds.get(&it.instance).copied().unwrap_or(0),
+                lossy_seconds: losses.seconds,
+                is_congested: losses.is_congested,
             })
         });
         let drain = match overview.node.state.as_str() {
@@ -102,6 +111,7 @@ impl Sources {
         let local = Local {
             refusals,
             drops: self.drops,
+            refused_queues: self.refused_queues,
             expired_groups: self.expired_groups,
             failing: self.failing,
             links: links.collect(),

@@ -414,8 +414,11 @@ fn copy_named(metrics: &Metrics, snapshot: &Snapshot) {
     let age = snapshot.ages.first().map_or(0.0, |it| it.1.as_secs_f64());
     metrics.set(&catalogue::TASKS_OLDEST, &[], age);
     metrics.clear(&catalogue::QUEUE_TASKS);
+    metrics.clear(&catalogue::WORKERS_BY_QUEUE);
     for queue in &snapshot.tasks {
         let name = text::of(&queue.name);
+        let workers = queue.workers.len() as f64;
+        metrics.set(&catalogue::WORKERS_BY_QUEUE, &[&name], workers);
         let states = [
             ("ready", queue.ready),
             ("delayed", queue.delayed),

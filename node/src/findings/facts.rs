@@ -44,6 +44,8 @@ pub(crate) struct Local {
     pub(crate) needs_replica: bool,
     /// The queues that have dropped tasks lately, why, and how many.
     pub(crate) drops: Vec<(String, DropReason, u64)>,
+    /// Some of the queues that it refuses, because it has too many.
+    pub(crate) refused_queues: Vec<String>,
     /// The prefixes that have lost their `keep` rule, and the time until their values are erased.
     pub(crate) values_without_rule: Vec<(String, Time)>,
     /// The queues of the groups whose absence has ended.
@@ -57,6 +59,8 @@ pub(crate) struct Signal {
     pub(crate) pending_bytes: u64,
     /// In how many of the last 30 seconds each of its two connections has lost packets, in sum.
     pub(crate) lossy_seconds: u32,
+    /// It has lost them while it sent as fast as it could.
+    pub(crate) is_congested: bool,
 }
 
 impl Facts<'_> {

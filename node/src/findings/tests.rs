@@ -296,6 +296,14 @@ fn acks_that_wait_for_a_replica_are_reported_even_at_a_new_node() {
 }
 
 #[test]
+fn exactly_the_critical_findings_of_a_node_page() {
+    for it in KINDS.iter().filter(|it| it.source == Source::Node) {
+        let pages = it.alert.severity == Severity::Page;
+        assert_eq!(pages, it.level == Level::Critical, "{}", it.name);
+    }
+}
+
+#[test]
 fn each_finding_has_its_own_name_a_remedy_an_alert_and_a_check() {
     assert_eq!(
         BTreeSet::from_iter(KINDS.iter().map(|it| it.name)).len(),

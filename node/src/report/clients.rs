@@ -93,6 +93,9 @@ pub struct Connection {
     pub queue_policy: String,
     /// Seconds since its queue became full; unset if no part of it is full.
     pub full_for_seconds: Option<f64>,
+    /// For how many seconds a subscriber has read none of its messages, from a minute on.
+    #[serde(default)]
+    pub stuck_for_seconds: Option<f64>,
     /// The parts of its queue: first the one for topics without a rule, then one for each queue
     /// rule that applied so far.
     #[serde(default)]

@@ -76,8 +76,8 @@ pub struct Overview {
     pub queued_bytes: u64,
     /// Publishers that are paused now (back-pressure).
     pub publishers_throttled: u32,
-    /// Subscribers whose queue is full, or dropped messages within the last minute; at most 10,
-    /// those with the most bytes first.
+    /// Subscribers that are stuck, or whose queue is full or dropped messages within the last
+    /// minute; at most 10, those with the most bytes first.
     pub slow: Vec<Connection>,
     /// The topics of this node's publishers, the busiest first; at most 20.
     pub topics: Vec<Topic>,

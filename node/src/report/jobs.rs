@@ -77,6 +77,15 @@ pub struct Queue {
     /// Whether that exceeds its `warn-after`.
     #[serde(default)]
     pub behind: bool,
+    /// Its `warn-after`, if a rule sets it. Tasks may then wait that long without workers.
+    #[serde(default)]
+    pub warn_after_seconds: Option<f64>,
+    /// For how many seconds its tasks have only failed, if that exceeds its `warn-after`.
+    #[serde(default)]
+    pub failing_for_seconds: Option<f64>,
+    /// The reason of the last of these failures.
+    #[serde(default)]
+    pub failing_reason: String,
     /// The workers that fail all their tasks, which other workers then do.
     #[serde(default)]
     pub broken_workers: Vec<Worker>,
@@ -158,6 +167,9 @@ pub struct RunningTask {
     pub id: String,
     /// How often it has failed.
     pub attempts: u8,
+    /// The reason of its last failure, if the owner knows it.
+    #[serde(default)]
+    pub reason: String,
     /// The node of its worker, unless the task waits for a lost worker to return.
     pub node: Option<String>,
     /// The worker's id in that node's `connections`.

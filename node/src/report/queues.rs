@@ -145,6 +145,9 @@ pub struct WaitingTask {
     pub id: String,
     /// How often it has failed.
     pub attempts: u8,
+    /// The reason of its last failure, if the owner knows it.
+    #[serde(default)]
+    pub reason: String,
     /// How long it is still held back.
     pub delay_seconds: f64,
     /// Its frames, as in [`DeadTask::frames`].

@@ -93,6 +93,8 @@ fn note(connection: &Connection) -> String {
         let since = age(part.full_for_seconds?);
         Some(format!("full for {since} ({}{rule})", part.policy))
     });
+    let stuck = connection.stuck_for_seconds;
+    let full = full.chain(stuck.map(|it| format!("stuck for {}", age(it))));
     let dropped = connection.seconds_since_drop;
     let dropped = dropped.map(|seconds| format!("last drop {} ago", age(seconds)));
     let held = connection.paused.then(|| "throttled".to_string());

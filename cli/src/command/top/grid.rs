@@ -346,8 +346,11 @@ fn clients(history: &History) -> Vec<Vec<Cell>> {
 fn note(client: &Connection) -> String {
     let full = client.full_for_seconds;
     let full = full.map(|seconds| format!("full {}", age(seconds)));
+    let stuck = client
+        .stuck_for_seconds
+        .map(|it| format!("stuck {}", age(it)));
     let held = client.paused.then(|| "throttled".to_string());
-    let notes: Vec<String> = full.into_iter().chain(held).collect();
+    let notes: Vec<String> = full.or(stuck).into_iter().chain(held).collect();
     notes.join(", ")
 }
 

@@ -203,8 +203,9 @@ fn work_queue() -> Table {
         key(
             "warn-after",
             time(WARN_AFTER),
-            "A task that has waited this long for a free worker is a [finding](monitoring.md). A \
-             delay does not count.",
+            "Tasks that have waited this long for a free worker, or have only failed, are a \
+             [finding](monitoring.md#alerts-for-work-queues). A delay does not count as a wait. \
+             If you set it, tasks may also wait this long without any worker.",
         ),
         key(
             "absence",

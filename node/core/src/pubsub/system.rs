@@ -6,13 +6,7 @@ use zmesh_zmtp::frames::{self, Item, Span};
 use super::DropReason;
 use super::subscribers::queue::Segment;
 use crate::names::{CURRENT_TOPIC, DENIED_TOPIC, TERM_TOPIC};
-
-/// Notifies a client that every member knows its subscription.
-pub(crate) const READY_TOPIC: &[u8] = b"$zmesh.ready";
-
-/// Reports to a client, at the position of the gap in its queue, how many messages were dropped
-/// there.
-pub(crate) const DROPPED_TOPIC: &[u8] = b"$zmesh.dropped";
+pub(crate) use crate::names::{DROPPED_TOPIC, READY_TOPIC};
 
 /// The prefix of event topics. The name of the event follows.
 pub(crate) const EVENT_TOPIC: &[u8] = b"$zmesh.event.";

@@ -6,7 +6,7 @@ use crate::mesh::{Time, mix};
 use crate::settings::JobRule;
 use crate::wire::queues::{FailureKind, Outcome, TaskId};
 
-/// The kind of a failure, and the text that a dead letter shows.
+/// The kind of a failure, and the text that operators see.
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) why: FailureKind,

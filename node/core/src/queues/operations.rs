@@ -66,6 +66,8 @@ pub struct WaitingTask {
     pub id: TaskId,
     /// How often it has failed.
     pub attempts: u8,
+    /// The reason of its last failure, if this owner knows it.
+    pub reason: Bytes,
     /// How long it is still held back.
     pub delay: Time,
     /// Its frames with their headers.
@@ -80,6 +82,8 @@ pub struct RunningTask {
     pub id: TaskId,
     /// How often it has failed.
     pub attempts: u8,
+    /// The reason of its last failure, if this owner knows it.
+    pub reason: Bytes,
     /// Its worker, unless the task waits for that to return.
     pub worker: Option<WorkerId>,
     /// How long it has been in flight.

@@ -108,8 +108,10 @@ pub struct QueueStats {
     pub is_stray: bool,
     /// For how long its oldest ready task has waited.
     pub oldest: Option<Time>,
-    /// The `warn-after` of its rule.
-    pub warn_after: Time,
+    /// The `warn-after` of its rule, if the rule sets it.
+    pub warn_after: Option<Time>,
+    /// Set if its tasks have only failed for its `warn-after`.
+    pub failing: Option<FailingTasks>,
     /// Since when all its tasks fail.
     pub outage_since: Option<Time>,
     /// Node and client of each worker, its credit, and the number of its tasks.
@@ -118,6 +120,15 @@ pub struct QueueStats {
     pub broken: Vec<WorkerId>,
     /// The outcomes of its tasks.
     pub counts: Counts,
+}
+
+/// The failures of a queue since a task was last done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FailingTasks {
+    /// The time since the first failure.
+    pub time: Time,
+    /// The reason of the last failure, if this owner knows it.
+    pub reason: Bytes,
 }
 
 /// A dead letter: a task that failed too often.
@@ -158,6 +169,11 @@ impl Queues {
     /// The queues that have dropped tasks for this reason lately, and how many.
     pub fn drops(&self, why: DropReason, now: Time) -> Vec<(Bytes, u64)> {
         self.context.drops.recent(why, now)
+    }
+
+    /// The queues that this node refuses, because it has too many.
+    pub fn refused(&self) -> impl Iterator<Item = &Bytes> {
+        self.owner.refused_queues()
     }
 
     /// One queue.

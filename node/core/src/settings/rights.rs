@@ -1,7 +1,8 @@
 //! The permissions of clients.
 
 use crate::names::{
-    CASUAL_TOPIC, CURRENT_TOPIC, DENIED_TOPIC, TERM_TOPIC, asks_for, is_name, is_reserved,
+    CASUAL_TOPIC, CURRENT_TOPIC, DENIED_TOPIC, DROPPED_TOPIC, READY_TOPIC, TERM_TOPIC, asks_for,
+    is_name, is_reserved,
 };
 
 /// How many bytes of a refused name are shown.
@@ -130,10 +131,11 @@ impl ClientRule {
     }
 
     /// The permitted part of a subscription, as prefixes. A subscription to everything does not
-    /// include system topics. Every client may subscribe to `$zmesh.denied` and to marks.
+    /// include system topics. Every client may subscribe to marks, and to reports of its own
+    /// denials and drops.
     pub fn narrowed(&self, asked: &[u8]) -> Vec<Vec<u8>> {
         if self.allows(Right::Subscribe, asked)
-            || [TERM_TOPIC, CURRENT_TOPIC, CASUAL_TOPIC].contains(&asked)
+            || [TERM_TOPIC, CURRENT_TOPIC, CASUAL_TOPIC, DROPPED_TOPIC].contains(&asked)
         {
             return vec![asked.to_vec()];
         }
@@ -150,6 +152,12 @@ impl ClientRule {
         // In sorted order, a prefix comes before those that begin with it.
         narrower.dedup_by(|later, earlier| later.starts_with(earlier));
         narrower
+    }
+
+    /// Whether a subscriber still gets messages, although the rule restricts this subscription.
+    /// `zmesh sub` asks for `$zmesh.ready` by itself, and works without it.
+    pub fn serves_subscriber(&self, asked: &[u8]) -> bool {
+        asked == READY_TOPIC || self.narrowed(asked).iter().any(|it| it != DENIED_TOPIC)
     }
 
     /// Whether the permissions of workers and group members differ between two rules.

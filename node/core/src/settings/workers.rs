@@ -14,7 +14,7 @@ pub const MAX_DEADLINE: Duration = Duration::from_secs(3600);
 /// The longest time that a worker may have for a task.
 pub const MAX_TASK_TIME: Duration = Duration::from_secs(24 * 3600);
 
-/// The highest `max-age`.
+/// The highest `max-age` and `warn-after`.
 pub const MAX_AGE: Duration = Duration::from_secs(366 * 24 * 3600);
 
 /// The default of `attempts`.
@@ -145,7 +145,7 @@ pub struct JobRule {
     pub max_retry_delay: Option<Duration>,
     /// For how long failures do not count while all tasks fail.
     pub outage: Option<Duration>,
-    /// A task that has waited this long for a free worker is a finding.
+    /// Tasks that have waited for a worker this long, or have only failed, are a finding.
     pub warn_after: Option<Duration>,
     /// A waiting task is dropped this long after it was first due.
     pub max_age: Option<Duration>,
@@ -154,6 +154,11 @@ pub struct JobRule {
 }
 
 impl JobRule {
+    /// Whether it has `outage = "0s"`, which says that workers routinely postpone tasks.
+    pub(crate) fn expects_postponing(&self) -> bool {
+        self.outage == Some(Duration::ZERO)
+    }
+
     /// Whether it sets the delays between attempts.
     pub(crate) fn has_delays(&self) -> bool {
         self.retry_delay.or(self.max_retry_delay).is_some()
@@ -179,10 +184,11 @@ impl JobRule {
             self.retry_delay,
             self.max_retry_delay,
             self.outage,
-            self.warn_after,
         ];
         if times.into_iter().flatten().any(|it| it > MAX_TASK_TIME) {
-            Some("time-limit, retry-delay, max-retry-delay, outage and warn-after are at most 24h")
+            Some("time-limit, retry-delay, max-retry-delay and outage are at most 24h")
+        } else if self.warn_after > Some(MAX_AGE) {
+            Some("warn-after is at most 366 days")
         } else if self.time_limit == Some(Duration::ZERO) {
             Some("a time-limit is longer than 0")
         } else if self.max_age.is_some_and(|it| it.is_zero() || it > MAX_AGE) {

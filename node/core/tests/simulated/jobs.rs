@@ -8,6 +8,7 @@ mod broken_workers;
 mod cancelling;
 mod control;
 mod crashes;
+mod failing;
 mod full_queues;
 mod isolation;
 mod leaving;

@@ -11,6 +11,7 @@ mod lifecycle;
 mod pulling;
 mod reading;
 mod receipts;
+mod stuck;
 mod tasks;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -31,6 +32,7 @@ use self::closing::Moving;
 use self::lifecycle::{report_disconnected, subscription};
 use self::pulling::Pulling;
 use self::receipts::Receipts;
+use self::stuck::Standstill;
 use self::tasks::Tasks;
 use super::adapter::{Export, Import};
 use super::listener::Shaken;
@@ -108,6 +110,7 @@ struct Session<'a> {
     /// Set for a plain requester.
     caller: Option<Caller>,
     arrivals: Arrivals,
+    standstill: Standstill,
     /// Set while the node is stopping: when a publisher that is still connected will be closed.
     close_at: Option<Instant>,
     /// Set while the node is stopping: how many messages a publisher had sent, and until when the
@@ -228,6 +231,7 @@ impl<'a> Session<'a> {
                 .is_caller()
                 .then(|| Caller::new(gives_receipts && info.socket_type == "REQ")),
             arrivals: Arrivals::default(),
+            standstill: Standstill::default(),
             close_at: None,
             last_message: None,
             moving: Moving::Never,

@@ -44,7 +44,8 @@ pub struct Denied {
     pub count: u64,
     /// The first distinct names, as text: at most `MOST_DENIED`.
     pub names: Vec<String>,
-    /// When it was last noted for a finding, and the rule of that time.
+    /// When it was last noted for a finding, and the name and the rule of that time.
     pub(crate) noted_at: Option<Time>,
+    pub(crate) noted_name: String,
     pub rule: Option<Arc<ClientRule>>,
 }

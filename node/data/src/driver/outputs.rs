@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use zmesh_core::core::Core;
+use zmesh_core::core::{ClientKind, Core};
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::names::TERM_TOPIC;
 use zmesh_core::output::{Output, Slow};
@@ -130,19 +130,26 @@ impl Driver {
         };
         let denied = client.denied.entry(right).or_default();
         denied.count += 1;
+        let shown = || text::of(&name[..name.len().min(SHOWN_BYTES)]);
         if denied.names.len() < MOST_DENIED {
-            let name = text::of(&name[..name.len().min(SHOWN_BYTES)]);
+            let name = shown();
             if !denied.names.contains(&name) {
                 denied.names.push(name);
             }
         }
+        let still_works = client.kind == ClientKind::Subscriber
+            && client
+                .rule
+                .as_ref()
+                .is_some_and(|it| it.serves_subscriber(name));
         // A publisher can be denied a million times a second.
-        if denied
+        let is_due = denied
             .noted_at
-            .is_none_or(|at| self.now() >= at + NOTE_DENIAL_EVERY)
-        {
+            .is_none_or(|at| self.now() >= at + NOTE_DENIAL_EVERY);
+        if is_due && !still_works {
             (denied.noted_at, denied.rule) = (Some(self.now()), client.rule.clone());
-            let refusal = Refusal::denied(right, &denied.names[0], client.peer);
+            denied.noted_name = shown();
+            let refusal = Refusal::denied(right, &denied.noted_name, client.peer);
             self.events.refusals().note(refusal, Instant::now());
         }
         if denied.count == 1 {

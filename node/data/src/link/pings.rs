@@ -5,10 +5,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::driver::Losses;
 use crate::zmtp::host::Packets;
 
 /// A link may lose one in so many packets. TCP causes some losses itself, to find the bandwidth.
 const TOLERATED: u64 = 100;
+
+/// A link that has a backlog, and still sends so many packets between two PINGs, fills its line.
+/// With BBR, it then causes far more losses. A broken line lets fewer packets through.
+const BULK_PACKETS: u32 = 50;
 
 /// How many PINGs are remembered.
 const REMEMBERED: usize = 30;
@@ -23,7 +28,7 @@ pub(super) struct Pings {
     last: Option<Duration>,
     /// The packets between each of the last ones and the next. So a short break is one entry.
     recent: VecDeque<Packets>,
-    lossy: u32,
+    losses: Losses,
 }
 
 impl Pings {
@@ -39,11 +44,17 @@ impl Pings {
         self.recent.push_front(Packets {
             sent: packets.sent.wrapping_sub(before.sent),
             resent: u32::try_from(resent).unwrap_or(0),
+            has_backlog: packets.has_backlog || before.has_backlog,
         });
         let sum = |of: fn(&Packets) -> u32| self.recent.iter().map(of).map(u64::from).sum::<u64>();
-        self.lossy = match sum(|it| it.resent) * TOLERATED > sum(|it| it.sent) {
-            true => self.recent.iter().filter(|it| it.resent > 0).count() as u32,
-            false => 0,
+        let resent = sum(|it| it.resent);
+        let in_bulk = sum(|it| it.resent * u32::from(it.has_backlog && it.sent >= BULK_PACKETS));
+        self.losses = match resent * TOLERATED > sum(|it| it.sent) {
+            true => Losses {
+                seconds: self.recent.iter().filter(|it| it.resent > 0).count() as u32,
+                is_congested: 2 * in_bulk > resent,
+            },
+            false => Losses::default(),
         };
     }
 
@@ -59,9 +70,9 @@ impl Pings {
         self.last
     }
 
-    /// After how many of the recent ones the link has lost packets; 0 if it has lost few in all.
-    pub(super) fn lossy(&self) -> u32 {
-        self.lossy
+    /// The recent losses; none if the link has lost few packets in all.
+    pub(super) fn losses(&self) -> Losses {
+        self.losses
     }
 }
 
@@ -78,12 +89,30 @@ mod tests {
                 pings.note_ping(packets, now);
                 pings.note_pong(now);
             }
-            pings.lossy()
+            pings.losses().seconds
         };
         assert_eq!(lossy_after(30, 1000, 5), 0, "a full link");
         assert_eq!(lossy_after(30, 1000, 30), 30);
         assert_eq!(lossy_after(30, 3, 0), 0);
         assert_eq!(lossy_after(1, 20, 10), 1, "a short break");
         assert_eq!(lossy_after(5, 3, 1), 6);
+    }
+
+    #[test]
+    fn only_a_link_that_sends_much_and_has_a_backlog_is_congested() {
+        let is_congested = |(sent, has_backlog)| {
+            let (mut pings, resent) = (Pings::default(), sent / 10);
+            pings.note_ping(
+                Packets {
+                    sent,
+                    resent,
+                    has_backlog,
+                },
+                Instant::now(),
+            );
+            pings.losses().is_congested
+        };
+        let links = [(1000, true), (1000, false), (20, true)];
+        assert_eq!(links.map(is_congested), [true, false, false]);
     }
 }

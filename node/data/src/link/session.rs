@@ -308,7 +308,7 @@ impl<'a> Link<'a> {
                         self.driver.note_answer(peer, handle.received_at.get());
                     }
                     handle.rtt.set(self.pings.last());
-                    handle.lossy_seconds.set(self.pings.lossy());
+                    handle.losses.set(self.pings.losses());
                     self.hand_over(peer, side)?;
                 }
             }

@@ -135,6 +135,7 @@ pub const METRICS: &[Metric] = &[
     TASKS_ENDED,
     TASKS,
     QUEUE_TASKS,
+    WORKERS_BY_QUEUE,
     QUEUE_USAGE,
     QUEUES_USAGE,
     QUEUE_OLDEST,

@@ -24,6 +24,8 @@ pub(crate) struct Packets {
     pub(crate) sent: u32,
     /// Without those that turned out to be needless, as after a late ack of a busy host.
     pub(crate) resent: u32,
+    /// Data wait in the system, because the line takes no more.
+    pub(crate) has_backlog: bool,
 }
 
 /// Linux tells them since version 4.19.
@@ -137,6 +139,7 @@ mod linux {
             Some(Packets {
                 sent: self.number(SEGMENTS_OUT)?,
                 resent: self.number(ALL_RETRANSMITS)?.wrapping_sub(needless),
+                has_backlog: self.number(BYTES_NOT_SENT)? > 0,
             })
         }
 

@@ -74,8 +74,8 @@ pub(super) async fn endpoints(State(shared): Asked) -> Answer {
     Ok(Json(report::Endpoints { endpoints }).into_response())
 }
 
-/// Subscribers whose queue is full now, or dropped something lately; those with the most bytes
-/// first.
+/// Subscribers that are stuck, or whose queue is full or dropped something lately; those with the
+/// most bytes first.
 pub(super) fn slow_connections(driver: &Driver) -> Vec<report::Connection> {
     let now = driver.now();
     let clients = driver.clients.borrow();
@@ -84,7 +84,8 @@ pub(super) fn slow_connections(driver: &Driver) -> Vec<report::Connection> {
         let stats = driver.read(|core| core.router().client_stats(*id))?;
         let drops = stats.lanes.iter().filter_map(|lane| lane.dropped_at);
         let slow = stats.full_since.is_some() || drops.max().as_ref().is_some_and(lately);
-        slow.then(|| describe(driver, *id, info, &stats))
+        let is_stuck = info.handle.stuck_since.get().is_some();
+        (slow || is_stuck).then(|| describe(driver, *id, info, &stats))
     });
     let mut slow: Vec<report::Connection> = slow.collect();
     slow.sort_by_key(|connection| std::cmp::Reverse(connection.queue_bytes));
@@ -190,6 +191,7 @@ fn describe(
         queue_bytes: stats.queue_bytes as u64 + outbound.waiting.bytes,
         queue_policy: lanes.first().map_or("", |lane| lane.policy.name()).into(),
         full_for_seconds: ago(stats.full_since),
+        stuck_for_seconds: ago(info.handle.stuck_since.get()),
         queue: lanes.iter().map(|lane| part(lane, now)).collect(),
         unwritten_messages: unwritten.messages,
         unwritten_bytes: unwritten.bytes,

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::queues::QueueStats;
+use zmesh_core::settings::WARN_AFTER;
 use zmesh_core::text;
 
 use super::elsewhere::{ask_all, with_query};
@@ -125,6 +126,7 @@ pub(in crate::control) fn describe(
     let broken = queue.workers.iter();
     let broken = broken.filter(|it| queue.broken.contains(&(it.0, it.1)));
     let (uncopied, oldest) = (queue.unreplicated_since, queue.oldest);
+    let failing = queue.failing.as_ref();
     report::Queue {
         name: text::of(&queue.name),
         owner: owner.into(),
@@ -136,7 +138,10 @@ pub(in crate::control) fn describe(
         full: queue.is_full,
         stray: queue.is_stray,
         oldest_seconds: oldest.map(|it| it.as_secs_f64()),
-        behind: oldest > Some(queue.warn_after),
+        behind: oldest > Some(queue.warn_after.unwrap_or(WARN_AFTER)),
+        warn_after_seconds: queue.warn_after.map(|it| it.as_secs_f64()),
+        failing_for_seconds: failing.map(|it| it.time.as_secs_f64()),
+        failing_reason: String::from_utf8_lossy(failing.map_or(&[], |it| &it.reason)).into(),
         outage_for_seconds: queue
             .outage_since
             .map(|at| now.saturating_sub(at).as_secs_f64()),

@@ -329,7 +329,7 @@ impl Listed for Client {
     fn problems(&self) -> (bool, bool) {
         let it = &self.connection;
         (
-            it.full_for_seconds.is_some(),
+            it.full_for_seconds.or(it.stuck_for_seconds).is_some(),
             it.paused || it.dropped_messages > 0,
         )
     }

@@ -254,8 +254,9 @@ export const clock = (ms) => new Date(ms).toTimeString().slice(0, 8);
 
 /// Describes why a subscriber is slow.
 export function slowness(client) {
-  const { full_for_seconds: full, seconds_since_drop: drop } = client;
+  const { full_for_seconds: full, stuck_for_seconds: stuck, seconds_since_drop: drop } = client;
   if (full !== null && full !== undefined) return `! full for ${seconds(full)}`;
+  if (stuck) return `! stuck for ${seconds(stuck)}`;
   if (drop !== null && drop !== undefined) return `dropped ${seconds(drop)} ago`;
   return "";
 }

@@ -13,6 +13,8 @@ const LISTED = 100;
 /// Older nodes send only the frames as text.
 const taskCell = (it) => ({ ...payload(it.payload?.length ? it.payload : it.frames, it.truncated), title: it.id });
 
+const reasonCell = (it) => (it.reason ? payload([it.reason]) : "");
+
 /// A table with a heading that counts its rows. An empty one is hidden.
 class Listing {
   constructor(id, title, headings, ...buttons) {
@@ -64,10 +66,10 @@ export class QueuePage {
     const retry = this.action("Retry all", "POST", "dead-tasks", "retried");
     this.purge = this.action("Purge", "DELETE", "tasks", "purged", {}, `Remove all waiting and delayed tasks of ${name}?`);
     this.dead = new Listing("dead", "Dead letters", ["Payload", "Reason", ">Failures", "Actions"], retry);
-    this.waiting = new Listing("waiting", "Waiting tasks", ["Payload", ">Failures", ">Due in"]);
+    this.waiting = new Listing("waiting", "Waiting tasks", ["Payload", ">Failures", ">Due in", "Last failure"]);
     this.workers = new Workers();
-    this.running = new Listing("running", "Tasks in flight", ["Payload", "Worker", ">Failures", ">In flight for"]);
-    this.delayed = new Listing("delayed", "Delayed tasks", ["Payload", ">Failures", ">Due in"]);
+    this.running = new Listing("running", "Tasks in flight", ["Payload", "Worker", ">Failures", ">In flight for", "Last failure"]);
+    this.delayed = new Listing("delayed", "Delayed tasks", ["Payload", ">Failures", ">Due in", "Last failure"]);
     this.state = make("p", { id: "queue-state" });
     this.toggle = acting(button("Pause", () => this.pauseOrResume()));
     const lists = [this.dead, this.running, this.waiting, this.delayed, this.workers].map((it) => it.element);
@@ -140,7 +142,12 @@ export class QueuePage {
       right(it.attempts),
       { text: it.id, make: () => this.deadActions(it.id) },
     ]);
-    const due = (it) => [taskCell(it), right(it.attempts), right(it.delay_seconds ? seconds(it.delay_seconds) : "now")];
+    const due = (it) => [
+      taskCell(it),
+      right(it.attempts),
+      right(it.delay_seconds ? seconds(it.delay_seconds) : "now"),
+      reasonCell(it),
+    ];
     // An older owner lists delayed tasks among the waiting ones.
     const delayedIds = new Set(delayed.tasks.map((it) => it.id));
     this.waiting.show(waiting.tasks.filter((it) => !delayedIds.has(it.id)), sum("ready"), (it) => it.id, due);
@@ -150,6 +157,7 @@ export class QueuePage {
       it.node ? linkCell("client", clientName(it.node, it.worker)) : "lost",
       right(it.attempts),
       right(seconds(it.age_seconds)),
+      reasonCell(it),
     ]);
     this.workers.list(parts.flatMap((it) => it.workers));
   }

@@ -12,7 +12,7 @@ const SERVICES = [
 ];
 
 const QUEUES = [
-  "Queue", ">Waiting", ">Oldest", "Workers", ">In flight", ">Done/s", ">Dead letters", "Owner", "Replica",
+  "Queue", ">Waiting", ">Oldest", "Workers", ">In flight", ">Delayed", ">Done/s", ">Dead letters", "Owner", "Replica",
 ];
 
 /// Workers with their nodes: `3: node1, node2 ×2`.
@@ -106,6 +106,7 @@ export class Work {
       right(age(it.oldest_seconds)),
       workersCell(it.staff),
       right(count(it.given)),
+      right(count(it.delayed)),
       right(count(rate)),
       right(count(it.dead)),
       { text: it.owner, make: () => draw.nodeLink(it.owner) },

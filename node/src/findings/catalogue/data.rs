@@ -37,7 +37,7 @@ pub const DATA_MISSING: Kind = Kind::new("data_missing", Critical, "copies")
     )
     .pages("ZmeshDataMissing", 60)
     // The smaller side of each network partition lacks data. ZmeshViewsDisagree pages for that.
-    .unless("on (cluster, edge) zmesh:views > 1");
+    .unless("on (job, cluster, edge) zmesh:views > 1");
 pub const DATA_AT_RISK: Kind = Kind::new("data_at_risk", Warning, "copies")
     .about(About::Mesh)
     .says(

@@ -4,14 +4,14 @@ use crate::findings::Level::{Critical, Minor, Warning};
 use crate::findings::{About, Kind};
 
 /// A member that Prometheus reaches is cut off, not dead. ZmeshViewsDisagree pages for that.
-const SCRAPED: &str = "on (cluster, edge, subject) label_replace(zmesh:node_info and on (cluster, \
-    node, instance) zmesh_ready == 1, \"subject\", \"$1\", \"node\", \"(.+)\")";
+const SCRAPED: &str = "on (job, cluster, edge, subject) label_replace(zmesh:node_info and on \
+    (job, cluster, node, instance) zmesh_ready == 1, \"subject\", \"$1\", \"node\", \"(.+)\")";
 
 /// If Prometheus also scrapes the rest of the mesh, ZmeshViewsDisagree pages.
-pub(super) const SPLIT: &str = "on (cluster) zmesh:views > 1";
+pub(super) const SPLIT: &str = "on (job, cluster) zmesh:views > 1";
 
 /// ZmeshDiskFails pages for the node itself.
-const FAILING_DISK: &str = "on (cluster, subject) label_replace(\
+const FAILING_DISK: &str = "on (job, cluster, subject) label_replace(\
     zmesh_finding{finding=\"disk_failing\"} > 0, \"subject\", \"$1\", \"node\", \"(.+)\")";
 
 pub const NODE_SILENT: Kind = Kind::new("node_silent", Critical, "answers")
@@ -82,7 +82,7 @@ pub const MEMBER_UNREACHABLE: Kind = Kind::new("member_unreachable", Critical, "
         "The links of a member fail",
         "open the link ports in the firewall, and check its --bind, --advertise and MTU",
     )
-    .ticket("ZmeshStandby", 60)
+    .pages("ZmeshStandby", 60)
     .reason("unreachable");
 pub const MEMBER_DISK_FAILING: Kind = Kind::new("member_disk_failing", Critical, "members")
     .about(About::Member)
@@ -90,7 +90,7 @@ pub const MEMBER_DISK_FAILING: Kind = Kind::new("member_disk_failing", Critical,
         "A member owns no data, because its disk fails",
         "free some space, or repair the disk",
     )
-    .ticket("ZmeshStandby", 60)
+    .pages("ZmeshStandby", 60)
     .reason("disk_failing")
     .unless(FAILING_DISK);
 pub const MEMBER_FLAPPING: Kind = Kind::new("member_flapping", Warning, "members")
@@ -120,7 +120,7 @@ pub const LINK_DOWN: Kind = Kind::new("link_down", Critical, "links")
         "A node has no link to a live member",
         "`zmesh doctor` tests the addresses; if they work, read the logs of both nodes",
     )
-    .ticket("ZmeshLinkDown", 60);
+    .pages("ZmeshLinkDown", 60);
 pub const LINK_RELAYED: Kind = Kind::new("link_relayed", Warning, "links")
     .says(
         "A node reaches a member only through another",
@@ -138,6 +138,6 @@ pub const LINK_LOSSY: Kind = Kind::new("link_lossy", Minor, "links")
     .about(About::Member)
     .says(
         "The links of a member lose packets",
-        "look at its network interface, its cable and its route",
+        "unless its line is full, look at its network interface, its cable and its route",
     )
     .ticket("ZmeshLinkLossy", 120);

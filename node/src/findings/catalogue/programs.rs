@@ -3,8 +3,10 @@
 use crate::findings::Level::{Critical, Minor, Warning};
 use crate::findings::{About, Kind};
 
-/// Another node may know more about the same service.
-const DOWN: &str = "on (cluster, subject) zmesh_finding{finding=\"service_down\"} > 0";
+/// Another node may know more about the same service. The failures of an outage stay in the rate
+/// for a while, and have had their page.
+const DOWN: &str = "on (job, cluster, subject) (zmesh_finding{finding=\"service_down\"} > 0 or \
+    last_over_time(ALERTS{alertname=\"ZmeshServiceDown\", alertstate=\"firing\"}[5m]))";
 
 pub const MAX_CONNECTIONS: Kind = Kind::new("max_connections", Warning, "node")
     .says(

@@ -1,19 +1,26 @@
 //! The findings about work queues and groups.
 
-use crate::findings::Level::{Minor, Warning};
+use crate::findings::Level::{Critical, Minor, Warning};
 use crate::findings::{About, Kind};
 
 pub const QUEUE_PAUSED: Kind = Kind::new("queue_paused", Warning, "workers")
     .about(About::Queue)
     .says("A work queue is paused", "`zmesh queue resume` ends that")
     .ticket("ZmeshQueuePaused", 3600);
-pub const QUEUE_OUTAGE: Kind = Kind::new("queue_outage", Warning, "workers")
+pub const QUEUE_OUTAGE: Kind = Kind::new("queue_outage", Critical, "workers")
     .about(About::Queue)
     .says(
         "All tasks of a work queue fail",
         "repair its workers before its `outage` ends, or pause the queue",
     )
     .pages("ZmeshQueueOutage", 60);
+pub const QUEUE_FAILING: Kind = Kind::new("queue_failing", Warning, "workers")
+    .about(About::Queue)
+    .says(
+        "The tasks of a work queue keep failing, and none is done",
+        "`zmesh queue tasks QUEUE` shows why; repair the workers, or let them reject bad tasks",
+    )
+    .ticket("ZmeshQueueFailing", 60);
 pub const WORKER_BROKEN: Kind = Kind::new("worker_broken", Warning, "workers")
     .about(About::Queue)
     .says(
@@ -25,7 +32,7 @@ pub const QUEUE_WITHOUT_WORKERS: Kind = Kind::new("queue_without_workers", Warni
     .about(About::Queue)
     .says(
         "Tasks wait in a work queue without workers",
-        "start its workers, or correct the queue's name",
+        "start its workers, or correct the queue's name; for a worker from cron, set `warn-after`",
     )
     .ticket("ZmeshTasksUnattended", 60);
 pub const GROUP_EXPIRED: Kind = Kind::new("group_expired", Warning, "workers")
@@ -42,7 +49,7 @@ pub const QUEUE_WITHOUT_REPLICA: Kind = Kind::new("queue_without_replica", Warni
         "check the link to the replica's node, and stop the owner only with a drain",
     )
     .ticket("ZmeshQueueWithoutCopy", 0);
-pub const QUEUE_FULL: Kind = Kind::new("queue_full", Minor, "workers")
+pub const QUEUE_FULL: Kind = Kind::new("queue_full", Warning, "workers")
     .about(About::Queue)
     .says(
         "A work queue is full",

@@ -43,6 +43,10 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
 
 /// If most of its links are lossy, the node itself is the cause. Otherwise their other ends are.
 fn lossy(name: &str, links: &[Signal]) -> Vec<Finding> {
+    // A full line drops the packets of all links that share it. A backlog shows if that does harm.
+    if links.iter().any(|it| it.is_congested) {
+        return Vec::new();
+    }
     let with = |seconds| links.iter().filter(move |it| it.lossy_seconds >= seconds);
     let suspicious = with(SUSPICIOUS_SECONDS).count();
     if with(LOSSY_SECONDS).count() > 0 && suspicious > 1 && 2 * suspicious > links.len() {
@@ -76,5 +80,15 @@ mod tests {
         assert_eq!(blamed(&[1, 9]), "p1");
         assert_eq!(blamed(&[3, 9]), "me");
         assert_eq!(blamed(&[0, 0, 9, 9]), "p2 p3");
+    }
+
+    #[test]
+    fn nobody_is_blamed_while_the_node_fills_its_line() {
+        let links = [true, false].map(|is_congested| Signal {
+            lossy_seconds: 30,
+            is_congested,
+            ..Signal::default()
+        });
+        assert!(lossy("me", &links).is_empty());
     }
 }

@@ -91,12 +91,15 @@ fn duplicate(node: &str, refusals: &[Refusal]) -> Option<Finding> {
 
 fn slow(overview: &Overview) -> Option<Finding> {
     let (worst, name) = (overview.slow.first()?, &overview.node.name);
+    let stuck = worst.stuck_for_seconds.map(duration);
+    let stuck = stuck.map(|it| format!(", nothing read for {it}"));
     let text = format!(
-        "{} at {name}, first {} ({} queued, {} dropped)",
+        "{} at {name}, first {} ({} queued, {} dropped{})",
         counted(overview.slow.len() as u64, "slow subscriber"),
         worst.peer,
         bytes(worst.queue_bytes),
-        thousands(worst.dropped_messages)
+        thousands(worst.dropped_messages),
+        stuck.unwrap_or_default()
     );
     Some(SUBSCRIBER_SLOW.found(name, text))
 }

@@ -26,9 +26,12 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     // Their names are payloads, and would hide the other findings.
     for queue in facts.queues.iter().filter(|it| !(has_many && it.stray)) {
         found.extend(workers(queue, is_outbox(facts, queue)));
+        found.extend(failing(queue).filter(|_| !is_outbox(facts, queue)));
         found.extend(broken_workers(queue));
         found.extend(of_content(facts, queue));
     }
+    let refused = facts.local.refused_queues.iter();
+    found.extend(refused.map(|queue| without_slot(name, queue)));
     found.extend(facts.local.drops.iter().map(dropped));
     found.extend(facts.local.expired_groups.iter().map(|name| {
         let text = format!("{name} misses messages: no member has returned in time");
@@ -68,6 +71,10 @@ fn workers(queue: &Queue, is_outbox: bool) -> Option<Finding> {
         let text = format!("all tasks of {name} have failed for {}", duration(seconds));
         QUEUE_OUTAGE.found(name, text)
     } else if queue.ready > 0 && queue.staff.workers == 0 {
+        // The operator expects such a wait, as for a worker from cron.
+        if queue.warn_after_seconds.is_some() && !queue.behind {
+            return None;
+        }
         let tasks = tasks(queue.ready, "waits", "wait");
         let text = format!("{tasks} in {name}, which has no workers");
         let finding = QUEUE_WITHOUT_WORKERS.found(name, text);
@@ -84,6 +91,24 @@ fn workers(queue: &Queue, is_outbox: bool) -> Option<Finding> {
         );
         QUEUE_BEHIND.found(name, text)
     })
+}
+
+fn failing(queue: &Queue) -> Option<Finding> {
+    if queue.paused || queue.outage_for_seconds.is_some() {
+        return None;
+    }
+    let (name, time) = (&queue.name, duration(queue.failing_for_seconds?));
+    let mut text = format!("the tasks of {name} have only failed for {time}");
+    if !queue.failing_reason.is_empty() {
+        text += &format!(" ({})", queue.failing_reason);
+    }
+    Some(QUEUE_FAILING.found(name, text))
+}
+
+fn without_slot(node: &str, queue: &str) -> Finding {
+    let text = format!("queue {queue} takes no tasks, because {node} has too many queues");
+    let remedy = "remove unused queues with `zmesh queue delete QUEUE`, or add a node";
+    QUEUE_FULL.found(queue, text).advise(remedy)
 }
 
 fn broken_workers(queue: &Queue) -> Option<Finding> {
@@ -143,4 +168,50 @@ fn of_content(facts: Facts, queue: &Queue) -> impl Iterator<Item = Finding> {
         DEAD_LETTERS.found(name, format!("{letters} in {name}"))
     });
     [late, full, dead].into_iter().flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::findings::{Level, Local};
+
+    fn found(queues: &[Queue], local: &Local) -> Vec<Finding> {
+        findings(Facts {
+            overview: &Default::default(),
+            members: &[],
+            differences: &[],
+            edges: &Default::default(),
+            queues,
+            local,
+        })
+    }
+
+    #[test]
+    fn tasks_may_wait_without_workers_only_for_a_warn_after_that_is_set() {
+        let count = |(warn_after_seconds, behind)| {
+            let queue = Queue {
+                ready: 1,
+                warn_after_seconds,
+                behind,
+                ..Queue::default()
+            };
+            found(&[queue], &Local::default()).len()
+        };
+        let queues = [(None, false), (Some(9.0), false), (Some(9.0), true)];
+        assert_eq!(queues.map(count), [1, 0, 1]);
+    }
+
+    #[test]
+    fn a_queue_that_refuses_pushes_is_a_warning() {
+        let full = Queue {
+            full: true,
+            ..Queue::default()
+        };
+        let local = Local {
+            refused_queues: vec!["new".into()],
+            ..Local::default()
+        };
+        let levels = found(&[full], &local).into_iter().map(|it| it.level);
+        assert_eq!(Vec::from_iter(levels), [Level::Warning; 2]);
+    }
 }

@@ -19,7 +19,7 @@ pub(super) fn waiting_table(report: &WaitingTasks) -> String {
             task.id.clone(),
             task.attempts.to_string(),
             due.unwrap_or("-".into()),
-            preview(&task.frames, task.truncated, task.bytes),
+            preview(&task.frames, task.truncated, task.bytes) + &last_failure(&task.reason),
         ]);
     }
     let text = match report.tasks.is_empty() {
@@ -72,7 +72,7 @@ pub(super) fn running_table(report: &RunningTasks) -> String {
             task.attempts.to_string(),
             output::age(task.age_seconds),
             worker.map_or("awaited".into(), |(id, node)| format!("{id} at {node}")),
-            preview(&task.frames, task.truncated, task.bytes),
+            preview(&task.frames, task.truncated, task.bytes) + &last_failure(&task.reason),
         ]);
     }
     let text = match report.tasks.is_empty() {
@@ -80,6 +80,14 @@ pub(super) fn running_table(report: &RunningTasks) -> String {
         false => table.to_string(),
     };
     text + &missing(&report.silent, "tasks")
+}
+
+/// Few tasks have a reason, so it gets no column.
+fn last_failure(reason: &str) -> String {
+    match reason {
+        "" => String::new(),
+        _ => format!("  (last failure: {})", printable(reason)),
+    }
 }
 
 fn preview(frames: &[String], is_cut: bool, bytes: u64) -> String {

@@ -52,7 +52,7 @@ pub(in crate::queues) struct Store {
     topics: Option<Box<Topics>>,
     /// They have the tasks up to this position.
     indexed: Order,
-    /// Dead letters often have the same reason, and then share it.
+    /// Failed tasks often have the same reason, and then share it.
     last_reason: Bytes,
     /// The tasks that it has had since it was last empty or handed some off.
     held: Held,
@@ -244,20 +244,31 @@ impl Store {
         self.notes.add(id, note, now);
         // The index of a ready task depends on `tried`.
         if task.state() != State::Ready && matches!(note, Note::Suspect | Note::Reason(_)) {
-            let tried = task.tried.get_or_insert_default();
+            task.tried.get_or_insert_default();
             if let Note::Reason(reason) = note {
-                if *reason != self.last_reason {
-                    self.last_reason = compact(reason);
-                }
-                tried.reason = self.last_reason.clone();
+                self.set_reason(id, reason);
             }
+        }
+    }
+
+    /// Sets why a task that a worker has tried has last failed.
+    pub(in crate::queues) fn set_reason(&mut self, id: TaskId, reason: &Bytes) {
+        if let Some(tried) = self.tasks.get_mut(id).and_then(|it| it.tried.as_mut()) {
+            if *reason != self.last_reason {
+                self.last_reason = compact(reason);
+            }
+            tried.reason = self.last_reason.clone();
         }
     }
 
     /// The notes of a task, for another copy.
     pub(super) fn export_notes(&self, id: TaskId, now: Time) -> impl Iterator<Item = Note> {
-        let dead = self.get(id).filter(|it| it.state() == State::Dead);
-        let reason = dead.map(|it| Note::Reason(it.reason()));
+        let awaits_retry =
+            |it: &Task| !it.reason().is_empty() && self.notes.of(id).due_at.is_some();
+        let failed = self
+            .get(id)
+            .filter(|it| it.state() == State::Dead || awaits_retry(it));
+        let reason = failed.map(|it| Note::Reason(it.reason()));
         self.notes.export(id, now).chain(reason)
     }
 

@@ -39,7 +39,7 @@ pub(in crate::queues) struct Tried {
     pub(super) by: SmallVec<[WorkerId; 1]>,
     /// When the first of them failed.
     pub(in crate::queues) since: Time,
-    /// Why it is a dead letter.
+    /// Why the task has last failed.
     pub(super) reason: Bytes,
 }
 
@@ -181,7 +181,7 @@ impl Task {
         self.tried.as_ref().map_or(&[], |tried| &tried.by)
     }
 
-    /// Why it is a dead letter.
+    /// Why the task has last failed.
     pub(in crate::queues) fn reason(&self) -> Bytes {
         let tried = self.tried.as_ref();
         tried.map(|tried| tried.reason.clone()).unwrap_or_default()

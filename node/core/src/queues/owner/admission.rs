@@ -63,6 +63,10 @@ impl Admission {
         self.refused.len()
     }
 
+    pub(super) fn refused_queues(&self) -> impl Iterator<Item = &Bytes> {
+        self.refused.keys()
+    }
+
     /// The number of stray queues.
     pub(super) fn strays(&self) -> usize {
         self.strays.len()

@@ -185,6 +185,12 @@ impl QueueOwner {
         queues
     }
 
+    /// The queues that wait for a slot.
+    pub(in crate::queues) fn refused_queues(&self) -> impl Iterator<Item = &Bytes> {
+        let refused = self.admission.refused_queues();
+        refused.filter(|it| self.queues.get_active(it).is_none())
+    }
+
     /// One queue.
     pub(in crate::queues) fn queue(&self, context: &Context, name: &[u8]) -> Option<QueueStats> {
         Some(self.stats_of(context, self.queues.get_active(name)?))

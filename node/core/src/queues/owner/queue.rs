@@ -14,6 +14,7 @@ mod commits;
 mod consumers;
 mod dead_letters;
 mod delivery;
+mod failing;
 mod feed;
 mod handoff;
 mod marks;
@@ -267,8 +268,8 @@ impl OwnedQueue {
         self.consumers.take_from(&by, &tasks);
         let (store, workers) = (self.copy.states(), self.consumers.pool_mut());
         workers.note_done(&by, store, &tasks);
-        let outage = self.redelivery.outage_mut();
-        outage.note_done(store, workers, &tasks, context.now);
+        self.redelivery
+            .note_done(store, workers, &tasks, context.now);
         for id in &tasks {
             if let Some(state) = self.store().state(*id) {
                 self.consumers.release(*id, state);

@@ -82,7 +82,7 @@ pub enum Note {
     Progress(Option<u8>),
     /// A worker has crashed with it, so workers get it alone.
     Suspect,
-    /// Why it is a dead letter.
+    /// Why it has last failed, for a dead letter or a delayed retry.
     Reason(#[bincode(with_serde)] Bytes),
     /// The lowest redelivery mark that no worker has.
     FreeMark(u8),

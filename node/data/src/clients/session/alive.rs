@@ -61,6 +61,7 @@ impl Session<'_> {
         if self.arrivals.is_waiting() {
             self.check_arrivals();
         }
+        self.check_standstill();
         self.ping_if_idle();
         if !reading || self.half_closed() || !self.is_awaited() || self.may_be_behind() {
             self.pulse.heard();

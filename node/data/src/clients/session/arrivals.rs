@@ -93,6 +93,10 @@ impl Arrivals {
         self.spans.drain(..count);
     }
 
+    pub(super) fn arrived(&self) -> u64 {
+        self.arrived
+    }
+
     pub(super) fn is_waiting(&self) -> bool {
         !self.spans.is_empty()
     }

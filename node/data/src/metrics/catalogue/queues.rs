@@ -39,6 +39,11 @@ pub const QUEUE_TASKS: Metric = gauge(
     "Tasks of each of the node's twenty busiest queues, by state. The queue of a group is \
      $group.NAME PREFIX.",
 );
+pub const WORKERS_BY_QUEUE: Metric = gauge(
+    "zmesh_work_queue_workers",
+    &["queue"],
+    "Workers of each of the node's twenty busiest queues.",
+);
 pub const QUEUE_USAGE: Metric = gauge(
     "zmesh_work_queue_usage_ratio",
     &["queue"],

@@ -98,6 +98,7 @@ async fn waiting_at(shared: &Shared, query: &ListQuery) -> Option<report::Waitin
         report::WaitingTask {
             id: task.id.shown(0),
             attempts: task.attempts,
+            reason: String::from_utf8_lossy(&task.reason).into(),
             delay_seconds: task.delay.as_secs_f64(),
             frames: preview.frames,
             payload: preview.payload,
@@ -153,6 +154,7 @@ async fn running_at(shared: &Shared, query: &ListQuery) -> Option<report::Runnin
         report::RunningTask {
             id: task.id.shown(0),
             attempts: task.attempts,
+            reason: String::from_utf8_lossy(&task.reason).into(),
             node: task.worker.map(|(node, _)| name_in(&names, node)),
             worker: task.worker.map(|(_, client)| client.0.into()),
             age_seconds: task.age.as_secs_f64(),

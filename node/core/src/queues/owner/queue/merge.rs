@@ -100,6 +100,9 @@ fn take_over_all(
             task,
             holders.get(&task.id).copied(),
         );
+        if failures(task.attempt) > 0 {
+            redelivery.inherit(context, copy, task.id);
+        }
     }
 }
 

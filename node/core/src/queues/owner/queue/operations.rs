@@ -107,6 +107,7 @@ pub(in crate::queues::owner) fn running(
         Some(RunningTask {
             id,
             attempts: failures(task.attempt),
+            reason: task.reason(),
             worker: match task.state() {
                 State::Given(by, _) => by,
                 _ => None,
@@ -131,6 +132,7 @@ pub(in crate::queues::owner) fn waiting<'a>(
     tasks.map(move |(id, task)| WaitingTask {
         id,
         attempts: failures(task.attempt),
+        reason: task.reason(),
         delay: match task.state() {
             State::Later(at) | State::Delayed(at) => at.saturating_sub(now),
             _ => Time::ZERO,

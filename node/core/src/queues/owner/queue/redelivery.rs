@@ -8,21 +8,29 @@ use foldhash::fast::FixedState;
 
 use super::claims::reservation;
 use super::consumers::{Consumers, Lost};
+use super::failing::Failing;
 use super::operations::is_waiting;
 use super::outage::Outage;
 use super::replicated::ReplicatedCopy;
 use super::worker_pool::{Worker, WorkerPool};
 use super::{dead_letters, marks, time_limit};
-use crate::mesh::{Instance, WorkerId};
+use crate::mesh::{Instance, Time, WorkerId};
 use crate::output::Output;
 use crate::queues::Counts;
 use crate::queues::context::Context;
-use crate::queues::copy::State;
+use crate::queues::copy::{State, Store};
 use crate::queues::failure::{Failure, backoff};
+use crate::text;
 use crate::wire::queues::{AGAIN, Change, FailureKind, Note, TaskId, failures};
 
 /// How many failed tasks of one queue are remembered until the former owner hands them off.
 const MAX_FAILED_EARLY: usize = 100_000;
+
+/// The room of a task has no space for a long reason, so that of a retried task is cut.
+const RETRY_REASON_BYTES: usize = 200;
+
+/// From this delay on, the replica gets the reason, too. Otherwise, a new owner soon has its own.
+const LONG_DELAY: Time = Time::from_secs(10);
 
 /// Decides what becomes of the tasks of a queue that workers have not done.
 ///
@@ -33,6 +41,7 @@ pub(super) struct Redelivery {
     /// Tasks that workers have failed while a hand-off was on its way.
     failed_early: HashMap<TaskId, EarlyFailure, FixedState>,
     outage: Outage,
+    failing: Failing,
     /// A task has timed out here.
     has_timed_out: bool,
     /// See [`Counts::dead`] and [`Counts::expired`].
@@ -67,8 +76,27 @@ impl Redelivery {
         &self.outage
     }
 
-    pub(super) fn outage_mut(&mut self) -> &mut Outage {
-        &mut self.outage
+    pub(super) fn failing(&self) -> &Failing {
+        &self.failing
+    }
+
+    /// A worker has done these tasks.
+    pub(super) fn note_done(
+        &mut self,
+        store: &mut Store,
+        workers: &mut WorkerPool,
+        tasks: &[TaskId],
+        now: Time,
+    ) {
+        self.outage.note_done(store, workers, tasks, now);
+        self.failing.note_done(now);
+    }
+
+    /// A task that has failed before has arrived from another copy.
+    pub(super) fn inherit(&mut self, context: &Context, copy: &ReplicatedCopy, id: TaskId) {
+        if !context.rule(copy.name()).jobs.expects_postponing() {
+            self.failing.inherit(copy.store(), id, context.now);
+        }
     }
 
     /// These counts, with those of the dead letters.
@@ -341,9 +369,36 @@ impl Redelivery {
         if matches!(why, Crashed | CrashedAlone) && !copy.store().notes().of(id).is_suspect {
             copy.note(context, id, Note::Suspect);
         }
-        if dead {
-            let reason = dead_letters::reason(context, copy.store(), &failure.reason);
-            copy.note(context, id, Note::Reason(reason));
+        self.note_failure(context, copy, id, failure);
+    }
+
+    /// Remembers for operators that a task has failed, and why.
+    fn note_failure(
+        &mut self,
+        context: &mut Context,
+        copy: &mut ReplicatedCopy,
+        id: TaskId,
+        failure: &Failure,
+    ) {
+        let (now, whole) = (context.now, &failure.reason);
+        let is_postponed = matches!(failure.why, FailureKind::Deferred(_))
+            && context.rule(copy.name()).jobs.expects_postponing();
+        if failure.why.is_counted() && !is_postponed {
+            self.failing.note_failure(copy.store(), id, now);
+        }
+        let short = whole.slice(..text::boundary(whole, RETRY_REASON_BYTES));
+        match copy.store().state(id) {
+            Some(State::Dead) => {
+                let reason = dead_letters::reason(context, copy.store(), whole);
+                copy.note(context, id, Note::Reason(reason));
+            }
+            Some(State::Delayed(until)) if until >= now + LONG_DELAY => {
+                copy.note(context, id, Note::Reason(short));
+            }
+            _ if failure.why.is_counted() || !short.is_empty() => {
+                copy.states().set_reason(id, &short);
+            }
+            _ => {}
         }
     }
 

@@ -64,6 +64,7 @@ impl OwnedQueue {
         let workers = workers.map(|((node, client), it)| (*node, *client, it.credit, it.busy()));
         let all = self.workers().iter();
         let broken = all.filter(|(_, it)| it.record.is_reported(context.now));
+        let (rule, failing) = (context.rule(self.name()), self.redelivery.failing());
         QueueStats {
             name: self.copy.name().clone(),
             ready: self.store().ready(),
@@ -81,7 +82,8 @@ impl OwnedQueue {
             is_full: false,
             is_stray: false,
             oldest: self.store().longest_wait(context.now),
-            warn_after: context.rule(self.name()).warn_after(),
+            warn_after: rule.jobs.warn_after,
+            failing: failing.beyond(rule.warn_after(), self.store(), context.now),
             outage_since: self.outage_since(),
             disks: holders.filter(|it| context.mesh.has_disk(*it)).count() as u8,
             workers: workers.collect(),
