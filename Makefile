@@ -13,7 +13,7 @@ export PROPTEST_RNG_SEED = $(TEST_SEED)
 	test-long test-nightly live chaos soak test-memory test-power test-full sim detect fuzz console performance \
 	deb test-deb test-chart test-findings test-image test-operations test-upgrade windows wheels dist test-dist \
 	test-gunicorn python-performance test-three-hosts test-go test-csharp test-java \
-	test-edges test-many-edges sim-edges edge-performance test-watchers
+	test-edges test-many-edges sim-edges edge-performance test-watchers test-week
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -56,6 +56,9 @@ test-operations: setup ## Run applications while an operator restarts and deploy
 
 test-findings: build setup ## Cause every finding on real nodes, also those that take 15 minutes
 	$(LAB) findings --zmesh target/release/zmesh --long
+
+test-week: build setup ## Play a small team's week in an hour: no false alert, and one for each trouble
+	$(LAB) week --zmesh target/release/zmesh $(WEEK)
 
 test-watchers: setup ## Compare the watchers of both libraries with a get, after 200 random faults
 	$(BUILD_LAB)

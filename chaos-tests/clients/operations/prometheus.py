@@ -53,10 +53,14 @@ class Prometheus:
             "authorization": {"credentials_file": str(self._password)},
             "file_sd_configs": [{"files": [str(self._targets)], "refresh_interval": "5s"}],
         }
+        self.scrape([job])
+
+    def scrape(self, jobs: Sequence[dict[str, Any]]) -> None:
+        """Starts with these jobs."""
         settings = {
             "global": {"scrape_interval": f"{INTERVAL}s", "evaluation_interval": f"{INTERVAL}s"},
             "rule_files": [f"{ROOT}/dashboards/rules/{it}.yml" for it in ("recording", "alerts")],
-            "scrape_configs": [job],
+            "scrape_configs": jobs,
         }
         (self._lab.folder / "prometheus.yml").write_text(json.dumps(settings))
         # Debian's defaults are the files of the system's own Prometheus.
@@ -93,6 +97,12 @@ class Prometheus:
         series = self._ask("query", query=f"ALERTS[{int(time.time() - self._began) + 1}s]")
         alerts = (Alert(it["values"][0][0], it["metric"]) for it in series["result"])
         return sorted(alerts, key=lambda it: it.since)
+
+    def firing(self) -> list[tuple[Alert, str]]:
+        """The alerts that fire now, each with its summary."""
+        now, state = time.time(), {"alertstate": "firing"}
+        active = (it for it in self._ask("alerts")["alerts"] if it["state"] == "firing")
+        return [(Alert(now, it["labels"] | state), it["annotations"]["summary"]) for it in active]
 
     def _ask(self, path: str, **query: str) -> Any:
         url = f"http://{self._address}/api/v1/{path}?{urllib.parse.urlencode(query)}"

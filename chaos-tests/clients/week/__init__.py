@@ -1,0 +1,1 @@
+"""A small team's week under the eyes of a real Prometheus."""
