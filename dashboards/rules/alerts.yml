@@ -456,7 +456,7 @@ groups:
         labels: { severity: ticket, finding: link_lossy, node: '{{ $labels.subject }}' }
         annotations:
           summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: The links of a member lose packets{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: unless other traffic fills its line, look at its interface, its cable and its route.'
+          description: 'To do: unless its line is full, look at its network interface, its cable and its route.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshlinklossy'
       - alert: ZmeshValuesFillingUp
         expr: zmesh_finding{finding="values_nearly_full"} > 0

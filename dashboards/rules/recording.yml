@@ -210,7 +210,7 @@ groups:
         labels: { finding: link_backlog, runbook: zmeshlinkbacklog, title: 'Data waits for a link', remedy: 'look at the host of the other node, and at the bandwidth between them' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: link_lossy, runbook: zmeshlinklossy, title: 'The links of a member lose packets', remedy: 'unless other traffic fills its line, look at its interface, its cable and its route' }
+        labels: { finding: link_lossy, runbook: zmeshlinklossy, title: 'The links of a member lose packets', remedy: 'unless its line is full, look at its network interface, its cable and its route' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: values_nearly_full, runbook: zmeshvaluesfillingup, title: 'Last values almost fill their memory', remedy: 'raise kept-size, or set keep-for' }
