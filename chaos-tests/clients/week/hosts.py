@@ -30,11 +30,11 @@ class Host(Node):
             command = self._command(words)
             return subprocess.call(command, cwd=self.lab.folder, stdout=log, stderr=log) == 0
 
-    def work_off(self, queue: str, command: str = "true", *flags: str) -> bool:
+    def work_off(self, queue: str) -> bool:
         """Works until the queue is empty, as a job of cron. Returns whether a task was done."""
         mark = self.lab.folder / f"{queue}.done"
         mark.unlink(missing_ok=True)
-        self.run("pull", queue, "--timeout=3s", f"--command={command} && touch {mark.name}", *flags)
+        self.run("pull", queue, "--timeout=3s", f"--command=touch {mark.name}")
         return mark.exists()
 
     def _command(self, words: Sequence[str]) -> list[str]:

@@ -29,7 +29,7 @@ class Team:
         self.staging = Mesh(lab, "zmesh-staging", ["x", "y"])
         self.hosts = self.production.hosts + self.staging.hosts
         self.day_seconds = day_seconds
-        self.mailer = ["true"]
+        self.is_mailer_slow = False
         # How often each program has run, and how often with success.
         self.runs: Counter[str] = Counter()
         self.successes: Counter[str] = Counter()
@@ -44,7 +44,7 @@ class Team:
         self.staging.start()
         for name in WORKERS:
             self.start_worker(name)
-        a, b, c = self.production.hosts
+        a, _, c = self.production.hosts
         self._subscriber = c.daemon("sub", "news")
         hasty = "request", "prices", "tea", "--deadline=50ms"
         programs: list[tuple[str, float, Callable[[], bool]]] = [
@@ -55,7 +55,7 @@ class Team:
             ("reports", self.day_seconds / 6, lambda: self.push("reports")),
             ("invoices", max(self.day_seconds / 2, 180), lambda: self.push("invoices")),
             ("mails", 20, lambda: self.push("mails")),
-            ("cron", CRON_SECONDS, lambda: b.work_off("mails", *self.mailer)),
+            ("cron", CRON_SECONDS, self._send_mails),
         ]
         for it in programs:
             threading.Thread(target=self._repeat, args=it, daemon=True).start()
@@ -105,6 +105,15 @@ class Team:
         host = self.hosts[1]
         assert host.run("backup", "nightly.zmesh"), "the backup has failed"
         assert host.work_off("reports"), "the nightly job has done nothing"
+
+    def _send_mails(self) -> bool:
+        if not self.is_mailer_slow:
+            return self.hosts[1].work_off("mails")
+        # Cron stops the worker at half time. So neither its run nor its pause lasts a minute.
+        worker = self.hosts[1].daemon("pull", "mails", f"--command=sleep {CRON_SECONDS / 3}")
+        time.sleep(CRON_SECONDS / 2)
+        worker.popen.terminate()
+        return False
 
     def _article(self) -> str:
         return "bad" if self._random.random() < BAD_INPUT else self._random.choice(["tea", "rice"])

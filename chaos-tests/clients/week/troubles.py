@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from findings.machines import GOSSIP_PORT, LINK_PORT
 from operations.prometheus import Alert
 
-from .team import CRON_SECONDS, Team
+from .team import Team
 
 MINUTE = 60
 
@@ -41,7 +41,7 @@ def cause(team: Team) -> Iterator[Trouble]:
         "the nightly job does not run", "ZmeshTasksUnattended", "queue", "reports", within
     )
 
-    team.mailer = [f"sleep {CRON_SECONDS / 2}", "--count=1"]
+    team.is_mailer_slow = True
     yield Trouble(
         "cron's worker is too slow", "ZmeshFindingsAlternate", "queue", "mails", 15 * MINUTE
     )
