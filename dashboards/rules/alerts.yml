@@ -247,11 +247,11 @@ groups:
           description: "A group's queue was full, or the group had no member for too long. The messages were dropped within the last 5 minutes. Start more members: `zmesh queues` shows the groups as `$group.GROUP PREFIX`."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshgroupdrops'
       # Each change between two findings restarts the `for` of their alerts. A worker that keeps crashing causes this.
+      # With `for` instead of the offsets, boards would show this alert as pending after each short outage.
       - alert: ZmeshFindingsAlternate
         expr: |
-          count by (job, cluster, edge, subject, queue, service) (last_over_time(ALERTS{finding=~"queue_(without_workers|behind|failing|outage)|service_(down|unknown)|requests_fail", alertstate="pending"}[2m])) > 1
-          unless on (job, cluster, edge, queue, service) last_over_time(ALERTS{finding=~"queue_(without_workers|behind|failing|outage)|service_(down|unknown)|requests_fail", alertstate="firing"}[2m])
-        for: 4m
+          zmesh:findings_alternating and zmesh:findings_alternating offset 1m and zmesh:findings_alternating offset 2m
+          and zmesh:findings_alternating offset 3m and zmesh:findings_alternating offset 4m
         labels: { severity: ticket }
         annotations:
           summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: {{ or $labels.subject `a work queue or service` }} has one finding after another"
@@ -259,7 +259,8 @@ groups:
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshfindingsalternate'
       - alert: ZmeshFindingsAlternate
         expr: |
-          group by (job, cluster, edge, node, subject) (ALERTS{finding=~"link_(down|relayed)|member_(suspect|unreachable|flapping)|values_(nearly_full|over_limit)|uplink_(offline|behind)", alertstate="pending"})
+          count by (job, cluster, edge, node, subject) (last_over_time(ALERTS{finding=~"link_(down|relayed)|member_(suspect|unreachable|flapping)|values_(nearly_full|over_limit)|uplink_(offline|behind)", alertstate="pending"}[15m])) > 1
+          and on (job, cluster, edge, node, subject) ALERTS{finding=~"link_(down|relayed)|member_(suspect|unreachable|flapping)|values_(nearly_full|over_limit)|uplink_(offline|behind)", alertstate="pending"}
           unless on (job, cluster, edge, node, subject) ALERTS{finding=~"link_(down|relayed)|member_(suspect|unreachable|flapping)|values_(nearly_full|over_limit)|uplink_(offline|behind)", alertstate="firing"}
         for: 15m
         labels: { severity: ticket, cause: node }

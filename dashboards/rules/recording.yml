@@ -115,6 +115,12 @@ groups:
             * on (job, cluster, node, instance) group_left (edge) zmesh:node_info
           )
 
+      # Queues and services with several findings about their workers within 2 minutes, none of which has fired.
+      - record: zmesh:findings_alternating
+        expr: |
+          count by (job, cluster, edge, subject, queue, service) (last_over_time(ALERTS{finding=~"queue_(without_workers|behind|failing|outage)|service_(down|unknown)|requests_fail", alertstate="pending"}[2m])) > 1
+          unless on (job, cluster, edge, queue, service) last_over_time(ALERTS{finding=~"queue_(without_workers|behind|failing|outage)|service_(down|unknown)|requests_fail", alertstate="firing"}[2m])
+
       # How full each work queue is. A scrape without the password names no queue, and has only the fullest.
       - record: zmesh:work_queue_usage:ratio
         expr: zmesh_work_queue_usage_ratio or on (job, cluster, node, instance) zmesh_work_queues_usage_ratio
