@@ -10,7 +10,7 @@ use crate::settings::catalogue::SETTINGS;
 use crate::settings::{Settings, Sources, print};
 
 /// Settings that a running node can change. All others need a restart.
-pub(crate) const RELOADED: [&str; 29] = [
+pub(crate) const RELOADED: [&str; 30] = [
     "seed",
     "min-copies",
     "queue-size",
@@ -39,6 +39,7 @@ pub(crate) const RELOADED: [&str; 29] = [
     "tls-key",
     "uplink-key",
     "uplink-server-key",
+    "mute",
     "log",
 ];
 

@@ -11,7 +11,7 @@ mod server;
 mod web;
 
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 use zmesh_core::mesh::Time;
@@ -26,6 +26,7 @@ use crate::auth::Guard;
 use crate::drain::Drain;
 use crate::driver::{DataHandle, Phase};
 use crate::events::Events;
+use crate::findings::Configured;
 use crate::gossip::view::{Membership, View};
 use crate::metrics::Metrics;
 
@@ -49,6 +50,7 @@ pub(crate) struct Shared {
     pub(crate) config_hash: AtomicU64,
     /// Why the last reload was refused, if it was.
     pub(crate) refused_reload: Mutex<Option<String>>,
+    pub(crate) configured: Mutex<Configured>,
     pub(crate) mesh: MeshCache,
     pub(crate) web: Web,
     /// Locked while an answer to `/metrics` is built.
@@ -62,6 +64,12 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    pub(crate) fn configured(&self) -> MutexGuard<'_, Configured> {
+        self.configured
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn uptime(&self) -> Time {
         self.start.elapsed()
     }

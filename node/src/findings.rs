@@ -9,6 +9,7 @@ mod changes;
 mod facts;
 mod kind;
 mod mesh;
+mod mute;
 mod node;
 pub mod standby;
 #[cfg(test)]
@@ -18,8 +19,9 @@ pub mod words;
 pub(crate) use zmesh_data::refusals::Refusal;
 
 pub use self::changes::{between, dropped_between, lasting};
-pub(crate) use self::facts::{Facts, Local, Signal};
+pub(crate) use self::facts::{Configured, Facts, Local, Signal};
 pub use self::kind::{About, Alert, Entry, Kind, Severity, Source};
 pub use self::mesh::{by_view, living, of_mesh, overviews, shown, sort};
+pub use self::mute::{Mute, MuteError};
 pub(crate) use self::node::{CERTIFICATE_NOTICE, edge_name, of_node};
 pub use crate::report::current::{Finding, Level};

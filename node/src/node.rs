@@ -36,6 +36,7 @@ use crate::disk::{Folder, FolderError, stored_members};
 use crate::drain::{Drain, StopHandle};
 use crate::driver::{Handles, HttpReceiver, HttpSender, Me, Phase};
 use crate::events::Events;
+use crate::findings::Configured;
 use crate::gossip::Gossip;
 use crate::gossip::view::View;
 use crate::listen::Bound;
@@ -310,6 +311,7 @@ fn spawn_control(
     let (name, timeout) = (config.name.clone(), config.drain_timeout);
     let shared = Shared {
         config_hash: AtomicU64::new(config.digest()),
+        configured: Mutex::new(Configured::of(&config)),
         memory_limit: config.memory_limit,
         name: config.name,
         cluster: config.cluster,

@@ -3,6 +3,7 @@
 import lab
 import zmq
 
+from .clients import KEY
 from .machines import shell
 from .scene import Play, scene
 from .stage import eventually, result
@@ -48,6 +49,22 @@ def a_reload_has_a_typo(play: Play) -> None:
         a.reload(queue_sise="1MiB")
         finding.appears(a, says="queue-sise")
         a.reload(queue_sise=None)
+
+
+@scene("rule_without_key")
+def the_rule_of_an_edge_lacks_its_key(play: Play) -> None:
+    a, folder, rule = play.single(key=KEY), f"{play.title}-clients", {"name": "shop51"}
+    (play.lab.folder / folder).mkdir()
+    with play.watch("rule_without_key", a) as finding:
+        a.reload(client=[rule])
+        finding.appears("shop51", says="no setting `clients`")
+        # These are the manual's rules for tokens.
+        a.reload(client=[rule, {"name": "*"}])
+    with play.watch("rule_without_key", a) as finding:
+        a.reload(clients=folder)
+        finding.appears("shop51", says="no file shop51.key")
+        play.lab.run("key", f"{folder}/shop51")
+        a.reload()
 
 
 @scene("endpoint_down")

@@ -111,10 +111,10 @@ class Browser:
 
         eventually(agrees)
 
-    def is_green(self, node: Node) -> None:
+    def is_green(self, node: Node, saying: str = "") -> None:
         def agrees() -> None:
             text, is_green = self._health(node)
-            assert is_green, f"the console shows {text!r}"
+            assert is_green and saying in text, f"the console shows {text!r}"
 
         eventually(agrees)
 

@@ -1,11 +1,12 @@
-"""Three ordinary outages, up to the console and a real Prometheus."""
+"""Three ordinary outages and a muted finding, up to the console and a real Prometheus."""
 
 import zmq
 
 from .clients import KEY
 from .machines import ROUTER
 from .scene import Play, scene
-from .work import serve
+from .stage import eventually, result
+from .work import push_later, serve
 
 
 @scene("service_down", seconds=50)
@@ -59,3 +60,27 @@ def a_host_is_gone_for_good(play: Play) -> None:
         play.run(a, "forget", c.name)
     console.is_green(a)
     prometheus.has_alerts(play.title)
+
+
+@scene(seconds=30)
+def a_paused_queue_is_muted(play: Play) -> None:
+    (prometheus, console), a = play.viewers.get(), play.single(mute=["queue_paused:reports"])
+    prometheus.discover(play.title, [a])
+
+    def check(code: int, **muted: bool) -> None:
+        found = result(play.start(a, "check", "--json"))
+        assert {it["subject"]: it["muted"] for it in found[1]["findings"]} == muted, found
+        assert found[0] == code, found
+
+    for queue in ["reports", "mails"]:
+        push_later(play, a, queue, 1)
+        play.run(a, "queue", "pause", queue)
+    eventually(lambda: check(1, reports=True, mails=False))
+    prometheus.has_alerts(play.title, {"finding": "queue_paused", "subject": "mails"})
+    a.reload(mute=["queue_paused"])
+    eventually(lambda: check(0, reports=True, mails=True))
+    prometheus.has_alerts(play.title)
+    assert a.metric("zmesh_finding_muted", '"mails"') == 1
+    console.is_green(a, saying="muted queue mails is paused")
+    for command in [["check"], ["doctor"], ["top", "--once"]]:
+        assert "muted: queue" in play.run(a, *command)

@@ -27,6 +27,7 @@ Examples:
 It checks twice, --interval apart. It reports what it finds both times, and drops in between.
 It warns while data is copied to a new owner or replica: wait for OK before you stop the next node.
 `zmesh check --list` shows all findings and their levels.
+To accept one, give the nodes the setting mute = [\"FINDING:SUBJECT\"]; --json shows both parts.
 
 CRITICAL  programs fail, or data is at risk: for example, the node does not respond, a member is
           dead, a link is down, a disk fails, or all requests of a service fail

@@ -118,9 +118,10 @@ fn add_findings(survey: &Survey, diagnosis: &mut Diagnosis) {
             Level::Minor => &mut diagnosis.notes,
             _ => &mut diagnosis.problems,
         };
+        let mark = if finding.muted { "muted: " } else { "" };
         list.push(Finding {
             name: Some(finding.name),
-            ..Finding::new(finding.text, finding.remedy)
+            ..Finding::new(format!("{mark}{}", finding.text), finding.remedy)
         });
     }
     if let Some(why) = &survey.read_only {

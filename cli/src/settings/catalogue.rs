@@ -3,6 +3,7 @@
 
 mod limits;
 mod links;
+mod mute;
 mod programs;
 mod security;
 mod storage;
@@ -73,7 +74,7 @@ const LIMITS: &str = "Limits";
 const LOGGING: &str = "Logging";
 
 /// Every setting, in the order of the help text and of `--print-config`.
-pub(crate) const SETTINGS: [Setting; 54] = [
+pub(crate) const SETTINGS: [Setting; 55] = [
     Setting {
         name: "name",
         value_name: "NAME",
@@ -326,6 +327,7 @@ pub(crate) const SETTINGS: [Setting; 54] = [
         },
         show: |s| text(&units::show_duration(s.node.drain_timeout)),
     },
+    mute::MUTE,
     Setting {
         name: "log",
         value_name: "LEVEL",

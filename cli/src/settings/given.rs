@@ -190,7 +190,7 @@ impl Given {
     }
 
     /// Texts that were repeated, in a list, or separated by commas; `None` for anything else.
-    fn each(&self) -> Option<Vec<String>> {
+    pub(super) fn each(&self) -> Option<Vec<String>> {
         let all = match self {
             Self::Text(text) => std::slice::from_ref(text),
             Self::List(all) => all,

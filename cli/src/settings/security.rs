@@ -1,14 +1,12 @@
 //! Key files, the folder of client keys, and the rules for clients.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use zmesh_node::keys::{KeyError, KeyPair, PublicKey, public_key};
-use zmesh_node::settings::{
-    ANY_CLIENT, ClientRule, NodeConfig, Right, Security, Tls, client_prefix,
-};
+use zmesh_node::settings::{ClientRule, NodeConfig, Right, Security, Tls};
 
 use super::given::{Given, Refusal};
 use super::named::Named;
@@ -251,19 +249,11 @@ fn prefixes(given: &Given) -> Result<Vec<String>, Refusal> {
 /// Warns about rules for clients without a key file, because only tokens can use them. The rule of
 /// an endpoint needs no file.
 pub(super) fn check_rules(config: &NodeConfig, folder: Option<&Path>) {
-    let security = &config.security;
-    let named = security.rules.iter().filter(|rule| rule.name != ANY_CLIENT);
-    let mut named = named.filter(|it| !config.is_endpoint_rule(it) && client_prefix(it).is_none());
-    let known = BTreeSet::from_iter(security.clients.iter().flat_map(BTreeMap::values));
-    // Without a key, the rule is refused later.
-    let Some(rule) = named.find(|it| !known.contains(&it.name) && !security.keys.is_empty()) else {
+    let Some(name) = config.rules_without_key().into_iter().next() else {
         return;
     };
-    let name = &rule.name;
     let missing = match folder {
         Some(folder) => format!("{} has no file {name}.key", folder.display()),
-        // Then no client gets more rights than the rules say.
-        None if security.rules.iter().any(|it| it.name == ANY_CLIENT) => return,
         None => "there is neither a folder of --clients nor a rule for *".into(),
     };
     let text = format!("client: {name} has a rule, but {missing}: it applies only to tokens");

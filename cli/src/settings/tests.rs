@@ -75,6 +75,7 @@ fn every_setting_can_be_given_by_file_variable_and_flag() {
             "endpoint" => "connect=tcp://feed:1,socket=PUB,prefix=a",
             "tunnel" => "name=a,connect=tcp://server:1",
             "queue-policy" => "block",
+            "mute" => "queue_paused:a,single_copy",
             "log" => "debug",
             "data-dir" => "/var/lib/zmesh",
             "key" | "uplink-key" | "uplink-server-key" => &key,

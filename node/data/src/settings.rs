@@ -124,6 +124,9 @@ pub struct NodeConfig {
     /// alone keeps working, but its death can lose acked data. With 2, its acks wait for another
     /// node. The owner's value decides, so all nodes need the same.
     pub min_copies: u8,
+    /// The findings that raise no alert, each as `FINDING` or `FINDING:SUBJECT`.
+    #[doc(hidden)]
+    pub mutes: Vec<String>,
 }
 
 impl NodeConfig {
@@ -158,6 +161,7 @@ impl NodeConfig {
             uplink: Uplink::default(),
             edge_warn_after: EDGE_WARN_AFTER,
             min_copies: 1,
+            mutes: Vec::new(),
         }
     }
 }

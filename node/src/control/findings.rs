@@ -16,9 +16,11 @@ use super::api::list_members;
 use super::api::queues::describe;
 use crate::driver::{Driver, Losses};
 use crate::findings::catalogue::KINDS;
-use crate::findings::{self, Entry, Facts, Finding, Local, Refusal, Signal, Source};
+use crate::findings::{
+    self, About, Entry, Facts, Finding, Kind, Local, Mute, Refusal, Signal, Source,
+};
 use crate::gossip::view::View;
-use crate::metrics::{FINDING, Metrics};
+use crate::metrics::{FINDING, FINDING_MUTED, Metrics};
 use crate::report::current as report;
 
 /// How many subjects of one finding have a series of their own.
@@ -117,6 +119,7 @@ impl Sources {
             links: links.collect(),
             drain,
             refused_reload: reload.unwrap_or_else(PoisonError::into_inner).clone(),
+            configured: shared.configured().clone(),
             has_peer_with_disk: self.has_peer_with_disk,
             emptied: self.emptied,
             emptied_edges: self.emptied_edges,
@@ -156,7 +159,7 @@ pub(super) fn copy_metric(metrics: &Metrics, found: &[Finding], shows_chosen: bo
     for kind in KINDS.iter().filter(|it| it.source == Source::Node) {
         let is_named = kind.about.is_label() && (shows_chosen || !kind.about.is_chosen());
         let mut counts = BTreeMap::from([("", 0.0)]);
-        for finding in found.iter().filter(|it| it.name == kind.name) {
+        for finding in found.iter().filter(|it| it.name == kind.name && !it.muted) {
             let is_named = is_named && counts.len() <= SUBJECTS;
             let subject = if is_named { &finding.subject } else { "" };
             *counts.entry(subject).or_default() += 1.0;
@@ -164,5 +167,34 @@ pub(super) fn copy_metric(metrics: &Metrics, found: &[Finding], shows_chosen: bo
         for (subject, count) in counts {
             metrics.set(&FINDING, &[kind.name, kind.level.name(), subject], count);
         }
+    }
+}
+
+/// Each entry of `mute` always has a series, because some alerts come from PromQL alone.
+pub(super) fn copy_muted(shared: &Shared, found: &[Finding], shows_chosen: bool) {
+    let is_named = |kind: &Kind| {
+        let is_public = kind.about.is_label() && !kind.about.is_chosen();
+        kind.about != About::Node && (shows_chosen || is_public || kind.source == Source::Mesh)
+    };
+    let configured = shared.configured();
+    let mut counts = BTreeMap::new();
+    for Mute { kind, subject } in Mute::all(&configured.mutes) {
+        let subject = match subject {
+            None => "*",
+            Some(node) if kind.about == About::Node && node != shared.name => continue,
+            Some(subject) if is_named(kind) => subject,
+            Some(_) => "",
+        };
+        counts.insert([kind.name, subject], 0.0);
+    }
+    for kind in KINDS {
+        for finding in found.iter().filter(|it| it.muted && it.name == kind.name) {
+            let subject = if is_named(kind) { &finding.subject } else { "" };
+            *counts.entry([kind.name, subject]).or_default() += 1.0;
+        }
+    }
+    shared.metrics.clear(&FINDING_MUTED);
+    for (labels, count) in counts {
+        shared.metrics.set(&FINDING_MUTED, &labels, count);
     }
 }

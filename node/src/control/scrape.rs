@@ -107,6 +107,7 @@ pub(super) async fn metrics(
     copy_node(&shared, metrics);
     let found = overview.findings.as_deref().unwrap_or_default();
     super::findings::copy_metric(metrics, found, stranger.is_none());
+    super::findings::copy_muted(&shared, found, stranger.is_none());
     metrics.clear(&catalogue::CERTIFICATE_VALID);
     if let Some(seconds) = overview.certificate_valid_seconds {
         metrics.set(&catalogue::CERTIFICATE_VALID, &[], seconds as f64);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::catalogue::*;
 use super::words::{counted, some_of};
-use super::{Finding, living, overviews, shown, sort};
+use super::{Finding, living, mute, overviews, shown, sort};
 use crate::report::current::{Mesh, Queue};
 
 /// Drop reasons that neither a client nor a queue's policy causes.
@@ -76,7 +76,9 @@ pub fn between(first: &Mesh, second: &Mesh) -> Vec<Finding> {
         }
         TASKS_DIED.found("", text)
     });
-    dropped.chain(died).map(|it| reported(second, it)).collect()
+    let mut found = Vec::from_iter(dropped.chain(died).map(|it| reported(second, it)));
+    mute::apply(&second.mutes, &mut found);
+    found
 }
 
 /// Messages dropped between two snapshots, by reason.

@@ -6,6 +6,7 @@ use zmesh_core::services::Failing;
 use zmesh_data::refusals::Refusal;
 
 use crate::report::current::{Difference, Drain, Edges, Member, Overview, Queue};
+use crate::settings::NodeConfig;
 
 /// A move is stuck after this time without progress.
 const STUCK_SECONDS: u64 = 60;
@@ -32,6 +33,7 @@ pub(crate) struct Local {
     pub(crate) drain: Option<Drain>,
     /// Why its last reload was refused.
     pub(crate) refused_reload: Option<String>,
+    pub(crate) configured: Configured,
     pub(crate) has_peer_with_disk: bool,
     /// The members and the edges whose data is gone, and may have had no other copy.
     pub(crate) emptied: Vec<String>,
@@ -50,6 +52,24 @@ pub(crate) struct Local {
     pub(crate) values_without_rule: Vec<(String, Time)>,
     /// The queues of the groups whose absence has ended.
     pub(crate) expired_groups: Vec<String>,
+}
+
+/// The facts that only a reload changes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Configured {
+    pub(crate) mutes: Vec<String>,
+    pub(crate) rules_without_key: Vec<String>,
+    pub(crate) has_clients_folder: bool,
+}
+
+impl Configured {
+    pub(crate) fn of(config: &NodeConfig) -> Self {
+        Self {
+            mutes: config.mutes.clone(),
+            rules_without_key: config.rules_without_key(),
+            has_clients_folder: config.security.clients.is_some(),
+        }
+    }
 }
 
 /// The state of the link to a peer.

@@ -173,6 +173,7 @@ impl Kind {
             text: printable(text.as_ref()),
             remedy: self.remedy.into(),
             runbook: self.alert.anchor(),
+            muted: false,
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::catalogue::{self, *};
 use super::words::{bytes, some_of, tasks};
-use super::{Facts, Finding, Local, of_node};
+use super::{Facts, Finding, Local, mute, of_node};
 use crate::report::current::{Mesh, Overview};
 
 /// The findings that the answering node has united, or for one of 0.2.0, would have.
@@ -21,6 +21,7 @@ pub fn of_mesh(mesh: &Mesh) -> Vec<Finding> {
     found.extend(no_room(mesh));
     found.extend(missing_uplink(mesh));
     found.iter_mut().for_each(|it| it.node = mesh.node.clone());
+    mute::apply(&mesh.mutes, &mut found);
     // Of equal findings, the first stays. Only the node that dials knows why an uplink fails.
     let mut nodes = Vec::from_iter(overviews(mesh));
     let has_error = |it: &Overview| it.uplink.as_ref().is_some_and(|it| it.last_error.is_some());
@@ -38,22 +39,27 @@ pub fn of_mesh(mesh: &Mesh) -> Vec<Finding> {
     found
 }
 
-/// Sorts the worst to the front, and otherwise as the catalogue does.
+/// Sorts the worst to the front and the muted to the end, and otherwise as the catalogue does.
 pub fn sort(findings: &mut [Finding]) {
     let position = |name: &str| KINDS.iter().position(|it| it.name == name);
-    findings.sort_by_cached_key(|it| (Reverse(it.level), position(&it.name)));
+    findings.sort_by_cached_key(|it| (it.muted, Reverse(it.level), position(&it.name)));
 }
 
-/// What equal findings of several nodes share. A milder form of a finding counts as equal.
-fn identity(finding: &Finding) -> (String, String, String) {
-    let is = |kinds: &[super::Kind]| kinds.iter().any(|it| it.name == finding.name);
-    let name = match () {
+/// The name of the finding of which this one is a milder form, or else its own name.
+pub(super) fn worst_form(name: &str) -> &str {
+    let is = |kinds: &[super::Kind]| kinds.iter().any(|it| it.name == name);
+    match () {
         () if is(&[SERVICE_UNKNOWN, REQUESTS_FAIL]) => SERVICE_DOWN.name,
         () if is(&[DATA_AT_RISK]) => DATA_MISSING.name,
         () if is(&[NODE_JOINING]) => NODE_NOT_READY.name,
         () if is(&[DISK_FAILING]) => MEMBER_DISK_FAILING.name,
-        () => &finding.name,
-    };
+        () => name,
+    }
+}
+
+/// What equal findings of several nodes share. A milder form of a finding counts as equal.
+fn identity(finding: &Finding) -> (String, String, String) {
+    let name = worst_form(&finding.name);
     let is_of_one_node = catalogue::named(name).is_none_or(|it| it.about.is_of_one_node());
     let node = if is_of_one_node { &finding.node } else { "" };
     (name.into(), finding.subject.clone(), node.into())
@@ -136,7 +142,7 @@ fn unattended(mesh: &Mesh, found: &[Finding]) -> Option<Finding> {
     const MANY: usize = 5;
     found
         .iter()
-        .filter(|it| it.name == QUEUE_WITHOUT_WORKERS.name)
+        .filter(|it| it.name == QUEUE_WITHOUT_WORKERS.name && !it.muted)
         .nth(MANY - 1)?;
     let all = overviews(mesh).map(|it| it.tasks.unattended).sum();
     let text = format!("{} in queues without workers", tasks(all, "waits", "wait"));

@@ -10,7 +10,7 @@ mod settings;
 
 pub(crate) use self::edges::edge_name;
 pub(crate) use self::settings::CERTIFICATE_NOTICE;
-use super::{Facts, Finding, sort};
+use super::{Facts, Finding, mute, sort};
 
 /// How many cases of one finding a node reports.
 const MAX_CASES: usize = 50;
@@ -27,6 +27,7 @@ pub(crate) fn of_node(facts: Facts) -> Vec<Finding> {
         edges::findings,
     ];
     let mut found = Vec::from_iter(parts.iter().flat_map(|it| it(facts)));
+    mute::apply(&facts.local.configured.mutes, &mut found);
     sort(&mut found);
     let kinds = found.chunk_by(|a, b| a.name == b.name);
     let reported = |it: &Finding| Finding {

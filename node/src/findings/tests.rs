@@ -318,3 +318,29 @@ fn each_finding_has_its_own_name_a_remedy_an_alert_and_a_check() {
         );
     }
 }
+
+#[test]
+fn a_finding_counts_until_every_node_that_reports_it_has_muted_it() {
+    for (muting, level) in [(1, Level::Critical), (2, Level::Minor)] {
+        let found = one(None, |mesh| {
+            for node in 0..2 {
+                let mut found = vec![catalogue::MEMBER_DEAD.found("c", "")];
+                if node < muting {
+                    mute::apply(&["member_dead:c".into()], &mut found);
+                }
+                overview(mesh, node).findings = Some(found);
+            }
+        });
+        assert_eq!(found.0, level);
+    }
+}
+
+#[test]
+fn drops_are_muted_by_their_reason() {
+    let (first, mut second) = (snapshot(&["a"]), snapshot(&["a"]));
+    let drops = ["queue_full", "queue_oldest"].map(|it| (it.to_string(), 1));
+    overview(&mut second, 0).node.dropped_messages = drops.into();
+    second.mutes = vec!["messages_dropped:queue_oldest".into()];
+    let muted = between(&first, &second).into_iter().map(|it| it.muted);
+    assert_eq!(Vec::from_iter(muted), [false, true]);
+}

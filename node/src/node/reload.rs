@@ -9,6 +9,7 @@ use crate::config::Config;
 use crate::control::Shared;
 use crate::driver::settings;
 use crate::endpoints::{Wanted, wanted};
+use crate::findings::Configured;
 use crate::metrics::CONFIG_RELOADS;
 use crate::report::EventKind;
 use crate::settings::NodeConfig;
@@ -122,6 +123,7 @@ pub(crate) async fn follow(
 async fn take_over(shared: &Shared, config: NodeConfig, changes: String) {
     shared.drain.set_timeout(config.drain_timeout);
     shared.config_hash.store(config.digest(), Ordering::Relaxed);
+    *shared.configured() = Configured::of(&config);
     let hosts = shared.http_hosts.lock();
     *hosts.unwrap_or_else(PoisonError::into_inner) = config.http_hosts.clone();
     let guard = shared.guard.borrow().changed(config.security.clone());

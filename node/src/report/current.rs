@@ -47,6 +47,9 @@ pub struct Mesh {
     /// The findings of the whole mesh, the worst first. Older nodes report none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub findings: Option<Vec<Finding>>,
+    /// The setting `mute` of the answering node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub mutes: Vec<String>,
 }
 
 /// The overview of one node.

@@ -26,6 +26,9 @@ pub struct Finding {
     pub remedy: String,
     /// Its anchor in `/runbook`.
     pub runbook: String,
+    /// Whether the setting `mute` names it. Its level is then minor, and it raises no alert.
+    #[serde(default)]
+    pub muted: bool,
 }
 
 /// How bad a finding is, in the order of Nagios's exit codes.

@@ -136,15 +136,20 @@ fn of_work(mesh: &Mesh) -> [Measure; 4] {
 
 /// One line: the status, the reasons and, after `|`, the performance data.
 pub(super) fn nagios(checked: &Checked) -> String {
-    let summary = match &checked.mesh {
-        Some(mesh) if checked.findings.is_empty() => well(mesh),
+    let unmuted = checked.findings.partition_point(|it| !it.muted);
+    let (findings, muted) = checked.findings.split_at(unmuted);
+    let mut summary = match &checked.mesh {
+        Some(mesh) if findings.is_empty() => well(mesh),
         Some(mesh) if checked.level == Level::Minor => {
-            format!("{}; minor: {}", well(mesh), line(&checked.findings))
+            format!("{}; minor: {}", well(mesh), line(findings))
         }
-        Some(_) => line(&checked.findings),
+        Some(_) => line(findings),
         // Such an error names its own remedy.
         None => String::from_iter(checked.findings.iter().map(|it| &*it.text)),
     };
+    if !muted.is_empty() {
+        summary += &format!("; muted: {}", line(muted));
+    }
     let performance: Vec<String> = measures(checked)
         .iter()
         .map(|it| format!("{}={}{};;;0", it.name, it.value, it.unit))
@@ -167,13 +172,12 @@ fn well(mesh: &Mesh) -> String {
 /// The worst are first, because monitoring programs may cut the line. Each remedy is named once.
 fn line(findings: &[Finding]) -> String {
     let mut remedies = BTreeSet::new();
-    let texts = findings
-        .iter()
-        .take(MAX_FINDINGS)
-        .map(|it| match remedies.insert(&it.remedy) {
+    let texts = findings.iter().take(MAX_FINDINGS).map(|it| {
+        match !it.muted && remedies.insert(&it.remedy) {
             true => format!("{} ({})", it.text, it.remedy),
             false => it.text.clone(),
-        });
+        }
+    });
     let more = findings.len().saturating_sub(MAX_FINDINGS);
     let more = (more > 0).then(|| format!("and {more} more"));
     texts.chain(more).collect::<Vec<_>>().join("; ")

@@ -172,6 +172,9 @@ fn fullest(sample: &Sample) -> Option<(&str, f64)> {
 
 /// A finding on one line.
 pub(super) fn line(finding: &Finding) -> String {
+    if finding.muted {
+        return printable(&format!("muted: {}", finding.text));
+    }
     let level = finding.level.name();
     printable(&format!("{level}: {} ({})", finding.text, finding.remedy))
 }

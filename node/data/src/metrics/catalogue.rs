@@ -31,6 +31,7 @@ use super::metric::{Metric, counter, gauge, histogram};
 /// Every metric of a node, except those of its process (`process_*`).
 pub const METRICS: &[Metric] = &[
     FINDING,
+    FINDING_MUTED,
     BUILD_INFO,
     READY,
     STATE,

@@ -1,8 +1,8 @@
 //! Settings for keys, accepted clients, and their permissions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::{ANY_CLIENT, ClientRule, ConfigError, NodeConfig, Tls};
+use super::{ANY_CLIENT, ClientRule, ConfigError, NodeConfig, Tls, client_prefix};
 use crate::keys::{KeyPair, PublicKey};
 
 /// Decides who may connect. Without a key, everybody may, and nothing is encrypted.
@@ -59,6 +59,27 @@ impl NodeConfig {
     pub fn is_endpoint_rule(&self, rule: &ClientRule) -> bool {
         let mut names = self.endpoints.iter().filter_map(|it| it.client.as_ref());
         rule.name != ANY_CLIENT && names.any(|name| *name == rule.name)
+    }
+
+    /// The names of the rules that neither a key file nor an endpoint has, so that only tokens can
+    /// use them. Beside a rule for `*`, and without a folder of clients, that is their purpose.
+    #[doc(hidden)]
+    pub fn rules_without_key(&self) -> Vec<String> {
+        let Security {
+            keys,
+            clients,
+            rules,
+            ..
+        } = &self.security;
+        if keys.is_empty() || clients.is_none() && rules.iter().any(|it| it.name == ANY_CLIENT) {
+            return Vec::new();
+        }
+        let known = BTreeSet::from_iter(clients.iter().flat_map(BTreeMap::values));
+        let named = rules
+            .iter()
+            .filter(|it| it.name != ANY_CLIENT && client_prefix(it).is_none());
+        let unused = named.filter(|it| !known.contains(&it.name) && !self.is_endpoint_rule(it));
+        unused.map(|it| it.name.clone()).collect()
     }
 }
 

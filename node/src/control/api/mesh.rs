@@ -303,6 +303,7 @@ async fn gather(shared: &Shared) -> Option<report::Mesh> {
             .ask(|driver| driver.edges_report(MESH_EDGES))
             .await?,
         findings: None,
+        mutes: shared.configured().mutes.clone(),
     };
     mesh.findings = Some(findings::of_mesh(&mesh));
     for overview in mesh.nodes.iter_mut().flat_map(|it| &mut it.overview) {

@@ -58,7 +58,10 @@ pub(super) async fn summary(
         truncated.extend(cases.get(FINDINGS_LISTED).map(|it| &*it.check));
     }
     // Here, the status has no exit code to keep, and tells whether the console is green.
-    for minor in findings.iter_mut().filter(|it| it.level == Level::Minor) {
+    for minor in findings
+        .iter_mut()
+        .filter(|it| it.level == Level::Minor && !it.muted)
+    {
         minor.status = Level::Warning.status().into();
     }
     let summary = Summary {

@@ -5,14 +5,16 @@ import { byId, make, plural, setText } from "./draw.js";
 import { button, href } from "./parts.js";
 
 /// The levels, the worst first, with their marks. `unknown` stands for a level of a newer node.
-const MARKS = { critical: "✕", unknown: "?", warning: "!", minor: "•" };
+const MARKS = { critical: "✕", unknown: "?", warning: "!", minor: "•", muted: "◦" };
 const LEVELS = Object.keys(MARKS);
 
 /// How many findings a list shows at first. More would fill the screen.
 const SHOWN = 4;
 
 /// The worst first. The sort is stable, so the node's order holds within a level.
-const sorted = (findings) => findings.toSorted((one, other) => LEVELS.indexOf(one.level) - LEVELS.indexOf(other.level));
+const sorted = (findings) => findings
+  .map((it) => (it.muted ? { ...it, level: "muted" } : it))
+  .sort((one, other) => LEVELS.indexOf(one.level) - LEVELS.indexOf(other.level));
 
 /// Those about one node, queue or service, the worst first.
 export const findingsAbout = (findings, about, subject) =>
@@ -38,12 +40,13 @@ function target({ about, subject, node }, members) {
   return members.has(name) ? href("node", name) : null;
 }
 
-/// At most `SHOWN` findings. Each kind gets a place before any gets a second, but minor ones only
-/// get the places that are left.
+/// At most `SHOWN` findings. Each kind gets a place before any gets a second, but minor and muted
+/// ones only get the places that are left.
 function firstOf(findings) {
   const kinds = findings.filter((it, at) => findings.findIndex(({ name }) => name === it.name) === at);
   const ranked = [...new Set([...kinds, ...findings])];
-  const chosen = ranked.sort((one, other) => (one.level === "minor") - (other.level === "minor")).slice(0, SHOWN);
+  const rank = (it) => ["minor", "muted"].indexOf(it.level);
+  const chosen = ranked.sort((one, other) => rank(one) - rank(other)).slice(0, SHOWN);
   return findings.filter((it) => chosen.includes(it));
 }
 
@@ -60,10 +63,11 @@ class Item {
     this.element = make("li", {}, this.level, " ", this.text, make("p", {}, this.remedy, " ", this.runbook));
   }
 
-  show({ name, level, text, remedy, runbook }, page) {
+  show({ name, subject, level, text, remedy, runbook }, page) {
     this.element.className = level;
     this.element.dataset.finding = name;
     setText(this.level, `${MARKS[level]} ${level}`);
+    this.level.title = subject ? `${name}:${subject}` : name;
     setText(this.text, text);
     if (page) this.text.href = page;
     else this.text.removeAttribute("href");
@@ -111,12 +115,12 @@ class List {
   }
 }
 
-function allIsWell({ nodes, edges }) {
+function allIsWell({ nodes, edges }, hasMuted) {
   const links = nodes.reduce((all, it) => all + it.overview.links_up, 0);
   const facts = [`${plural(nodes.length, "member", "members")} alive`];
   if (nodes.length > 1) facts.push(`${plural(links, "link", "links")} up`);
   if (edges?.uplink?.hub_node) facts.push(`uplink to ${edges.uplink.hub_node} online`);
-  return `✓ No findings: ${facts.join(", ")}`;
+  return `✓ No findings${hasMuted ? " except muted ones" : ""}: ${facts.join(", ")}`;
 }
 
 const NO_DATA = {
@@ -137,9 +141,9 @@ export class Health {
   show({ mesh, findings, truncated = [] }) {
     this.members = new Set(mesh.members.map((it) => it.name));
     this.draw(sorted(findings), truncated.length > 0);
-    if (findings.length) return;
+    if (findings.some((it) => !it.muted)) return;
     const hasData = mesh.nodes.length > 0 && mesh.nodes.every((it) => it.overview);
-    this.say(hasData ? allIsWell(mesh) : "No findings, but the data of some members is missing", hasData);
+    this.say(hasData ? allIsWell(mesh, findings.length > 0) : "No findings, but the data of some members is missing", hasData);
   }
 
   showUnknown() {
@@ -148,7 +152,7 @@ export class Health {
 
   draw(findings, isTruncated) {
     this.findings = findings;
-    if (findings.length) this.say("", false);
+    if (findings.some((it) => !it.muted)) this.say("", false);
     this.main.show(findings, this.members, isTruncated);
     this.drawPanel();
   }

@@ -15,7 +15,7 @@ const exact = (number) => number.toLocaleString("en");
 const nodeCell = (name) => ({ ...linkCell("node", name), class: "" });
 
 const findingsCell = ({ findings }) => ({
-  text: findings.map((it) => spaced(it.name)).join(", ") || "–",
+  text: findings.map((it) => spaced(it.name) + (it.muted ? " (muted)" : "")).join(", ") || "–",
   class: findings.length ? `long ${findings[0].level}` : "",
 });
 

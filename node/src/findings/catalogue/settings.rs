@@ -24,6 +24,13 @@ pub const RULE_REMOVED: Kind = Kind::new("rule_removed", Critical, "settings")
         "to keep them, add the rule again at all nodes, and reload them",
     )
     .pages("ZmeshRuleRemoved", 60);
+pub const RULE_WITHOUT_KEY: Kind = Kind::new("rule_without_key", Warning, "settings")
+    .about(About::Mesh)
+    .says(
+        "No key file has the name of a client rule",
+        "put the key into the folder of the setting `clients`, or mute this for a rule of tokens",
+    )
+    .ticket("ZmeshRuleWithoutKey", 600);
 pub const RELOAD_REFUSED: Kind = Kind::new("reload_refused", Warning, "settings")
     .says(
         "A node has refused its new settings",

@@ -19,6 +19,8 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
             format!("no member has a keep rule for {prefix:?}, so its values are erased in {left}");
         found.push(RULE_REMOVED.found(prefix, text));
     }
+    let unused = facts.local.configured.rules_without_key.iter();
+    found.extend(unused.map(|rule| without_key(facts, rule)));
     if let Some(why) = &facts.local.refused_reload {
         let why = Vec::from_iter(why.split_whitespace()).join(" ");
         let text = format!("{name} has refused its new settings: {why}");
@@ -35,6 +37,24 @@ pub(super) fn findings(facts: Facts) -> Vec<Finding> {
         _ => {}
     }
     found
+}
+
+fn without_key(facts: Facts, rule: &str) -> Finding {
+    let (missing, step) = match facts.local.configured.has_clients_folder {
+        true => (
+            format!("no file {rule}.key in its folder of clients"),
+            "add that file, or correct the name, and reload".into(),
+        ),
+        false => (
+            "no setting `clients`".into(),
+            format!("set `clients` to a folder with {rule}.key and the keys of all other programs"),
+        ),
+    };
+    let node = facts.name();
+    let text = format!("the [[client]] rule {rule} restricts no key, because {node} has {missing}");
+    let remedy =
+        format!("{step}; if only tokens use it, set `mute = [\"rule_without_key:{rule}\"]`");
+    RULE_WITHOUT_KEY.found(rule, text).advise(remedy)
 }
 
 /// The rule of an absent member also remains for a while after a rolling update has removed it.

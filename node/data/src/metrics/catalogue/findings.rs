@@ -8,6 +8,12 @@ pub const FINDING: Metric = gauge(
     "Cases of each finding at this node, fifty at most. Twenty members, reasons, queues or \
      services are named as the subject. The series without one counts the rest, and always exists.",
 );
+pub const FINDING_MUTED: Metric = gauge(
+    "zmesh_finding_muted",
+    &["finding", "subject"],
+    "Muted cases at this node, which zmesh_finding leaves out. Each entry of the setting mute \
+     always has a series, with the subject * if it names none.",
+);
 pub const CERTIFICATE_VALID: Metric = gauge(
     "zmesh_certificate_valid_seconds",
     &[],
