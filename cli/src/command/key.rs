@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use zmesh_node::auth::{http_token, read_only_password, token_key};
 use zmesh_node::keys::KeyPair;
+use zmesh_node::settings::is_password;
 
 use crate::exit::Outcome;
 use crate::output;
@@ -47,7 +48,11 @@ pub(crate) fn run(args: &KeyArgs) -> Result<Outcome> {
     if let Some(path) = &args.read_only_password {
         let password = match read_secret(path) {
             Ok(key) => http_token(&key),
-            Err(error) => read_token(path).map_err(|_| error)?,
+            // A key file that was cut off after its first line is no password either.
+            Err(error) => read_token(path)
+                .ok()
+                .filter(|it| is_password(it))
+                .ok_or(error)?,
         };
         output::print(&format!("{}\n", read_only_password(&password)))?;
     }

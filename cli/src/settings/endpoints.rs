@@ -63,6 +63,10 @@ impl EndpointSetting {
 
     fn start_paths_at(&mut self, folder: &Path) {
         start_socket_at(&mut self.endpoint.address, folder);
+        let key = &mut self.endpoint.server_key;
+        if let Some(path) = key.take_if(|it| folder.join(it.to_string()).exists()) {
+            self.server_key_file = Some(path.to_string().into());
+        }
         for path in self
             .server_key_file
             .iter_mut()

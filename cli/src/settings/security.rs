@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use zmesh_node::keys::{KeyError, KeyPair, PublicKey, public_key};
-use zmesh_node::settings::{ClientRule, NodeConfig, Right, Security, Tls};
+use zmesh_node::settings::{ClientRule, NodeConfig, Right, Security, Tls, is_plain_name};
 
+use super::endpoints::is_key;
 use super::given::{Given, Refusal};
 use super::named::Named;
 use crate::text;
@@ -88,11 +89,12 @@ pub(crate) fn read_secret(path: &Path) -> Result<KeyPair> {
     Ok(pair)
 }
 
-/// Parses a public key, or reads it from a public or secret key file.
+/// Reads a public key from a public or secret key file, or else parses it. Many paths of 40
+/// characters are valid keys, too.
 pub(crate) fn read_public(text: &str) -> Result<PublicKey> {
     match text.parse() {
-        Ok(key) => Ok(key),
-        Err(_) => read_public_file(Path::new(text)),
+        Ok(key) if is_key(text) && !Path::new(text).exists() => Ok(key),
+        _ => read_public_file(Path::new(text)),
     }
 }
 
@@ -105,6 +107,10 @@ pub(super) fn read_public_file(path: &Path) -> Result<PublicKey> {
 pub(crate) fn read_token(path: &Path) -> Result<String> {
     let (name, text) = (path.display(), read(path)?);
     let token = text.trim();
+    ensure!(
+        !token.is_empty(),
+        "{name} is empty: write the password into it"
+    );
     let lines = token.lines().count();
     ensure!(
         lines <= 1,
@@ -172,8 +178,15 @@ impl Named for ClientRule {
     const THING: &'static str = "a client";
     const EXAMPLE: &'static str = "trader:publish=ORDER.:subscribe=STOCK.";
     const SUBJECTS: &'static [&'static str] = &["name", "prefix"];
-    const KEYS: &'static [&'static str] =
-        &["publish", "subscribe", "request", "serve", "push", "work"];
+    const KEYS: &'static [&'static str] = &[
+        "publish",
+        "subscribe",
+        "request",
+        "serve",
+        "push",
+        "work",
+        "idempotency-scope",
+    ];
 
     fn of_file(given: &Given) -> Option<&Vec<Self>> {
         match given {
@@ -201,6 +214,9 @@ impl Named for ClientRule {
             "serve" => &mut self.serve,
             "push" => &mut self.push,
             "work" => &mut self.work,
+            "idempotency-scope" => {
+                return Some(scope(given).map(|it| self.idempotency_scope = Some(it)));
+            }
             _ => return None,
         };
         Some(prefixes(given).map(|prefixes| *list = Some(prefixes)))
@@ -215,9 +231,11 @@ impl Named for ClientRule {
             &self.push,
             &self.work,
         ];
+        let lists = lists.map(|list| list.as_ref().map(|list| list.join(" ")));
         lists
-            .map(|list| list.as_ref().map(|list| list.join(" ")))
-            .into()
+            .into_iter()
+            .chain([self.idempotency_scope.clone()])
+            .collect()
     }
 }
 
@@ -229,6 +247,13 @@ pub(super) fn deny_unlisted(rules: &mut [ClientRule]) {
             }
         }
     }
+}
+
+fn scope(given: &Given) -> Result<String, Refusal> {
+    let name = given.word(1..=64).ok().filter(|it| is_plain_name(it));
+    name.ok_or_else(|| {
+        "must be a name of 1 to 64 ASCII letters, digits, - and _, such as web".into()
+    })
 }
 
 /// Parses prefixes from a list, or from one text with spaces between them.

@@ -1,6 +1,7 @@
 //! The options of a node for a process that starts in another folder.
 
 use std::ffi::{OsStr, OsString};
+use std::path::Path;
 
 use anyhow::Result;
 
@@ -45,7 +46,7 @@ fn absolute_pair(pair: &str) -> Result<String> {
     };
     let is_file = match key.trim() {
         "key" | "password-file" => true,
-        "server-key" => !endpoints::is_key(value),
+        "server-key" => !endpoints::is_key(value) || Path::new(value).exists(),
         _ => false,
     };
     Ok(match is_file {

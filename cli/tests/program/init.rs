@@ -129,7 +129,10 @@ fn an_edge_gets_only_the_public_key_of_its_hub() {
         let refused = init(name, key);
         assert!(refused.code == Some(2) && refused.stderr.contains(expected));
     }
-    assert_eq!(init("shop1", "mesh.key_secret").code, Some(0));
+    let done = init("shop1", "mesh.key_secret");
+    assert_eq!(done.code, Some(0));
+    let (warning, _) = done.stdout.split_once("clients = \"clients\"").unwrap();
+    assert!(warning.contains("program needs a key file"), "{warning}");
     let read = |name| fs::read_to_string(path(name)).unwrap();
     assert_eq!(read("edge/hub.key"), read("mesh.key"));
     assert!(read("edge/edge.toml").contains(r#"uplink = ["[::1]:5555"]"#));

@@ -86,3 +86,25 @@ fn a_variable_that_overrides_the_data_folder_is_named() {
         assert_eq!(printed.contains("has no effect"), is_named, "{printed}");
     }
 }
+
+#[test]
+fn a_path_that_looks_like_a_key_is_read_as_a_file() {
+    let (folder, name) = (tempfile::tempdir().unwrap(), "a".repeat(40));
+    fs::write(folder.path().join(&name), "").unwrap();
+    let endpoint = format!("connect=tcp://127.0.0.1:1,socket=PUB,server-key={name}");
+    let (is_accepted, text) = load(folder.path(), &format!("endpoint = '{endpoint}'"), &[]);
+    assert!(!is_accepted && text.contains(&name), "{text}");
+    // Each command would succeed if it did not notice that the file is empty.
+    for arguments in [
+        &["init", "--edge", "shop", "--hub-key", &name, "hub"][..],
+        &["node", "--print-config", "--endpoint", &endpoint],
+        &["key", "--read-only-password", &name],
+    ] {
+        let done = zmesh(arguments).current_dir(&folder).output().unwrap();
+        let text = String::from_utf8_lossy(&done.stderr);
+        assert!(
+            !done.status.success() && text.contains(&name),
+            "{arguments:?}: {text}"
+        );
+    }
+}

@@ -295,6 +295,7 @@ impl Clients {
         };
         patterns.router.handle_client_closed(client, now);
         self.rights.handle_closed(client);
+        patterns.queues.handle_share(client, None);
         self.members.close(client);
         self.notified_at_edge.remove(&client);
         self.notices.handle_closed(client);

@@ -37,7 +37,7 @@ pub use self::endpoints::{
 pub use self::limits::Limits;
 pub(crate) use self::limits::TASKS_FRACTION;
 pub use self::links::LinkCompression;
-pub use self::security::{PlainClients, Security};
+pub use self::security::{PlainClients, Security, is_password};
 pub use self::tls::Tls;
 pub use self::trust::{TlsStream, Trust};
 pub(crate) use self::uplink::EDGE_WARN_AFTER;

@@ -135,6 +135,7 @@ impl From<ClientRule> for settings::ClientRule {
             serve: rule.serve,
             push: rule.push,
             work: rule.work,
+            idempotency_scope: None,
         }
     }
 }

@@ -55,7 +55,14 @@ pub(super) fn next_steps(out: &Path, name: &str) -> String {
 {out}/{SECRET:<20} its secret key, for this edge only
 {out}/{public:<20} its public key, for the hub
 
-1. Copy {out}/{public} to the folder `clients` of each node of the hub, and run there:
+The hub knows the edge by name only with the setting `clients`. With that setting, every other
+program needs a key file in the same folder: one that has only the hub's public key is refused.
+
+1. At each node of the hub, copy {out}/{public} to the folder /etc/zmesh/clients. If the folder is
+   new, first add the keys of the other programs (`zmesh key NAME`). Then write this line above
+   the first table of /etc/zmesh/zmesh.toml, unless it is there:
+     clients = \"clients\"
+   Reload the node:
      sudo systemctl reload zmesh
    The edge may do everything, unless a [[client]] rule applies to the name {name}.
 2. Copy {out} and the package to the edge, and run there:

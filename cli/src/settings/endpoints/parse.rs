@@ -1,5 +1,7 @@
 //! Parses endpoints from tables, and from `KEY=VALUE` pairs.
 
+use std::path::Path;
+
 use toml::de::{DeTable, DeValue};
 use zmesh_node::settings::{Endpoint, MAX_ENDPOINT_CREDIT, MAX_ENDPOINTS, Role, SocketType};
 
@@ -142,7 +144,9 @@ fn set(setting: &mut EndpointSetting, key: &str, given: &Given) -> Result<(), Re
         "failover" => it.failover = given.boolean()?,
         "mode" => it.mode = Some(mode(given)?),
         "server-key" => match given {
-            Given::Text(text) if is_key(text) => it.server_key = text.parse().ok(),
+            Given::Text(text) if is_key(text) && !Path::new(text).exists() => {
+                it.server_key = text.parse().ok()
+            }
             Given::Text(text) if !text.is_empty() => setting.server_key_file = Some(given.path()?),
             _ => return Err("must be a public key of 40 characters, or its file".into()),
         },

@@ -198,6 +198,12 @@ fn client() -> Table {
             "work",
             "Prefixes of the work queues whose tasks it may receive.",
         ),
+        key(
+            "idempotency-scope",
+            "none",
+            "A name such as `web`. Clients with the same scope share their [idempotency \
+             keys](publish-subscribe.md#idempotency-keys), also across rules.",
+        ),
     ];
     Table {
         title: "Clients",

@@ -97,7 +97,6 @@ impl Enveloped {
             age: Default::default(),
             body: push.body,
             previous: None,
-            is_restricted: rights.rule_of(client).is_some(),
             is_tracked: push.is_tracked,
         }))
     }

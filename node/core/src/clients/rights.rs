@@ -24,6 +24,10 @@ use crate::settings::{ClientRule, Right, SHOWN_BYTES, Scope};
 /// `$zmesh.denied`.
 const MOST_REFUSED: usize = 100;
 
+/// Begins the publisher of a message with an idempotency key. HTTP requests with such a key have
+/// this routing id, so that both kinds match.
+const KEYED: &[u8] = b"$zmesh.http ";
+
 /// The clients with a permission rule. All others may do everything.
 ///
 /// Invariant: the router has only the permitted parts of a restricted client's subscriptions, also
@@ -54,18 +58,22 @@ impl Rights {
         let Some(restricted) = self.restricted.get(&client) else {
             return key;
         };
-        let mut hasher = blake3::Hasher::new_derive_key("zmesh v1 ids of a client");
+        let (purpose, name) = match &restricted.rule.idempotency_scope {
+            Some(scope) if publisher.starts_with(KEYED) => ("zmesh v1 idempotency scope", scope),
+            _ => ("zmesh v1 ids of a client", &restricted.rule.name),
+        };
+        let mut hasher = blake3::Hasher::new_derive_key(purpose);
         hasher.update(&key.to_be_bytes());
-        hasher.update(restricted.rule.name.as_bytes());
+        hasher.update(name.as_bytes());
         let mut own = [0; 16];
         hasher.finalize_xof().fill(&mut own);
         u128::from_be_bytes(own) | RESTRICTED_KEY
     }
 
-    /// The same for a key that all clients with one rule share for a topic or queue. The prefix is
-    /// the routing id of HTTP requests with an `Idempotency-Key`, so both kinds match.
+    /// The same for an idempotency key of a topic or queue. Clients share it if they have the same
+    /// name, the same scope, or no rule.
     pub(crate) fn idempotency_key(&self, client: ClientId, name: &[u8], key: &[u8]) -> u128 {
-        self.message_key(client, &[b"$zmesh.http ", name].concat(), key)
+        self.message_key(client, &[KEYED, name].concat(), key)
     }
 
     /// Replaces the permissions of a client, and adapts its subscriptions. Without a rule,
@@ -90,6 +98,7 @@ impl Rights {
         patterns.services.handle_client_rule(client, rule.clone());
         let name = rule.as_ref().map(|it| it.name.as_str());
         router.handle_share(client, name);
+        patterns.queues.handle_share(client, name);
         if let Some(rule) = rule {
             let shrinks = |asked: &&Vec<u8>| {
                 let before = match &old {

@@ -108,8 +108,12 @@ impl Queues {
 
     /// Whether a restricted pusher may be read. The driver must ask again after a while.
     pub(crate) fn has_share(&self, client: ClientId) -> bool {
-        self.pushes
-            .may_read(client, &self.context.limits.restricted())
+        self.pushes.has_share(client, &self.context.limits)
+    }
+
+    /// Sets the name under which the tasks of a restricted client count, or removes it.
+    pub(crate) fn handle_share(&mut self, client: ClientId, name: Option<&str>) {
+        self.pushes.set_name(client, name);
     }
 
     /// Replaces the names of restricted clients.

@@ -66,12 +66,6 @@ impl Limits {
     pub(super) fn step_tasks(&self) -> usize {
         (self.window_bytes / 2048).max(1)
     }
-
-    /// The limits for restricted pushers. They reach those of all pushers at half of them.
-    pub(super) fn restricted(mut self) -> Self {
-        self.uncommitted_bytes = (self.uncommitted_bytes / 2).max(1);
-        self
-    }
 }
 
 impl Default for Limits {

@@ -6,6 +6,7 @@ mod numbers;
 mod outgoing;
 mod pushed;
 mod refusals;
+mod shares;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -99,6 +100,14 @@ impl Pushes {
 
     pub(super) fn may_read(&self, client: ClientId, limits: &Limits) -> bool {
         self.budget.may_read(client, limits) || self.refusals.are_wanted_by(client)
+    }
+
+    pub(super) fn set_name(&mut self, client: ClientId, name: Option<&str>) {
+        self.budget.set_name(client, name);
+    }
+
+    pub(super) fn has_share(&self, client: ClientId, limits: &Limits) -> bool {
+        self.budget.has_share(client, limits) || self.refusals.are_wanted_by(client)
     }
 
     /// The numbers of the tasks, in the order of their arrival.
@@ -200,7 +209,8 @@ impl Pushes {
     ) {
         let (mut queues, now) = (Vec::new(), context.now);
         // A pusher is not read at its limits, but what was read before still counts.
-        let refusal = self.refusal(context, client);
+        let is_edge = all.first().is_some_and(|it| it.previous.is_some());
+        let refusal = self.refusal(context, client, is_edge);
         let has_refusals = self.refusals.are_wanted_by(client);
         for push in all {
             let mut is_full = || has_refusals && !self.admit(context, client, &push);
@@ -243,26 +253,27 @@ impl Pushes {
         context.start_ticking();
     }
 
-    fn refusal(&self, context: &Context, client: ClientId) -> Option<PushError> {
+    /// A refusal would break an uplink, so an edge at its share is only not read.
+    fn refusal(&self, context: &Context, client: ClientId, is_edge: bool) -> Option<PushError> {
         if self.is_withdrawn {
             Some(PushError::Leaving)
         } else {
-            let is_full = self.budget.refuses(client, context.limits);
+            let is_full = self.budget.refuses(client, context.limits)
+                || !is_edge && self.budget.has_used_share(client, &context.limits);
             (is_full && !self.refusals.are_wanted_by(client)).then_some(PushError::Full)
         }
     }
 
     /// Decides about the push of a client whose limits apply to each queue.
     fn admit(&mut self, context: &Context, client: ClientId, push: &AckedPush) -> bool {
-        let limits = match push.is_restricted {
-            true => context.limits.restricted(),
-            false => context.limits,
-        };
         let outgoing = self.queues.get(&push.queue);
         let is_resend = outgoing.is_some_and(|it| it.has(push.key));
         let used = outgoing.map(|it| it.used_by(client)).unwrap_or_default();
         let queue_bytes = outgoing.map_or(0, |it| it.size().1);
-        let has_room = is_resend || self.budget.has_room_in(queue_bytes, used, &limits);
+        let has_room = is_resend
+            || self
+                .budget
+                .has_room_in(client, queue_bytes, used, &context.limits);
         self.refusals.admit(client, push, has_room)
     }
 
@@ -276,12 +287,13 @@ impl Pushes {
             again: false,
             body: compact(body).into(),
         };
-        let push = Push {
+        let mut push = Push {
             source,
+            share: None,
             previous,
             task,
         };
-        self.budget.add(&push);
+        self.budget.add(&mut push);
         let new = |queue: &Bytes| Outgoing::new(context.owner_of(queue));
         self.queues.entry(queue).or_insert_with_key(new).add(push);
     }

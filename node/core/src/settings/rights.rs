@@ -30,6 +30,8 @@ pub struct ClientRule {
     pub push: Option<Vec<String>>,
     /// Work queues that it may be a worker for.
     pub work: Option<Vec<String>>,
+    /// Clients with the same scope share their idempotency keys. Otherwise, each has its own.
+    pub idempotency_scope: Option<String>,
 }
 
 /// A kind of permission.
@@ -90,6 +92,7 @@ impl ClientRule {
         serve: None,
         push: None,
         work: None,
+        idempotency_scope: None,
     };
 
     /// A rule that allows nothing.
@@ -103,6 +106,7 @@ impl ClientRule {
             serve: none(),
             push: none(),
             work: none(),
+            idempotency_scope: None,
         }
     }
 

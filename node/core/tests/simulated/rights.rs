@@ -1,6 +1,7 @@
 //! Clients with restricted permissions, at a single node.
 
 mod guests;
+mod pushers;
 
 use std::sync::Arc;
 

@@ -68,6 +68,7 @@ impl Claims {
             serve,
             push,
             work,
+            idempotency_scope: rule.idempotency_scope.clone(),
         })
     }
 }

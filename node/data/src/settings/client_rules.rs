@@ -126,6 +126,7 @@ fn for_client(rule: &ClientRule, name: &str) -> ClientRule {
         serve,
         push,
         work,
+        idempotency_scope: rule.idempotency_scope.clone(),
     }
 }
 

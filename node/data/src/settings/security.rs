@@ -104,9 +104,7 @@ impl Security {
         self.check_prefix_rules()?;
         self.check_origins()?;
         let token = self.http_token.as_ref();
-        if token
-            .is_some_and(|token| token.len() < 16 || !token.bytes().all(|it| it.is_ascii_graphic()))
-        {
+        if token.is_some_and(|it| !is_password(it)) {
             let problem = "the password needs at least 16 ASCII characters, and no spaces".into();
             return Err(ConfigError {
                 setting: "http-token",
@@ -144,6 +142,11 @@ impl Security {
         let setting = "http-origin";
         problem.map_or(Ok(()), |problem| Err(ConfigError { setting, problem }))
     }
+}
+
+/// Whether a node accepts this text as its `http-token`.
+pub fn is_password(text: &str) -> bool {
+    text.len() >= 16 && text.bytes().all(|it| it.is_ascii_graphic())
 }
 
 #[cfg(test)]

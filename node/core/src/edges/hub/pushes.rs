@@ -103,6 +103,5 @@ fn push(queue: &Bytes, task: OutboxTask, transit: Time) -> AckedPush {
         body: task.body,
         previous: Some(task.previous),
         is_tracked: false,
-        is_restricted: false,
     }
 }

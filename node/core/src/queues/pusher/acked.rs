@@ -26,8 +26,6 @@ pub(crate) struct AckedPush {
     pub(crate) body: Bytes,
     /// Set for the task of an edge: see `AckedTask::OF_EDGE`. It waits without a time limit.
     pub(crate) previous: Option<u64>,
-    /// Whether its pusher has permissions, and so only a share of the node's budget.
-    pub(crate) is_restricted: bool,
     /// Whether its pusher wants the id of the task with the ack.
     pub(crate) is_tracked: bool,
 }

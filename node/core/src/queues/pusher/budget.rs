@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use super::Outcome;
 use super::acked::Waiter;
 use super::outgoing::{Push, Source};
+use super::shares::{Shares, Usage};
 use crate::mesh::ClientId;
 use crate::output::{Inner, Output, PublishError, PushError, Receipt};
 use crate::queues::Limits;
@@ -25,6 +26,7 @@ const QUEUE_SHARES: usize = 64;
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Budget {
     pushers: HashMap<ClientId, Pusher>,
+    shares: Shares,
     tasks: usize,
     /// Number of acked messages and pushes without an answer.
     awaited: usize,
@@ -62,31 +64,43 @@ impl Budget {
         self.pushers.remove(&client);
     }
 
-    /// Whether a client may be read now.
+    pub(super) fn set_name(&mut self, client: ClientId, name: Option<&str>) {
+        self.shares.set_name(client, name);
+    }
+
+    /// Whether a client may be read now, apart from its share.
     pub(super) fn may_read(&self, client: ClientId, limits: &Limits) -> bool {
         let pusher = self.pushers.get(&client);
-        pusher.is_none_or(|it| self.has_room(it.used, limits))
+        pusher.is_none_or(|it| !it.used.is_full(limits) && it.used.fits(self.usage(limits)))
+    }
+
+    /// Whether the share of a client lets it be read. No output follows when that changes.
+    pub(super) fn has_share(&self, client: ClientId, limits: &Limits) -> bool {
+        let pusher = self.pushers.get(&client).zip(self.share(client, limits));
+        pusher.is_none_or(|(it, share)| it.used.fits(share))
+    }
+
+    pub(super) fn has_used_share(&self, client: ClientId, limits: &Limits) -> bool {
+        self.share(client, limits)
+            .is_some_and(|it| it.fullness() == 2)
     }
 
     /// Whether a pusher with these tasks in a queue may add another to it. While full queues take
     /// the budget, each of the others still has a small share.
-    pub(super) fn has_room_in(&self, queue_bytes: usize, used: Used, limits: &Limits) -> bool {
-        let is_small = queue_bytes < limits.uncommitted_bytes / QUEUE_SHARES;
-        let has_share = is_small && self.fullness(limits) < 2 && !used.is_full(limits);
-        has_share || self.has_room(used, limits)
-    }
-
-    /// Whether a pusher with these tasks may add another.
-    fn has_room(&self, used: Used, limits: &Limits) -> bool {
+    pub(super) fn has_room_in(
+        &self,
+        client: ClientId,
+        queue_bytes: usize,
+        used: Used,
+        limits: &Limits,
+    ) -> bool {
+        let fits = |usage: Usage| {
+            let is_small = queue_bytes < usage.limit / QUEUE_SHARES;
+            is_small && usage.fullness() < 2 || used.fits(usage)
+        };
         !used.is_full(limits)
-            && match self.fullness(limits) {
-                0 => true,
-                // A pusher without tasks still gets its turn.
-                1 => used.is_empty(),
-                // Otherwise, pushers could connect, leave one task each, and disconnect, without
-                // end.
-                _ => false,
-            }
+            && fits(self.usage(limits))
+            && self.share(client, limits).is_none_or(fits)
     }
 
     pub(in crate::queues) fn is_awaited_by(&self, client: ClientId) -> bool {
@@ -129,12 +143,13 @@ impl Budget {
         tasks >= MAX_GROUPED_TASKS || bytes >= share.min(MAX_GROUPED_BYTES)
     }
 
-    pub(super) fn add(&mut self, push: &Push) {
+    pub(super) fn add(&mut self, push: &mut Push) {
         let bytes = push.cost();
         self.tasks += 1;
         match push.source {
             Source::Pusher(client) | Source::Acked(client, _) => {
                 self.bytes += bytes;
+                push.share = self.shares.add(client, bytes);
                 if let Some(pusher) = self.pushers.get_mut(&client) {
                     pusher.used.add(bytes);
                 }
@@ -208,6 +223,9 @@ impl Budget {
             }
         };
         self.bytes -= bytes;
+        if let Some(name) = &push.share {
+            self.shares.remove(name, bytes);
+        }
         if let Some(pusher) = self.pushers.get_mut(&client) {
             let used = &mut pusher.used;
             let was_full = used.is_full(&context.limits);
@@ -221,7 +239,16 @@ impl Budget {
 
     /// How many times the limit of all pushers together is exceeded: 0, 1 or 2.
     fn fullness(&self, limits: &Limits) -> usize {
-        (self.bytes / limits.uncommitted_bytes).min(2)
+        self.usage(limits).fullness()
+    }
+
+    fn usage(&self, limits: &Limits) -> Usage {
+        let (bytes, limit) = (self.bytes, limits.uncommitted_bytes);
+        Usage { bytes, limit }
+    }
+
+    fn share(&self, client: ClientId, limits: &Limits) -> Option<Usage> {
+        self.shares.usage(client, self.usage(limits))
     }
 }
 
@@ -238,6 +265,17 @@ impl Used {
 
     pub(super) fn is_empty(&self) -> bool {
         self.tasks == 0
+    }
+
+    /// Whether a pusher with these tasks may add another.
+    fn fits(&self, usage: Usage) -> bool {
+        match usage.fullness() {
+            0 => true,
+            // A pusher without tasks still gets its turn.
+            1 => self.is_empty(),
+            // Otherwise, pushers could connect, leave one task each, and disconnect, without end.
+            _ => false,
+        }
     }
 
     fn is_full(&self, limits: &Limits) -> bool {

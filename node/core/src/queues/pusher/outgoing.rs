@@ -8,6 +8,7 @@ use foldhash::fast::FixedState;
 
 use super::acked::{Acked, TIMEOUT, Waiter};
 use super::budget::Used;
+use super::shares::Name;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Receipt;
 use crate::queues::context::Context;
@@ -42,6 +43,8 @@ pub(super) enum Source {
 #[derive(Debug)]
 pub(super) struct Push {
     pub(super) source: Source,
+    /// The client with a rule for which the budget counts it.
+    pub(super) share: Option<Name>,
     /// See [`NewEntry::previous`].
     pub(super) previous: u64,
     pub(super) task: Pushed,

@@ -22,6 +22,7 @@ fn restricted() -> World {
         serve: own(),
         push: own(),
         work: own(),
+        ..ClientRule::ANY
     };
     world.rule = Some(Arc::new(rule));
     world

@@ -25,6 +25,7 @@ fn guest() -> ClientRule {
         serve: own(),
         push: own(),
         work: own(),
+        ..ClientRule::ANY
     }
 }
 
