@@ -104,6 +104,7 @@ class Node:
         self.process = self.lab.start(*self.command, stdout=subprocess.PIPE)
         ready = dict(it.split("=") for it in output(self.process).readline().split()[1:])
         self.address, self.gossip = ready["client"], ready["gossip"]
+        self.link = ready["link"]
 
     def pause(self) -> None:
         self.process.send_signal(signal.SIGSTOP)

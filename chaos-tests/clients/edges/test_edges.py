@@ -109,6 +109,15 @@ def test_a_starting_edge_serves_its_first_call_and_reloads_the_key_of_its_hub(la
     assert edge.values("v")[-1].startswith("$zmesh.end")
 
 
+def test_an_uplink_to_a_wrong_port_blames_no_key(lab: Lab) -> None:
+    lab.run("key", "hub")
+    hub = Node(lab, "hub", "--key=hub.key_secret")
+    for address in [hub.gossip, hub.link]:
+        for keys in [[], ["--uplink-server-key=hub.key"]]:
+            error = Node(lab, "edge", f"--uplink={address}", *keys).uplink()["last_error"]
+            assert "client port" in error and "key" not in error, error
+
+
 def test_an_edge_has_the_rights_of_its_key_until_that_is_removed(lab: Lab) -> None:
     for name in ["hub", "shop"]:
         lab.run("key", name)

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tokio_util::io::InspectReader;
@@ -15,7 +16,7 @@ use crate::clients::{Shaken, UPLINK};
 use crate::keys::KeyPair;
 use crate::settings::Uplink;
 use crate::zmtp::curve::cipher::Cipher;
-use crate::zmtp::greeting::property_of;
+use crate::zmtp::greeting::{GreetingError, property_of};
 use crate::zmtp::handshake::{self, HandshakeError, Keys, Remote};
 use crate::zmtp::stream::{Peer, Stream};
 
@@ -30,6 +31,12 @@ const NO_ANSWER: &str = "no node answers: check that this is a client address, a
 
 const TOO_SLOW: &str = "the handshake took too long: on a slow line, raise handshake-timeout at \
                         the edge and the hub";
+
+const OTHER_PORT: &str = "this is a ZeroMQ port, such as the hub's for gossip or links: set uplink \
+                          to the hub's client port, by default 5555";
+
+const OTHER_PROGRAM: &str = "another program answers there: set uplink to the hub's client port, \
+                             by default 5555";
 
 /// By default, a hub closes the connection if the handshake takes this long.
 const HUB_GIVES_UP: Duration = Duration::from_secs(5);
@@ -88,7 +95,14 @@ pub(super) async fn open(
             Ok(Err(HandshakeError::Closed(_))) if began.elapsed() >= HUB_GIVES_UP => {
                 return Err(format!("{TOO_SLOW}, or else check the keys and any proxy"));
             }
-            Ok(shaken) => shaken.map_err(|error| explain(error, is_encrypted))?,
+            Ok(Ok(shaken)) => shaken,
+            Ok(Err(error)) => {
+                let wrong = timeout(CONNECT_TIMEOUT, wrong_port(peer))
+                    .await
+                    .ok()
+                    .flatten();
+                return Err(wrong.map_or_else(|| explain(error, is_encrypted), String::from));
+            }
             Err(_) if has_answered.load(Relaxed) => return Err(TOO_SLOW.into()),
             Err(_) => return Err(NO_ANSWER.into()),
         }
@@ -102,9 +116,28 @@ pub(super) async fn open(
     })
 }
 
+/// A wrong port fails a handshake like a wrong key. But only a client port also answers HTTP.
+async fn wrong_port(peer: SocketAddr) -> Option<&'static str> {
+    let mut stream = TcpStream::connect(peer).await.ok()?;
+    stream
+        .write_all(b"GET /livez HTTP/1.0\r\n\r\n")
+        .await
+        .ok()?;
+    match stream.read_u8().await.ok()? {
+        0xFF => Some(OTHER_PORT),
+        b'H' => {
+            let mut rest = *b"TTP/1.0 200";
+            stream.read_exact(&mut rest).await.ok()?;
+            (!rest.ends_with(b"200") && !rest.ends_with(b"503")).then_some(OTHER_PROGRAM)
+        }
+        _ => Some(OTHER_PROGRAM),
+    }
+}
+
 fn explain(error: HandshakeError, is_encrypted: bool) -> String {
     match error {
         HandshakeError::Refused(why) => why,
+        HandshakeError::Greeting(GreetingError::NotZmtp) => OTHER_PROGRAM.into(),
         _ if is_encrypted => format!(
             "{error}: check uplink-server-key, and that the hub's clients include uplink-key"
         ),
