@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use zmesh_core::core::{ClientKind, Core, Input};
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::output::Output;
 use zmesh_core::pubsub::{Limits, Router};
 use zmesh_core::settings::{QueueConfig, QueuePolicy};
 
+use crate::mesh::Mesh;
 use crate::support;
 use crate::support::{FRAMES, span};
 
@@ -222,5 +224,27 @@ proptest! {
                 prop_assert_eq!(node.dropped(client), 0);
             }
         }
+    }
+}
+
+#[test]
+fn a_full_queue_drops_no_confirmation_of_a_subscription() {
+    for policy in [QueuePolicy::DropNewest, QueuePolicy::DropOldest] {
+        let (mut limits, client) = (support::wide_limits(), ClientId(1));
+        limits.router.queue = QueueConfig { bytes: 200, policy };
+        let mut mesh = Mesh::of_seed(0, 1, move |me| Core::new(me, limits, Time::ZERO));
+        mesh.input(1, Input::Joined);
+        mesh.open(1, client, ClientKind::Subscriber);
+        mesh.open(1, PUBLISHER, ClientKind::Publisher);
+        for prefix in ["$zmesh.ready", "A", "B"] {
+            mesh.subscribe(1, client, prefix.as_bytes());
+            mesh.pass(Time::from_secs(1));
+            (0..20).for_each(|_| mesh.send_frames(1, PUBLISHER, &[b"A"]));
+        }
+        let messages = mesh.read(1, client);
+        let is_ready = messages
+            .iter()
+            .any(|it| *it == [&b"$zmesh.ready"[..], b"B"]);
+        assert!(is_ready && messages.len() < 10, "{policy:?}: {messages:?}");
     }
 }

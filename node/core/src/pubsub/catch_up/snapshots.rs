@@ -27,6 +27,10 @@ const REPEAT_EVERY: Time = Time::from_secs(1);
 /// The time between incomplete snapshots doubles up to this.
 const MAX_BACKOFF: Time = Time::from_secs(8);
 
+/// `$zmesh.ready` passes a full queue up to this size, or a client could subscribe without end and
+/// never read.
+const MAX_UNREAD_BYTES: usize = 1 << 20;
+
 /// The clients that subscribe to `$zmesh.current`.
 ///
 /// Invariant: [`COMPLETE`] follows [`BEGIN`] only if each value that a get would have returned is
@@ -179,13 +183,23 @@ pub(super) fn handle_end(context: &mut Context, client: ClientId) {
 pub(crate) fn notify_ready(context: &mut Context, client: ClientId, prefix: &[u8]) {
     let mut segment = system::ready(prefix);
     if context.snapshots.is_watcher(client) {
-        // A full queue drops both or neither.
         let bytes = [system::current(PENDING).bytes, segment.bytes]
             .concat()
             .into();
         segment = Segment { bytes, messages: 2 };
     }
-    context.notify_client(client, segment);
+    let has_claim = context
+        .clients
+        .progress(client)
+        .is_none_or(|it| it.has_claim());
+    let may_drop = context
+        .clients
+        .get(client)
+        .is_some_and(|it| it.queue().may_drop_notice());
+    match has_claim && may_drop && unread_bytes(context, client) < MAX_UNREAD_BYTES {
+        true => queue(context, client, segment, None),
+        false => context.notify_client(client, segment),
+    }
 }
 
 /// Queues a part of a snapshot. The watcher would take a dropped value for a deleted one.

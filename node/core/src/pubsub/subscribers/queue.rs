@@ -144,6 +144,16 @@ impl Queue {
         self.refilled_until = self.next;
     }
 
+    /// Whether the policy would drop a system message, at once or for later messages.
+    pub(crate) fn may_drop_notice(&self) -> bool {
+        let lane = &self.lanes[0];
+        match lane.config().policy {
+            QueuePolicy::DropNewest => lane.is_full(),
+            QueuePolicy::DropOldest => lane.len() > 0,
+            QueuePolicy::Disconnect | QueuePolicy::Block => false,
+        }
+    }
+
     /// Bytes of the missed values that wait.
     pub(crate) fn refill_bytes(&self) -> usize {
         self.refills.bytes()
