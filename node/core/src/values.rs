@@ -102,6 +102,8 @@ pub struct LastValues {
     chores: Budget,
     /// The partitions with awaited changes that did not fit into the batch at the disk.
     lagging: PartitionSet,
+    /// How often an owner has reported that the disks make progress with offers of this node.
+    progress_reports: u64,
     /// Whether the copies on this node's disk have yet to be merged.
     is_restoring: bool,
     has_joined: bool,
@@ -143,6 +145,7 @@ impl LastValues {
             endings: Endings::default(),
             chores: Budget::default(),
             lagging: PartitionSet::default(),
+            progress_reports: 0,
             is_restoring: false,
             has_joined: false,
             next_tick: None,

@@ -26,8 +26,9 @@ pub struct Move {
 /// The course of a move.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Course {
-    /// What was left at the last review.
+    /// What was left at the last review, and the receivers' reports of progress until then.
     left_bytes: usize,
+    reports: u64,
     /// When it last made progress, and the size of all copies then.
     advanced_at: Awake,
     held_bytes: usize,
@@ -50,11 +51,15 @@ impl Core {
             return None;
         }
         let (now, held_bytes) = (mesh.awake_time(now), queues.held_bytes() + values.bytes);
+        let reports = kept.progress_reports();
         let stalled = earlier.filter(|it| {
-            left.bytes >= it.left_bytes && held_bytes < it.held_bytes + RECEIVED_BYTES
+            left.bytes >= it.left_bytes
+                && held_bytes < it.held_bytes + RECEIVED_BYTES
+                && reports == it.reports
         });
         let course = self.course.insert(Course {
             left_bytes: left.bytes,
+            reports,
             advanced_at: stalled.map_or(now, |it| it.advanced_at),
             held_bytes: stalled.map_or(held_bytes, |it| it.held_bytes.min(held_bytes)),
         });

@@ -27,6 +27,7 @@ impl LastValues {
                 offer,
                 is_equal,
             } => self.handle_compared(from, partition, offer, is_equal),
+            Message::Merged(receipts) if receipts.is_empty() => self.progress_reports += 1,
             Message::Merged(receipts) => {
                 offers.handle_receipts(context, copies, from, receipts);
                 offers.forget_spare(context, copies, &mut self.chores);

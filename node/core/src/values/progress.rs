@@ -35,6 +35,11 @@ impl LastValues {
         moving
     }
 
+    /// Rises while other nodes write what this one has handed off.
+    pub(crate) fn progress_reports(&self) -> u64 {
+        self.progress_reports
+    }
+
     /// Whether replicas have everything that this node owns. If the ring no longer has this node,
     /// the new owners must also have confirmed all its copies.
     pub fn is_drained(&self) -> bool {

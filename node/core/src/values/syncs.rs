@@ -297,8 +297,22 @@ impl Syncs {
     ) {
         if let Some(requests) = self.replicas.get_mut(&from) {
             requests.answered = requests.answered.max(request.min(requests.sent));
-            requests.lagging = lagging;
+            requests.lagging = lagging.clone();
+            self.report_progress(&lagging);
             self.check_acks(context, copies);
+        }
+    }
+
+    /// A disk has synced a batch, but has more to write. All receipts can come at the very end, so
+    /// their nodes get an empty list meanwhile.
+    fn report_progress(&mut self, lagging: &PartitionSet) {
+        if lagging.is_empty() {
+            return;
+        }
+        for (partition, ack) in self.waiting.keys() {
+            if let (Ack::Receipt(to, _), true) = (ack, lagging.contains(*partition)) {
+                self.receipts.entry(*to).or_default();
+            }
         }
     }
 
@@ -309,6 +323,7 @@ impl Syncs {
         copies: &Copies,
         lagging: PartitionSet,
     ) {
+        self.report_progress(&lagging);
         self.lagging = lagging;
         self.synced = self.batches.take_synced().unwrap_or(self.synced);
         self.check_acks(context, copies);

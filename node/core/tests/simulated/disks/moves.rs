@@ -1,8 +1,12 @@
 //! What nodes report while their data lacks a copy.
 
-use zmesh_core::core::{Core, Move};
+use zmesh_core::core::{Core, Input, Move, Rules};
+use zmesh_core::mesh::Time;
+use zmesh_core::settings::TopicRule;
+use zmesh_partition::Partition;
 
-use super::{Stored, Table};
+use super::{CLIENT, Stored, Table};
+use crate::support::{plain_rules, ring, wide_limits};
 
 const WRITES: [[&str; 4]; 2] = [
     ["$zmesh.push", "1", "jobs", "task"],
@@ -41,5 +45,54 @@ fn a_first_write_that_waits_for_its_ack_is_no_move() {
         stored.stalled = Some(stalled);
         assert!(stored.send(1, &write).is_empty());
         assert_eq!(moves(&mut stored), [], "{write:?} {stalled}");
+    }
+}
+
+#[test]
+fn a_hand_off_of_values_advances_with_each_batch_of_a_slow_disk() {
+    let (mut stored, value) = (Stored::new(3), "x".repeat(50_000));
+    let rules = Rules {
+        topics: &[TopicRule {
+            keep: 1,
+            ..TopicRule::new("v")
+        }],
+        kept_size: 1 << 30,
+        ..plain_rules(&wide_limits())
+    };
+    (1..=3).for_each(|node| stored.mesh.input(node, Input::Rules(rules)));
+    // The topics share a partition, so that there is only one receipt.
+    let partition = Partition::of_topic(b"v");
+    let names = (0..).map(|it| format!("v{it}"));
+    for name in names
+        .filter(|it| Partition::of_topic(it.as_bytes()) == partition)
+        .take(250)
+    {
+        let frames = ["$zmesh.publish", &name, &name, &value].map(str::as_bytes);
+        stored.mesh.send_frames(1, CLIENT, &frames);
+        stored.pass_in_steps(1, Time::from_millis(10));
+    }
+    stored.pass(2);
+    let row = Vec::from_iter(ring(&stored.mesh.ids()).owners(partition).map(|it| it.0));
+    let (sender, slow) = (row[0], row[2]);
+    stored.stalled = Some(slow);
+    stored.mesh.leaving.insert(sender);
+    stored.mesh.update_views();
+    stored.pass(30);
+    let stalled_seconds = |stored: &mut Stored| {
+        stored
+            .mesh
+            .at(sender, Core::review_move)
+            .unwrap()
+            .stalled_seconds
+    };
+    stalled_seconds(&mut stored);
+    for _ in 0..2 {
+        stored.pass(5);
+        assert_eq!(stalled_seconds(&mut stored), 5);
+        stored.stalled = None;
+        stored.pass_in_steps(1, Time::from_millis(250));
+        stored.stalled = Some(slow);
+        stored.pass(1);
+        assert_eq!(stalled_seconds(&mut stored), 0);
     }
 }
