@@ -160,7 +160,6 @@ fn a_pusher_at_a_full_queue_holds_no_other_sender_up_and_loses_nothing() {
     host.drain_until("jobs");
     stuck.send_multipart(["full", "task"], 0).unwrap();
     passes(&stuck);
-    worker.send_multipart([b"$zmesh.done", &id[..]], 0).unwrap();
     wait::until_true("the end of one pusher", || {
         host.own()
             .clients()
@@ -170,6 +169,8 @@ fn a_pusher_at_a_full_queue_holds_no_other_sender_up_and_loses_nothing() {
             == 1
     });
     passes(&healthy);
+    worker.send_multipart([b"$zmesh.done", &id[..]], 0).unwrap();
+    host.wait_end();
     let worker = host.elsewhere(zmq::DEALER);
     worker
         .send_multipart(["$zmesh.work", "full", "1"], 0)
@@ -179,7 +180,35 @@ fn a_pusher_at_a_full_queue_holds_no_other_sender_up_and_loses_nothing() {
             .send_multipart([b"$zmesh.done", &next(&worker)[0][..]], 0)
             .unwrap();
     }
+}
+
+#[test]
+fn a_full_queue_takes_the_last_tasks_of_a_draining_node_and_no_others() {
+    // More than a node reads ahead.
+    const TASKS: u64 = 22_000;
+    let mut host = Host::start("1h", &[]);
+    let (own, (worker, id)) = (host.own().endpoint(), host.begin_job());
+    host.push("full", 1);
+    host.drain_until("jobs");
+    let [plain, acked] = [zmq::PUSH, zmq::DEALER].map(|it| host.socket(it, &own));
+    let staying = host.elsewhere(zmq::PUSH);
+    staying.send_multipart(["full", "waits"], 0).unwrap();
+    (0..TASKS).for_each(|_| plain.send_multipart(["full", "t"], 0).unwrap());
+    acked
+        .send_multipart(["$zmesh.push", "1", "full", "t"], 0)
+        .unwrap();
+    acked
+        .send_multipart(["$zmesh.request", "2", "mmi.service", "a"], 0)
+        .unwrap();
+    next(&acked);
+    worker.send_multipart([b"$zmesh.done", &id[..]], 0).unwrap();
+    assert_eq!(next(&acked)[0], b"$zmesh.pushed");
     host.wait_end();
+    let all = host.mesh.nodes[0]
+        .ask::<report::Queues>("/api/v1/queues")
+        .unwrap();
+    let full = all.queues.iter().find(|it| it.name == "full").unwrap();
+    assert_eq!(full.ready, TASKS + 2);
 }
 
 #[test]

@@ -51,8 +51,8 @@ pub use self::limits::Limits;
 pub use self::operations::{Operated, Operation, Retried, RunningTask, WaitingTask};
 pub(crate) use self::owner::Cursor;
 use self::owner::QueueOwner;
-pub(crate) use self::pusher::AckedPush;
 use self::pusher::Pushes;
+pub(crate) use self::pusher::{AckedPush, LastTasks};
 use self::replica::Replicas;
 pub use self::stats::{Counts, DeadTask, FailingTasks, QueueStats, Stats};
 use self::worker::Workers;
@@ -160,6 +160,7 @@ impl Queues {
         let replica_bytes = if is_short { self.replicas.bytes() } else { 0 };
         self.owner.check(context, replica_bytes);
         context.stop_ticking();
+        self.pushes.announce_last(context);
         let has_copies = !self.owner.is_empty() || !self.replicas.is_empty();
         let has_copies = has_copies || !context.parked.is_empty() || !context.incoming.is_empty();
         let is_awaited = self.pushes.budget().is_awaited() || !self.inquiries.is_empty();

@@ -9,6 +9,7 @@ use super::members::Members;
 use super::steps::{Act, Facts, STUCK_AFTER, Steps};
 use crate::core::{Core, Input};
 use crate::mesh::{Instance, Time};
+use crate::queues::LastTasks;
 use crate::services::Pause;
 
 /// What only the driver knows about the clients of a draining node.
@@ -123,7 +124,10 @@ impl Drain {
             return act.or_else(|| self.senders.review(core, self.steps.awaits_clients(), now));
         };
         match act {
-            Act::MarkSent => core.mark_sent(now),
+            Act::MarkSent => {
+                core.mark_sent(now);
+                core.patterns.queues.hurry(LastTasks::Marked, now);
+            }
             Act::AnnounceHandOff => (self.awaited, self.has_announced) = (others, true),
             Act::CloseCallers => self.requests_until = now,
             Act::PauseSlowWorkers => {
@@ -131,6 +135,7 @@ impl Drain {
             }
             Act::PauseWorkers => self.pause = Some(Pause::AllSince(now)),
             Act::CloseSenders => {
+                core.patterns.queues.hurry(LastTasks::OfSenders, now);
                 (self.senders.are_all_closing, self.senders.were_closing) = (true, true)
             }
             Act::RetireWorkers => core.handle(Input::Retiring, now),

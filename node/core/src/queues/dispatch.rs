@@ -40,6 +40,9 @@ impl Queues {
             }
             Message::Committed { queue, number, .. } => self.handle_committed(&queue, number),
             Message::Unreplicated { queue, number } => self.handle_unreplicated(&queue, number),
+            Message::LastTasks { queue, number } => {
+                owner.handle_last(context, from, &queue, number)
+            }
             Message::Registrations(all) => owner.handle_registrations(context, from, all),
             Message::Registration(one) => owner.handle_registration(context, from, one),
             Message::TellRegistrations => self.handle_linked_back(from),

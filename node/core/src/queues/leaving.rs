@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::Queues;
 use super::worker::Stage;
+use super::{LastTasks, Queues};
 use crate::mesh::{ClientId, Time};
 
 impl Queues {
@@ -69,6 +69,13 @@ impl Queues {
     /// Marks the tasks that clients have pushed so far.
     pub(crate) fn mark_pushed(&mut self) {
         self.pushes.mark();
+    }
+
+    /// From the next check on, these tasks no longer wait for room in their queues.
+    pub(crate) fn hurry(&mut self, last: LastTasks, now: Time) {
+        self.enter(now);
+        self.pushes.set_last(last);
+        self.context.start_ticking();
     }
 
     /// Whether any of them is uncommitted, and would be lost with this node.

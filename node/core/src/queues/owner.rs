@@ -159,6 +159,20 @@ impl QueueOwner {
         }
     }
 
+    /// A node is about to stop, so its tasks up to this number cannot wait for room.
+    pub(super) fn handle_last(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        queue: &Bytes,
+        number: u64,
+    ) {
+        if let Some(owned) = self.queues.get_mut(queue) {
+            owned.note_last(from, number);
+            self.advance(context, queue);
+        }
+    }
+
     /// Acks what the replica has, as far as there is room, and gives tasks to workers.
     pub(super) fn advance(&mut self, context: &mut Context, queue: &Bytes) {
         let mut capacity = self.admission.capacity_of(context, &self.queues, queue);

@@ -2,6 +2,7 @@
 
 mod acked;
 mod budget;
+mod last;
 mod numbers;
 mod outgoing;
 mod pushed;
@@ -16,6 +17,7 @@ use zmesh_zmtp::frames::Span;
 pub(crate) use self::acked::AckedPush;
 use self::acked::{Acked, Waiter};
 use self::budget::Budget;
+pub(crate) use self::last::LastTasks;
 use self::numbers::Numbers;
 use self::outgoing::{Outgoing, Push, Source};
 use self::refusals::Refusals;
@@ -44,6 +46,8 @@ pub(super) struct Pushes {
     is_withdrawn: bool,
     /// The number of the last task at [`Pushes::mark`].
     marked: u64,
+    /// Set near the end of a drain.
+    last: Option<LastTasks>,
 }
 
 impl Pushes {

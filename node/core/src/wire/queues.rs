@@ -409,6 +409,14 @@ pub enum Message {
         #[bincode(with_serde)]
         queue: Bytes,
     },
+    /// Draining node → owner: its tasks up to this number cannot wait for room. Since version 15.
+    LastTasks {
+        /// The queue.
+        #[bincode(with_serde)]
+        queue: Bytes,
+        /// The number.
+        number: u64,
+    },
 }
 
 impl Message {

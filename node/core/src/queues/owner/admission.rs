@@ -32,6 +32,8 @@ const OUTBOX_SHARE: usize = 2;
 pub(super) struct Admission {
     /// Bytes that tasks may still take, without those of tasks removed since the last check.
     free_bytes: usize,
+    /// The same for the last tasks of draining nodes, which may exceed the budget.
+    reserve_bytes: usize,
     /// Replaces the budget while the node exceeds that: see [`Admission::note_eviction`].
     ceiling_bytes: usize,
     /// The room for tasks and dead letters together, which includes all that the node has taken
@@ -49,6 +51,7 @@ impl Admission {
     pub(super) fn new(limits: &Limits) -> Self {
         Self {
             free_bytes: limits.all_bytes,
+            reserve_bytes: limits.all_bytes,
             ceiling_bytes: limits.all_bytes,
             room_bytes: 0,
             new_bytes: 0,
@@ -139,7 +142,7 @@ impl Admission {
 
     /// A queue has committed tasks, and has left this much of its capacity.
     pub(super) fn note_left(&mut self, capacity: Capacity) {
-        self.free_bytes = capacity.free;
+        (self.free_bytes, self.reserve_bytes) = (capacity.free, capacity.reserve);
         self.new_bytes += capacity.taken;
     }
 
@@ -175,6 +178,7 @@ impl Admission {
             tasks: tasks.saturating_sub(reserved.items),
             bytes: bytes.saturating_sub(reserved.bytes),
             free: self.free_bytes,
+            reserve: self.reserve_bytes,
             share: share.saturating_sub(reserved.bytes),
             min_task_bytes: limits.min_task_bytes(),
             taken: 0,
@@ -225,6 +229,10 @@ impl Admission {
         let least = context.limits.shared_bytes.min(self.ceiling_bytes);
         let room = self.ceiling_bytes.saturating_sub(replicas).max(least);
         self.free_bytes = room.saturating_sub(open);
+        let most = self
+            .ceiling_bytes
+            .saturating_add(context.limits.uncommitted_bytes);
+        self.reserve_bytes = most.saturating_sub(open);
     }
 
     /// Whether the node accepts this queue. If not, it asks the sender again when there is room for

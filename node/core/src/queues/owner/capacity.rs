@@ -10,6 +10,8 @@ pub(super) struct Capacity {
     pub(super) bytes: usize,
     /// Free bytes of the whole node.
     pub(super) free: usize,
+    /// The same for the last tasks of draining nodes, for which no other limit applies.
+    pub(super) reserve: usize,
     /// Bytes that each queue may always have, so that queues without workers do not stop others.
     pub(super) share: usize,
     /// The least bytes that a task takes of the free ones.
@@ -23,6 +25,7 @@ impl Capacity {
         tasks: usize::MAX,
         bytes: usize::MAX,
         free: usize::MAX,
+        reserve: usize::MAX,
         share: usize::MAX,
         min_task_bytes: 0,
         taken: 0,
@@ -55,5 +58,6 @@ impl Capacity {
         let bytes = bytes.max(self.min_task_bytes);
         self.taken += bytes;
         self.free = self.free.saturating_sub(bytes);
+        self.reserve = self.reserve.saturating_sub(bytes);
     }
 }

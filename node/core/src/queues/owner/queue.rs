@@ -198,6 +198,10 @@ impl OwnedQueue {
             .push(context, &mut self.copy, from, after, tasks)
     }
 
+    pub(super) fn note_last(&mut self, from: Instance, number: u64) {
+        self.commits.note_last(from, number);
+    }
+
     /// Acks what the replica has, as far as there is room, and gives tasks to workers.
     pub(super) fn advance(&mut self, context: &mut Context, capacity: &mut Capacity) {
         self.chores.advance(context, &mut self.copy);

@@ -147,6 +147,13 @@ impl Outgoing {
         })
     }
 
+    /// The number of the last task whose client does not wait for it.
+    pub(super) fn newest_without_ack(&self) -> Option<u64> {
+        let is_plain =
+            |it: &&Push| matches!(it.source, Source::Pusher(_) | Source::Publisher(None, _));
+        self.tasks.iter().rfind(is_plain).map(|it| it.task.number)
+    }
+
     pub(super) fn add(&mut self, push: Push) {
         self.bytes += push.cost();
         if let Source::Acked(client, acked) = &push.source {

@@ -44,6 +44,8 @@ struct Origin {
     committed: u64,
     /// The last number that was reported as [`Message::Unreplicated`].
     released: u64,
+    /// The number in its [`Message::LastTasks`].
+    last: u64,
     /// The last number whose ack it has, and the one that follows at this time if it still answers.
     confirmed: u64,
     next_confirmed: (u64, Time),
@@ -78,6 +80,13 @@ impl Commits {
             if origin.is_asked {
                 context.send(peer, Message::PushAgain { queue });
             }
+        }
+    }
+
+    /// The tasks of a node up to this number may exceed the limits of the queue.
+    pub(super) fn note_last(&mut self, from: Instance, number: u64) {
+        if let Some(origin) = self.origins.get_mut(&from) {
+            origin.last = number;
         }
     }
 
@@ -194,17 +203,34 @@ impl Commits {
         let store = copy.states();
         let (origins, unacked) = (&mut self.origins, &mut self.unacked);
         let mut numbers: BTreeMap<Instance, u64> = BTreeMap::new();
-        while let Some((pushed, _, id)) = unacked.front().copied().filter(|it| it.1 <= acked) {
+        let mut try_commit = |&(pushed, change, id): &(TaskId, u64, TaskId), is_last: bool| {
+            if change > acked {
+                return false;
+            }
             if store.state(id) == Some(State::Uncommitted) {
-                if capacity.is_full(store) {
-                    break;
+                if capacity.is_full(store) && !(is_last && capacity.reserve > 0) {
+                    return false;
                 }
                 capacity.take(store.cost(id));
                 store.set(id, State::Ready);
             }
-            unacked.pop_front();
             let last = numbers.entry(Instance(pushed.origin)).or_default();
             *last = pushed.number.max(*last);
+            true
+        };
+        while unacked.front().is_some_and(|it| try_commit(it, false)) {
+            unacked.pop_front();
+        }
+        // These tasks overtake those of the nodes that stay, whose pushers must go on waiting.
+        for (node, origin) in origins.iter().filter(|(_, it)| it.committed < it.last) {
+            let mut is_open = true;
+            unacked.retain(|it| {
+                if it.0.origin != node.0 {
+                    return true;
+                }
+                is_open = is_open && it.0.number <= origin.last && try_commit(it, true);
+                !is_open
+            });
         }
         unacked.shrink();
         for (node, number) in numbers {

@@ -1,0 +1,42 @@
+//! The last tasks of a draining node. They would end with it, so they do not wait at a full queue.
+
+use super::Pushes;
+use crate::queues::context::Context;
+use crate::wire::queues::Message;
+
+/// Which tasks are the last ones. A client that can go on sending must still wait for room, or it
+/// would fill the queue for as long as the drain lasts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum LastTasks {
+    /// The marked tasks.
+    Marked,
+    /// Also the tasks of PUSH and PUB sockets, because these are being disconnected.
+    OfSenders,
+}
+
+impl Pushes {
+    pub(in crate::queues) fn set_last(&mut self, last: LastTasks) {
+        self.last = Some(last);
+    }
+
+    /// Names the last tasks to their owners. It is repeated, so a lost message does no harm.
+    pub(in crate::queues) fn announce_last(&self, context: &mut Context) {
+        let Some(last) = self.last else {
+            return;
+        };
+        context.start_ticking();
+        for (queue, outgoing) in &self.queues {
+            let newest = match last {
+                _ if self.is_withdrawn => outgoing.newest(),
+                LastTasks::OfSenders => outgoing.newest_without_ack(),
+                LastTasks::Marked => None,
+            };
+            let marked = outgoing.up_to(self.marked).last().map(|it| it.task.number);
+            let owner = context.owner_of(queue);
+            if let Some(number) = newest.max(marked).filter(|_| context.knows_backlogs(owner)) {
+                let queue = queue.clone();
+                context.send(owner, Message::LastTasks { queue, number });
+            }
+        }
+    }
+}
