@@ -765,6 +765,14 @@ groups:
           summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Last values have lost their rule, and are erased within an hour{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: to keep them, add the rule again at all nodes, and reload them.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshruleremoved'
+      - alert: ZmeshRuleWithoutKey
+        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="rule_without_key"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        for: 10m
+        labels: { severity: ticket, finding: rule_without_key }
+        annotations:
+          summary: 'cluster {{ $labels.cluster }}: No key file has the name of a client rule{{ with $labels.subject }}: {{ . }}{{ end }}'
+          description: 'To do: put the key into the folder of the setting `clients`, or mute this for a rule of tokens.'
+          runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshrulewithoutkey'
       - alert: ZmeshReloadRefused
         expr: zmesh_finding{finding="reload_refused"} > 0
         for: 1m

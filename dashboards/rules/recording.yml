@@ -348,6 +348,9 @@ groups:
         labels: { finding: rule_removed, runbook: zmeshruleremoved, title: 'Last values have lost their rule, and are erased within an hour', remedy: 'to keep them, add the rule again at all nodes, and reload them' }
       - record: zmesh:finding_info
         expr: vector(1)
+        labels: { finding: rule_without_key, runbook: zmeshrulewithoutkey, title: 'No key file has the name of a client rule', remedy: 'put the key into the folder of the setting `clients`, or mute this for a rule of tokens' }
+      - record: zmesh:finding_info
+        expr: vector(1)
         labels: { finding: reload_refused, runbook: zmeshreloadrefused, title: 'A node has refused its new settings', remedy: 'correct them and reload again, before a restart fails with them' }
       - record: zmesh:finding_info
         expr: vector(1)

@@ -72,10 +72,14 @@ impl<'a> Mute<'a> {
         entries.iter().filter_map(|it| Self::parse(it).ok())
     }
 
-    /// Other nodes can report a milder form, which would take the place of the muted finding.
+    /// Other nodes can report another form, which would take the place of the muted finding.
     fn covers(&self, finding: &Finding) -> bool {
+        let name = match self.kind.name {
+            name if name == DISK_FAILING.name => MEMBER_DISK_FAILING.name,
+            name => name,
+        };
         self.subject.is_none_or(|it| it == finding.subject)
-            && [&finding.name, worst_form(&finding.name)].contains(&self.kind.name)
+            && (finding.name == name || worst_form(&finding.name) == name)
     }
 }
 

@@ -59,6 +59,7 @@ pub(crate) fn made_up(count: u32) -> report::Mesh {
     });
     report::Mesh {
         findings: None,
+        mutes: Vec::new(),
         node: name(0),
         cluster: "large".into(),
         at_ms: 1_700_000_000_000,

@@ -62,11 +62,7 @@ fn a_hand_off_of_values_advances_with_each_batch_of_a_slow_disk() {
     (1..=3).for_each(|node| stored.mesh.input(node, Input::Rules(rules)));
     // The topics share a partition, so that there is only one receipt.
     let partition = Partition::of_topic(b"v");
-    let names = (0..).map(|it| format!("v{it}"));
-    for name in names
-        .filter(|it| Partition::of_topic(it.as_bytes()) == partition)
-        .take(250)
-    {
+    for name in (0..250).map(|it| format!("v {it}")) {
         let frames = ["$zmesh.publish", &name, &name, &value].map(str::as_bytes);
         stored.mesh.send_frames(1, CLIENT, &frames);
         stored.pass_in_steps(1, Time::from_millis(10));
