@@ -452,7 +452,7 @@ impl LastValues {
         self.owner.syncs_mut().send_requests(context, true);
         let owned = copies.ownership().owned();
         self.claims.check_overdue(context, owned);
-        self.room.check(context, copies);
+        self.room.check(context, copies, self.offers.parked());
         copies.plan_sweep(context);
         if self.has_joined || !self.is_restoring && clock::hears_all(context) {
             self.readings

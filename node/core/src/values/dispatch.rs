@@ -168,7 +168,10 @@ impl LastValues {
         let (owner, offers, partition) = (&mut self.owner, &mut self.offers, whole.partition);
         self.claims.note_term(whole.end.term);
         let is_claimed = self.claims.contains(partition);
-        let is_skipped = self.room.skip(copies, &mut whole, context.awake_time());
+        let wanted = offer.filter(|_| context.mine.contains(partition));
+        let is_skipped = self
+            .room
+            .skip(copies, &mut whole, wanted, context.awake_time());
         match offer {
             Some(offer) => {
                 let offer = (!is_skipped).then_some(offer);

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::LastValues;
 use super::context::Context;
 use super::copies::Copies;
+use super::parked::Parked;
 use super::pieces::Whole;
 use super::topic::cost_of;
 use crate::mesh::{Awake, Coverage, Instance, Time};
@@ -27,6 +28,9 @@ pub(super) struct Room {
     /// The memory limit of the process, if it has one.
     memory: Option<usize>,
     skipped: BTreeMap<u16, Skipped>,
+    /// The last offer of each node for each partition that was merged, and when these are cleared.
+    merged: BTreeMap<(u16, Instance), u64>,
+    merged_until: Awake,
     has_evicted: bool,
 }
 
@@ -104,8 +108,15 @@ impl Room {
         !self.skipped.contains_key(&whole.partition) && bytes <= self.free(copies, true)
     }
 
-    /// Removes the values from a copy if they do not fit. Returns whether it has done so.
-    pub(super) fn skip(&mut self, copies: &mut Copies, whole: &mut Whole, awake: Awake) -> bool {
+    /// Removes the values from a copy if they do not fit. Returns whether it has done so. `offer`
+    /// is the number of an offer that this node merges if it fits.
+    pub(super) fn skip(
+        &mut self,
+        copies: &mut Copies,
+        whole: &mut Whole,
+        offer: Option<u64>,
+        awake: Awake,
+    ) -> bool {
         if self.memory.is_none() && self.skipped.is_empty() {
             return false;
         }
@@ -113,8 +124,20 @@ impl Room {
         let bytes: usize = topics.map(cost_of).sum();
         let growth = bytes.saturating_sub(copies.values().bytes_in(partition));
         let fits = growth <= self.free(copies, whole.is_replica);
+        let source = (partition, whole.from);
+        if let Some(offer) = offer.filter(|_| fits) {
+            if self.merged.is_empty() {
+                self.merged_until = awake + GONE_AFTER;
+            }
+            self.merged.insert(source, offer);
+        }
         if !fits {
             whole.contents = Contents::default();
+            // Values were overwritten or evicted since the first attempt. Its receipt ends the
+            // repetitions, so readers must not wait for another.
+            if offer.is_some() && self.merged.get(&source) == offer.as_ref() {
+                return true;
+            }
             let it = self.skipped.entry(partition).or_default();
             (it.bytes, it.at, it.has_fitted) = (bytes, awake, false);
             it.from = Some(whole.from);
@@ -139,11 +162,14 @@ impl Room {
     }
 
     /// Asks for the replicas that fit by now, and forgets the partitions that need nothing.
-    pub(super) fn check(&mut self, context: &mut Context, copies: &mut Copies) {
+    pub(super) fn check(&mut self, context: &mut Context, copies: &mut Copies, parked: &Parked) {
         if !self.skipped.is_empty() {
             copies.values_mut().trim(Time::MAX);
         }
         let (mut free, now) = (self.free(copies, true), context.awake_time());
+        if now >= self.merged_until {
+            self.merged.clear();
+        }
         self.skipped.retain(|partition, it| {
             // Only the owner in the ring gets offers.
             let is_mine = context.mine.contains(*partition);
@@ -154,9 +180,11 @@ impl Room {
                 it.give_up(context);
             }
             let is_gone = copies.owns(*partition) && now >= it.at + GONE_AFTER;
+            // A parked copy is handed off, so nobody sends its values here.
+            let is_needless = !is_mine && parked.contains(*partition);
             let Some(log) = copies
                 .log(*partition)
-                .filter(|_| !is_gone && !it.is_merged())
+                .filter(|_| !is_gone && !is_needless && !it.is_merged())
             else {
                 copies.set_lacking(*partition, false);
                 return false;
@@ -229,19 +257,29 @@ mod tests {
             copies.take_over(7, 1);
             room.set_memory(Some(0));
             for from in [2, 3] {
-                assert!(room.skip(&mut copies, &mut offer(from), Awake::default()));
+                assert!(room.skip(&mut copies, &mut offer(from), None, Awake::default()));
             }
             room.set_memory(None);
-            assert!(!room.skip(&mut copies, &mut offer(2), Awake::default()));
-            room.check(&mut context, &mut copies);
+            assert!(!room.skip(&mut copies, &mut offer(2), None, Awake::default()));
+            room.check(&mut context, &mut copies, &Parked::default());
             assert!(copies.ownership().withheld().contains(7));
             if does_die {
                 set_live(&mut context, &[]);
-                room.check(&mut context, &mut copies);
+                room.check(&mut context, &mut copies, &Parked::default());
             } else {
-                room.skip(&mut copies, &mut offer(3), Awake::default());
+                room.skip(&mut copies, &mut offer(3), None, Awake::default());
             }
             assert!(copies.ownership().withheld().is_empty());
+        }
+    }
+
+    #[test]
+    fn readers_do_not_wait_for_the_repetition_of_a_merged_offer() {
+        let (mut room, mut copies) = (Room::default(), Copies::default());
+        for (memory, number, is_lacking) in [(1 << 20, 1, false), (0, 1, false), (0, 2, true)] {
+            room.set_memory(Some(memory));
+            room.skip(&mut copies, &mut offer(2), Some(number), Awake::default());
+            assert_eq!(room.skipped_bytes() > 0, is_lacking);
         }
     }
 }

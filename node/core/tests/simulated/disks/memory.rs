@@ -2,7 +2,7 @@
 
 use zmesh_core::core::{Input, Rules};
 
-use super::{CLIENT, Stored};
+use super::{CLIENT, DISKLESS, Stored, Table};
 use crate::support::{plain_rules, wide_limits};
 
 fn set_memory(stored: &mut Stored, node: u64, bytes: usize) {
@@ -73,4 +73,26 @@ fn a_node_that_leaves_is_awaited_unless_its_drain_was_complete() {
             assert_eq!(node.absences().awaited().is_empty(), is_complete);
         }
     }
+}
+
+#[test]
+fn a_node_lacks_no_values_of_a_replica_that_it_has_parked() {
+    let mut stored = Stored::new(3);
+    stored.mesh.number_from(DISKLESS);
+    stored.start(Table::new());
+    for name in (0..16).map(|it| format!("v{it}")) {
+        let frames = ["$zmesh.publish", &name, &name, "data"].map(str::as_bytes);
+        stored.mesh.send_frames(1, CLIENT, &frames);
+    }
+    stored.pass(1);
+    let short = stored.boot(Table::new());
+    set_memory(&mut stored, short, 1);
+    stored.pass(2);
+    stored.mesh.input(short, Input::Joined);
+    stored.pass(3);
+    stored.start(Table::new());
+    assert!(stored.mesh.nodes[&short].kept().skipped_bytes() > 0);
+    set_memory(&mut stored, short, 1 << 20);
+    stored.pass(20);
+    assert_eq!(stored.mesh.nodes[&short].kept().skipped_bytes(), 0);
 }
