@@ -56,6 +56,18 @@ test("a dead member has one row, however many nodes report it", () => {
   checkTable([RULES, old("a"), old("b"), ...reports], row);
 });
 
+test("a muted finding shows below the green row, and only while it has a case", () => {
+  const muted = (subject, cases) => [
+    `zmesh_finding_muted{${at("a")},finding="queue_full",subject="${subject}"}`,
+    cases,
+  ];
+  checkTable(
+    [RULES, ...healthy("a"), muted("jobs", 1), muted("mails", 0)],
+    'rank="3",level="ok",title="No findings"',
+    'rank="4",level="muted",title="queue_full",subject="jobs",node="a"',
+  );
+});
+
 test("findings show without the rules", () => {
   checkTable(
     [old("a"), found("a", "queue_full", "minor", "jobs")],

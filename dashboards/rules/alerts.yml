@@ -6,7 +6,7 @@
 #
 # A state that a node can know is a finding, and its alert is generated at the end of this file. The rules above that
 # need a silent node, several nodes, or history. One that shares its name with a generated alert has the label `cause`,
-# and yields to the finding.
+# and yields to the finding. `zmesh_finding` leaves muted findings out, so only these rules need `zmesh_finding_muted`.
 groups:
   - name: zmesh-silent-nodes
     rules:
@@ -173,6 +173,7 @@ groups:
             zmesh_config_hash * on (job, cluster, node, instance) group_left (edge) zmesh:node_info
           ))) > 1
           unless on (job, cluster, edge) (zmesh:node_info and on (job, cluster, node, instance) zmesh_finding{finding="settings_differ"} > 0)
+          unless on (job, cluster, edge) (zmesh:node_info and on (instance) (zmesh_finding_muted{finding="settings_differ"} > 0 or zmesh_finding_muted{finding="settings_differ", subject="*"}))
         for: 10m
         labels: { severity: ticket, cause: hash }
         annotations:
@@ -191,6 +192,20 @@ groups:
               zmesh_messages_dropped_total{reason="unreachable"}
               and on (job, cluster) last_over_time(ALERTS{alertname="ZmeshMemberDead", alertstate="firing"}[3m])
             )
+            unless (
+              zmesh_messages_dropped_total{reason=~"unreachable|passed_over|interest_unknown"}
+              and on (instance, reason) (
+                label_replace(zmesh_finding_muted{finding="messages_lost"}, "reason", "$1", "subject", "(.+)")
+                or zmesh_messages_dropped_total and on (instance) zmesh_finding_muted{finding="messages_lost", subject="*"}
+              )
+            )
+            unless (
+              zmesh_messages_dropped_total{reason!~"unreachable|passed_over|interest_unknown"}
+              and on (instance, reason) (
+                label_replace(zmesh_finding_muted{finding="messages_dropped"}, "reason", "$1", "subject", "(.+)")
+                or zmesh_messages_dropped_total and on (instance) zmesh_finding_muted{finding="messages_dropped", subject="*"}
+              )
+            )
           ) > 0
         for: 1m
         labels: { severity: ticket }
@@ -203,6 +218,7 @@ groups:
         expr: |
           sum by (job, cluster, node) (increase(zmesh_slow_consumers_total{action="disconnect"}[2m])) > 0
           unless on (job, cluster, node) zmesh_finding{finding="subscriber_slow"} > 0
+          unless on (job, cluster, node) zmesh_finding_muted{finding="subscriber_slow"}
         for: 15s
         labels: { severity: ticket, cause: disconnects }
         annotations:
@@ -233,7 +249,7 @@ groups:
           description: "Within the last 5 minutes, the last values of all topics exceeded `kept-size`. New subscribers do not receive the evicted ones. Raise `kept-size`, or set `keep-for`."
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshvaluesevicted'
       - alert: ZmeshTasksDead
-        expr: sum by (job, cluster) (increase(zmesh_tasks_ended_total{outcome="dead"}[5m])) > 0
+        expr: sum by (job, cluster) (increase(zmesh_tasks_ended_total{outcome="dead"}[5m]) unless on (instance) zmesh_finding_muted{finding="tasks_died"}) > 0
         labels: { severity: ticket }
         annotations:
           summary: "cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: new dead letters: {{ $value | printf \"%.0f\" }}"
@@ -279,6 +295,8 @@ groups:
           and predict_linear(zmesh:work_queue_usage:ratio[10m], 3600) > 1
           and deriv(zmesh:work_queue_usage:ratio[2m]) > 0
           unless on (job, cluster, node, queue) label_replace(zmesh_finding{finding="queue_full"} > 0, "queue", "$1", "subject", "(.+)")
+          unless on (job, cluster, node, queue) label_replace(zmesh_finding_muted{finding="queue_full"}, "queue", "$1", "subject", "(.+)")
+          unless on (job, cluster, node) zmesh_finding_muted{finding="queue_full", subject="*"}
         for: 5m
         keep_firing_for: 5m
         labels: { severity: ticket, cause: forecast }
@@ -292,6 +310,7 @@ groups:
           and predict_linear(zmesh_kept_bytes[30m], 4 * 3600) > zmesh_kept_limit_bytes
           and deriv(zmesh_kept_bytes[5m]) > 0
           unless on (job, cluster, node) zmesh_finding{finding=~"values_nearly_full|values_over_limit"} > 0
+          unless on (job, cluster, node) zmesh_finding_muted{finding=~"values_nearly_full|values_over_limit"}
         for: 10m
         keep_firing_for: 10m
         labels: { severity: ticket, cause: forecast }
@@ -305,6 +324,7 @@ groups:
           and predict_linear(zmesh_disk_free_bytes[30m], 4 * 3600) < 0
           and deriv(zmesh_disk_free_bytes[5m]) < 0
           unless on (job, cluster, node) zmesh_finding{finding="disk_nearly_full"} > 0
+          unless on (job, cluster, node) zmesh_finding_muted{finding="disk_nearly_full"}
         for: 10m
         keep_firing_for: 10m
         labels: { severity: ticket, cause: forecast }
@@ -317,9 +337,11 @@ groups:
         expr: |
           max by (job, cluster, edge, setting) (
             zmesh:owner_bytes:after_loss{setting="tasks-budget"} / ignoring (edge, setting) group_left () zmesh_tasks_budget_bytes
+            unless on (job, cluster, node) (zmesh_finding_muted{finding="no_room_after_loss", subject="*"} or label_replace(zmesh_finding_muted{finding="no_room_after_loss"}, "node", "$1", "subject", "(.+)"))
             unless on (job, cluster, edge) (zmesh:node_info and on (job, cluster, node, instance) zmesh_finding{finding="tasks_over_budget"} > 0)
             or
             zmesh:owner_bytes:after_loss{setting="kept-size"} / ignoring (edge, setting) group_left () zmesh_kept_limit_bytes
+            unless on (job, cluster, node) (zmesh_finding_muted{finding="no_room_after_loss", subject="*"} or label_replace(zmesh_finding_muted{finding="no_room_after_loss"}, "node", "$1", "subject", "(.+)"))
             unless on (job, cluster, edge) (zmesh:node_info and on (job, cluster, node, instance) zmesh_finding{finding=~"values_nearly_full|values_over_limit"} > 0)
           ) > 1
         for: 10m
@@ -766,11 +788,11 @@ groups:
           description: 'To do: to keep them, add the rule again at all nodes, and reload them.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshruleremoved'
       - alert: ZmeshRuleWithoutKey
-        expr: max by (cluster, edge, finding, subject) ((zmesh_finding{finding="rule_without_key"} > 0) * on (cluster, node, instance) group_left (edge) zmesh:node_info)
+        expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="rule_without_key"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info)
         for: 10m
         labels: { severity: ticket, finding: rule_without_key }
         annotations:
-          summary: 'cluster {{ $labels.cluster }}: No key file has the name of a client rule{{ with $labels.subject }}: {{ . }}{{ end }}'
+          summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: No key file has the name of a client rule{{ with $labels.subject }}: {{ . }}{{ end }}'
           description: 'To do: put the key into the folder of the setting `clients`, or mute this for a rule of tokens.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshrulewithoutkey'
       - alert: ZmeshReloadRefused

@@ -12,7 +12,8 @@ groups:
       - record: zmesh:member_dead
         expr: |
           group by (job, cluster, edge, node) (label_replace(
-            (zmesh_finding{finding="member_dead"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info,
+            (zmesh_finding{finding="member_dead"} > 0 or zmesh_finding_muted{finding="member_dead"} > 0)
+            * on (job, cluster, node, instance) group_left (edge) zmesh:node_info,
             "node", "$1", "subject", "(.*)"
           ))
       # When each target last responded, and as which node. The rule reads its own result, so that the name stays

@@ -682,3 +682,32 @@ tests:
               summary: "cluster m: messages that the counters do not explain: 3"
               description: "The number of incoming messages differs from the sum of delivered, dropped and waiting ones. This is a bug in zmesh. Please report it with the `/metrics` page of each node."
               runbook_url: "docs/runbook.md#zmeshmessagesunexplained"
+
+  - name: muted findings raise none of the alerts that come from PromQL alone
+    interval: 30s
+    input_series:
+      - { series: 'zmesh_messages_dropped_total{job="zmesh",cluster="c",node="a",instance="a:1",reason="queue_full"}', values: 0+5x4 }
+      - { series: 'zmesh_messages_dropped_total{job="zmesh",cluster="c",node="a",instance="a:1",reason="queue_oldest"}', values: 0+5x4 }
+      - { series: 'zmesh_messages_dropped_total{job="zmesh",cluster="c",node="a",instance="a:1",reason="passed_over"}', values: 0+5x4 }
+      - { series: 'zmesh_messages_dropped_total{job="zmesh",cluster="c",node="b",instance="b:1",reason="queue_full"}', values: 0+5x4 }
+      - { series: 'zmesh_messages_dropped_total{job="zmesh",cluster="c",node="b",instance="b:1",reason="queue_oldest"}', values: 0+5x4 }
+      - { series: 'zmesh_messages_dropped_total{job="zmesh",cluster="c",node="b",instance="b:1",reason="passed_over"}', values: 0+5x4 }
+      - { series: 'zmesh_tasks_ended_total{job="zmesh",cluster="c",node="a",instance="a:1",outcome="dead"}', values: 0+5x4 }
+      - { series: 'zmesh_slow_consumers_total{job="zmesh",cluster="c",node="a",instance="a:1",action="disconnect"}', values: 0+5x4 }
+      - { series: 'zmesh_disk_free_bytes{job="zmesh",cluster="c",node="a",instance="a:1"}', values: 100-5x4 }
+      - { series: 'zmesh_slow_consumers_total{job="zmesh",cluster="c",node="b",instance="b:1",action="disconnect"}', values: 0+5x4 }
+      - { series: 'zmesh_disk_free_bytes{job="zmesh",cluster="c",node="b",instance="b:1"}', values: 100-5x4 }
+      - { series: 'zmesh_finding_muted{job="zmesh",cluster="c",node="a",instance="a:1",finding="messages_dropped",subject="queue_oldest"}', values: 0+0x4 }
+      - { series: 'zmesh_finding_muted{job="zmesh",cluster="c",node="b",instance="b:1",finding="messages_dropped",subject="*"}', values: 0+0x4 }
+      - { series: 'zmesh_finding_muted{job="zmesh",cluster="c",node="a",instance="a:1",finding="messages_lost",subject="*"}', values: 0+0x4 }
+      - { series: 'zmesh_finding_muted{job="zmesh",cluster="c",node="a",instance="a:1",finding="tasks_died",subject="*"}', values: 0+0x4 }
+      - { series: 'zmesh_finding_muted{job="zmesh",cluster="c",node="a",instance="a:1",finding="subscriber_slow",subject="*"}', values: 0+0x4 }
+      - { series: 'zmesh_finding_muted{job="zmesh",cluster="c",node="b",instance="b:1",finding="disk_nearly_full",subject=""}', values: 0+0x4 }
+    promql_expr_test:
+      - expr: group by (alertname, node, reason) (ALERTS{cluster="c"})
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="ZmeshDrops",node="a",reason="queue_full"}', value: 1 }
+          - { labels: '{alertname="ZmeshDrops",node="b",reason="passed_over"}', value: 1 }
+          - { labels: '{alertname="ZmeshSlowConsumer",node="b"}', value: 1 }
+          - { labels: '{alertname="ZmeshDiskFillingUp",node="a"}', value: 1 }
