@@ -249,10 +249,11 @@ fn every_metric_exists_and_has_the_labels_cluster_and_node() {
         names.insert(name);
     }
     assert!(node.metric("process_resident_memory_bytes", "") > 0);
-    // This mesh has no key, certificate, uplink or waiting task. The tests of findings have them.
+    // This mesh has no key, certificate, mute, uplink or waiting task. Tests of findings have them.
     let absent = [
         "zmesh_key_last_used_timestamp_seconds",
         "zmesh_certificate_valid_seconds",
+        "zmesh_finding_muted",
         "zmesh_edge_info",
         "zmesh_uplink_up",
         "zmesh_uplink_overflow_total",
