@@ -157,7 +157,7 @@ groups:
     rules:
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: data_missing, runbook: zmeshdatamissing, title: 'Tasks or last values may be missing', remedy: 'bring the members back with their disks, or restore a backup and run `zmesh accept-loss`' }
+        labels: { finding: data_missing, runbook: zmeshdatamissing, title: 'Tasks or last values may be missing', remedy: 'bring the members back with their disks. Only if these are gone for good, restore a backup and run `zmesh accept-loss`' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: member_dead, runbook: zmeshmemberdead, title: 'A member is dead', remedy: 'start it again, or run `zmesh forget NAME` if it is gone for good' }
@@ -193,7 +193,7 @@ groups:
         labels: { finding: members_too_many, runbook: zmeshmembersmissing, title: 'The mesh has more members than expected', remedy: 'look for an unknown node in `zmesh members`, or correct --members' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: member_unreachable, runbook: zmeshstandby, title: 'The links of a member fail', remedy: 'open the link ports in the firewall, and check its --bind, --advertise and MTU' }
+        labels: { finding: member_unreachable, runbook: zmeshstandby, title: 'The links of a member fail', remedy: 'open the gossip and link ports in the firewall, and check its --bind, --advertise and MTU' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: member_disk_failing, runbook: zmeshstandby, title: 'A member owns no data, because its disk fails', remedy: 'free some space, or repair the disk' }
@@ -232,7 +232,7 @@ groups:
         labels: { finding: no_room_after_loss, runbook: zmeshnoroomafterloss, title: 'Tasks or last values would not fit after the loss of a node', remedy: 'raise tasks-budget or kept-size, or add a node' }
       - record: zmesh:finding_info
         expr: vector(1)
-        labels: { finding: data_at_risk, runbook: zmeshdataatrisk, title: 'Absent disks may have data that the mesh lacks', remedy: 'bring the members back with their disks, or restore a backup and run `zmesh accept-loss` and `zmesh forget`' }
+        labels: { finding: data_at_risk, runbook: zmeshdataatrisk, title: 'Absent disks may have data that the mesh lacks', remedy: 'bring the members back with their disks. Only if these are gone for good, restore a backup and run `zmesh accept-loss` and `zmesh forget`' }
       - record: zmesh:finding_info
         expr: vector(1)
         labels: { finding: move_stuck, runbook: zmeshmovestuck, title: 'A move of tasks or last values makes no progress', remedy: 'check the links, disks and memory of the other nodes, and keep this one running' }

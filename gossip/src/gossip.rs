@@ -5,6 +5,7 @@ mod address;
 mod admission;
 mod broken;
 mod context;
+mod deafness;
 mod dissemination;
 mod helpers;
 mod indirect;
@@ -39,6 +40,7 @@ use self::address::AddressTrials;
 use self::admission::Admission;
 use self::broken::Broken;
 use self::context::Context;
+use self::deafness::Deafness;
 use self::dissemination::Dissemination;
 use self::indirect::IndirectProbes;
 use self::invitations::Invitations;
@@ -139,6 +141,7 @@ pub struct Gossip {
     admission: Admission,
     strangers: Strangers,
     broken: Broken,
+    deafness: Deafness,
     incompatible: Incompatible,
     conflict: NameConflict,
     probes: Probes,
@@ -175,6 +178,7 @@ impl Gossip {
             admission: Admission::default(),
             strangers: Strangers::default(),
             broken: Broken::default(),
+            deafness: Deafness::default(),
             incompatible: Incompatible::default(),
             conflict: NameConflict::default(),
             probes: Probes::new(&mut context),
@@ -255,6 +259,7 @@ impl Gossip {
         self.enter(now);
         ago.retain(|nonce, _| !self.broken.is_ignored(*nonce, self.context.now));
         self.context.links.update(ago, self.context.now);
+        self.deafness.review(&mut self.context);
         self.indirect.links_heard(&mut self.context);
     }
 

@@ -65,6 +65,28 @@ fn members_with_last_copies_are_forgotten_only_after_their_loss_is_accepted() {
 }
 
 #[test]
+fn a_host_that_misses_the_power_up_is_only_dead() {
+    let mut stored = StoredMesh::start(3, &["--min-copies=2"]);
+    wait::until_true("a healthy mesh", || {
+        run(&stored.mesh.nodes[0], &["check"]).status.success()
+    });
+    fill(&stored.mesh.nodes[0]);
+    stored.kill_all();
+    stored.mesh.nodes.truncate(2);
+    stored.start_all([0, 1]);
+    let node = &stored.mesh.nodes[0];
+    wait_for(node, 10, 10);
+    expect(
+        node,
+        &["check"],
+        2,
+        "n3 has not returned since the mesh restarted",
+    );
+    expect(node, &["forget", "n3"], 0, "n3 is forgotten");
+    wait::until_true("a healthy mesh", || run(node, &["check"]).status.success());
+}
+
+#[test]
 fn two_sleeping_members_without_data_fail_no_backup() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("backup");

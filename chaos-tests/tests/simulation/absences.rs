@@ -4,6 +4,8 @@
 mod copies;
 #[path = "absences/losses.rs"]
 mod losses;
+#[path = "absences/restarts.rs"]
+mod restarts;
 #[path = "absences/witnesses.rs"]
 mod witnesses;
 

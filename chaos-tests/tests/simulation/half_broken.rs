@@ -1,9 +1,9 @@
-//! Paths and nodes that carry gossip, but not all data.
+//! Paths and nodes that carry gossip, but not all data, or data but no gossip.
 
 use std::time::Duration;
 
 use chaos_tests::sim::disk::DiskPlan;
-use chaos_tests::sim::network::HostId;
+use chaos_tests::sim::network::{Firewall, HostId, Service};
 use chaos_tests::sim::process::ProcessId;
 use zmesh_core::mesh::Coverage;
 use zmesh_gossip::Standby;
@@ -181,4 +181,66 @@ fn subscribers_do_not_wait_for_a_flapping_node_and_miss_nothing_that_it_acks() {
     mesh.run(5.0);
     assert_eq!(mesh.0.receive(publisher)[0][0], "$zmesh.published");
     assert_eq!(mesh.0.receive(subscriber), [["a", "body"]]);
+}
+
+fn close(mesh: &mut Mesh, host: u16, service: Service, how: Firewall) {
+    let world = &mut mesh.0;
+    (world.net).close_service(HostId(host), service, how, world.now, &mut world.agenda);
+}
+
+#[test]
+fn a_node_that_hears_no_gossip_withdraws_until_its_port_is_open() {
+    for (nodes, how) in [
+        (3, Firewall::Drop),
+        (3, Firewall::Reject),
+        (2, Firewall::Drop),
+    ] {
+        let (mut mesh, last) = (idle(nodes), nodes - 1);
+        mesh.send_to_all("$zmesh.push", "before");
+        close(&mut mesh, last as u16, Service::Gossip, how);
+        mesh.run(10.0);
+        for _ in 0..50 {
+            mesh.run(1.0);
+            assert_eq!(states(&mesh)[..last], vec![(last, None); last]);
+            let members = mesh.0.processes[&FIRST].gossiper.machine.members();
+            let live = members.map(|it| it.member).filter(|it| it.is_live());
+            let reasons = Vec::from_iter(live.filter_map(|it| it.standby()));
+            assert_eq!(reasons, [Standby::Unreachable], "{nodes} {how:?}");
+        }
+        mesh.send_to_all("$zmesh.push", "meanwhile");
+        mesh.0.net.open_port(HostId(last as u16));
+        mesh.run(60.0);
+        assert_eq!(states(&mesh), vec![(nodes, None); nodes]);
+        assert_eq!(mesh.waiting_tasks(), 2 * NAMES);
+    }
+}
+
+#[test]
+fn a_node_that_hears_no_gossip_stays_withdrawn_while_all_others_restart() {
+    let mut mesh = Mesh::start_with(3, |plan| plan.disks = DiskPlan::everywhere(3));
+    mesh.send_to_all("$zmesh.publish", "value");
+    close(&mut mesh, 2, Service::Gossip, Firewall::Drop);
+    for host in [0, 1] {
+        mesh.run(15.0);
+        mesh.0.leave(ProcessId(1 + u32::from(host)));
+        mesh.run(5.0);
+        assert_eq!(mesh.0.ids().len(), 2);
+        mesh.0.start(HostId(host), false);
+    }
+    mesh.run(5.0);
+    for _ in 0..60 {
+        mesh.run(1.0);
+        assert_eq!(states(&mesh)[1..], [(2, None); 2]);
+    }
+    let reader = mesh.command(ProcessId(4), &[b"$zmesh.get", b"v."]);
+    let answer = mesh.0.receive(reader);
+    assert_eq!(answer[NAMES][0], "$zmesh.end");
+}
+
+#[test]
+fn a_mesh_in_which_no_node_hears_gossip_keeps_its_owners() {
+    let mut mesh = idle(3);
+    (0..3).for_each(|it| close(&mut mesh, it, Service::Gossip, Firewall::Drop));
+    settles(&mut mesh, &[(3, None); 3]);
+    mesh.send_to_all("$zmesh.push", "task");
 }

@@ -13,6 +13,9 @@ use crate::id::NodeId;
 /// failed.
 const LINKS_ALONE: Duration = Duration::from_secs(10);
 
+/// A link that works delivers a heartbeat every second.
+const SILENT_AFTER: Duration = Duration::from_secs(2);
+
 /// When the link of each peer last received data, by the nonce of the peer.
 #[derive(Debug, Default)]
 pub(super) struct Links {
@@ -33,11 +36,22 @@ impl Links {
         self.heard.get(&nonce).is_some_and(|at| *at >= since)
     }
 
+    pub(super) fn is_any_working(&self, now: Duration) -> bool {
+        self.heard.values().any(|at| now < *at + SILENT_AFTER)
+    }
+
     /// Since when a suspected member may have been silent.
     pub(super) fn silent_since(&self, nonce: u64, suspected: Duration) -> Duration {
         let heard = self.heard.get(&nonce).copied().unwrap_or_default();
         heard.clamp(suspected, suspected + LINKS_ALONE)
     }
+}
+
+/// Until when a member counts as alive by its link alone, if that member or this node is deaf.
+pub(super) fn trusted_until(context: &Context, id: NodeId) -> Option<Duration> {
+    let member = &context.table.get(id)?.member;
+    let heard = context.links.heard.get(&member.nonce)?;
+    (member.is_deaf() || context.me().is_deaf()).then(|| *heard + SILENT_AFTER)
 }
 
 /// Whether a member that has not answered a probe is not suspected, because its link shows that it
@@ -48,6 +62,9 @@ pub(super) fn show_alive(
     probed_at: Duration,
 ) -> bool {
     let now = context.now;
+    if trusted_until(context, id).is_some_and(|until| now < until) {
+        return true;
+    }
     if !context.links.heard_since(nonce, probed_at) || context.table.refuses(id) {
         return false;
     }

@@ -28,6 +28,7 @@ impl Gossip {
                 let kind = packet.body.kind() as usize;
                 stats.received[kind] += 1;
                 stats.received_bytes_by[kind] += bytes.len() as u64;
+                self.deafness.note_packet(&mut self.context, &packet.header);
                 if let Some(packet) = self.broken.filter(&self.context, packet)
                     && !self.conflict.lost
                     && !self.refuse_version(&packet)

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::context::Context;
+use super::links::trusted_until;
 use crate::id::NodeId;
 use crate::member::{MAX_ACCUSERS, Member, State};
 use crate::packet::{Body, Header};
@@ -181,10 +182,11 @@ impl Timeout {
         let least = self.others.min(1);
         let others = self.others.saturating_sub(silent.count()).max(least);
         let deadline = since + self.after((accusers.len(), others), context.lateness_of(id));
-        Some(match suspicion.refused_until {
+        let deadline = match suspicion.refused_until {
             Some(until) => until.min(deadline),
             None => deadline + self.hold,
-        })
+        };
+        Some(deadline.max(trusted_until(context, id).unwrap_or_default()))
     }
 
     /// The length of a suspicion, by the number of accusers and of possible further ones.

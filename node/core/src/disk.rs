@@ -16,7 +16,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use self::format::{FormatError, Write};
-use crate::mesh::{Stored, Time};
+use crate::mesh::{Evidence, Stored, Time};
 use crate::names::groups::GROUP;
 
 /// The version of the format. Newer ones are refused.
@@ -90,6 +90,7 @@ pub(crate) struct Extension {
     pub(crate) paused_ms: u64,
     /// The remembered members that have disks.
     pub(crate) disks: BTreeSet<String>,
+    pub(crate) evidence: Evidence,
 }
 
 /// The clocks that times in rows refer to, in milliseconds.
@@ -302,6 +303,13 @@ impl Rows {
     pub(crate) fn member_disks(&self) -> BTreeSet<String> {
         let extension = self.header.extension.as_ref();
         extension.map(|it| it.disks.clone()).unwrap_or_default()
+    }
+
+    /// A disk that has lost rows may also have lost later evidence.
+    pub(crate) fn evidence(&self) -> Evidence {
+        let extension = self.header.extension.as_ref();
+        let intact = extension.filter(|_| self.loss.is_none());
+        intact.map(|it| it.evidence.clone()).unwrap_or_default()
     }
 
     /// An empty disk that remembers these members.

@@ -12,8 +12,8 @@ use zmesh_gossip::{Role, Standby};
 
 pub use self::drain::Connections;
 use self::drain::Drain;
-use self::fitness::Fitness;
 pub use self::fitness::Reach;
+use self::fitness::{DEAF, Fitness};
 use self::members::Members;
 pub use self::steps::{Act, Facts, Steps};
 use crate::core::{Core, Input};
@@ -100,6 +100,11 @@ impl Life {
             self.role = members.own_role();
             self.fitness.inherit(self.role.returns, now);
         }
+        match (self.is_deaf(), members.is_deaf()) {
+            (false, true) => core.patterns.router.announce(DEAF),
+            (true, false) => core.patterns.router.retract(DEAF),
+            _ => {}
+        }
         (self.members, self.check_at) = (Some(members), now);
         core.handle(Input::Topology(topology), now);
     }
@@ -155,6 +160,11 @@ impl Life {
     /// The rules for this node's gossip record. They are empty while links reach all members.
     pub fn rules(&self) -> &[u8] {
         &self.rules
+    }
+
+    /// Whether no gossip reaches this node, although its links work.
+    pub fn is_deaf(&self) -> bool {
+        self.members.as_ref().is_some_and(Members::is_deaf)
     }
 
     /// What a draining node waits for, as text.

@@ -24,8 +24,8 @@ use foldhash::HashSet;
 use zmesh_gossip::{Member, Standby};
 use zmesh_partition::{Partition, Table};
 
-pub(crate) use self::absences::Holdings;
-pub use self::absences::{Absences, Copies, Coverage, History, Record, Stored};
+pub use self::absences::{Absences, Attestation, Copies, Coverage, History, Record, Stored};
+pub(crate) use self::absences::{Evidence, Holdings};
 use self::contact::Contact;
 pub(crate) use self::ids::WorkerId;
 pub use self::ids::{ClientId, Instance};
@@ -155,6 +155,7 @@ impl Mesh {
             let role = |it: &Member| (it.ready, it.role().reason, it.role().returns);
             u64::from(role(new) != role(old))
                 + u64::from(new.rules() != old.rules())
+                + u64::from(new.is_deaf() != old.is_deaf())
                 + u64::from(new.leaving != old.leaving)
         };
         if let Some((old, new)) = self.record.as_ref().zip(record.as_ref())

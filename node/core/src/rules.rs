@@ -55,6 +55,8 @@ pub struct MeshRules {
     /// The live processes whose gossip records have their rules. These must not expire, even if
     /// the process counts as dead for lack of links.
     gossiping: BTreeSet<Instance>,
+    /// The `min-copies` of the present processes. Those of 0.2.1 do not tell theirs.
+    min_copies: BTreeMap<Instance, u8>,
     /// The merge of all topic rules.
     merged: Vec<TopicRule>,
     former: Former,
@@ -88,6 +90,7 @@ impl MeshRules {
             others: BTreeMap::new(),
             due: BTreeMap::new(),
             gossiping: BTreeSet::new(),
+            min_copies: BTreeMap::new(),
             merged: Vec::new(),
             former: Former::default(),
             applied: Vec::new(),
@@ -280,6 +283,7 @@ impl MeshRules {
     /// Returns whether the applied rules have changed.
     pub(crate) fn review(&mut self, is_present: impl Fn(Instance) -> bool, now: Time) -> bool {
         self.due.retain(|peer, _| is_present(*peer));
+        self.min_copies.retain(|node, _| is_present(*node));
         let mut gone = Vec::new();
         for known in self.others.values_mut() {
             let instance = known.rules.version.instance;

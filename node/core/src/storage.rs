@@ -210,6 +210,12 @@ impl Disk {
         }
     }
 
+    pub(crate) fn note_evidence(&mut self, absences: &mut Absences, now: Time) {
+        if let Some(storage) = &mut self.storage {
+            storage.note_evidence(absences, now);
+        }
+    }
+
     pub(crate) fn note_pause(&mut self, length: Time) {
         self.horizon.note_pause(length);
         if let Some(storage) = &mut self.storage {

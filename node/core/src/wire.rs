@@ -167,7 +167,7 @@ impl Carried {
         !matches!(
             message,
             Message::Rules(..)
-                | Message::Partners(_)
+                | Message::Partners(..)
                 | Message::CatchUp { .. }
                 | Message::CaughtUp { .. }
                 | Message::Disk(_)

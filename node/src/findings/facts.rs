@@ -40,6 +40,8 @@ pub(crate) struct Local {
     pub(crate) emptied_edges: Vec<String>,
     /// The edges whose outbox has lately been full.
     pub(crate) overflowed_edges: Vec<String>,
+    /// The members that have not returned since the whole mesh restarted, if no data is missing.
+    pub(crate) unreturned: Vec<String>,
     /// No other node can have a replica.
     pub(crate) is_alone: bool,
     /// It has `min-copies = 2`.

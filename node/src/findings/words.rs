@@ -45,8 +45,8 @@ pub fn bytes(bytes: u64) -> String {
 /// Says that data may be missing, and names the remedy.
 pub fn missing_data(members: &str) -> String {
     format!(
-        "data may be missing without {members} (bring them back with their disks, or restore a \
-         backup and run `zmesh accept-loss`)"
+        "data may be missing without {members} (bring them back with their disks. Only if these \
+         are gone for good, restore a backup and run `zmesh accept-loss`)"
     )
 }
 

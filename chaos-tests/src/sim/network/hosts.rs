@@ -1,9 +1,9 @@
-//! The addresses of the hosts, and the firewalls in front of their link ports.
+//! The addresses of the hosts, and the firewalls in front of their ports.
 
 use super::{Agenda, Conn, End, HostId, Network, Service, Time};
 use crate::sim::outside::leased_address;
 
-/// What a firewall does with packets for the link port.
+/// What a firewall does with packets for a closed port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Firewall {
     /// It drops them, so connections are silent.
@@ -14,7 +14,7 @@ pub enum Firewall {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Interface {
-    firewall: Option<Firewall>,
+    firewall: Option<(Service, Firewall)>,
     /// It keeps its connections, and drops new incoming ones on all ports.
     drops_new: bool,
     /// How often the address has changed.
@@ -44,14 +44,21 @@ impl Network {
         conn.and_modify(|it| it.is_misaddressed = is_old);
     }
 
-    /// How the link port of a host is closed, if it is.
-    fn firewall(&self, host: HostId) -> Option<Firewall> {
-        self.interfaces[usize::from(host.0)].firewall
-    }
-
     /// Closes the link port of a host, also for established connections.
     pub fn close_port(&mut self, host: HostId, how: Firewall, now: Time, agenda: &mut Agenda) {
-        self.interfaces[usize::from(host.0)].firewall = Some(how);
+        self.close_service(host, Service::Link, how, now, agenda);
+    }
+
+    /// The same for any port.
+    pub fn close_service(
+        &mut self,
+        host: HostId,
+        service: Service,
+        how: Firewall,
+        now: Time,
+        agenda: &mut Agenda,
+    ) {
+        self.interfaces[usize::from(host.0)].firewall = Some((service, how));
         for id in self.open_connections() {
             if self.filter(&self.conns[&id]) == Some(Firewall::Reject) {
                 self.reset(id, now, agenda);
@@ -68,15 +75,15 @@ impl Network {
         !self.interfaces[usize::from(host.0)].drops_new
     }
 
-    /// Opens the link port of a host.
+    /// Opens the closed port of a host.
     pub fn open_port(&mut self, host: HostId) {
         self.interfaces[usize::from(host.0)].firewall = None;
         self.drop_new(host, false);
     }
 
     pub(super) fn filter(&self, conn: &Conn) -> Option<Firewall> {
-        self.firewall(conn.hosts[1])
-            .filter(|_| conn.service == Service::Link)
+        let (service, how) = self.interfaces[usize::from(conn.hosts[1].0)].firewall?;
+        (service == conn.service).then_some(how)
     }
 
     /// Whether the packets of this side of a connection arrive.

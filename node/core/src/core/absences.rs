@@ -1,10 +1,10 @@
 //! Feeds the [`Absences`], and passes their records between the nodes.
 
 use super::Core;
-use crate::mesh::{Absences, Copies, Holdings, Instance, Time};
+use crate::mesh::{Absences, Attestation, Copies, Holdings, Instance, Record, Time};
 use crate::output::Output;
-use crate::wire::Carried;
 use crate::wire::pubsub::Message;
+use crate::wire::{Carried, Trailing};
 
 impl Core {
     /// The members whose data may be missing.
@@ -40,7 +40,9 @@ impl Core {
 
     /// Whether this node names a member as absent, or would wait for it at its next start.
     pub fn remembers(&self, name: &str) -> bool {
-        self.absences.disks().contains(name) || self.disk.remembers(name)
+        self.absences.disks().contains(name)
+            || self.absences.unreturned().contains(name)
+            || self.disk.remembers(name)
     }
 
     /// An operator has removed a member that has gone. This may be repeated.
@@ -59,7 +61,23 @@ impl Core {
     pub(super) fn next_records(&mut self, peer: Instance) -> Option<Carried> {
         let (mesh, now) = (&self.context.mesh, self.context.now);
         let records = self.absences.take_records(mesh, peer, now)?;
-        Some(Carried::Core(Message::Partners(records)))
+        let attestation = Trailing(Vec::from_iter(self.absences.attestation_for(peer)));
+        Some(Carried::Core(Message::Partners(records, attestation)))
+    }
+
+    pub(super) fn take_records(
+        &mut self,
+        peer: Instance,
+        records: Vec<(Record, u64)>,
+        attestation: Option<Attestation>,
+    ) {
+        if let Some(it) = &attestation {
+            self.rules.handle_min_copies(peer, it.min_copies);
+        }
+        let (mesh, now) = (&self.context.mesh, self.context.now);
+        self.absences
+            .handle_records(mesh, peer, records, attestation, now);
+        self.review_absences();
     }
 
     /// Whether this node has its first queue or value, and has yet to state that.
@@ -87,6 +105,7 @@ impl Core {
         };
         self.absences.state(mesh, holdings, is_settled, now);
         self.absences.review(&mut context.mesh, now);
+        self.disk.note_evidence(&mut self.absences, now);
         let emptied = self.absences.review_emptied(&context.mesh).into_iter();
         context.outputs.extend(emptied.map(Output::MemberEmptied));
         if std::mem::replace(&mut self.announced, self.absences.changes()) != self.announced {

@@ -11,6 +11,7 @@ impl Core {
         self.enter(now);
         let has_data = rows.tasks() + rows.topics() > 0;
         (self.absences).note_stored(rows.stored(), has_data, has_data && rows.was_alone());
+        self.absences.note_evidence(rows.evidence());
         let rules = rows.header.extension.as_ref().map(|it| it.rules.clone());
         self.disk.open(&mut self.context, &mut self.patterns, rows);
         if let Some(rules) = rules.filter(|it| !it.is_empty()) {

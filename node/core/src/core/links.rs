@@ -118,10 +118,8 @@ impl Core {
                     self.review_absences();
                 }
             }
-            Carried::Core(Message::Partners(records)) => {
-                self.absences
-                    .handle_records(&context.mesh, peer, records, now);
-                self.review_absences();
+            Carried::Core(Message::Partners(records, mut attestation)) => {
+                self.take_records(peer, records, attestation.pop());
             }
             Carried::Core(Message::Rules(members, notes)) => {
                 self.take_member_rules(peer, members, notes)

@@ -34,6 +34,7 @@ impl Core {
 
     pub(super) fn take_min_copies(&mut self, copies: u8) {
         self.context.mesh.handle_min_copies(copies);
+        self.rules.handle_min_copies(self.context.mesh.me(), copies);
         let notices = self.clients.notices_mut();
         notices.handle_mesh(&mut self.patterns.services, &self.context.mesh);
     }

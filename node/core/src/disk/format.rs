@@ -186,7 +186,7 @@ impl Rows {
                 let (header, rest) = decode_start(value)?;
                 self.header = header;
                 self.header.extension = (!rest.is_empty())
-                    .then(|| decode_padded(rest, 4))
+                    .then(|| decode_padded(rest, 8))
                     .transpose()?;
             }
             HORIZON => {
@@ -262,6 +262,23 @@ mod tests {
         let version = encode(&(FORMAT + 1), Vec::new());
         let newer = Err(FormatError::Newer(FORMAT + 1));
         assert_eq!(Rows::from_bytes(&version).map(drop), newer);
+    }
+
+    #[test]
+    fn a_header_of_an_earlier_release_has_no_evidence() {
+        let (mut rows, header) = (Rows::default(), super::super::Header::default());
+        let extension = (
+            5_u64,
+            vec![7_u64],
+            None::<u64>,
+            vec![1_u8],
+            3_u64,
+            vec!["n2"],
+        );
+        let value = encode(&(header, extension), Vec::new());
+        assert_eq!(rows.read(&[HEADER], &value), Ok(()));
+        assert_eq!(rows.member_disks(), ["n2".into()].into());
+        assert_eq!(rows.evidence(), Default::default());
     }
 
     proptest! {

@@ -9,7 +9,10 @@ use zmesh_gossip::{Role, Standby};
 
 use super::members::Members;
 use crate::core::Core;
-use crate::mesh::{Instance, Mesh, Time};
+use crate::mesh::{Instance, Mesh, Standing, Time};
+
+/// The announcement of a node that hears no gossip. Only links bring it to other such nodes.
+pub(super) const DEAF: &str = "deaf";
 
 /// Each link carries a ping every second, and a relay replaces a broken link within this time.
 const UNREACHABLE_AFTER: Time = Time::from_secs(4);
@@ -89,6 +92,7 @@ impl Fitness {
         let fitter = members.staying().filter(|(_, it)| it.reason < reason);
         let mut fitter = fitter.map(|(node, _)| node);
         let yields = match reason {
+            _ if members.is_deaf() => has_hearing_peer(core),
             // A single node would ack without a replica, and nodes without disks what no disk has.
             Some(Standby::DiskFailing) if !self.is_weightless => {
                 let disks = Vec::from_iter(fitter.map(|it| mesh.has_disk(it)));
@@ -128,7 +132,10 @@ impl Fitness {
         let unlinked_since = self.in_company_since.map(|it| it.max(mesh.received_at()));
         let failing_since = self.has_targets_since.zip(self.reach.failing_since);
         let failing_since = failing_since.map(|(one, other)| one.max(other));
-        if lasts(unlinked_since, UNREACHABLE_AFTER) || lasts(failing_since, UNREACHABLE_AFTER) {
+        if members.is_deaf()
+            || lasts(unlinked_since, UNREACHABLE_AFTER)
+            || lasts(failing_since, UNREACHABLE_AFTER)
+        {
             Some(Standby::Unreachable)
         } else {
             let limit = match core.disk_stays_full() {
@@ -169,4 +176,14 @@ impl Fitness {
         self.is_waiting &= now < self.working_since + WAIT_STEP * repeats.into();
         self.is_waiting && members.staying().filter(|(_, it)| is_steadier(it)).count() >= 2
     }
+}
+
+/// Whether a member that hears gossip can own instead. A deaf node knows that only from its links.
+fn has_hearing_peer(core: &Core) -> bool {
+    let (mesh, deaf) = (
+        core.mesh(),
+        Vec::from_iter(core.router().announcers_of(DEAF)),
+    );
+    let mut peers = mesh.current().filter(|it| mesh.is_answering(*it));
+    peers.any(|it| !deaf.contains(&it) && mesh.state_of(it).standing() != Standing::Unreachable)
 }

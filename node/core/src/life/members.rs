@@ -10,6 +10,7 @@ use crate::mesh::{Instance, Topology};
 #[derive(Debug)]
 pub(super) struct Members {
     own_role: Role,
+    is_deaf: bool,
     others: Vec<(Instance, Member)>,
 }
 
@@ -19,6 +20,7 @@ impl Members {
         let peers = topology.peers.iter();
         let others = peers.filter_map(|it| Some((it.instance, Member::decode(&it.record).ok()?)));
         Self {
+            is_deaf: own.as_ref().is_ok_and(Member::is_deaf),
             own_role: own.map(|it| it.role()).unwrap_or_default(),
             others: others.collect(),
         }
@@ -26,6 +28,11 @@ impl Members {
 
     pub(super) fn own_role(&self) -> Role {
         self.own_role
+    }
+
+    /// Whether no gossip reaches this node. The records of the others are then outdated.
+    pub(super) fn is_deaf(&self) -> bool {
+        self.is_deaf
     }
 
     pub(super) fn others(&self) -> impl Iterator<Item = Instance> {

@@ -2,15 +2,19 @@
 //!
 //! Each process states who may have its second copies: its *partners* (`statement`). Data may be
 //! missing while two partners are away, or one process that may have had the only copy (`record`).
-//! Nodes pass on what they know about processes that are away (`sharing`).
+//! Nodes pass on what they know about processes that are away (`sharing`). With `evidence`, the
+//! mesh does not wait for one of several disks (`vouching`), or for a drained node (`retiring`).
 
 mod copies;
 mod emptied;
+mod evidence;
 mod history;
 mod record;
+mod retiring;
 mod roster;
 mod sharing;
 mod statement;
+mod vouching;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +22,8 @@ use zmesh_gossip::{Member, Standby};
 
 pub use self::copies::Copies;
 use self::emptied::Cut;
+pub use self::evidence::Attestation;
+pub(crate) use self::evidence::Evidence;
 pub use self::history::{History, Stored};
 pub use self::record::Record;
 use self::roster::Roster;
@@ -56,6 +62,13 @@ pub struct Absences {
     seeds: Option<(Vec<String>, Time)>,
     /// The members that the disk has named at the start, and that this node has not met since.
     unmet: BTreeSet<String>,
+    unreturned: BTreeSet<String>,
+    evidence: Evidence,
+    /// See [`Attestation`].
+    has_recalled: bool,
+    /// The [`Evidence::drained_as`] of the disk at the start.
+    drained_predecessor: Option<u64>,
+    is_superseded: bool,
     /// The dead and unreachable processes of the last view when an operator accepted a loss.
     accepted: BTreeSet<Instance>,
     /// Counts the changes that peers must learn, and up to which one each knows them.
@@ -72,6 +85,7 @@ pub struct Absences {
 #[derive(Debug)]
 struct Process {
     record: Record,
+    attestation: Option<Attestation>,
     /// While it is away: since when this node knows that, and for how long it had been away then.
     away: Option<(Time, Time)>,
     was_live: bool,
@@ -138,6 +152,7 @@ impl Absences {
             let (member, record) = (Member::decode(&peer.record).ok(), &mut process.record);
             record.statement.name = name_in(&peer.record, peer.instance);
             self.unmet.remove(record.name());
+            self.evidence.is_last &= self.evidence.is_retired(peer.instance);
             process.is_member |= member.as_ref().is_none_or(has_joined);
             if process.is_member && !process.is_stranger {
                 self.roster.note(record.name(), Some(peer.instance), now);
@@ -145,6 +160,7 @@ impl Absences {
         }
         if !topology.peers.is_empty() {
             self.seeds = Some(Default::default());
+            self.evidence.drained_as.take_if(|it| *it != mesh.me.0);
         }
         self.review(mesh, now);
     }
@@ -161,6 +177,7 @@ impl Absences {
         self.assume(mesh);
         self.follow_cuts(mesh, now);
         self.forget(mesh, now);
+        self.cover();
         (self.awaited, self.unmerged, self.disks) = Default::default();
         let concerned = self.processes.iter();
         let concerned = concerned.filter(|(_, it)| it.away.is_some() || it.was_awaited);
@@ -206,7 +223,7 @@ impl Absences {
         one.record.fate.is_lost |= is_lost;
         one.returned_at = is_back.then(|| one.returned_at.unwrap_or(now));
         let (fate, name) = (one.record.fate, || one.record.name().into());
-        let is_lost = fate.is_lost && !fate.is_accepted;
+        let is_lost = one.record.is_loss_open();
         let is_absent = has_last_copies && !is_back && one.record.has_disk();
         if is_lost || is_absent && !fate.is_forgotten {
             self.disks.insert(name());
@@ -271,12 +288,9 @@ impl Absences {
     fn forget(&mut self, mesh: &Mesh, now: Time) {
         let is_full = self.processes.len() > mesh.standings.len() + MAX_REMEMBERED;
         self.processes.retain(|id, it| {
-            let fate = it.record.fate;
             let is_needed = it.age(now) < NAMED_FOR && it.had_last_copies
                 || (it.age(now) < LOST_AFTER || it.cut != Cut::None) && !is_full;
-            is_needed
-                || fate.is_lost && !fate.is_accepted
-                || mesh.state_of(*id).standing().is_current()
+            is_needed || it.record.is_loss_open() || mesh.state_of(*id).standing().is_current()
         });
     }
 
@@ -301,7 +315,7 @@ impl Absences {
 
     /// The rule. It is for a process that is away.
     fn had_last_copies(&self, one: &Record) -> bool {
-        !one.statement.is_drained
+        !one.is_dispensable()
             && (self.had_only_copy(one) || self.away().any(|it| one.is_partner_of(it)))
     }
 
@@ -322,7 +336,7 @@ impl Absences {
         let mut partners = self.away().filter(|it| one.is_partner_of(it));
         one.has_disk()
             && one.is_emptied()
-            && !one.statement.is_drained
+            && !one.is_dispensable()
             && (self.had_only_copy(one) && !is_replicated || partners.any(Record::is_emptied))
     }
 }
@@ -331,6 +345,7 @@ impl Process {
     fn of(process: Instance) -> Self {
         Self {
             record: Record::unknown(process),
+            attestation: None,
             away: None,
             was_live: false,
             is_stranger: false,

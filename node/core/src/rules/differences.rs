@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::MeshRules;
 use super::merge::for_each_prefix;
-use crate::mesh::Time;
+use crate::mesh::{Instance, Time};
 use crate::settings::units::{show_duration, show_size};
 use crate::settings::{RuleSubject, WorkQueueRule};
 use crate::text;
@@ -24,6 +24,7 @@ const MOST_NODES: usize = 5;
 struct Compared<'a> {
     name: &'a str,
     settings: &'a Settings,
+    min_copies: Option<u8>,
     /// For how long its rules still count, if it is absent.
     left: Option<Time>,
 }
@@ -40,6 +41,11 @@ enum Subject<'a> {
 }
 
 impl MeshRules {
+    /// Notes the setting of a process, which can be this one.
+    pub(crate) fn handle_min_copies(&mut self, node: Instance, copies: u8) {
+        self.changes += u64::from(self.min_copies.insert(node, copies) != Some(copies));
+    }
+
     /// The settings that differ between members. An absent member only counts while its rule is
     /// the one that applies.
     pub fn differences(&self, now: Time) -> Vec<Difference> {
@@ -48,6 +54,7 @@ impl MeshRules {
         let members = members.map(|(rules, until)| Compared {
             name: &rules.name,
             settings: &rules.settings,
+            min_copies: self.min_copies.get(&rules.version.instance).copied(),
             left: until.map(|it| it.saturating_sub(now)),
         });
         let mut members: Vec<Compared<'_>> = members.collect();
@@ -56,6 +63,9 @@ impl MeshRules {
         members.retain(|it| it.left.is_none());
         let sizes = members.iter().map(|it| (it, size(it.settings.kept_size)));
         found.extend(compare(Subject::Node, "kept-size", sizes));
+        let copies = members.iter();
+        let copies = copies.filter_map(|it| Some((it, number(it.min_copies?.into()))));
+        found.extend(compare(Subject::Node, "min-copies", copies));
         found.extend(of_queues(&members).take(MOST_LISTED));
         found.truncate(MOST_LISTED);
         found

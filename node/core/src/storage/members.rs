@@ -5,27 +5,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use zmesh_gossip::Member;
 
 use crate::disk::{Clocks, Header, millis};
-use crate::mesh::{Instance, Mesh, Time, Topology};
+use crate::mesh::{Absences, Evidence, Instance, Mesh, Time, Topology};
 
 /// How long a member is remembered after it was last alive, and how many are.
 const MEMBER_TIME: Time = Time::from_secs(3600);
 const MAX_MEMBERS: usize = 1024;
 
-/// If this node stops sooner after another has left, the whole mesh may be stopping. The other may
-/// then be the first to start again, and store data alone.
-const RETIRED_AFTER: Time = Time::from_secs(10);
-
 /// Other members, by name.
 ///
-/// Invariant: no live member is missing, and none is added to [`MAX_MEMBERS`] remembered ones.
+/// Invariant: no live member is missing unless it is retired, and none is added to [`MAX_MEMBERS`]
+/// remembered ones.
 #[derive(Debug)]
 pub(super) struct Members {
     /// Each with the running time at which it was last alive.
     remembered: BTreeMap<String, u64>,
     live: BTreeMap<String, Instance>,
     with_disks: BTreeSet<String>,
-    /// Those that have just drained, each with the running time at which it counts as retired.
-    left: BTreeMap<String, u64>,
+    /// The last process of each remembered member that this process has seen alive.
+    met: BTreeMap<String, Instance>,
+    evidence: Evidence,
+    /// The members that the last batch has vouched for.
+    vouched: BTreeSet<String>,
     erasure: Erasure,
 }
 
@@ -49,7 +49,9 @@ impl Members {
             remembered,
             with_disks: disks.cloned().collect(),
             live: BTreeMap::new(),
-            left: BTreeMap::new(),
+            met: BTreeMap::new(),
+            evidence: Evidence::default(),
+            vouched: BTreeSet::new(),
             erasure: Erasure::Synced,
         }
     }
@@ -97,25 +99,42 @@ impl Members {
             return false;
         }
         self.remember(clocks);
-        let retired_at = clocks.running.saturating_add(millis(RETIRED_AFTER));
-        let before = std::mem::replace(&mut self.live, live).into_iter();
-        let left = before.filter(|it| topology.left.contains(&it.1));
-        self.left.extend(left.map(|it| (it.0, retired_at)));
-        self.left.retain(|name, _| !self.live.contains_key(name));
+        self.met.extend(live.clone());
+        self.live = live;
         true
     }
 
-    /// Forgets the members that have handed their data to other disks. Returns whether it has.
-    pub(super) fn forget_retired(&mut self, mesh: &Mesh, is_leaving: bool, clocks: Clocks) -> bool {
-        let count = self.remembered.len();
-        self.left.retain(|name, at| {
-            let may_retire = !is_leaving && mesh.live().iter().all(|it| mesh.has_disk(*it));
-            if may_retire && clocks.running >= *at {
+    /// Forgets the members that no start must wait for. Returns whether the header has changed.
+    pub(super) fn note_evidence(&mut self, absences: &mut Absences) -> bool {
+        absences.retain_vouched(|it| self.contains(it) || self.is_live(it));
+        let (count, is_new) = (self.remembered.len(), self.evidence != *absences.evidence());
+        if is_new {
+            self.evidence = absences.evidence().clone();
+        }
+        if absences.is_superseded() {
+            self.remembered.retain(|it, _| self.met.contains_key(it));
+        }
+        self.forget_retired();
+        is_new || self.remembered.len() < count
+    }
+
+    fn forget_retired(&mut self) {
+        for (name, process) in &self.evidence.retired {
+            if self.met.get(name) == Some(&Instance(*process)) {
                 self.remembered.remove(name);
             }
-            clocks.running < *at
-        });
-        self.remembered.len() < count
+        }
+    }
+
+    /// The evidence for a batch. Unless that batch `is_whole`, the disk may lack the replicas of a
+    /// member that it has not vouched for yet.
+    pub(super) fn take_evidence(&mut self, is_whole: bool) -> Evidence {
+        let mut evidence = self.evidence.clone();
+        evidence
+            .vouched
+            .retain(|it| is_whole || self.vouched.contains(it));
+        self.vouched.clone_from(&evidence.vouched);
+        evidence
     }
 
     /// Notes which live members have disks. Returns whether there is a new one.
@@ -150,7 +169,9 @@ impl Members {
                 members.insert(name.clone(), clocks.running);
             }
         }
-        self.with_disks
-            .retain(|it| members.contains_key(it) || self.live.contains_key(it));
+        self.forget_retired();
+        let is_known = |it: &String| self.remembered.contains_key(it) || self.live.contains_key(it);
+        self.with_disks.retain(is_known);
+        self.met.retain(|it, _| is_known(it));
     }
 }

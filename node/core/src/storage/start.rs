@@ -116,7 +116,8 @@ impl Start {
         let is_reboot = self.is_reboot(mesh, absences);
         let is_running = self.running(mesh).next().is_some();
         let is_known = |name: &str| members.is_live(name) || is_running && absences.knows(name);
-        let missing = remembered.filter(|it| is_reboot && !is_known(it));
+        let expects_all = is_reboot && !absences.is_superseded();
+        let missing = remembered.filter(|it| expects_all && !is_known(it));
         let missing = Vec::from_iter(missing.cloned());
         let is_heard = |it: &Instance| self.heard.contains_key(it);
         let mut awaited = mesh.live().iter().filter(|it| mesh.is_awaited(**it));

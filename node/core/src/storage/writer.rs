@@ -237,11 +237,15 @@ impl Storage {
                 rules: self.rules.clone(),
                 paused_ms: horizon.clock(now).paused_ms,
                 disks: self.members.disks(),
+                evidence: Default::default(),
             }),
         };
         rows.horizons = horizon.take_rows();
         patterns.queues.take_changes(&mut rows, &mut recent, now);
         patterns.kept.take_changes(&mut rows, &mut recent, now);
+        if let Some(extension) = &mut rows.header.extension {
+            extension.evidence = self.members.take_evidence(!patterns.kept.has_left_rows());
+        }
         self.recent
             .add(&mut rows, recent, patterns.kept.holds_keys());
         rows.groups = self.groups.take_changed();
@@ -294,6 +298,12 @@ impl Storage {
             if let Phase::Starting(start) = &mut self.phase {
                 start.forget_member(name, now);
             }
+        }
+    }
+
+    pub(super) fn note_evidence(&mut self, absences: &mut Absences, now: Time) {
+        if self.members.note_evidence(absences) {
+            self.header_at = now;
         }
     }
 
@@ -364,10 +374,7 @@ impl Storage {
             patterns.kept.note_restored();
             self.phase = Phase::Idle;
         }
-        let (members, mesh) = (&mut self.members, &context.mesh);
-        if members.note_disks(mesh) | members.forget_retired(mesh, self.is_leaving, clocks)
-            || was_set(self.written, clocks)
-        {
+        if self.members.note_disks(&context.mesh) || was_set(self.written, clocks) {
             self.header_at = context.now;
         }
         self.groups.update(&patterns.router, self.is_leaving);
@@ -391,6 +398,8 @@ impl Storage {
         self.clock
             .resume(&start.rows().header, start.heard(), time, wall, now);
         self.stale = start.take_stale(horizon, now);
+        // Stale rows may be the second copies.
+        absences.retain_vouched(|_| self.stale.is_none());
         let rows = start.rows();
         let (tasks, topics) = (rows.tasks(), rows.topics());
         let Meeting { is_reboot, missing } = meeting;

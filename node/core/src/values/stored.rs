@@ -95,6 +95,11 @@ impl LastValues {
         (is_urgent || self.copies.values().has_changes()).then_some(is_urgent)
     }
 
+    /// Whether changes did not fit into the last batch.
+    pub(crate) fn has_left_rows(&self) -> bool {
+        self.copies.values().has_left_rows()
+    }
+
     /// Adds the next changes to a batch.
     pub(crate) fn take_changes(&mut self, batch: &mut Rows, recent: &mut RecentIds, now: Time) {
         let values = self.copies.values_mut();

@@ -14,7 +14,7 @@ use super::partitions::PartitionSet;
 use super::rules::MemberRules;
 use super::trailing::Trailing;
 use super::values::Page;
-use crate::mesh::{History, Instance, Record};
+use crate::mesh::{Attestation, History, Instance, Record};
 use crate::settings::QueuePolicy;
 
 /// A message between two nodes. All except [`Message::Begin`] and [`Message::Ack`] have sequence
@@ -153,8 +153,8 @@ pub enum Message {
         agrees: bool,
     },
     /// The sender's own record and those of processes that are away, each with the milliseconds
-    /// since it went.
-    Partners(Vec<(Record, u64)>),
+    /// since it went. Older nodes send no attestation, and ignore it.
+    Partners(Vec<(Record, u64)>, Trailing<Attestation>),
 }
 
 /// What a node tells about disks before its [`DiskStatus`].

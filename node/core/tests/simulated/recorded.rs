@@ -30,6 +30,7 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-14-shortcuts.txt"),
     include_str!("recorded/links-14-copies.txt"),
     include_str!("recorded/links-14-barriers.txt"),
+    include_str!("recorded/links-15-attestations.txt"),
     include_str!("recorded/links-15-values.txt"),
     include_str!("recorded/links-15-backlogs.txt"),
 ];

@@ -106,8 +106,8 @@ pub(super) fn log_restoring(tasks: usize, topics: usize, missing: &[String]) {
     if !missing.is_empty() {
         tracing::warn!(
             missing = ?missing.join(", "),
-            "some members have not returned: until they do, their tasks and values may be \
-             missing, and finished tasks may be delivered again"
+            "some members have not returned: `zmesh check` tells whether tasks and values may be \
+             missing without them. Finished tasks may be delivered again"
         );
     }
     tracing::info!(tasks, topics, "restoring from the disk");

@@ -45,7 +45,7 @@ impl Driver {
                 Event::Role { old, new } => {
                     self.gossip.set_role(new);
                     if self.drain_phase() == DrainPhase::Running {
-                        log_role(old, new);
+                        log_role(old, new, life.is_deaf());
                     }
                 }
                 Event::Rules => self.gossip.set_rules(life.rules()),
@@ -78,13 +78,17 @@ impl Driver {
     }
 }
 
-fn log_role(old: Role, new: Role) {
+fn log_role(old: Role, new: Role, is_deaf: bool) {
     let what = match new.owns {
         true => "this node owns data only because no other can",
         false => "this node owns no data",
     };
     match new.reason {
         _ if (old.owns, old.reason) == (new.owns, new.reason) => {}
+        Some(Standby::Unreachable) if is_deaf => tracing::warn!(
+            "{what}: no gossip arrives, although its links work. Open its gossip port in the \
+             firewall"
+        ),
         Some(Standby::Unreachable) => tracing::warn!(
             "{what}: its links or new connections fail. Open the link ports in the firewall, and \
              check `bind`, `advertise`, the MTU and the limit of open files"

@@ -164,8 +164,8 @@ impl Knowledge {
             (StatusCode::NOT_FOUND, text)
         } else if self.is_needed || self.is_doubted {
             let text = format!(
-                "data may be missing without {name}: bring it back, or first restore your last \
-                 backup and run `zmesh accept-loss`"
+                "data may be missing without {name}: bring it back. If its disk is gone for good, \
+                 first restore your last backup and run `zmesh accept-loss`"
             );
             (StatusCode::CONFLICT, text)
         } else {

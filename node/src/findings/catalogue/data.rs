@@ -33,7 +33,8 @@ pub const DATA_MISSING: Kind = Kind::new("data_missing", Critical, "copies")
     .about(About::Mesh)
     .says(
         "Tasks or last values may be missing",
-        "bring the members back with their disks, or restore a backup and run `zmesh accept-loss`",
+        "bring the members back with their disks. Only if these are gone for good, restore a \
+         backup and run `zmesh accept-loss`",
     )
     .pages("ZmeshDataMissing", 60)
     // The smaller side of each network partition lacks data. ZmeshViewsDisagree pages for that.
@@ -42,8 +43,8 @@ pub const DATA_AT_RISK: Kind = Kind::new("data_at_risk", Warning, "copies")
     .about(About::Mesh)
     .says(
         "Absent disks may have data that the mesh lacks",
-        "bring the members back with their disks, or restore a backup and run \
-         `zmesh accept-loss` and `zmesh forget`",
+        "bring the members back with their disks. Only if these are gone for good, restore a \
+         backup and run `zmesh accept-loss` and `zmesh forget`",
     )
     .ticket("ZmeshDataAtRisk", 300);
 pub const DATA_MOVING: Kind = Kind::new("data_moving", Warning, "copies")

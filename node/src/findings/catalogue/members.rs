@@ -80,7 +80,7 @@ pub const MEMBER_UNREACHABLE: Kind = Kind::new("member_unreachable", Critical, "
     .about(About::Member)
     .says(
         "The links of a member fail",
-        "open the link ports in the firewall, and check its --bind, --advertise and MTU",
+        "open the gossip and link ports in the firewall, and check its --bind, --advertise and MTU",
     )
     .pages("ZmeshStandby", 60)
     .reason("unreachable");

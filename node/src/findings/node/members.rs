@@ -10,6 +10,9 @@ use crate::report::current::{Drain, Member};
 pub(super) fn findings(facts: Facts) -> Vec<Finding> {
     let name = facts.name();
     let mut found = Vec::from_iter(facts.members.iter().filter_map(of_member));
+    let is_listed = |name: &String| facts.members.iter().any(|it| it.name == *name);
+    let unreturned = facts.local.unreturned.iter().filter(|it| !is_listed(it));
+    found.extend(unreturned.map(|it| dead(it, "has not returned since the mesh restarted")));
     if facts.overview.node.state == "joining" {
         found.push(NODE_JOINING.found(name, format!("{name} is joining")));
     }
@@ -22,14 +25,18 @@ fn of_member(member: &Member) -> Option<Finding> {
     let name = &member.name;
     Some(match member.state.as_str() {
         "suspect" => MEMBER_SUSPECT.found(name, format!("{name} is suspect: it does not answer")),
-        "dead" => MEMBER_DEAD
-            .found(name, format!("{name} is dead"))
-            .advise(MEMBER_DEAD.remedy.replace("NAME", name)),
+        "dead" => dead(name, "is dead"),
         _ => {
             let it = standby::explain(member)?;
             it.kind?.found(name, it.text)
         }
     })
+}
+
+fn dead(name: &str, state: &str) -> Finding {
+    MEMBER_DEAD
+        .found(name, format!("{name} {state}"))
+        .advise(MEMBER_DEAD.remedy.replace("NAME", name))
 }
 
 fn alone(facts: Facts) -> Option<Finding> {

@@ -47,7 +47,7 @@ impl Absences {
     pub fn is_loss_open(&self, mesh: &Mesh, name: &str) -> bool {
         let is_open = |it: &Record| {
             let counts = it.may_return() || mesh.state_of(it.process).standing().is_current();
-            !it.fate.is_accepted && (it.fate.is_lost || counts && self.had_last_copies(it))
+            it.is_loss_open() || !it.fate.is_accepted && counts && self.had_last_copies(it)
         };
         self.awaited.contains(name) || self.away().filter(|it| it.name() == name).any(is_open)
     }
@@ -59,9 +59,8 @@ impl Absences {
         names.extend(self.emptied.iter().cloned());
         for it in self.processes.values_mut() {
             let record = &it.record;
-            let is_lost = record.fate.is_lost && !record.fate.is_accepted;
-            names.extend(is_lost.then(|| record.name().into()));
-            if it.away.is_some() {
+            names.extend(record.is_loss_open().then(|| record.name().into()));
+            if it.away.is_some() && !record.fate.is_covered() {
                 it.record.fate.is_accepted = true;
                 it.share(&mut self.changes);
             }
@@ -76,8 +75,10 @@ impl Absences {
     /// else had last copies.
     pub(crate) fn forget_member(&mut self, name: &str) {
         self.unmet.remove(name);
+        self.unreturned.remove(name);
+        let is_forgotten = |it: &Record| it.fate.is_forgotten && it.fate.is_accepted;
         let away = self.processes.values_mut().filter(|it| it.away.is_some());
-        for it in away.filter(|it| it.record.name() == name && !it.record.fate.is_forgotten) {
+        for it in away.filter(|it| it.record.name() == name && !is_forgotten(&it.record)) {
             (it.record.fate.is_accepted, it.record.fate.is_forgotten) = (true, true);
             it.share(&mut self.changes);
         }

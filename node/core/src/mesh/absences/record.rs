@@ -28,7 +28,8 @@ pub(super) struct Fate {
     pub(super) is_merged: bool,
     /// Its disk is gone, and no other copy was left.
     pub(super) is_lost: bool,
-    /// An operator has accepted the loss of its data, or has removed its node.
+    /// An operator has accepted the loss of its data, or has removed its node. The second flag
+    /// alone means that it is covered, because older nodes pass on no new field.
     pub(super) is_accepted: bool,
     pub(super) is_forgotten: bool,
 }
@@ -54,6 +55,15 @@ impl Record {
     /// Whether it has stated that it has never had a queue or a value.
     pub(super) fn is_unused(&self) -> bool {
         self.statement.released.contains(&self.process)
+    }
+
+    /// Whether other nodes are known to have all its data.
+    pub(super) fn is_dispensable(&self) -> bool {
+        self.statement.is_drained || self.fate.is_covered()
+    }
+
+    pub(super) fn is_loss_open(&self) -> bool {
+        self.fate.is_lost && !self.fate.is_accepted && !self.is_dispensable()
     }
 
     /// Whether neither has said that it no longer depends on the other. Two processes of one node
@@ -103,6 +113,16 @@ impl Record {
 }
 
 impl Fate {
+    /// Whether all other disks have vouched for it.
+    pub(super) fn is_covered(self) -> bool {
+        self.is_forgotten && !self.is_accepted
+    }
+
+    /// Returns whether that is new.
+    pub(super) fn cover(&mut self) -> bool {
+        !self.is_accepted && !std::mem::replace(&mut self.is_forgotten, true)
+    }
+
     /// That of a process that runs.
     pub(super) fn reset(self) -> Self {
         Self {

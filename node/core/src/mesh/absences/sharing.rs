@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Absences, History, MAX_REMEMBERED, NAMED_FOR, Process, Record, Stored};
+use super::retiring::remembered_process;
+use super::{Absences, Attestation, History, MAX_REMEMBERED, NAMED_FOR, Process, Record, Stored};
 use crate::mesh::barrier::Gap;
 use crate::mesh::{Instance, Mesh, Time};
 
@@ -44,6 +45,7 @@ impl Absences {
         mesh: &Mesh,
         from: Instance,
         records: Vec<(Record, u64)>,
+        attestation: Option<Attestation>,
         now: Time,
     ) {
         for (record, ms) in records.into_iter().filter(|it| it.0.process != mesh.me) {
@@ -68,6 +70,10 @@ impl Absences {
                 it.share(&mut self.changes);
             }
         }
+        if let Some(sender) = self.processes.get_mut(&from) {
+            sender.attestation = attestation;
+        }
+        self.review_retired(mesh, from);
         // A disk remembers names. If this process has met the sender's predecessor, and has none
         // itself, that disk remembers this very process.
         let sender = self.processes.get(&from).map(|it| it.record.name());
@@ -100,7 +106,11 @@ impl Absences {
 
     /// This node begins to merge a disk that remembers these members.
     pub(crate) fn note_remembered(&mut self, names: &[String], now: Time) {
-        names.iter().for_each(|it| self.roster.note(it, None, now));
+        self.has_recalled = true;
+        // A node that may withdraw its records must not keep others from making their own.
+        if self.drained_predecessor.is_none() {
+            names.iter().for_each(|it| self.roster.note(it, None, now));
+        }
     }
 
     /// The whole mesh has restarted, so nobody has seen the end of the remembered members. Those
@@ -111,6 +121,9 @@ impl Absences {
         missing: &[String],
         now: Time,
     ) {
+        if self.is_superseded {
+            return;
+        }
         self.unmet = missing.iter().cloned().collect();
         let live = self.live().map(|it| &it.record.statement);
         let emptied = live.filter(|it| it.stored != Stored::Intact && names.contains(&it.name));
@@ -120,9 +133,7 @@ impl Absences {
         let has_lost_data = matches!(self.own.stored(), Stored::Empty | Stored::Lost);
         all.extend(has_lost_data.then(|| (self.own.statement().name.clone(), true)));
         for (name, had_disk) in all {
-            let hash = blake3::hash(name.as_bytes());
-            let id = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
-            let id = Instance(u64::from_be_bytes(*id));
+            let id = remembered_process(&name, self.drained_predecessor);
             let it = self.processes.entry(id).or_insert(Process::of(id));
             let record = &mut it.record;
             record.fate.has_ended |= !missing.contains(&name);

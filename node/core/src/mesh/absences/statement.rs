@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bincode::{Decode, Encode};
 
 use super::record::Fate;
-use super::{Absences, LOST_AFTER, Stored};
+use super::{Absences, Attestation, LOST_AFTER, Stored};
 use crate::mesh::placement::{Distance, Site};
 use crate::mesh::{Awake, Instance, Mesh, Time};
 
@@ -46,10 +46,12 @@ pub(crate) struct Holdings {
     pub(crate) overdue: BTreeSet<Instance>,
 }
 
-/// Invariant: the version rises with each change of the statement, and after each suspicion.
+/// Invariant: the version rises with each change of the statement or the attestation, and after
+/// each suspicion.
 #[derive(Debug, Default)]
 pub(super) struct Own {
     stated: Statement,
+    pub(super) attested: Attestation,
     /// It has acked something alone, or may.
     was_alone: bool,
     /// It has had a queue or a value.
@@ -137,9 +139,15 @@ impl Absences {
         self.own.stored == Stored::Intact || others.any(|it| it == Stored::Intact)
     }
 
-    /// This node has handed everything off, unless no other one stays.
+    /// This node has handed everything off, unless no other one stays, or its disk is unread.
     pub(crate) fn note_withdrawal(&mut self, mesh: &Mesh) {
-        self.own.is_drained = mesh.has_successor();
+        let is_unread = self.own.is_merging && !self.has_recalled;
+        self.own.is_drained = mesh.has_successor() && !is_unread;
+        self.evidence.drained_as = self
+            .own
+            .is_drained
+            .then_some(mesh.me.0)
+            .or(self.evidence.drained_as);
     }
 
     /// Renews this node's statement. `is_settled` says whether its copies are at their owners, and
@@ -197,11 +205,14 @@ impl Absences {
 
     /// A node that nobody can link to learns nothing, so its statement would only grow stale.
     fn publish(&mut self, mesh: &Mesh, mut new: Statement) {
+        let attested = self.attest(mesh);
         let own = &mut self.own;
-        let is_new = new != own.stated || new.version == 0 || own.suspected_at != mesh.suspected_at;
+        let is_changed = new != own.stated || attested != own.attested;
+        let is_new = is_changed || new.version == 0 || own.suspected_at != mesh.suspected_at;
         if is_new && !new.name.is_empty() && !mesh.is_unreachable() {
             (new.version, self.changes) = (new.version + 1, self.changes + 1);
             (own.stated, own.shared, own.suspected_at) = (new, self.changes, mesh.suspected_at);
+            own.attested = attested;
         }
     }
 

@@ -1,0 +1,70 @@
+//! A member that has handed everything off is *retired*: no disk waits for it.
+//!
+//! Its own disk still names the members of that time, because they have its data. That list is
+//! *superseded* when the node meets a witness of its drain, whose disk has a later list.
+
+use super::{Absences, Stored};
+use crate::mesh::{Instance, Mesh};
+
+/// Each batch of the disk repeats the list. A member beyond it can only cause a needless wait.
+const MAX_RETIRED: usize = 64;
+
+impl Absences {
+    /// Whether a witness of this node's last drain has named the members to wait for.
+    pub(crate) fn is_superseded(&self) -> bool {
+        self.is_superseded
+    }
+
+    /// A peer has sent its statement.
+    pub(super) fn review_retired(&mut self, mesh: &Mesh, peer: Instance) {
+        let Some(process) = self.processes.get(&peer) else {
+            return;
+        };
+        // The peer has parked its copies if this node stops too, or if a member has no disk.
+        let mut others = mesh.live().iter().filter(|it| **it != peer);
+        if process.record.statement.is_drained
+            && !mesh.is_leaving
+            && self.misses_nothing(mesh)
+            && others.all(|it| mesh.has_disk(*it))
+        {
+            let (retired, name) = (&mut self.evidence.retired, process.record.name());
+            retired.retain(|it| it.0 != name);
+            retired.push((name.into(), peer.0));
+            retired.drain(..retired.len().saturating_sub(MAX_RETIRED));
+            self.evidence.is_last = mesh.current().all(|it| self.evidence.is_retired(it));
+        }
+        let witness = process.attestation.as_ref().filter(|it| it.has_recalled);
+        if let Some((witness, drained)) = witness.zip(self.drained_predecessor)
+            && witness.retired.contains(&Instance(drained))
+            && !std::mem::replace(&mut self.is_superseded, true)
+        {
+            self.withdraw_records();
+        }
+    }
+
+    /// Withdraws the records that this node has made of remembered members. Readers still wait for
+    /// the disks that are being merged.
+    fn withdraw_records(&mut self) {
+        self.unmet.clear();
+        let intact = self.live().map(|it| &it.record.statement);
+        let intact = intact.filter(|it| it.stored == Stored::Intact);
+        let returned = Vec::from_iter(intact.map(|it| it.name.clone()));
+        for (id, it) in &mut self.processes {
+            let statement = &mut it.record.statement;
+            if *id == remembered_process(&statement.name, self.drained_predecessor)
+                && !returned.contains(&statement.name)
+            {
+                (statement.version, statement.is_drained) = (1, true);
+                it.share(&mut self.changes);
+            }
+        }
+    }
+}
+
+/// Stands for the unknown last process of a remembered member. A node that has `drained` gets
+/// records of its own, so that it cannot withdraw the doubts of another disk.
+pub(super) fn remembered_process(name: &str, drained: Option<u64>) -> Instance {
+    let hash = blake3::hash(name.as_bytes());
+    let id = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");
+    Instance(u64::from_be_bytes(*id) ^ drained.unwrap_or(0))
+}
