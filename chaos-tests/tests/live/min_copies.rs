@@ -7,6 +7,8 @@ use chaos_tests::live::socket::{connect, receive, receive_data, subscriber};
 use chaos_tests::live::wait::{self, TIMEOUT};
 use chaos_tests::live::{Mesh, Node};
 
+use crate::jobs::{printed, run};
+
 /// A drain that waits for a replica outlasts the test.
 const FLAGS: [&str; 3] = [
     "--min-copies=2",
@@ -80,4 +82,16 @@ fn the_last_node_stops_without_waiting_for_a_replica() {
     assert_eq!(answer[..2], ["$zmesh.error", "timeout"]);
     assert!(answer[2].contains("min-copies"), "{answer:?}");
     assert!(node.wait_end().is_some(), "it exits by itself");
+}
+
+#[test]
+fn the_commands_explain_a_task_that_waits_for_a_replica() {
+    let mesh = Mesh::start_with(1, &FLAGS);
+    let node = &mesh.nodes[0];
+    let _pusher = client(node, &[&["$zmesh.push", "task", "jobs", "resize"]]);
+    wait_uncommitted(node, 1);
+    assert!(printed(node, &["queues"]).contains("1 uncommitted"));
+    let push = run(node, &["push", "--ack", "--timeout=1s", "jobs", "crop"]);
+    let error = String::from_utf8_lossy(&push.stderr);
+    assert!(error.contains("min-copies = 2"), "{error}");
 }

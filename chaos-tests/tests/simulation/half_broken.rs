@@ -244,3 +244,33 @@ fn a_mesh_in_which_no_node_hears_gossip_keeps_its_owners() {
     settles(&mut mesh, &[(3, None); 3]);
     mesh.send_to_all("$zmesh.push", "task");
 }
+
+#[test]
+fn an_unreachable_node_stops_on_its_disk_and_acks_nothing() {
+    for service in [Service::Link, Service::Gossip] {
+        let mut mesh = Mesh::start_with(3, |plan| plan.disks = DiskPlan::everywhere(3));
+        let (verbs, last) = (["$zmesh.push", "$zmesh.publish"], ProcessId(3));
+        verbs.iter().for_each(|it| mesh.send_to_all(it, "before"));
+        close(&mut mesh, 2, service, Firewall::Drop);
+        mesh.run(15.0);
+        let clients = verbs.map(|it| mesh.send_without_acks(last, it, "late"));
+        mesh.run(1.0);
+        // The others can still ack over a link that works.
+        clients.iter().for_each(|it| _ = mesh.0.receive(*it));
+        mesh.0.leave(last);
+        let end = mesh.0.now + Duration::from_secs(10);
+        while mesh.0.ids().contains(&last) {
+            assert!(
+                mesh.0.step(end),
+                "{service:?}: {}",
+                mesh.node(last).waits_for()
+            );
+            let mut answers = clients.iter().flat_map(|it| mesh.0.receive(*it));
+            assert!(answers.all(|it| it[0] == "$zmesh.error"), "{service:?}");
+        }
+        mesh.0.net.open_port(HostId(2));
+        mesh.0.start(HostId(2), false);
+        mesh.run(15.0);
+        assert_eq!(mesh.waiting_tasks(), 2 * NAMES);
+    }
+}

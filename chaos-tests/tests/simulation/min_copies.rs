@@ -84,3 +84,11 @@ fn a_drain_ends_in_time_although_no_replica_is_left() {
     mesh.run(10.0);
     assert_eq!(mesh.0.ids(), []);
 }
+
+#[test]
+fn a_drain_counts_each_task_that_waits_for_a_replica_once() {
+    let mut mesh = start(1, 2);
+    mesh.send_without_acks(FIRST, VERBS[0], "body");
+    mesh.run(1.0);
+    assert_eq!(mesh.node(FIRST).core.queues().tasks_left(), NAMES);
+}

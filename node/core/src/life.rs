@@ -94,8 +94,13 @@ impl Life {
     }
 
     /// Gossip has joined, and has a new view. This passes it to the core, too.
-    pub fn handle_topology(&mut self, core: &mut Core, topology: Topology, now: Time) {
+    pub fn handle_topology(&mut self, core: &mut Core, mut topology: Topology, now: Time) {
         let members = Members::of(&topology);
+        let is_unreachable = members.own_role().reason == Some(Standby::Unreachable);
+        if is_unreachable && core.mesh().is_draining() && core.mesh().has_intact_disk() {
+            // The others count this node as dead, and confirm no hand-off. So it stops on its disk.
+            topology.isolate(core.mesh().me());
+        }
         if self.members.is_none() {
             self.role = members.own_role();
             self.fitness.inherit(self.role.returns, now);

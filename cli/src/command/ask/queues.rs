@@ -72,7 +72,8 @@ DEAD       dead letters: tasks that failed too often
 DONE       tasks completed since the owner has had the queue
 AT         the nodes of the workers
 DISKS      how many of the owner and the replica store it; only shown if some queue is on a disk
-STATE      paused, or in an outage because all tasks fail; only shown if some queue is
+STATE      paused, in an outage because all tasks fail, or with uncommitted tasks and no replica;
+           only shown if some queue is
 
 A queue named `$group.NAME PREFIX` contains the messages of a group.";
 
@@ -307,6 +308,11 @@ fn state(queue: &Queue) -> Option<String> {
     let outage = |seconds| format!("outage for {}", output::age(seconds));
     match queue.paused {
         true => Some("paused".into()),
+        false
+            if queue.untaken > 0 && queue.copy.is_none() && queue.outage_for_seconds.is_none() =>
+        {
+            Some(format!("{} uncommitted", thousands(queue.untaken)))
+        }
         false => queue.outage_for_seconds.map(outage),
     }
 }

@@ -70,7 +70,8 @@ impl<'a> Acked<'a> {
                 serde_json::json!({ "id": id, "error": code, "text": reason }).to_string()
             }
             Err(_) => bail!(
-                "{} has not answered message {id}: is it still running? It may have been published",
+                "{} has not answered message {id}: is it still running? It may have been \
+                 published. With min-copies = 2, a node that is alone acks no value",
                 client::node(&self.args.target)
             ),
         };

@@ -24,6 +24,10 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 const PASSING: [ErrorKind; 3] = [ErrorKind::Busy, ErrorKind::Timeout, ErrorKind::WrongKey];
 
+/// A node names the cause only after 30 s.
+const NO_ANSWER: &str = "the queue may be full, the node may be alone with min-copies = 2, or it \
+    does not answer. `zmesh check` names the cause";
+
 /// The pause before tasks are sent again.
 const RESEND_PAUSE: Duration = Duration::from_millis(500);
 
@@ -103,7 +107,7 @@ impl<'a> Pusher<'a> {
 
     fn send_window(&mut self) -> Result<()> {
         let (timeout, mut progress_at) = (self.args.timeout.unwrap_or(TIMEOUT), Instant::now());
-        let mut reason = "the queue may be full, or the node does not answer".to_string();
+        let mut reason = NO_ANSWER.to_string();
         while !self.window.is_empty() {
             let Some(left) = timeout.checked_sub(progress_at.elapsed()) else {
                 bail!(

@@ -67,14 +67,14 @@ impl Core {
             }
             // While a whole mesh stops, each node commits alone. This one cannot keep that promise.
             Inner::Pushed(client, id, None) | Inner::Identified(client, id, _)
-                if mesh.stops_without_disk() =>
+                if mesh.withholds_acks() =>
             {
                 notify_pushed(services, client, &id, Some(PushError::Late));
             }
-            Inner::Published { client, id, .. } if mesh.stops_without_disk() => {
+            Inner::Published { client, id, .. } if mesh.withholds_acks() => {
                 notify_unpublished(services, client, &id, PublishError::Late);
             }
-            Inner::Cancelled(client, id, Ok(_)) if mesh.stops_without_disk() => {
+            Inner::Cancelled(client, id, Ok(_)) if mesh.withholds_acks() => {
                 notify_cancelled(services, client, &id, Err(InquiryError::Late));
             }
             Inner::Cancelled(client, id, result) => notify_cancelled(services, client, &id, result),

@@ -88,9 +88,11 @@ impl Mesh {
         self.has_intact_disk() && self.is_leaving && !self.has_successor()
     }
 
-    /// Whether this node's copies end with it, although clients rely on the disks of the mesh.
-    pub(crate) fn stops_without_disk(&self) -> bool {
-        self.is_leaving && self.knows_disks && !self.has_intact_disk() && !self.has_successor()
+    /// Whether this node must ack nothing, because it stops with the only copy: it has no disk
+    /// although clients rely on disks, or the mesh continues without it.
+    pub(crate) fn withholds_acks(&self) -> bool {
+        let is_lost = self.knows_disks && (!self.has_intact_disk() || self.is_unreachable());
+        self.is_leaving && is_lost && !self.has_successor()
     }
 
     /// Whether this node must wait for one that is still joining, because no other can take over.

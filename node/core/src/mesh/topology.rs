@@ -77,3 +77,13 @@ pub struct Topology {
     /// The ring of the view.
     pub ring: Arc<Ring>,
 }
+
+impl Topology {
+    /// Makes it the view of a node that is cut off from all others.
+    pub(crate) fn isolate(&mut self, me: Instance) {
+        self.dead.extend(self.peers.drain(..).map(|it| it.instance));
+        let id = u128::from(me.0).to_le_bytes();
+        let table = Table::new(&[zmesh_partition::Member { id, weight: 1 }]);
+        self.ring = Arc::new(Ring::new(table, [(id, me)].into()));
+    }
+}

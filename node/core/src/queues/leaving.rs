@@ -33,7 +33,9 @@ impl Queues {
         if self.context.mesh.stops_on_disk() {
             return self.pushes.len();
         }
-        self.pushes.len() + self.owner.tasks_left() + self.replicas.tasks_at_risk(&self.context)
+        self.pushes.len()
+            + self.owner.tasks_left(self.context.me)
+            + self.replicas.tasks_at_risk(&self.context)
     }
 
     /// Whether the node may stop, because everything is handed over or there is no other node.

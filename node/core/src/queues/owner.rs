@@ -89,13 +89,13 @@ impl QueueOwner {
     }
 
     /// The tasks that no next owner has acked. Some acked ones may have ended here, so a queue with
-    /// tasks counts at least one.
-    pub(super) fn tasks_left(&self) -> usize {
+    /// tasks counts at least one. This node's uncommitted pushes have their own count.
+    pub(super) fn tasks_left(&self, me: Instance) -> usize {
         let counts = self
             .queues
             .all()
             .values()
-            .map(|it| (it.store().len(), it.moved_tasks()));
+            .map(|it| (it.tasks_beside(me), it.moved_tasks()));
         counts
             .map(|(all, moved)| all.saturating_sub(moved).max(all.min(1)))
             .sum()

@@ -186,6 +186,11 @@ impl OwnedQueue {
             && !self.sweep.is_behind()
     }
 
+    /// The number of tasks, without those that this pusher's node still has, too.
+    pub(super) fn tasks_beside(&self, node: Instance) -> usize {
+        (self.store().len()).saturating_sub(self.commits.held_by(node))
+    }
+
     /// A pusher's node sends tasks. Returns `false` if tasks before them are missing.
     pub(super) fn push(
         &mut self,

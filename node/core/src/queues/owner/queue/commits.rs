@@ -60,6 +60,15 @@ impl Commits {
         self.unacked.len()
     }
 
+    /// How many of them their pusher's node still has, too.
+    pub(super) fn held_by(&self, node: Instance) -> usize {
+        let released = self.origins.get(&node).map_or(0, |it| it.released);
+        let pushed = self.unacked.iter().map(|it| it.0);
+        pushed
+            .filter(|it| it.origin == node.0 && it.number > released)
+            .count()
+    }
+
     /// The nodes that these come from.
     pub(super) fn waiting(&self) -> impl Iterator<Item = Instance> {
         let origins = self.origins.iter();
