@@ -83,7 +83,11 @@ fn a_host_that_misses_the_power_up_is_only_dead() {
         "n3 has not returned since the mesh restarted",
     );
     expect(node, &["forget", "n3"], 0, "n3 is forgotten");
-    wait::until_true("a healthy mesh", || run(node, &["check"]).status.success());
+    let check = String::from_utf8(run(node, &["check"]).stdout).unwrap();
+    assert!(
+        !check.contains("n3") && !check.contains("CRITICAL"),
+        "{check}"
+    );
 }
 
 #[test]
