@@ -360,7 +360,7 @@ groups:
         labels: { severity: page, finding: data_missing }
         annotations:
           summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Tasks or last values may be missing{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: bring the members back with their disks, or restore a backup and run `zmesh accept-loss`.'
+          description: 'To do: bring the members back with their disks. Only if these are gone for good, restore a backup and run `zmesh accept-loss`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdatamissing'
       - alert: ZmeshMemberDead
         expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="member_dead"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info) unless on (job, cluster, edge, subject) label_replace(zmesh:node_info and on (job, cluster, node, instance) zmesh_ready == 1, "subject", "$1", "node", "(.+)")
@@ -423,7 +423,7 @@ groups:
         labels: { severity: page, finding: member_unreachable, node: '{{ $labels.subject }}', reason: unreachable }
         annotations:
           summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: The links of a member fail{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: open the link ports in the firewall, and check its --bind, --advertise and MTU.'
+          description: 'To do: open the gossip and link ports in the firewall, and check its --bind, --advertise and MTU.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshstandby'
       - alert: ZmeshStandby
         expr: max by (job, cluster, edge, finding, subject) ((zmesh_finding{finding="member_disk_failing"} > 0) * on (job, cluster, node, instance) group_left (edge) zmesh:node_info) unless on (job, cluster, subject) label_replace(zmesh_finding{finding="disk_failing"} > 0, "subject", "$1", "node", "(.+)")
@@ -511,7 +511,7 @@ groups:
         labels: { severity: ticket, finding: data_at_risk }
         annotations:
           summary: 'cluster {{ $labels.cluster }}{{ with $labels.job }}, job {{ . }}{{ end }}: Absent disks may have data that the mesh lacks{{ with $labels.subject }}: {{ . }}{{ end }}'
-          description: 'To do: bring the members back with their disks, or restore a backup and run `zmesh accept-loss` and `zmesh forget`.'
+          description: 'To do: bring the members back with their disks. Only if these are gone for good, restore a backup and run `zmesh accept-loss` and `zmesh forget`.'
           runbook_url: '{{ with query `up{job=~"zmesh.*"} == 1` | sortByLabel `instance` }}http://{{ . | first | label `instance` }}/runbook{{ else }}docs/runbook.md{{ end }}#zmeshdataatrisk'
       - alert: ZmeshMoveStuck
         expr: zmesh_finding{finding="move_stuck"} > 0
