@@ -1,7 +1,7 @@
 //! Records of all sent and received messages. The oracle judges them, and this module measures.
 
 use crate::oracle::{
-    self, Effect, Fault, History, Id, Kind, Subscriber, Subscription, Time, judge,
+    self, Fault, History, Id, Kind, Subscriber, Subscription, Time, judge,
 };
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
@@ -183,13 +183,7 @@ impl Sent {
         let mut messages = self.translate(all.filter(|it| self.ordered.contains(&it.topic)));
         let subscribers = received.iter().map(|it| messages.subscriber(it));
         messages.history.subscribers = subscribers.collect();
-        // With real nodes, the orders also differ when a join or a drain changes the owner. The
-        // oracle allows this only for a failure.
-        let as_failure = |it: &Fault| Fault {
-            effect: Effect::Crash,
-            ..it.clone()
-        };
-        messages.history.faults = faults.iter().map(as_failure).collect();
+        messages.history.faults = faults.to_vec();
         let violations = judge(&messages.history).violations.into_iter();
         let violations = violations.filter(|(kind, _)| *kind == Kind::TopicOrder);
         violations.map(|(_, text)| text).collect()

@@ -28,9 +28,6 @@ fn fixed_seeds_have_every_kind_of_fault_and_no_violation() {
         }
     }
     println!("{found}");
-    // docs/design/known-faults.md lists this one. The search goes on reporting it.
-    let is_known = |it: &String| it.contains("--seed 7 ") && it.contains(" of {TopicOrder}.");
-    found.broken.retain(|it| !is_known(it));
     assert!(found.broken.is_empty(), "\n{}\n", found.broken.join("\n"));
     assert_eq!(missing, [], "these faults were never injected");
     let it = &found.counts;

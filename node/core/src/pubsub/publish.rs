@@ -6,6 +6,7 @@ pub(super) mod budgets;
 pub(super) mod buffered;
 pub(super) mod flight;
 pub(super) mod gather;
+pub(super) mod hand_off;
 pub(super) mod in_flight;
 pub(super) mod orders;
 pub(super) mod origin;

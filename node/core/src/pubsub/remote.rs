@@ -28,6 +28,7 @@ use self::outgoing::{OnAck, Outgoing};
 use self::pace::Told;
 use self::slow_links::Speed;
 use super::publish::flight::{Flight, Tally};
+use super::publish::hand_off::Questions;
 use super::{DropReason, PeerStats};
 use crate::mesh::{ClientId, Standing, Time};
 use crate::peers;
@@ -49,6 +50,7 @@ pub(crate) struct Traffic {
     pub(crate) outgoing: Outgoing,
     pub(crate) told: Told,
     pub(crate) barrier: Barrier,
+    pub(crate) questions: Questions,
     /// Its last [`Message::Pause`], which has no effect while it is absent.
     pause: (BTreeSet<ClientId>, bool),
     /// What had been published here when it last added a subscription.
@@ -70,6 +72,7 @@ impl Traffic {
     fn begin(&mut self) {
         self.due = self.due.for_new_session();
         self.told.repeat();
+        self.questions.repeat();
     }
 
     /// The bytes that publishers do not wait for, because the peer is stalled.

@@ -223,6 +223,7 @@ impl Router {
     pub fn handle_joined(&mut self, now: Time) {
         let context = self.context.at(now);
         self.members.joining.handle_joined(context);
+        self.origin.in_flight.handle_joined(context);
         self.subscriptions.check_ready(context);
         self.propagate();
     }

@@ -155,6 +155,18 @@ pub enum Message {
     /// The sender's own record and those of processes that are away, each with the milliseconds
     /// since it went. Older nodes send no attestation, and ignore it.
     Partners(Vec<(Record, u64)>, Trailing<Attestation>),
+    /// The sender holds messages on topics with one order, and asks for [`Message::Switched`].
+    AskSwitched {
+        /// Rises with each question of the sender.
+        number: u64,
+        /// The digest of its ring.
+        ring: u64,
+    },
+    /// The sender has that ring, and former owners have finished its messages.
+    Switched {
+        /// The number of the question.
+        number: u64,
+    },
 }
 
 /// What a node tells about disks before its [`DiskStatus`].

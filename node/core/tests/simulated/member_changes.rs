@@ -1,6 +1,7 @@
 //! What a change of the members costs, and that it hides no value in a large mesh.
 
 mod budgets;
+mod one_order;
 mod overdue;
 mod slow_return;
 mod standby;

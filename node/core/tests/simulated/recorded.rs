@@ -33,6 +33,7 @@ const RECORDED: &[&str] = &[
     include_str!("recorded/links-15-attestations.txt"),
     include_str!("recorded/links-15-values.txt"),
     include_str!("recorded/links-15-backlogs.txt"),
+    include_str!("recorded/links-15-orders.txt"),
 ];
 
 /// The kinds and variants that no supported version sends.

@@ -3,11 +3,14 @@
 //! [`InFlight`] knows who waits for them: publishers of acked messages, publishers whose budget
 //! they take, and origins that gave them to this node as their owner.
 
+mod owners;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use super::acked::AckedPublishing;
 use super::flight::{Flight, Source, Stage, Tally};
+use super::hand_off::HandOff;
 use super::outbox::{Assigned, New, Outbox, Undone};
 use super::trace::trace_of;
 use crate::mesh::{ClientId, Instance, Time};
@@ -25,6 +28,7 @@ use crate::wire::values::is_kept;
 pub(crate) struct InFlight {
     /// Messages on topics with one order, until their owner reports them as done.
     outbox: Outbox,
+    hand_off: HandOff,
     pub(crate) acked: AckedPublishing,
     direct: Direct,
     /// Increases whenever the preferred owner of a partition may have changed.
@@ -61,7 +65,7 @@ impl InFlight {
         publishers.count_taken(new.client, new.count.into());
         publishers.charge(new.client, new.body.len());
         let partition = new.partition;
-        let desired = || context.owner_of(partition);
+        let desired = || owners::desired(context, &self.hand_off, partition);
         self.outbox.add(new, self.ring_version, desired)
     }
 
@@ -86,6 +90,7 @@ impl InFlight {
         }
         if is_free {
             self.revise(context, partition);
+            self.hand_off.review_streams(context, &self.outbox);
         }
     }
 
@@ -101,51 +106,6 @@ impl InFlight {
         let max_bytes = context.limits.node_budget / PARKED;
         let parked = self.outbox.park(since, max_bytes, is_meant);
         discharge(context, parked);
-    }
-
-    /// Reconsiders the owner of every stream with unfinished records.
-    pub(crate) fn revise_all(&mut self, context: &mut Context) {
-        self.ring_version += 1;
-        for partition in self.outbox.active() {
-            self.revise(context, partition);
-        }
-        self.due.extend(self.outbox.late(context.now));
-    }
-
-    fn revise(&mut self, context: &mut Context, partition: u16) {
-        let desired = context.owner_of(partition);
-        let (me, now, peers, mesh) = (context.me, context.now, &context.peers, &context.mesh);
-        // Once the dead have returned, the old owner finishes soon, and they get its order.
-        let is_stuck = self.outbox.target(partition) != Some(desired)
-            && self.outbox.is_reached(partition)
-            && mesh.current().any(|it| !mesh.is_awaited(it));
-        let gone = |target| is_stuck || target != me && !peers.is_usable(target, mesh);
-        let waited = &mut context.stats.move_times;
-        let moved = self
-            .outbox
-            .revise(partition, desired, self.ring_version, gone, now, waited);
-        if let Some((target, records)) = moved {
-            self.due
-                .extend(records.into_iter().map(|record| (target, record)));
-        }
-    }
-
-    /// A session to a node has begun. This node may now be the preferred owner of some partitions.
-    pub(crate) fn handle_session(&mut self, node: Instance) {
-        self.give_again(node);
-        self.ring_version += 1;
-    }
-
-    /// Sends an owner all records again that it has not reported as done, because they or its
-    /// reports may be lost.
-    pub(crate) fn give_again(&mut self, owner: Instance) {
-        let waiting = self.outbox.assigned_to(owner).into_iter();
-        self.due.extend(waiting.map(|record| (owner, record)));
-    }
-
-    /// The next record for an owner.
-    pub(crate) fn next_due(&mut self) -> Option<(Instance, Undone)> {
-        self.due.pop_front()
     }
 
     /// All batches for a flight are queued: it stays in flight until the last one is acked.
@@ -319,15 +279,6 @@ impl InFlight {
         {
             peer.traffic.due.queue_done(record);
             context.outputs.push_back(Output::Link(origin));
-        }
-    }
-
-    /// A node has refused the records of a partition, because another one owns it. They go to
-    /// that one at once, if it is known. The same node would only refuse them again.
-    pub(crate) fn handle_elsewhere(&mut self, context: &mut Context, partition: u16) {
-        self.outbox.refuse(partition, context.now);
-        if self.outbox.target(partition) != Some(context.owner_of(partition)) {
-            self.revise(context, partition);
         }
     }
 

@@ -3,7 +3,7 @@
 
 use crate::mesh::Time;
 use crate::pubsub::interest::prefixes::PrefixIndex;
-use crate::settings::TopicRule;
+use crate::settings::{TopicOrder, TopicRule};
 
 /// The topic rules, and the one for a topic.
 #[derive(Debug, Default)]
@@ -38,6 +38,11 @@ impl Orders {
         let found = self.index.find(topic);
         let longest = self.index.ids(found).last()?;
         self.rules.get(*longest as usize)
+    }
+
+    /// Whether some topics have one order, but no last values.
+    pub(super) fn orders_any_without_keep(&self) -> bool {
+        (self.rules.iter()).any(|it| it.order == TopicOrder::Topic && it.keep == 0)
     }
 
     /// Whether some topics with this prefix can have kept messages.

@@ -59,7 +59,7 @@ pub(crate) struct Stream {
     /// How many of `undone`, from the front, were sent to the target. The others wait until the
     /// stream moves.
     assigned: usize,
-    /// Since when the stream waits for the target to finish, so that it can move.
+    /// Since when the stream waits to move: for the target to finish, or for other origins.
     moving: Option<Time>,
     /// When the assigned records were last sent again.
     sent_again: Time,
@@ -75,6 +75,14 @@ pub(crate) struct New {
     pub(crate) taken_at: Time,
     /// The partition of its topic, if it is an acked message.
     pub(crate) acked_on: Option<u16>,
+}
+
+/// Where a stream should go.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Desired {
+    pub(crate) owner: Instance,
+    /// Its records must wait, because other origins may still use another owner.
+    pub(crate) is_held: bool,
 }
 
 /// The header, the stamp and the owner of a new record.
@@ -97,7 +105,7 @@ impl Outbox {
         &mut self,
         new: New,
         version: u64,
-        desired: impl FnOnce() -> Instance,
+        desired: impl FnOnce() -> Desired,
     ) -> Assigned {
         let taken_at = new.taken_at;
         let stamp = self
@@ -123,8 +131,9 @@ impl Outbox {
             acked_on,
         } = new;
         if stream.undone.is_empty() && stream.checked != version {
-            stream.target = desired();
-            stream.checked = version;
+            let Desired { owner, is_held } = desired();
+            (stream.target, stream.checked) = (owner, version);
+            stream.moving = is_held.then_some(taken_at);
         }
         let length = body.len() as u32;
         let header = Header {
@@ -209,6 +218,12 @@ impl Outbox {
         })
     }
 
+    /// Whether a stream waits to move, and a living node lacks records that its owner has got.
+    pub(crate) fn awaits_former_owner(&self, partition: u16) -> bool {
+        let stream = self.streams.get(&partition);
+        stream.is_some_and(|it| it.moving.is_some()) && !self.is_reached(partition)
+    }
+
     /// Parks records that have waited since this time, if all parked ones take at most
     /// `max_bytes`. Returns the publishers and lengths of the records.
     pub(crate) fn park(
@@ -239,7 +254,7 @@ impl Outbox {
     pub(crate) fn revise(
         &mut self,
         partition: u16,
-        desired: Instance,
+        desired: Desired,
         version: u64,
         gone: impl FnOnce(Instance) -> bool,
         now: Time,
@@ -247,20 +262,21 @@ impl Outbox {
     ) -> Option<(Instance, Vec<Undone>)> {
         let stream = self.streams.get_mut(&partition)?;
         stream.checked = version;
-        if stream.target == desired {
-            stream.moving = None;
-            return stream.assign_from(stream.assigned);
+        let moves = stream.target != desired.owner && (stream.assigned == 0 || gone(stream.target));
+        if moves {
+            (stream.target, stream.assigned) = (desired.owner, 0);
         }
-        if stream.assigned == 0 || gone(stream.target) {
-            stream.target = desired;
-            let since = stream.moving.take().unwrap_or(now);
-            if !stream.undone.is_empty() {
-                waited.observe(now.saturating_sub(since), 1);
-            }
-            return stream.assign_from(0);
+        if desired.is_held || stream.target != desired.owner {
+            stream.moving.get_or_insert(now);
+            return None;
         }
-        stream.moving.get_or_insert(now);
-        None
+        let since = stream.moving.take();
+        // A refusal of values makes their stream wait, too, but is no move.
+        let has_moved = moves || since.is_some() && !is_kept(partition);
+        if has_moved && !stream.undone.is_empty() {
+            waited.observe(now.saturating_sub(since.unwrap_or(now)), 1);
+        }
+        stream.assign_from(stream.assigned)
     }
 
     /// The target does not own this partition. Its records wait until the stream moves, or until
@@ -336,14 +352,14 @@ impl Outbox {
             .undone
             .iter()
             .map(|record| u64::from(record.header.count));
-        (counts.sum(), stream.moving.is_some())
+        (counts.sum(), stream.is_waiting())
     }
 
     /// Number of streams that wait to move.
     pub(crate) fn moving(&self) -> usize {
         self.streams
             .values()
-            .filter(|stream| stream.moving.is_some())
+            .filter(|stream| stream.is_waiting())
             .count()
     }
 }
@@ -355,6 +371,10 @@ impl Undone {
 }
 
 impl Stream {
+    fn is_waiting(&self) -> bool {
+        self.moving.is_some() && !self.undone.is_empty()
+    }
+
     fn assign_from(&mut self, index: usize) -> Option<(Instance, Vec<Undone>)> {
         self.assigned = self.undone.len();
         let records: Vec<Undone> = self.undone.iter().skip(index).cloned().collect();
@@ -363,121 +383,4 @@ impl Stream {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const A: Instance = Instance(1);
-    const B: Instance = Instance(2);
-
-    fn add(outbox: &mut Outbox, owner: Instance) -> Assigned {
-        let new = New {
-            partition: 9,
-            client: ClientId(1),
-            count: 2,
-            body: Bytes::from_static(b"xx"),
-            taken_at: Time::ZERO,
-            acked_on: None,
-        };
-        outbox.add(new, 1, || owner)
-    }
-
-    fn revise(
-        outbox: &mut Outbox,
-        desired: Instance,
-        version: u64,
-        gone: bool,
-    ) -> Option<(Instance, Vec<Undone>)> {
-        let mut waited = Times::default();
-        outbox.revise(9, desired, version, |_| gone, Time::ZERO, &mut waited)
-    }
-
-    fn firsts(moved: Option<(Instance, Vec<Undone>)>) -> (Instance, Vec<u64>) {
-        let (target, records) = moved.unwrap();
-        let firsts = records.iter().map(|record| record.header.first);
-        (target, firsts.collect())
-    }
-
-    #[test]
-    fn records_are_numbered_without_gaps() {
-        let mut outbox = Outbox::default();
-        assert_eq!(add(&mut outbox, A).header.first, 1);
-        let assigned = add(&mut outbox, A);
-        assert_eq!(
-            (assigned.header.first, assigned.header.last(), assigned.to),
-            (3, 4, Some(A))
-        );
-    }
-
-    #[test]
-    fn records_are_parked_as_long_as_there_is_room() {
-        let mut outbox = Outbox::default();
-        let later = Time::from_secs(1);
-        let cost = RECORD_BYTES + 2;
-        for _ in 0..3 {
-            add(&mut outbox, A);
-        }
-        assert_eq!(
-            outbox.park(later, 2 * cost, |_, _| true),
-            [(ClientId(1), 2); 2]
-        );
-        assert_eq!(outbox.park(later, 2 * cost, |_, _| true), []);
-        let (done, _) = outbox.done(9, 2);
-        assert!(done.is_some_and(|record| record.parked));
-        assert_eq!(
-            outbox.park(later, 2 * cost, |_, _| true),
-            [(ClientId(1), 2)]
-        );
-    }
-
-    #[test]
-    fn a_stream_moves_only_when_the_old_owner_has_finished() {
-        let mut outbox = Outbox::default();
-        add(&mut outbox, A);
-        assert!(revise(&mut outbox, B, 2, false).is_none());
-        assert_eq!(add(&mut outbox, B).to, None);
-        let (freed, free) = outbox.done(9, 2);
-        assert_eq!((freed.is_some(), free), (true, true));
-        assert_eq!(firsts(revise(&mut outbox, B, 2, false)), (B, vec![3]));
-        assert_eq!(add(&mut outbox, B).to, Some(B));
-    }
-
-    #[test]
-    fn a_stream_that_moves_reports_how_long_it_waited() {
-        let (mut outbox, mut waited) = (Outbox::default(), Times::default());
-        let at = Time::from_secs;
-        add(&mut outbox, A);
-        outbox.revise(9, B, 2, |_| false, at(1), &mut waited);
-        add(&mut outbox, B);
-        outbox.revise(9, B, 3, |_| false, at(2), &mut waited);
-        assert_eq!(waited, Times::default(), "it waits still");
-        outbox.done(9, 2);
-        outbox.revise(9, B, 3, |_| false, at(4), &mut waited);
-        assert_eq!(waited.sum(), at(3));
-        assert_eq!(waited.counts().iter().sum::<u64>(), 1);
-        // An idle stream moves at once, which does not count as a wait.
-        outbox.done(9, 4);
-        outbox.revise(9, A, 4, |_| false, at(9), &mut waited);
-        assert_eq!(waited.sum(), at(3));
-    }
-
-    #[test]
-    fn held_records_go_first_when_the_move_is_cancelled() {
-        let mut outbox = Outbox::default();
-        add(&mut outbox, A);
-        revise(&mut outbox, B, 2, false);
-        add(&mut outbox, B);
-        assert_eq!(firsts(revise(&mut outbox, A, 3, false)), (A, vec![3]));
-        assert_eq!(add(&mut outbox, A).header.first, 5);
-    }
-
-    #[test]
-    fn unfinished_records_go_to_the_successor_of_a_dead_owner_in_order() {
-        let mut outbox = Outbox::default();
-        add(&mut outbox, A);
-        add(&mut outbox, A);
-        outbox.done(9, 2);
-        assert_eq!(firsts(revise(&mut outbox, B, 2, true)), (B, vec![3]));
-        assert_eq!(outbox.assigned_to(A).len(), 0);
-        assert_eq!(outbox.assigned_to(B).len(), 1);
-    }
-}
+mod tests;

@@ -6,7 +6,6 @@
 //! subscriptions, and it knows theirs.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use zmesh_gossip::Member;
@@ -70,7 +69,8 @@ impl Members {
             self.orphaned_groups.extend(peer.traffic.interest.groups());
         }
         self.dead = dead;
-        context.ring = Arc::clone(&topology.ring);
+        let before = std::mem::replace(&mut context.ring, topology.ring);
+        in_flight.handle_ring(context, &before);
         context.peers.set_own_record(topology.record);
         context
             .unknown_interest
@@ -376,6 +376,14 @@ impl Members {
                 context.outputs.push_back(Output::Link(instance));
             }
             Message::Flushed { version } => traffic.barrier.handle_confirmation(version),
+            Message::AskSwitched { number, ring } => {
+                traffic.questions.handle_question(number, ring);
+                context.outputs.push_back(Output::Link(instance));
+            }
+            Message::Switched { number } => {
+                traffic.questions.handle_answer(number);
+                in_flight.handle_switched(context);
+            }
             Message::Answer {
                 version,
                 joined,

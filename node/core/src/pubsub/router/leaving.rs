@@ -5,6 +5,11 @@ use crate::mesh::{ClientId, Time};
 use crate::settings::QueuePolicy;
 
 impl Router {
+    /// Whether an origin may still send messages on topics with one order to a former owner.
+    pub(crate) fn is_handing_off(&self) -> bool {
+        self.origin.in_flight.hand_off().is_waiting()
+    }
+
     /// Marks the messages that clients have published so far.
     pub(crate) fn mark_published(&mut self, now: Time) {
         self.origin.in_flight.mark(now);

@@ -103,6 +103,8 @@ impl Router {
         let (own, blocked) = (&mut self.subscriptions, &self.receiver.blocked);
         let context = &mut self.context;
         let next = Members::next_due(context, own, blocked, slot);
+        let hand_off = self.origin.in_flight.hand_off();
+        let next = next.or_else(|| Some((hand_off.next_due(context, slot)?, OnAck::Other)));
         let mut clients = || self.named.next_due(context, peer);
         let next = next.or_else(|| Some((clients()?, OnAck::Other)));
         let (state, now) = (self.context.peers.get_mut(slot), self.context.now);
@@ -275,6 +277,7 @@ impl Router {
         peer.traffic.due.queue_pause();
         peer.traffic.told.repeat();
         peer.traffic.barrier.repeat();
+        peer.traffic.questions.repeat();
         self.context.outputs.push_back(Output::Link(from));
         self.origin.in_flight.give_again(from);
     }

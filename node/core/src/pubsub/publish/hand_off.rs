@@ -1,0 +1,155 @@
+//! Keeps one order while partitions change their owners in a join or a drain.
+//!
+//! Nodes get a new ring at different times, and two owners would each form their own order. So an
+//! origin holds the records of moved partitions until every member has *switched*: that member has
+//! the same ring, and the former owners have finished its records. Last values have claims instead.
+
+use zmesh_partition::Partition;
+
+use super::outbox::Outbox;
+use crate::mesh::{Awake, Instance, Ring, Time};
+use crate::output::Output;
+use crate::peers::Slot;
+use crate::pubsub::context::Context;
+use crate::wire::PartitionSet;
+use crate::wire::pubsub::Message;
+use crate::wire::values::is_kept;
+
+/// How long records wait at most. In a fault, the members may never get the same ring.
+const HAND_OFF_TIMEOUT: Time = Time::from_secs(10);
+
+/// The link version that has [`Message::AskSwitched`].
+const VERSION: u16 = 15;
+
+/// The hand-off at one origin.
+///
+/// Invariant: only answers for the current ring end a wait before its timeout.
+#[derive(Debug, Default)]
+pub(crate) struct HandOff {
+    wait: Option<Wait>,
+    /// The number of the last question. It tells rings apart that have the same members.
+    number: u64,
+    /// The streams that may have unfinished records at a former owner.
+    finishing: Vec<u16>,
+}
+
+#[derive(Debug)]
+struct Wait {
+    partitions: PartitionSet,
+    until: Awake,
+}
+
+/// The questions between this node and a peer.
+#[derive(Debug, Default)]
+pub(crate) struct Questions {
+    asked: u64,
+    answered: u64,
+    /// The peer's open question: its number, and the digest of its ring.
+    theirs: Option<(u64, u64)>,
+}
+
+impl HandOff {
+    /// The other origins may still use a ring that this node has never had.
+    pub(super) fn handle_joined(&mut self, context: & Context) {
+        self.hold(context, |_, _| true);
+        self.number += 1;
+    }
+
+    pub(super) fn handle_ring(&mut self, context: & Context, before: &Ring, outbox: &Outbox) {
+        // A death can break the order anyway, so a wait would only prolong the pause.
+        if before.members().all(|it| context.mesh.is_awaited(it)) {
+            self.hold(context, |ring, it| ring.owner(it) != before.owner(it));
+        }
+        self.finishing = outbox.active();
+        self.finishing.retain(|it| !is_kept(*it));
+        self.number += 1;
+    }
+
+    fn hold(&mut self, context: &Context, has_moved: impl Fn(&Ring, Partition) -> bool) {
+        if context.has_joined && context.orders.orders_any_without_keep() {
+            let wait = self.wait.get_or_insert_with(|| Wait {
+                partitions: PartitionSet::default(),
+                until: context.awake_time() + HAND_OFF_TIMEOUT,
+            });
+            let moved = Partition::all().filter(|it| has_moved(&context.ring, *it));
+            wait.partitions.extend(moved.map(Partition::get));
+        }
+    }
+
+    /// Whether some member has yet to switch.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.wait.is_some()
+    }
+
+    /// Whether new records of a stream must wait.
+    pub(super) fn holds(&self, stream: u16) -> bool {
+        (self.wait.as_ref()).is_some_and(|it| !is_kept(stream) && it.partitions.contains(stream))
+    }
+
+    /// Ends the wait if all members have switched, or its time is over. Returns whether it did.
+    pub(super) fn end_if_due(&mut self, context: &Context) -> bool {
+        let members = context.peers.members();
+        let mut open = members.filter(|it| it.traffic.questions.answered != self.number);
+        let is_over = |wait: &mut Wait| {
+            context.awake_time() >= wait.until || !open.any(|it| can_answer(context, it.instance()))
+        };
+        self.wait.take_if(is_over).is_some()
+    }
+
+    /// Notes which streams their former owners have finished.
+    pub(super) fn review_streams(&mut self, context: &mut Context, outbox: &Outbox) {
+        let is_finished = |it: &mut u16| !outbox.awaits_former_owner(*it);
+        while self.finishing.pop_if(is_finished).is_some() {
+            if self.finishing.is_empty() {
+                self.wake_links(context);
+            }
+        }
+    }
+
+    /// Wakes the links that may have a question or an answer to carry.
+    pub(super) fn wake_links(&self, context: &mut Context) {
+        for peer in context.peers.members() {
+            let questions = &peer.traffic.questions;
+            if questions.theirs.is_some() || self.is_waiting() && questions.asked != self.number {
+                context.outputs.push_back(Output::Link(peer.instance()));
+            }
+        }
+    }
+
+    /// The next question or answer for a peer.
+    pub(crate) fn next_due(&self, context: &mut Context, slot: Slot) -> Option<Message> {
+        let asks = self.is_waiting() && can_answer(context, context.peers.get(slot)?.instance());
+        let questions = &mut context.peers.get_mut(slot).traffic.questions;
+        if asks && std::mem::replace(&mut questions.asked, self.number) != self.number {
+            let (number, ring) = (self.number, context.ring.digest());
+            return Some(Message::AskSwitched { number, ring });
+        }
+        // A joining node has no records, and asks for itself before it sends any.
+        let has_switched = |(_, ring): &mut (u64, u64)| {
+            !context.has_joined || self.finishing.is_empty() && *ring == context.ring.digest()
+        };
+        let (number, _) = questions.theirs.take_if(has_switched)?;
+        Some(Message::Switched { number })
+    }
+}
+
+impl Questions {
+    /// A question or its answer may be lost with a session.
+    pub(crate) fn repeat(&mut self) {
+        self.asked = 0;
+    }
+
+    pub(crate) fn handle_question(&mut self, number: u64, ring: u64) {
+        self.theirs = Some((number, ring));
+    }
+
+    pub(crate) fn handle_answer(&mut self, number: u64) {
+        self.answered = number;
+    }
+}
+
+fn can_answer(context: &Context, node: Instance) -> bool {
+    let mesh = &context.mesh;
+    let is_heard = mesh.is_live(node) && mesh.is_linked(node) && !mesh.is_cut_off_from(node);
+    is_heard && mesh.supports(node, VERSION)
+}

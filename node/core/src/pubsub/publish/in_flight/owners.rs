@@ -1,0 +1,97 @@
+//! Chooses the owners that this node's streams go to.
+
+use super::InFlight;
+use crate::mesh::{Instance, Ring};
+use crate::pubsub::context::Context;
+use crate::pubsub::publish::hand_off::HandOff;
+use crate::pubsub::publish::outbox::{Desired, Undone};
+
+impl InFlight {
+    pub(crate) fn hand_off(&self) -> &HandOff {
+        &self.hand_off
+    }
+
+    pub(crate) fn handle_joined(&mut self, context: &mut Context) {
+        self.hand_off.handle_joined(context);
+        self.revise_all(context);
+    }
+
+    /// The context may have a new ring.
+    pub(crate) fn handle_ring(&mut self, context: &mut Context, before: &Ring) {
+        if before.digest() != context.ring.digest() {
+            self.hand_off.handle_ring(context, before, &self.outbox);
+            self.revise_all(context);
+        }
+    }
+
+    /// A member has answered the question of a hand-off.
+    pub(crate) fn handle_switched(&mut self, context: &mut Context) {
+        if self.hand_off.end_if_due(context) {
+            self.revise_all(context);
+        }
+    }
+
+    /// Reconsiders the owner of every stream with unfinished records.
+    pub(crate) fn revise_all(&mut self, context: &mut Context) {
+        self.ring_version += 1;
+        self.hand_off.end_if_due(context);
+        for partition in self.outbox.active() {
+            self.revise(context, partition);
+        }
+        self.due.extend(self.outbox.late(context.now));
+        self.hand_off.review_streams(context, &self.outbox);
+        self.hand_off.wake_links(context);
+    }
+
+    pub(super) fn revise(&mut self, context: &mut Context, partition: u16) {
+        let desired = desired(context, &self.hand_off, partition);
+        let (me, now, peers, mesh) = (context.me, context.now, &context.peers, &context.mesh);
+        // Once the dead have returned, the old owner finishes soon, and they get its order.
+        let is_stuck = self.outbox.target(partition) != Some(desired.owner)
+            && self.outbox.is_reached(partition)
+            && mesh.current().any(|it| !mesh.is_awaited(it));
+        let gone = |target| is_stuck || target != me && !peers.is_usable(target, mesh);
+        let waited = &mut context.stats.move_times;
+        let moved = self
+            .outbox
+            .revise(partition, desired, self.ring_version, gone, now, waited);
+        if let Some((target, records)) = moved {
+            self.due
+                .extend(records.into_iter().map(|record| (target, record)));
+        }
+    }
+
+    /// A session to a node has begun. This node may now be the preferred owner of some partitions.
+    pub(crate) fn handle_session(&mut self, node: Instance) {
+        self.give_again(node);
+        self.ring_version += 1;
+    }
+
+    /// Sends an owner all records again that it has not reported as done, because they or its
+    /// reports may be lost.
+    pub(crate) fn give_again(&mut self, owner: Instance) {
+        let waiting = self.outbox.assigned_to(owner).into_iter();
+        self.due.extend(waiting.map(|record| (owner, record)));
+    }
+
+    /// The next record for an owner.
+    pub(crate) fn next_due(&mut self) -> Option<(Instance, Undone)> {
+        self.due.pop_front()
+    }
+
+    /// A node has refused the records of a partition, because another one owns it. They go to
+    /// that one at once, if it is known. The same node would only refuse them again.
+    pub(crate) fn handle_elsewhere(&mut self, context: &mut Context, partition: u16) {
+        self.outbox.refuse(partition, context.now);
+        if self.outbox.target(partition) != Some(context.owner_of(partition)) {
+            self.revise(context, partition);
+        }
+    }
+}
+
+pub(super) fn desired(context: &Context, hand_off: &HandOff, partition: u16) -> Desired {
+    Desired {
+        owner: context.owner_of(partition),
+        is_held: hand_off.holds(partition),
+    }
+}
