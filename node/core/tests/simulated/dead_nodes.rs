@@ -279,16 +279,22 @@ fn a_new_subscriber_is_ready_with_its_first_values() {
 }
 
 #[test]
-fn a_node_joins_and_acks_without_the_dead_one() {
-    let mut world = World::of(&[1, 2, BAD], false);
-    world.fail(Fault::CutOff);
-    world.mesh.start(3);
-    world.view(&LIVING, &[1, 2]);
-    world.pass(200);
-    assert!(world.mesh.at(3, |it, now| it.router().may_join(now)));
-    world.join(3);
-    world.publish(3, "P.", 1, 0);
-    assert_eq!(world.dropped(3, InterestUnknown), TOPICS);
+fn a_node_joins_and_acks_without_the_dead_one_and_counts_drops_only_if_it_returns() {
+    for ms in [0, 25_000] {
+        let mut world = World::of(&[1, 2, BAD], false);
+        world.subscribe(BAD, "P.");
+        world.fail(Fault::CutOff);
+        world.mesh.start(3);
+        world.view(&LIVING, &[1, 2]);
+        world.pass(200);
+        assert!(world.mesh.at(3, |it, now| it.router().may_join(now)));
+        world.join(3);
+        world.publish(3, "P.", 1, 0);
+        world.pass(ms);
+        assert_eq!(world.dropped(3, InterestUnknown), 0);
+        world.heal();
+        assert_eq!(world.dropped(3, InterestUnknown), TOPICS);
+    }
 }
 
 #[test]

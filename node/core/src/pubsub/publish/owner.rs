@@ -333,12 +333,12 @@ fn route(
     context.send(slot, addition, chunk, ranges);
 }
 
-/// Counts messages for nodes whose subscriptions are unknown, because their clients may have missed
-/// them.
+/// Counts messages for living nodes whose subscriptions are unknown, because their clients may have
+/// missed them. A dead node reports its subscribers if it returns.
 fn count_for_the_unknown(context: &mut Context, header: &Header) {
     let unknown = context
         .peers
-        .members()
+        .awaited()
         .filter(|peer| peer.traffic.answers.is_missing())
         .count() as u64;
     if unknown > 0 {

@@ -60,9 +60,8 @@ impl Joining {
         for peer in context.peers.iter_mut() {
             if peer.is_member() && !peer.traffic.interest.is_known() {
                 peer.traffic.answers.is_missing = true;
-                context
-                    .outputs
-                    .push_back(Output::JoinedWithout(peer.instance()));
+                let warning = Output::JoinedWithout(peer.instance());
+                (context.outputs).extend(peer.state().is_awaited().then_some(warning));
             }
         }
         self.check_answers(context);
