@@ -1,8 +1,6 @@
 //! Records of all sent and received messages. The oracle judges them, and this module measures.
 
-use crate::oracle::{
-    self, Fault, History, Id, Kind, Subscriber, Subscription, Time, judge,
-};
+use crate::oracle::{self, Fault, History, Id, Kind, Subscriber, Subscription, Time, judge};
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};

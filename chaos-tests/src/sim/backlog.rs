@@ -25,7 +25,10 @@ pub const RATE: u64 = 1 << 20;
 static BALLAST: [u8; 32 << 10] = [0x5a; 32 << 10];
 
 /// A move is over when links and disks have had no piece of it for this time.
-const REST: Time = Time::from_secs(5);
+pub(super) const REST: Time = Time::from_secs(5);
+
+/// What an ordinary task takes of a window, on average at most.
+const TASK_WEIGHT: usize = 512;
 
 /// The backlog of a run. Most runs have an empty one.
 #[derive(Clone, Copy, Debug, Default)]
@@ -73,19 +76,17 @@ impl World {
             return;
         }
         self.reconnecting.push(Box::new(Sender::new(backlog)));
-        self.await_move();
-        let history = &self.watch.history;
-        let tasks = history.tasks.iter().take(backlog.tasks).map(|it| &it.sent);
-        let all = tasks.chain(
-            history
-                .writes
-                .iter()
-                .take(backlog.values)
-                .map(|it| &it.sent),
-        );
-        if all.filter(|it| it.acked.is_some()).count() < backlog.tasks + backlog.values {
+        let is_acked = |world: &mut Self| {
+            let history = &world.watch.history;
+            let tasks = history.tasks.iter().take(backlog.tasks).map(|it| &it.sent);
+            let values = history.writes.iter().take(backlog.values);
+            let all = tasks.chain(values.map(|it| &it.sent));
+            all.filter(|it| it.acked.is_some()).count() == backlog.tasks + backlog.values
+        };
+        if !self.run_until(backlog.convergence(), is_acked) {
             (self.watch).report(Kind::Unanswered, "the backlog was not acked".into());
         }
+        self.await_move();
         self.reconnecting.push(Box::new(Worker::new()));
     }
 
@@ -94,10 +95,10 @@ impl World {
         self.net.written.iter().map(|it| it.0).sum()
     }
 
-    /// Waits while a backlog moves. No node is asked, so a move that is stuck excuses no loss.
+    /// Waits while copies move. No node is asked, so a move that is stuck excuses no loss.
     pub fn await_move(&mut self) {
-        let end = self.now + self.plan.backlog.convergence();
-        while !self.plan.backlog.is_empty() {
+        let end = self.now + self.time_to_move();
+        loop {
             let before = self.watch.counts.pieces;
             self.run(REST);
             let mut disks = self.processes.values().flat_map(|it| &it.data);
@@ -108,6 +109,16 @@ impl World {
                 return (self.watch).report(Kind::NotConverged, "the backlog keeps moving".into());
             }
         }
+    }
+
+    /// How long the data of this run may need to reach its owners and replicas. Each window of
+    /// tasks waits for two round trips and a sync, which adds up to minutes if it is tiny.
+    pub(super) fn time_to_move(&self) -> Time {
+        let tasks = self.watch.history.tasks.iter();
+        let bytes = tasks.filter(|it| it.finished.is_none()).count() * TASK_WEIGHT;
+        let windows = self.plan.tasks.window_bytes.map_or(0, |it| bytes / it);
+        let each = 4 * self.plan.longest_trip() + self.plan.disks.sync;
+        self.plan.backlog.convergence() + each * windows as u32
     }
 
     /// Lets a client get the values of the backlog.

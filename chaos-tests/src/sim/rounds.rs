@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::Time;
+use super::backlog::REST;
 use super::data::{Data, Phase};
 use super::deaths::Copies;
 use super::network::HostId;
@@ -11,7 +12,7 @@ use super::process::{Ended, Process, ProcessId};
 use super::world::World;
 use crate::oracle::{APART, Effect, Kind, SHORT_CUT};
 
-/// The time that a whole mesh gets to make new replicas.
+/// The time that a whole mesh gets to make new replicas. It gets more while copies still move.
 pub const REPAIR: Time = Time::from_secs(10);
 
 /// With `min-copies = 2`, this many owners can lose one and still ack.
@@ -81,8 +82,8 @@ impl World {
             return None;
         }
         let recovery = self.now - stopped;
+        self.run(REPAIR - REST);
         self.await_move();
-        self.run(REPAIR);
         self.accept_losses();
         self.end_round();
         self.run(Time::from_millis(1));

@@ -141,7 +141,7 @@ impl World {
     }
 
     fn await_idle(&mut self, when: &str) -> Option<()> {
-        let limit = self.plan.backlog.convergence();
+        let limit = self.time_to_move();
         if self.run_until(limit, |world| world.pending_work().is_none()) {
             return Some(());
         }

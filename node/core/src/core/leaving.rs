@@ -39,7 +39,10 @@ impl Core {
 
     /// Whether other nodes have taken over, although clients may still be sending.
     pub(crate) fn has_moved(&self) -> bool {
-        self.queues().has_moved_copies() && self.kept().is_drained() && !self.router().is_handing_off() && self.is_uplink_drained()
+        self.queues().has_moved_copies()
+            && self.kept().is_drained()
+            && !self.router().is_handing_off()
+            && self.is_uplink_drained()
     }
 
     /// Whether a worker that gets no new tasks still has some.

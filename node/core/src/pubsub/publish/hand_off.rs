@@ -50,12 +50,12 @@ pub(crate) struct Questions {
 
 impl HandOff {
     /// The other origins may still use a ring that this node has never had.
-    pub(super) fn handle_joined(&mut self, context: & Context) {
+    pub(super) fn handle_joined(&mut self, context: &Context) {
         self.hold(context, |_, _| true);
         self.number += 1;
     }
 
-    pub(super) fn handle_ring(&mut self, context: & Context, before: &Ring, outbox: &Outbox) {
+    pub(super) fn handle_ring(&mut self, context: &Context, before: &Ring, outbox: &Outbox) {
         // A death can break the order anyway, so a wait would only prolong the pause.
         if before.members().all(|it| context.mesh.is_awaited(it)) {
             self.hold(context, |ring, it| ring.owner(it) != before.owner(it));
