@@ -266,7 +266,9 @@ impl World {
             own.add_node(data, &self.watch);
         }
         let loses_data = !self.unmount(&mut process, is_death);
-        if is_abrupt {
+        // A node that drains alone leaves its clients' unacked tasks only on its disk.
+        let loses_disk = loses_data && self.plan.disks.hosts.contains(&process.host);
+        if is_abrupt || is_death && loses_disk {
             if self.has_had(&[Effect::Crash]) {
                 self.record_apart(Effect::Outage, &[]);
             }

@@ -394,7 +394,8 @@ impl World {
         } else {
             Time::ZERO
         };
-        let may_drop = !self.plan.has_ample_queues();
+        // In a long run, a slow subscriber fills even an ample queue.
+        let may_drop = slow || !self.plan.has_ample_queues();
         let client = self.with_data(at, |data, now, _| {
             let client = data.open_client(ClientKind::Subscriber, now);
             let subscriber = Subscriber::new(at, client, pace);
