@@ -5,6 +5,7 @@ use bytes::Bytes;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::settings::{QueuePolicy, Right};
 use crate::wire::edges::KnownEdge;
+use crate::wire::pubsub::Restored;
 use crate::wire::queues::Verdict;
 use crate::wire::services::{Code, RequestId};
 use crate::wire::values::{Fetch, Page, Record};
@@ -177,6 +178,8 @@ pub enum Inner {
     Got(Instance, Box<Page>, PartitionSet),
     /// The values of a partition of this node have changed by a merge.
     Merged(u16),
+    /// A merge has undone a resend, which subscribers may have as their value.
+    Restored(Restored),
     /// A client's task is committed, unless there is an error.
     Pushed(ClientId, PushId, Option<PushError>),
     /// The task of a client that has asked for its id is committed.

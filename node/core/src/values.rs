@@ -189,7 +189,8 @@ impl LastValues {
     pub fn poll_output(&mut self) -> Option<Output> {
         self.send_copies();
         self.owner.flush(&mut self.context, &self.copies);
-        let output = self.context.poll_output();
+        let restored = || self.copies.values_mut().take_restored();
+        let output = self.context.poll_output().or_else(restored);
         output.or_else(|| self.room.poll_output(&self.copies))
     }
 

@@ -104,6 +104,7 @@ impl Core {
             Inner::Done(origin, record) => router.report_done(origin, record, now),
             Inner::Elsewhere(partition) => router.handle_elsewhere(partition, now),
             Inner::Merged(partition) => router.handle_merged(partition),
+            Inner::Restored(it) => router.handle_restored(&it),
             Inner::Fetch(node, fetch) => kept.fetch(node, fetch, now),
             Inner::Page(to, page) => router.handle_page(to, *page, now),
             Inner::Got(from, page, stale) => {

@@ -40,6 +40,7 @@ use crate::names;
 use crate::pubsub::{Mark, Orders, for_each_message, marked, plain};
 use crate::settings::{MAX_KEEP, TopicRule};
 use crate::wire::PartitionSet;
+use crate::wire::pubsub::Restored;
 use crate::wire::values::Record;
 
 /// Values from other nodes can be older than this node. So the times of topics begin long before
@@ -81,6 +82,8 @@ pub(super) struct Store {
     former: Option<(Orders, Vec<u16>)>,
     /// The partitions that have lost a value with `notify-expiry`.
     unannounced: PartitionSet,
+    /// The resends that the current input has undone.
+    restored: Vec<Restored>,
 }
 
 /// What this node knows about one partition.

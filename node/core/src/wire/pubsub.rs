@@ -167,6 +167,19 @@ pub enum Message {
         /// The number of the question.
         number: u64,
     },
+    /// A merge at the sender has undone a resend.
+    Restored(Restored),
+}
+
+/// A resend had counted as a new value, and the value that it had replaced is current again.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Restored {
+    /// The name of the topic.
+    pub name: Vec<u8>,
+    /// The stamp with which subscribers have got the resend.
+    pub resend: u64,
+    /// The lower stamp of the current value.
+    pub current: u64,
 }
 
 /// What a node tells about disks before its [`DiskStatus`].

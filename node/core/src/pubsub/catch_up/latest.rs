@@ -138,6 +138,19 @@ impl Latest {
         known.or_else(|| self.deletions.get(name))
     }
 
+    /// Lowers the stamp of a topic's value or deletion, if it is `from`. Returns whether it was.
+    pub(crate) fn lower_stamp(&mut self, name: &[u8], from: u64, to: u64) -> bool {
+        let Some((mut stamp, version)) = self.find(name).filter(|it| it.0.time == from) else {
+            return false;
+        };
+        stamp.time = to.min(from);
+        match self.topics.get_mut(name) {
+            Some(value) => value.stamp = stamp,
+            None => self.deletions.insert(name, (stamp, version)),
+        }
+        true
+    }
+
     pub(crate) fn version(&self) -> u64 {
         self.version
     }

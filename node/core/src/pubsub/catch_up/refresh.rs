@@ -27,6 +27,7 @@ use crate::names::stem;
 use crate::output::{Inner, Output};
 use crate::pubsub::context::{Context, TICK};
 use crate::wire::PartitionSet;
+use crate::wire::pubsub::Restored;
 use crate::wire::values::{FIRST_REFRESH, Fetch};
 
 /// About this many bytes of missed values wait for a subscriber at a time.
@@ -144,6 +145,20 @@ impl Refresh {
     pub(crate) fn handle_ring(&mut self, before: &Ring, ring: &Ring) {
         let moved = Partition::all().filter(|it| before.owner(*it) != ring.owner(*it));
         self.doubt(moved.map(Partition::get));
+        self.discard_requests();
+    }
+
+    /// If subscribers have an undone resend, the current value counts as a later one.
+    pub(crate) fn handle_restored(&mut self, restored: &Restored) {
+        let (name, below) = (&restored.name, restored.current.saturating_sub(1));
+        if self.latest.lower_stamp(name, restored.resend, below) {
+            self.doubt([Partition::of_topic(name).get()].into_iter());
+            // A page from before the merge would raise the stamp again.
+            self.discard_requests();
+        }
+    }
+
+    fn discard_requests(&mut self) {
         for request in std::mem::take(&mut self.requests).into_values() {
             self.doubt(request.unsure.iter());
         }

@@ -3,9 +3,10 @@
 use std::collections::VecDeque;
 
 use crate::memory::Shrink;
+use crate::names::MAX_PREFIX_BYTES;
 use crate::pubsub::interest::prefixes::Prefix;
 use crate::wire::PartitionSet;
-use crate::wire::pubsub::Change;
+use crate::wire::pubsub::{Change, Restored};
 
 /// How many changes of subscriptions one message contains at most, so that the peer can process
 /// them without a pause.
@@ -13,6 +14,9 @@ const CHANGES_AT_ONCE: usize = 4096;
 
 /// How many finished records one message reports at most.
 const MOST_DONE: usize = 4096;
+
+/// How many undone resends wait at most. For others, subscribers wait for a complete page.
+const MOST_RESTORED: usize = 4096;
 
 /// State that must be sent to a peer. The messages are built when its link is ready for them.
 ///
@@ -34,6 +38,7 @@ pub(crate) struct Due {
     pause: bool,
     /// Partitions of this node whose values have changed by a merge.
     merged: PartitionSet,
+    restored: VecDeque<Restored>,
 }
 
 impl Due {
@@ -75,6 +80,16 @@ impl Due {
     pub(crate) fn queue_merged(&mut self, partitions: &PartitionSet) -> bool {
         self.merged.extend(partitions.iter());
         !self.merged.is_empty()
+    }
+
+    pub(crate) fn queue_restored(&mut self, restored: &Restored) {
+        if self.restored.len() < MOST_RESTORED && restored.name.len() <= MAX_PREFIX_BYTES {
+            self.restored.push_back(restored.clone());
+        }
+    }
+
+    pub(super) fn take_restored(&mut self) -> Option<Restored> {
+        self.restored.pop_front()
     }
 
     /// Whether subscriptions wait to be sent.

@@ -318,6 +318,8 @@ impl Members {
             Message::Done { records }
         } else if let Some(partitions) = due.take_merged() {
             Message::Merged(partitions)
+        } else if let Some(restored) = due.take_restored() {
+            Message::Restored(restored)
         } else if due.take_overfull() {
             Message::Overfull
         } else if due.take_pause() {

@@ -4,10 +4,12 @@ use bytes::Bytes;
 
 use super::Router;
 use crate::mesh::{Instance, Time};
+use crate::output::Output;
 use crate::pubsub::catch_up::snapshots;
 use crate::pubsub::publish::buffered::Buffered;
 use crate::pubsub::publish::flight::Source;
 use crate::wire::Header;
+use crate::wire::pubsub::Restored;
 use crate::wire::values::Page;
 
 /// Subscribers get the values of all nodes, however few their own node keeps.
@@ -29,6 +31,20 @@ impl Router {
     /// will read them again.
     pub fn handle_merged(&mut self, partition: u16) {
         self.context.refresh.note_merged(partition);
+    }
+
+    /// A merge has undone a resend. Without this report, subscribers would keep the resend until
+    /// a page is complete, which takes ten minutes while a host is down.
+    pub(crate) fn handle_restored(&mut self, restored: &Restored) {
+        let context = &mut self.context;
+        context.refresh.handle_restored(restored);
+        for peer in context.peers.members_mut() {
+            let node = peer.instance();
+            if context.mesh.is_live(node) && context.mesh.supports(node, 15) {
+                peer.traffic.due.queue_restored(restored);
+                context.outputs.push_back(Output::Link(node));
+            }
+        }
     }
 
     /// Sends messages that this node owns to all interested nodes. `Inner::Kept` follows when they
@@ -102,7 +118,7 @@ impl Router {
         let peer = context.peers.get_mut(slot);
         if peer.is_member() {
             peer.traffic.outgoing.add_page(page);
-            context.outputs.push_back(crate::output::Output::Link(to));
+            context.outputs.push_back(Output::Link(to));
         }
     }
 }

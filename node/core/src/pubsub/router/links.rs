@@ -242,6 +242,7 @@ impl Router {
             Message::Page(page) => return self.receiver.handle_page(context, from, &page),
             Message::Gap(gap) => Receiver::handle_gap(context, &gap),
             Message::Merged(partitions) => context.refresh.doubt(partitions.iter()),
+            Message::Restored(it) => context.refresh.handle_restored(&it),
             Message::Done { records } => {
                 for (partition, last, receivers) in records {
                     in_flight.finish(context, partition, last, receivers);

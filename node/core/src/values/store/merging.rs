@@ -13,8 +13,10 @@ use super::keys::Attempt;
 use super::{PartitionCopy, Store, clock, has_expired, keep_in};
 use crate::copies::Id;
 use crate::mesh::Time;
+use crate::output::{Inner, Output};
 use crate::values::clock::nanos;
 use crate::values::topic::{self, Entry, Length, MOST_HIDDEN, Topic};
+use crate::wire::pubsub::Restored;
 use crate::wire::values::{Contents, FinishedIds, Key, TopicEntries};
 
 /// Ages are too low by their time in transit, so a smaller difference corrects nothing.
@@ -141,7 +143,11 @@ impl Store {
             is_new |= self
                 .index
                 .change(partition, &mut copy.topics, &theirs.name, |topic| {
-                    merge_topic(topic, parts, &resends, length, keep_for, now)
+                    let shown = shown_resends(topic, theirs, &resends);
+                    let is_changed = merge_topic(topic, parts, &resends, length, keep_for, now);
+                    let undone = shown.into_iter().filter_map(|it| restored(topic, it?));
+                    self.restored.extend(undone);
+                    is_changed
                 });
             copy.latest = copy.latest.max(theirs.forgotten);
             for entry in &theirs.entries {
@@ -181,6 +187,11 @@ impl Store {
             Some((it.id, (it.displaced, *self.keys.get(partition, key)?)))
         };
         (resends.into_iter().filter_map(first).collect(), is_new)
+    }
+
+    /// The next resend that a merge has undone.
+    pub(crate) fn take_restored(&mut self) -> Option<Output> {
+        Some(Output::Inner(Inner::Restored(self.restored.pop()?)))
     }
 
     /// The highest stamp of a partition.
@@ -266,6 +277,33 @@ fn merge_topic(
         return true;
     }
     is_replaced || !topic.entries().iter().map(Entry::rank).eq(before)
+}
+
+/// A resend that a copy shows as its value.
+struct Shown {
+    stamp: u64,
+    /// Its own id, and that of its first attempt.
+    ids: [Id; 2],
+}
+
+fn shown_resends(own: &Topic, other: &TopicEntries, resends: &Resends) -> [Option<Shown>; 2] {
+    let own = own.entries().back().map(|it| (it.id(), it.stamp));
+    let other = (other.entries.last()).map(|it| ((it.origin, it.number), it.stamp));
+    [own, other].map(|last| {
+        let (id, stamp) = last?;
+        let ids = [id, resends.get(&id)?.1.id];
+        Some(Shown { stamp, ids })
+    })
+}
+
+/// The report for subscribers, if a value with a lower stamp has taken the place of the resend.
+fn restored(topic: &Topic, resend: Shown) -> Option<Restored> {
+    let last = topic.entries().back()?;
+    (last.stamp < resend.stamp && !resend.ids.contains(&last.id())).then(|| Restored {
+        name: topic.name.to_vec(),
+        resend: resend.stamp,
+        current: last.stamp,
+    })
 }
 
 /// Gives resends the id and the stamp of their first attempt. If one has displaced a later entry

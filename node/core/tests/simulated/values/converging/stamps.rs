@@ -358,3 +358,24 @@ fn an_owner_that_was_not_replaced_publishes_once_after_its_pause() {
     subscriber.check(&state(0..TOPICS, "first"));
     assert_eq!(subscriber.received.len(), TOPICS);
 }
+
+#[test]
+fn subscribers_get_the_value_that_a_resend_has_replaced_although_a_third_node_stays_away() {
+    for (resent, owner) in [("first", 1), ("first", 2), ("", 2)] {
+        let mut mesh = Nodes::with_clocks([1; 3]);
+        let mut subscriber = Subscriber::new(&mut mesh, 2);
+        mesh.divide(&[&[1], &[2], &[3]]);
+        // The sessions end, so only the merge reveals the first attempt.
+        mesh.run(21);
+        mesh.write(2, resent);
+        mesh.write(1, "second");
+        mesh.write(1, resent);
+        mesh.cuts.retain(|ends, _| ends.0 == 3 || ends.1 == 3);
+        for node in [1, 2] {
+            mesh.view_of(node, &[1, 2][..], &[owner]);
+        }
+        subscriber.run(&mut mesh, 8);
+        assert_eq!(subscriber.history("S.0"), ["second", resent, "second"]);
+        assert_eq!(subscriber.state, state(0..TOPICS, "second"));
+    }
+}
