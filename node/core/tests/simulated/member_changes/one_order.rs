@@ -143,6 +143,7 @@ fn nodes_of_version_14_are_neither_asked_nor_awaited() {
     };
     let [all, owners] = [ALL, STEADY].map(|it| BTreeSet::from_iter(it.iter().copied()));
     let mut view = topology(1, &all, &owners);
+    view.record = member(1).encode().into();
     for peer in &mut view.peers {
         let mut record = member(peer.instance.0);
         record.versions = (14, 14);
