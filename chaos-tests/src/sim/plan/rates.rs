@@ -10,6 +10,9 @@ use crate::sim::disk::DiskPlan;
 /// In a larger mesh, few faults hit a node with the backlog.
 pub const BACKLOG_NODES: usize = 5;
 
+/// With acks in this time, a window of 4 KiB moves several hundred tasks a second.
+const FAST_ACK: Time = Time::from_millis(15);
+
 impl Plan {
     /// Limits the rates, and gives some small meshes a backlog.
     pub(super) fn with_rates(mut self) -> Self {
@@ -18,6 +21,11 @@ impl Plan {
         self.bandwidth = dice.pick(&[RATE, 10 * RATE, 100 * RATE]);
         // With a small window, even the queues of an ordinary run move in many pieces.
         self.tasks.window_bytes = dice.pick(&[None, Some(4 << 10), Some(32 << 10)]).flatten();
+        // Groups make a task of most messages. Over slow paths, the smallest window moves them far
+        // more slowly than they come, and each round would take longer than the last.
+        if self.groups.members > 0 && self.longest_trip() + self.disks.sync > FAST_ACK {
+            self.tasks.window_bytes = self.tasks.window_bytes.map(|it| it.max(32 << 10));
+        }
         match self.nodes <= BACKLOG_NODES && dice.chance(0.05) {
             true => self.with_backlog(),
             false => self,
