@@ -32,10 +32,10 @@ fn tasks_and_values_survive_power_failures_with_slow_syncs() {
 
 #[test]
 fn a_restart_misses_a_drained_member_only_if_it_stopped_with_the_others() {
-    for (seconds, awaited) in [(5.0, 1), (15.0, 0)] {
+    for (drained, awaited) in [(1..=3, 1), (3..=3, 0)] {
         let mut mesh = Mesh::start(3, 3);
-        mesh.0.leave(ProcessId(3));
-        mesh.run(seconds);
+        drained.for_each(|it| _ = mesh.0.leave(ProcessId(it)));
+        mesh.run(5.0);
         mesh.0.ids().into_iter().for_each(|it| mesh.0.kill(it));
         let [first, _] = [0, 1].map(|it| mesh.0.start(HostId(it), false));
         mesh.run(15.0);
