@@ -59,6 +59,8 @@ pub struct Death {
     pub at: Time,
     /// Whether no disk returns with its data.
     pub loses_data: bool,
+    /// The nodes whose disks are destroyed.
+    pub lost_disks: Vec<Node>,
     /// The tasks that it had, and that no other memory and no disk had.
     pub tasks: BTreeSet<Id>,
     /// The same for writes.

@@ -28,13 +28,14 @@ pub(super) fn check(history: &History, verdict: &mut Verdict) {
 }
 
 /// A task is lost only with its last copy. Within the promise, that must be an uncommitted task
-/// whose pusher's node has crashed. A group must also have been known.
+/// whose pusher's node has crashed or lost its disk. A group must also have been known.
 fn may_be_lost(history: &History, id: Id, task: &Task) -> bool {
     let sent = &task.sent;
     let mut deaths = history.deaths.iter().filter(|it| it.tasks.contains(&id));
     let has_no_copy = deaths.any(|it| {
         let has_crashed = history.has_hit(&sent.nodes, &[Crash], sent.at, it.at);
-        history.breaks_promise(it) || sent.acked.is_none() && has_crashed
+        let has_lost_disk = sent.nodes.iter().any(|node| it.lost_disks.contains(node));
+        history.breaks_promise(it) || sent.acked.is_none() && (has_crashed || has_lost_disk)
     });
     has_no_copy || task.deliveries.is_empty() && groups::may_be_unknown(history, task)
 }

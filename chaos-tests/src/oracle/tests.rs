@@ -180,6 +180,19 @@ fn an_acked_task_may_be_lost_only_with_its_last_copy_and_beyond_the_promise() {
 }
 
 #[test]
+fn only_an_unacked_task_may_be_lost_with_the_disk_of_its_drained_node() {
+    let history = |sent: &Value, node: u32| {
+        let death = json!({"at": at(15), "loses_data": true, "lost_disks": [node], "tasks": [0]});
+        let history = json!({"min_copies": 2, "deaths": [death], "tasks": [{"sent": sent}]});
+        with(history, fault("Drain", false))
+    };
+    let unacked = json!({"name": "a", "nodes": [1], "at": at(10)});
+    check(history(&unacked, 1), &[], &[Kind::TaskLost]);
+    check(history(&unacked, 2), &[Kind::TaskLost], &[]);
+    check(history(&acked(10), 1), &[Kind::TaskLost], &[]);
+}
+
+#[test]
 fn only_the_right_fault_allows_an_exception() {
     let [short_cut, long_cut] = [false, true].map(|is_long| fault("Cut", is_long));
     let [join, drain, crash] = ["Join", "Drain", "Crash"].map(|it| fault(it, false));

@@ -265,6 +265,7 @@ impl World {
         if let Some(data) = process.data.as_ref().filter(|_| is_death) {
             own.add_node(data, &self.watch);
         }
+        let had_disk = process.data.as_ref().is_some_and(|it| it.disk.is_some());
         let loses_data = !self.unmount(&mut process, is_death);
         // A node that drains alone leaves its clients' unacked tasks only on its disk.
         let loses_disk = loses_data && self.plan.disks.hosts.contains(&process.host);
@@ -279,10 +280,14 @@ impl World {
             return;
         }
         let mut death = self.death(own, unacked, loses_data);
+        death
+            .lost_disks
+            .extend((had_disk && loses_data).then_some(id.0));
         let deaths = &mut self.watch.history.deaths;
         for earlier in deaths.drain(self.round.zone_from.unwrap_or(deaths.len())..) {
             self.round.losses -= usize::from(earlier.loses_data);
             death.loses_data |= earlier.loses_data;
+            death.lost_disks.extend(earlier.lost_disks);
             death.tasks.extend(earlier.tasks);
             death.writes.extend(earlier.writes);
         }
