@@ -123,6 +123,25 @@ def nothing_waits_for_a_passing_command(play: Play) -> None:
         assert left.get("dead", 0) + left.get("ready", 0) < 50
 
 
+@scene("group_expired", seconds=15)
+def a_hub_restarts_without_its_group(play: Play) -> None:
+    hub, edge = hub_and_edge(play)
+    play.scraped = [hub]
+    member, till, queue = play.peer(hub), play.peer(edge), "$group.billing sale"
+    member.send("$zmesh.subscribe", "sale", "billing", "10")
+
+    def is_stored() -> object:
+        return till.publish("sale", "x") and edge.find("queues", "$zmesh.uplink messages")
+
+    lab.until("the hub's demand", is_stored)
+    with play.watch("group_expired", hub, beside=["uplink_behind", "uplink_refused"]) as finding:
+        hub.kill()
+        hub.start()
+        lab.wait_for_mesh([hub])
+        finding.appears(queue)
+        play.run(hub, "queue", "delete", queue)
+
+
 @scene("outbox_full", seconds=15)
 def an_offline_edge_stores_large_messages(play: Play) -> None:
     hub, edge = hub_and_edge(play)
