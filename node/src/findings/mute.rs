@@ -4,7 +4,7 @@ use super::catalogue::{self, *};
 use super::mesh::worst_form;
 use super::{About, Finding, Kind, Level};
 
-/// Without the answers of all nodes of one mesh, nobody knows whether there are other findings.
+/// These mean that some nodes were not checked, so muting them could hide other findings.
 const NEVER_MUTED: [Kind; 6] = [
     NODE_SILENT,
     NODE_NOT_READY,

@@ -257,7 +257,7 @@ impl Pushes {
         context.start_ticking();
     }
 
-    /// A refusal would break an uplink, so an edge at its share is only not read.
+    /// An edge that has used its share is paused, not refused: a refusal would break its uplink.
     fn refusal(&self, context: &Context, client: ClientId, is_edge: bool) -> Option<PushError> {
         if self.is_withdrawn {
             Some(PushError::Leaving)

@@ -126,8 +126,8 @@ impl Members {
         }
     }
 
-    /// The evidence for a batch. Unless that batch `is_whole`, the disk may lack the replicas of a
-    /// member that it has not vouched for yet.
+    /// The evidence for a batch. Only a batch that `is_whole` vouches for further members, because
+    /// their replicas may not be on the disk before then.
     pub(super) fn take_evidence(&mut self, is_whole: bool) -> Evidence {
         let mut evidence = self.evidence.clone();
         evidence

@@ -28,7 +28,7 @@ pub(super) struct Room {
     /// The memory limit of the process, if it has one.
     memory: Option<usize>,
     skipped: BTreeMap<u16, Skipped>,
-    /// The last offer of each node for each partition that was merged, and when these are cleared.
+    /// The last merged offer by partition and sender. The map is cleared at `merged_until`.
     merged: BTreeMap<(u16, Instance), u64>,
     merged_until: Awake,
     has_evicted: bool,

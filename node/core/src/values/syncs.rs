@@ -303,8 +303,8 @@ impl Syncs {
         }
     }
 
-    /// A disk has synced a batch, but has more to write. All receipts can come at the very end, so
-    /// their nodes get an empty list meanwhile.
+    /// A disk has synced a batch, but has more to write. Receipts may come only at the end, so the
+    /// waiting nodes get an empty list as a sign of progress.
     fn report_progress(&mut self, lagging: &PartitionSet) {
         if lagging.is_empty() {
             return;

@@ -61,8 +61,8 @@ impl NodeConfig {
         rule.name != ANY_CLIENT && names.any(|name| *name == rule.name)
     }
 
-    /// The names of the rules that neither a key file nor an endpoint has, so that only tokens can
-    /// use them. Beside a rule for `*`, and without a folder of clients, that is their purpose.
+    /// The rules that match no key file or endpoint, so that only tokens can use them. With a rule
+    /// for `*` and no folder of clients, that is intended, and the list is empty.
     #[doc(hidden)]
     pub fn rules_without_key(&self) -> Vec<String> {
         let Security {

@@ -1,4 +1,4 @@
-//! The facts that spare a mesh the wait for an absent member, on a disk and on a link.
+//! Proof that the mesh need not wait for an absent member, as stored on disks and sent on links.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ pub(crate) struct Evidence {
     pub(crate) vouched: BTreeSet<String>,
     /// The last process of each member that has handed everything off, oldest first.
     pub(crate) retired: Vec<(String, u64)>,
-    /// The process of this node that has handed everything off, until the node meets a member.
+    /// This node's last fully drained process. Cleared when a later process meets a member.
     pub(crate) drained_as: Option<u64>,
     /// All other members are retired, so no seed has any data.
     pub(crate) is_last: bool,

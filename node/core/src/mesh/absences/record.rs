@@ -28,8 +28,8 @@ pub(super) struct Fate {
     pub(super) is_merged: bool,
     /// Its disk is gone, and no other copy was left.
     pub(super) is_lost: bool,
-    /// An operator has accepted the loss of its data, or has removed its node. The second flag
-    /// alone means that it is covered, because older nodes pass on no new field.
+    /// An operator has accepted the loss of its data, or has removed its node. `is_forgotten`
+    /// alone means covered. That has no field of its own, because older nodes would drop it.
     pub(super) is_accepted: bool,
     pub(super) is_forgotten: bool,
 }
@@ -118,7 +118,7 @@ impl Fate {
         self.is_forgotten && !self.is_accepted
     }
 
-    /// Returns whether that is new.
+    /// Marks the process as covered, unless its loss is accepted. Returns whether the mark is new.
     pub(super) fn cover(&mut self) -> bool {
         !self.is_accepted && !std::mem::replace(&mut self.is_forgotten, true)
     }

@@ -6,7 +6,7 @@
 use super::{Absences, Stored};
 use crate::mesh::{Instance, Mesh};
 
-/// Each batch of the disk repeats the list. A member beyond it can only cause a needless wait.
+/// The list is short, because each batch writes it. Dropping an entry only causes a needless wait.
 const MAX_RETIRED: usize = 64;
 
 impl Absences {

@@ -111,8 +111,8 @@ impl Absences {
         }
     }
 
-    /// One disk is not enough: after its failure, the member may have got another partner, or
-    /// `min-copies = 1`.
+    /// At least two nodes must vouch. While a single one was down, the member may have got another
+    /// partner, or `min-copies = 1`.
     fn is_vouched_by_all(&self, name: &str) -> bool {
         let mut others = self.live().filter(|it| it.record.name() != name).peekable();
         self.has_recalled

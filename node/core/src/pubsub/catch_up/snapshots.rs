@@ -27,8 +27,8 @@ const REPEAT_EVERY: Time = Time::from_secs(1);
 /// The time between incomplete snapshots doubles up to this.
 const MAX_BACKOFF: Time = Time::from_secs(8);
 
-/// `$zmesh.ready` passes a full queue up to this size, or a client could subscribe without end and
-/// never read.
+/// A full queue still takes `$zmesh.ready` up to this size. Without a limit, a client could fill
+/// the memory by subscribing and never reading.
 const MAX_UNREAD_BYTES: usize = 1 << 20;
 
 /// The clients that subscribe to `$zmesh.current`.

@@ -186,7 +186,7 @@ impl OwnedQueue {
             && !self.sweep.is_behind()
     }
 
-    /// The number of tasks, without those that this pusher's node still has, too.
+    /// The number of tasks, except those that `node` has pushed and still holds.
     pub(super) fn tasks_beside(&self, node: Instance) -> usize {
         (self.store().len()).saturating_sub(self.commits.held_by(node))
     }

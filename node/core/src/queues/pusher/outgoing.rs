@@ -43,7 +43,7 @@ pub(super) enum Source {
 #[derive(Debug)]
 pub(super) struct Push {
     pub(super) source: Source,
-    /// The client with a rule for which the budget counts it.
+    /// The client whose share this task uses, if that client has a rule.
     pub(super) share: Option<Name>,
     /// See [`NewEntry::previous`].
     pub(super) previous: u64,

@@ -7,8 +7,8 @@ use foldhash::fast::FixedState;
 
 use crate::mesh::ClientId;
 
-/// A client gets this part of what the others leave free. Like the budget of all pushers, it can be
-/// used twice, so at least half stays free.
+/// A client's limit is a quarter of what the others leave free. It can reach twice its limit, so at
+/// least half stays free.
 const FREE_DIVISOR: usize = 4;
 
 /// A client gets this part of the budget even if the others leave nothing.

@@ -12,7 +12,7 @@ const MIN_SECONDS: u64 = 15;
 const MIN_REQUESTS: u64 = 100;
 const MAX_SECONDS: u64 = 3600;
 
-/// From which share and number on requests without a reply are a finding.
+/// Requests without a reply are a finding if they exceed this share and reach this number.
 const WITHOUT_REPLY: (f64, u64) = (0.01, 5);
 
 /// The same for all failures. Workers also fail requests because of their content.
@@ -20,7 +20,7 @@ const FAILED: (f64, u64) = (0.25, 10);
 
 /// The seconds in which requests have ended, the latest first.
 ///
-/// **Invariant:** each has a request, so there are no more than [`MIN_REQUESTS`] and one.
+/// **Invariant:** each second has a request, so there are at most [`MIN_REQUESTS`] + 1 of them.
 #[derive(Debug, Default)]
 pub(super) struct Sample(VecDeque<Second>);
 

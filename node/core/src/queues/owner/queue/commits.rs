@@ -60,7 +60,7 @@ impl Commits {
         self.unacked.len()
     }
 
-    /// How many of them their pusher's node still has, too.
+    /// The number of unacked tasks that `node` has pushed and still holds.
     pub(super) fn held_by(&self, node: Instance) -> usize {
         let released = self.origins.get(&node).map_or(0, |it| it.released);
         let pushed = self.unacked.iter().map(|it| it.0);

@@ -26,7 +26,7 @@ use crate::wire::queues::{AGAIN, Change, FailureKind, Note, TaskId, failures};
 /// How many failed tasks of one queue are remembered until the former owner hands them off.
 const MAX_FAILED_EARLY: usize = 100_000;
 
-/// The room of a task has no space for a long reason, so that of a retried task is cut.
+/// The reason of a retried task is cut to this length, because the budget does not count it.
 const RETRY_REASON_BYTES: usize = 200;
 
 /// From this delay on, the replica gets the reason, too. Otherwise, a new owner soon has its own.
