@@ -301,17 +301,17 @@ fn a_node_passes_on_no_task_that_was_finished_during_its_pause() {
 
 #[test]
 fn a_later_drain_does_not_prolong_an_earlier_one() {
-    let mut mesh = Mesh::start_with(4, |plan| plan.tasks.is_small = true);
+    let mut mesh = Mesh::start_with(4, |plan| plan.budgets.task_bytes = Some(3000));
     let [early, middle, late] = [2, 3, 4].map(ProcessId);
     let staying = (0..1000)
         .map(|it| it.to_string())
         .filter(|it| mesh.holders(it)[0] == FIRST);
     let queues = Vec::from_iter(staying.take(2));
-    // The last tasks wait at their nodes, because the queues are full.
+    // The last tasks wait at their nodes, because their owner has used up even its reserve.
     for (node, queue) in [early, late].into_iter().zip(&queues) {
         let pusher = mesh.connect(node, Socket::Push);
-        for _ in 0..12 {
-            mesh.send(pusher, &[queue.as_bytes(), b"job"]);
+        for _ in 0..2 {
+            mesh.send(pusher, &[queue.as_bytes(), &[0; 10_000]]);
             mesh.run(0.1);
         }
     }
