@@ -51,6 +51,19 @@ fn lasting_failures_and_their_reason_survive_the_owner_and_end_with_a_success() 
 }
 
 #[test]
+fn a_bad_task_among_good_ones_is_no_finding_at_the_next_owner() {
+    let (mut jobs, worker) = quiet_queue(None);
+    report(&mut jobs, worker, 3, "$zmesh.failed", &["bad"]);
+    jobs.push("other", &["between"]);
+    jobs.push(QUEUE, &["good"]);
+    report(&mut jobs, worker, 1, "$zmesh.done", &[]);
+    jobs.pass(1);
+    jobs.kill(jobs.owner);
+    jobs.pass(3);
+    assert!(!is_failing(&jobs));
+}
+
+#[test]
 fn a_single_failure_is_no_finding_but_its_task_shows_the_reason() {
     let (mut jobs, worker) = quiet_queue(None);
     report(

@@ -94,7 +94,14 @@ impl Redelivery {
 
     /// A task that has failed before has arrived from another copy.
     pub(super) fn inherit(&mut self, context: &Context, copy: &ReplicatedCopy, id: TaskId) {
-        if !context.rule(copy.name()).jobs.expects_postponing() {
+        // If the next task is done, the workers are not at fault. Its id covers the next number.
+        let next = TaskId {
+            number: id.number.saturating_add(1),
+            ..id
+        };
+        if !copy.content().finished.contains(next)
+            && !context.rule(copy.name()).jobs.expects_postponing()
+        {
             self.failing.inherit(copy.store(), id, context.now);
         }
     }
