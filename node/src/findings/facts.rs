@@ -40,6 +40,8 @@ pub(crate) struct Local {
     pub(crate) emptied_edges: Vec<String>,
     /// The edges whose outbox has lately been full.
     pub(crate) overflowed_edges: Vec<String>,
+    /// The members that have returned with a new folder, and whose loss is unlikely.
+    pub(crate) replaced: Vec<String>,
     /// The members that have not returned since the whole mesh restarted, if no data is missing.
     pub(crate) unreturned: Vec<String>,
     /// No other node can have a replica.

@@ -84,6 +84,29 @@ fn one_empty_folder_is_no_loss_but_two_are() {
 }
 
 #[test]
+fn a_member_whose_end_nobody_has_seen_is_named_if_its_folder_is_new() {
+    for (emptied, is_late) in [(&[][..], true), (&[2], true), (&[2], false)] {
+        let mut mesh = stored(3, 2);
+        crash(&mut mesh, 0, emptied);
+        if is_late {
+            start(&mut mesh, &[0, 1]);
+            start(&mut mesh, &[2]);
+        } else {
+            start(&mut mesh, &[0, 1, 2]);
+        }
+        let first = mesh.0.ids()[0];
+        assert_eq!(
+            mesh.node(first).core.absences().replaced().len(),
+            emptied.len()
+        );
+        mesh.0
+            .with_data(first, |data, now, _| data.core.accept_loss(now));
+        mesh.run(1.0);
+        assert!(mesh.node(first).core.absences().replaced().is_empty());
+    }
+}
+
+#[test]
 fn two_disks_are_enough_if_one_host_has_kept_running() {
     let mut mesh = stored(3, 2);
     crash(&mut mesh, 1, &[]);

@@ -10,6 +10,7 @@ mod emptied;
 mod evidence;
 mod history;
 mod record;
+mod replaced;
 mod retiring;
 mod roster;
 mod sharing;
@@ -26,6 +27,7 @@ pub use self::evidence::Attestation;
 pub(crate) use self::evidence::Evidence;
 pub use self::history::{History, Stored};
 pub use self::record::Record;
+use self::replaced::Replaced;
 use self::roster::Roster;
 pub(crate) use self::statement::Holdings;
 use self::statement::Own;
@@ -63,6 +65,7 @@ pub struct Absences {
     /// The members that the disk has named at the start, and that this node has not met since.
     unmet: BTreeSet<String>,
     unreturned: BTreeSet<String>,
+    replaced: Replaced,
     evidence: Evidence,
     /// See [`Attestation`].
     has_recalled: bool,
@@ -178,6 +181,7 @@ impl Absences {
         self.follow_cuts(mesh, now);
         self.forget(mesh, now);
         self.cover();
+        self.review_replaced(now);
         (self.awaited, self.unmerged, self.disks) = Default::default();
         let concerned = self.processes.iter();
         let concerned = concerned.filter(|(_, it)| it.away.is_some() || it.was_awaited);

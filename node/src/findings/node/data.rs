@@ -166,7 +166,7 @@ fn absences(facts: Facts) -> Option<Finding> {
     let kind = [DATA_MISSING, DATA_AT_RISK][usize::from(missing.is_empty())];
     Some(
         match (awaited.is_empty(), lost.is_empty() && ended.is_empty()) {
-            _ if text.is_empty() => return None,
+            _ if text.is_empty() => return replaced(&facts.local.replaced),
             _ if awaits_seeds && standby::is_alone(facts.members, node) => return None,
             _ if awaits_seeds => kind
                 .found(ABSENT, format!("{text}, unless the mesh is new"))
@@ -177,4 +177,13 @@ fn absences(facts: Facts) -> Option<Finding> {
             _ => kind.found(ABSENT, text),
         },
     )
+}
+
+fn replaced(names: &[String]) -> Option<Finding> {
+    (!names.is_empty()).then(|| {
+        let text = format!("{} returned with an empty folder", some_of(names));
+        DATA_AT_RISK.found(ABSENT, text).advise(
+            "nothing is lost, unless it acked while all others were down: run `zmesh accept-loss`",
+        )
+    })
 }

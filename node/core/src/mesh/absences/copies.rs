@@ -57,6 +57,7 @@ impl Absences {
         self.accepted = mesh.current().filter(|it| !mesh.is_live(*it)).collect();
         let mut names = self.awaited.clone();
         names.extend(self.emptied.iter().cloned());
+        names.extend(self.replaced.accept_loss());
         for it in self.processes.values_mut() {
             let record = &it.record;
             names.extend(record.is_loss_open().then(|| record.name().into()));
@@ -76,6 +77,7 @@ impl Absences {
     pub(crate) fn forget_member(&mut self, name: &str) {
         self.unmet.remove(name);
         self.unreturned.remove(name);
+        self.replaced.forget(name);
         let is_forgotten = |it: &Record| it.fate.is_forgotten && it.fate.is_accepted;
         let away = self.processes.values_mut().filter(|it| it.away.is_some());
         for it in away.filter(|it| it.record.name() == name && !is_forgotten(&it.record)) {
