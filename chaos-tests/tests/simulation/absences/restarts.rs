@@ -107,6 +107,23 @@ fn a_member_whose_end_nobody_has_seen_is_named_if_its_folder_is_new() {
 }
 
 #[test]
+fn a_folder_that_has_missed_a_run_of_its_node_covers_no_absent_member() {
+    for order in [[0, 1], [1, 0]] {
+        let mut mesh = stored(3, 2);
+        crash(&mut mesh, 0, &[]);
+        let unmounted = mesh.0.disks.remove(&HostId(1)).unwrap();
+        start(&mut mesh, &[0, 1, 2]);
+        crash(&mut mesh, 0, &[]);
+        mesh.0.disks.insert(HostId(1), unmounted);
+        for _ in 0..2 {
+            start(&mut mesh, &order);
+            assert_partial(&mut mesh);
+            crash(&mut mesh, 0, &[]);
+        }
+    }
+}
+
+#[test]
 fn two_disks_are_enough_if_one_host_has_kept_running() {
     let mut mesh = stored(3, 2);
     crash(&mut mesh, 1, &[]);

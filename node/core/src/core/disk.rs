@@ -11,7 +11,8 @@ impl Core {
         self.enter(now);
         let has_data = rows.tasks() + rows.topics() > 0;
         (self.absences).note_stored(rows.stored(), has_data, has_data && rows.was_alone());
-        self.absences.note_evidence(rows.evidence());
+        self.absences
+            .note_evidence(rows.evidence(), self.context.mesh.me());
         let rules = rows.header.extension.as_ref().map(|it| it.rules.clone());
         self.disk.open(&mut self.context, &mut self.patterns, rows);
         if let Some(rules) = rules.filter(|it| !it.is_empty()) {

@@ -9,6 +9,7 @@ mod copies;
 mod emptied;
 mod evidence;
 mod history;
+mod lineage;
 mod record;
 mod replaced;
 mod retiring;

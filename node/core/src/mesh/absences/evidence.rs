@@ -6,6 +6,7 @@ use bincode::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 use super::Absences;
+use super::lineage::Lineage;
 use crate::mesh::Instance;
 
 /// The facts that outlast a process. A disk without them proves nothing.
@@ -19,6 +20,7 @@ pub(crate) struct Evidence {
     pub(crate) drained_as: Option<u64>,
     /// All other members are retired, so no seed has any data.
     pub(crate) is_last: bool,
+    pub(crate) lineage: Lineage,
 }
 
 /// The facts that accompany the statement of a process. No node passes them on.
@@ -31,6 +33,7 @@ pub struct Attestation {
     pub(super) vouches: BTreeMap<String, bool>,
     /// Processes whose complete drain it has seen.
     pub(super) retired: Vec<Instance>,
+    pub(super) lineage: Lineage,
 }
 
 impl Evidence {
@@ -45,19 +48,29 @@ impl Absences {
     }
 
     /// This node has opened a disk with this evidence.
-    pub(crate) fn note_evidence(&mut self, evidence: Evidence) {
+    pub(crate) fn note_evidence(&mut self, mut evidence: Evidence, me: Instance) {
+        evidence.lineage.begin(me);
         if evidence.is_last {
             self.seeds = Some(Default::default());
         }
         (self.drained_predecessor, self.evidence) = (evidence.drained_as, evidence);
     }
 
-    /// A peer needs only the drains of its own node. Returns `None` before the first statement.
+    /// A peer needs only the facts about its own node. Returns `None` before the first statement.
     pub(crate) fn attestation_for(&self, peer: Instance) -> Option<Attestation> {
         let name = self.processes.get(&peer).map_or("", |it| it.record.name());
         let retired = self.evidence.retired.iter();
         let retired = retired.filter(|it| name.is_empty() || it.0 == name);
+        let mut lineage = self.evidence.lineage.clone();
+        lineage.retain(|it| name.is_empty() || it == name);
+        // A doubt may have come up since the last statement.
+        let mut vouches = self.own.attested.vouches.clone();
+        for (member, is_vouched) in &mut vouches {
+            *is_vouched &= self.evidence.vouched.contains(member);
+        }
         (self.own.statement().version > 0).then(|| Attestation {
+            lineage,
+            vouches,
             retired: retired.map(|it| Instance(it.1)).collect(),
             ..self.own.attested.clone()
         })

@@ -73,6 +73,7 @@ impl Absences {
         if let Some(sender) = self.processes.get_mut(&from) {
             sender.attestation = attestation;
         }
+        self.compare_folders(from);
         self.review_retired(mesh, from);
         // A disk remembers names. If this process has met the sender's predecessor, and has none
         // itself, that disk remembers this very process.

@@ -16,6 +16,9 @@ impl Absences {
 
     pub(crate) fn retain_vouched(&mut self, keeps: impl Fn(&str) -> bool) {
         self.evidence.vouched.retain(|it| keeps(it));
+        // A new process can link to this one before gossip lists it.
+        let has_run = |name: &str| self.processes.values().any(|it| it.record.name() == name);
+        self.evidence.lineage.retain(|it| keeps(it) || has_run(it));
     }
 
     /// Decides for which members this node vouches.
