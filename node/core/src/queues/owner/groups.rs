@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::admission::Admission;
 use super::queue::OwnedQueue;
 use super::registry::Registry;
-use crate::mesh::Time;
+use crate::mesh::{Coverage, Time};
 use crate::names::groups::{GROUP, name, parts};
 use crate::output::Output;
 use crate::pubsub::PrefixIndex;
@@ -19,6 +19,10 @@ use crate::wire::queues::{BATCH_IDS, Entry, Piece, Standing, TaskId, batches};
 
 /// After this time without members, a queue's messages may move to another prefix of its group.
 const ABANDONED_AFTER: Time = Time::from_secs(30);
+
+/// Up to so many messages move every second. A prefix that was given up can collect for a day.
+const SHORT_BACKLOG: usize = 1000;
+const MOVE_EVERY: Time = Time::from_secs(1);
 
 /// How long a group whose members ack keeps its backlog without them.
 const BACKLOG_TIME: Time = Time::from_secs(24 * 3600);
@@ -95,13 +99,13 @@ impl Groups {
     fn is_abandoned(&self, context: &Context, owned: &OwnedQueue) -> bool {
         owned.name().starts_with(GROUP)
             && owned.activity().unattended_for(context.awake_time()) >= ABANDONED_AFTER
-            && context.now >= self.keep_until
+            && (context.now >= self.keep_until || context.mesh.coverage() == Coverage::Complete)
             && context.owns(owned.name())
     }
 
-    /// Whether the members may be on the other side of a network partition.
+    /// Whether the members may still be starting, or on the other side of a network partition.
     fn may_return(&self, now: Time) -> bool {
-        self.split_at.is_some_and(|at| now < at + ABANDONED_AFTER)
+        now < self.keep_until || self.split_at.is_some_and(|at| now < at + ABANDONED_AFTER)
     }
 
     /// The group that has been abandoned longest, if another queue waits for room.
@@ -143,7 +147,11 @@ impl Groups {
             begun.inspect(|it| it.report(context, queue));
             return None;
         };
-        let may_move = context.awake_time() >= owned.activity().reviewed_at() + ABANDONED_AFTER
+        let pause = match owned.store().len() <= SHORT_BACKLOG {
+            true => MOVE_EVERY,
+            false => ABANDONED_AFTER,
+        };
+        let may_move = context.awake_time() >= owned.activity().reviewed_at() + pause
             && attended_siblings(queues, queue).next().is_some();
         let is_due = may_move || needs_room || self.has_ended(context, owned);
         begun.or(is_due.then_some(Review {
@@ -321,12 +329,17 @@ mod tests {
         let queue = grouped(None).queue;
         let shorter = name(b"g", b"");
         let second = Time::from_secs;
+        // After a start, nothing is dropped for ten minutes, but messages must move.
+        queues.keep_groups(Time::MAX, second(0));
         queues.handle_member(ClientId(1), queue.clone(), Some(9), false, second(0));
         queues.handle_client_closed(ClientId(1), second(10));
         queues.handle_grouped(&vec![grouped(None); 5], second(10));
         queues.handle_member(ClientId(2), shorter, Some(9), false, second(11));
         (11..45).for_each(|at| queues.handle_timeout(second(at)));
         assert_eq!(queues.stats().given, 5);
+        queues.handle_grouped(&[grouped(None)], second(45));
+        (45..47).for_each(|at| queues.handle_timeout(second(at)));
+        assert_eq!(queues.stats().given, 6);
         assert_eq!(queues.stats().counts.unclaimed, 0);
     }
 
