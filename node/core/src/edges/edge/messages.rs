@@ -26,6 +26,9 @@ const OUTBOX: Bytes = Bytes::from_static(MESSAGES_OUTBOX);
 /// The queue that stores the demand. It has the same owner as the outbox.
 const DEMAND: Bytes = Bytes::from_static(b"$zmesh.uplink demand");
 
+/// In the stored demand, this precedes a prefix of messages that the edge has acked and not stored.
+const UNSTORED: &[u8] = b"$zmesh.unstored ";
+
 /// Subscriptions can change all the time, and an edge's disk may be a memory card.
 const STORE_PAUSE: Time = Time::from_secs(1);
 
@@ -47,6 +50,8 @@ pub(super) struct Messages {
     is_loaded: bool,
     is_stored: bool,
     next_store: Time,
+    /// See [`UNSTORED`].
+    unstored: Prefixes,
     /// Whether it is known which messages enter the outbox.
     is_settled: bool,
     is_full: bool,
@@ -111,6 +116,8 @@ impl Messages {
         storing.is_full = self.is_full;
         storing.refuses = context.common.settings.refuses_overflow;
         storing.is_offline = self.online_since.is_none();
+        let unstored = storing.unstored.to_stored();
+        self.is_stored &= std::mem::replace(&mut self.unstored, unstored) == self.unstored;
         if let Some(since) = self.online_since.filter(|_| !storing.unstored.is_empty()) {
             self.count_unstored(context, since);
         }
@@ -146,7 +153,7 @@ impl Messages {
         }
         let is_full = self.lacks_room(core);
         let mut has_changed = std::mem::replace(&mut self.is_full, is_full) != is_full;
-        if !self.is_loaded && self.load(core) {
+        if !self.is_loaded && self.load(context.core) {
             // The hub must await these receivers, too.
             sessions.close(self.slot);
             has_changed = true;
@@ -165,12 +172,28 @@ impl Messages {
     }
 
     /// Returns whether the disks have added to the demand.
-    fn load(&mut self, core: &Core) -> bool {
+    fn load(&mut self, core: &mut Core) -> bool {
         self.is_loaded = core.queues().may_deliver(&DEMAND);
         let stored = record::all(core, &DEMAND).last();
         let stored = stored.and_then(|it| postcard::from_bytes::<BTreeSet<Bytes>>(&it).ok());
-        let names = stored.into_iter().flatten();
-        let new = names.filter(|it| self.demand.get_or_insert_default().insert(it.clone()));
+        let (unstored, names): (Vec<_>, Vec<_>) = stored
+            .into_iter()
+            .flatten()
+            .partition(|it| it.starts_with(UNSTORED));
+        if self.is_loaded {
+            self.unstored = unstored
+                .iter()
+                .map(|it| it.slice(UNSTORED.len()..))
+                .collect();
+            core.patterns
+                .router
+                .storing()
+                .unstored
+                .restore(self.unstored.clone());
+        }
+        let new = names
+            .into_iter()
+            .filter(|it| self.demand.get_or_insert_default().insert(it.clone()));
         new.count() > 0
     }
 
@@ -184,13 +207,18 @@ impl Messages {
         if let Some(demand) = self
             .demand
             .as_ref()
-            .filter(|it| waiting > 0 || !it.is_empty())
+            .filter(|it| waiting > 0 || !it.is_empty() || !self.unstored.is_empty())
             && self.is_loaded
             && (!self.is_stored || waiting != 1)
             && self.next_store <= context.now
             && context.core.mesh().knows_disks()
         {
-            record::store(context, &DEMAND, &encode(demand));
+            let unstored = self
+                .unstored
+                .iter()
+                .map(|it| Bytes::from([UNSTORED, it].concat()));
+            let names = BTreeSet::from_iter(demand.iter().cloned().chain(unstored));
+            record::store(context, &DEMAND, &encode(&names));
             (self.is_stored, self.next_store) = (true, context.now + STORE_PAUSE);
         }
     }

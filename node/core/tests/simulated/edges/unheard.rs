@@ -72,3 +72,22 @@ fn an_edge_counts_the_acked_messages_for_a_group_that_it_had_not_heard_of() {
         assert_eq!([A, A + 1].map(missed), [1, 2]);
     }
 }
+
+#[test]
+fn an_edge_still_reports_them_after_a_restart_but_only_once() {
+    let mut world = World::new(&[1, 1]);
+    world.cut(A);
+    join(&mut world, HUB);
+    world.ask(A, "$zmesh.publish 1 sale x");
+    world.pass(2);
+    let mut edge = super::losses::restart(&mut world, A);
+    for missed in [1, 0] {
+        edge = super::losses::restart(&mut world, edge);
+        world.connect(edge, HUB);
+        world.pass(5);
+        assert_eq!(
+            world.core(edge).router().stats().dropped[InterestUnknown as usize],
+            missed
+        );
+    }
+}

@@ -10,16 +10,30 @@ use crate::stats::Amount;
 const MAX_TOPICS: usize = 1024;
 const MAX_TOPIC_BYTES: usize = 64;
 
+/// A disk stores so few prefixes that they soon stop changing.
+const MAX_STORED: usize = 32;
+
 /// Invariant: a key of the greatest length stands for all topics that begin with it.
 #[derive(Debug, Default)]
 pub(crate) struct Unstored {
     topics: BTreeMap<Vec<u8>, Amount>,
     shortened_by: usize,
+    /// The prefixes from the disk. Each counts as one message.
+    earlier: Prefixes,
 }
 
 impl Unstored {
     pub(crate) fn is_empty(&self) -> bool {
-        self.topics.is_empty()
+        self.topics.is_empty() && self.earlier.is_empty()
+    }
+
+    pub(crate) fn to_stored(&self) -> Prefixes {
+        let topics = Prefixes::from_iter(self.topics.keys().map(|it| it.clone().into()));
+        topics.or(&self.earlier).limited(MAX_STORED)
+    }
+
+    pub(crate) fn restore(&mut self, stored: Prefixes) {
+        self.earlier = stored;
     }
 
     pub(super) fn note(&mut self, topic: &[u8], bytes: usize) {
@@ -44,6 +58,13 @@ impl Unstored {
             }
             !matches
         });
+        let (missed, rest): (Vec<_>, Vec<_>) = self
+            .earlier
+            .iter()
+            .cloned()
+            .partition(|it| prefixes.overlaps(it));
+        self.earlier = rest.into_iter().collect();
+        sum.add(missed.len() as u64, 0);
         sum
     }
 
