@@ -65,6 +65,11 @@ fn values(overview: &Overview) -> Option<Finding> {
 
 fn moving(facts: Facts) -> Option<Finding> {
     let (name, moving) = (facts.name(), facts.overview.moving?);
+    // Nobody confirms the hand-off of an unreachable node. Its own finding names the remedy.
+    let own = facts.members.iter().find(|it| it.name == name);
+    if own.is_some_and(|it| it.standby.as_deref() == Some("unreachable")) {
+        return None;
+    }
     let text = match left_of(moving) {
         Some(left) => format!("{name} has {left} left to copy to other nodes"),
         None => format!("{name} waits for the copies of a hand-off"),
