@@ -21,7 +21,7 @@ pub enum Effect {
     Churn,
     /// A connection is reset, or a disk is slow or full.
     Delay,
-    /// A node ends without a complete drain, or loses its disk after a drain in a fault.
+    /// A node ends without a complete drain.
     Crash,
     /// A node hangs, or is very slow.
     Pause,

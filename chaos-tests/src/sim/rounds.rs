@@ -267,9 +267,7 @@ impl World {
         }
         let had_disk = process.data.as_ref().is_some_and(|it| it.disk.is_some());
         let loses_data = !self.unmount(&mut process, is_death);
-        // A node that drains alone leaves its clients' unacked tasks only on its disk.
-        let loses_disk = loses_data && self.plan.disks.hosts.contains(&process.host);
-        if is_abrupt || is_death && loses_disk {
+        if is_abrupt {
             if self.has_had(&[Effect::Crash]) {
                 self.record_apart(Effect::Outage, &[]);
             }
@@ -304,8 +302,8 @@ impl World {
         let is_hindered = self.has_had(APART) || self.has_had(&[Effect::Delay, Effect::Crash]);
         let is_allowed = is_hindered || self.plan.may_hold_drains();
         let (step, work) = (data.waits_for(), data.pending_work());
-        self.watch.reject(Kind::Undrained, is_allowed, || {
-            format!("{id:?} could not drain in time, waiting for {step}: {work:?}")
-        });
+        let text = || format!("{id:?} could not drain in time, waiting for {step}: {work:?}");
+self.watch.trace(text);
+self.watch.reject(Kind::Undrained, is_allowed, text);
     }
 }
