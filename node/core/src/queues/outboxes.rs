@@ -98,6 +98,11 @@ impl Queues {
             .map_or(0, |it| it.store.len() - it.store.dead())
     }
 
+    /// A number that changes when a merge moves tasks. A reader must then begin at the start again.
+    pub(crate) fn moves_in(&self, queue: &[u8]) -> u64 {
+        self.owner.copy_of(queue).map_or(0, |it| it.store.moves())
+    }
+
     /// Each queue with that number, and that of its dead letters.
     pub(crate) fn sizes(&self) -> impl Iterator<Item = (&Bytes, usize, usize)> {
         self.owner

@@ -61,6 +61,8 @@ pub(super) struct Messages {
     slot: Slot,
     /// The position of the last message that was looked at.
     after: u64,
+    /// The moves in the outbox at that time.
+    moves: u64,
     /// The cost of each message without an answer, and their sum.
     sent: BTreeMap<OutboxId, usize>,
     sent_bytes: usize,
@@ -138,7 +140,7 @@ impl Messages {
         }
     }
 
-    /// A merge or a retry can put messages before those that were sent.
+    /// A retry can put messages before those that were sent.
     pub(super) fn handle_tick(&mut self) {
         self.after = 0;
     }
@@ -275,6 +277,9 @@ impl Messages {
 
     fn send(&mut self, context: &mut Context<'_>, stream: &mut Stream, terms: &Terms) {
         let (queues, mut too_large) = (&mut context.core.patterns.queues, Vec::new());
+        if std::mem::replace(&mut self.moves, queues.moves_in(&OUTBOX)) != self.moves {
+            self.after = 0;
+        }
         for (position, is_committed, task) in queues.outbox(&OUTBOX, self.after) {
             if !is_committed || self.sent_bytes >= MESSAGE_WINDOW || !stream.has_room() {
                 break;

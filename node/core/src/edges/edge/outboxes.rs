@@ -38,6 +38,8 @@ struct Window {
     bytes: usize,
     /// The position of the last task that was looked at.
     after: u64,
+    /// The moves in the queue at that time.
+    moves: u64,
 }
 
 /// What has become of a queue's turn.
@@ -53,7 +55,7 @@ impl Outboxes {
         self.slot
     }
 
-    /// A merge or a retry can put tasks before those that were sent.
+    /// A retry can put tasks before those that were sent.
     pub(super) fn handle_tick(&mut self) {
         self.windows.retain(|_, it| it.bytes > 0);
         self.windows.values_mut().for_each(|it| it.after = 0);
@@ -143,6 +145,9 @@ impl Outboxes {
         );
         if !queues.may_deliver(queue) {
             return Turn::Over;
+        }
+        if std::mem::replace(&mut window.moves, queues.moves_in(queue)) != window.moves {
+            window.after = 0;
         }
         let mut turn = Turn::Over;
         let (mut tasks, mut refused, end) = (

@@ -48,6 +48,8 @@ pub(in crate::queues) struct Store {
     dead_bytes: usize,
     /// The last position that was used.
     last: u64,
+    /// How often a task has changed its position.
+    moves: u64,
     /// Only for groups whose members want the messages of a topic together.
     topics: Option<Box<Topics>>,
     /// They have the tasks up to this position.

@@ -6,6 +6,10 @@ use crate::queues::copy::{Order, State};
 use crate::wire::queues::TaskId;
 
 impl Store {
+    pub(in crate::queues) fn moves(&self) -> u64 {
+        self.moves
+    }
+
     /// Moves a task from another copy before those that were pushed here. If its origin's tasks are
     /// out of order now, it returns the one that comes too early.
     pub(in crate::queues) fn move_forward(&mut self, id: TaskId) -> Option<TaskId> {
@@ -36,6 +40,7 @@ impl Store {
         };
         self.set(id, State::Uncommitted);
         self.last += 1;
+        self.moves += 1;
         self.tasks.move_to(id, part | self.last);
         self.set(id, state);
     }
