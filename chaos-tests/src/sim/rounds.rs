@@ -303,7 +303,7 @@ impl World {
         let is_allowed = is_hindered || self.plan.may_hold_drains();
         let (step, work) = (data.waits_for(), data.pending_work());
         let text = || format!("{id:?} could not drain in time, waiting for {step}: {work:?}");
-self.watch.trace(text);
-self.watch.reject(Kind::Undrained, is_allowed, text);
+        self.watch.trace(text);
+        self.watch.reject(Kind::Undrained, is_allowed, text);
     }
 }

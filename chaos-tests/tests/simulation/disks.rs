@@ -18,7 +18,7 @@ fn disks(plan: &mut Plan) {
 #[test]
 fn tasks_and_values_survive_a_stop_of_the_whole_mesh() {
     let stops = with(Fault::StopAll);
-    survives(&[0], &[&values, &waiting_tasks, &disks, &stops]);
+    survives(&[0, 1, 2], &[&values, &waiting_tasks, &disks, &stops]);
 }
 
 #[test]

@@ -106,6 +106,7 @@ impl Drain {
         self.senders.follow(core, connections, now);
         let do_all_stop = !core.mesh().live().is_empty() && !core.mesh().has_successor();
         if do_all_stop && !std::mem::replace(&mut self.senders.are_all_stopped, true) {
+            core.patterns.router.refuse_values();
             return Some(Act::StopAllSenders);
         }
         if let Some(pause) = self.pause {

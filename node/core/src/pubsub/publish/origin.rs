@@ -58,6 +58,8 @@ pub(crate) struct Origin {
     stale_until: Time,
     pub(crate) in_flight: InFlight,
     pub(crate) storing: Storing,
+    /// All nodes stop, so no ring names the owners of values any more.
+    pub(crate) refuses_values: bool,
 }
 
 impl Origin {

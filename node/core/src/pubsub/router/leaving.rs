@@ -10,6 +10,11 @@ impl Router {
         self.origin.in_flight.hand_off().is_waiting()
     }
 
+    /// The whole mesh stops. An acked value would wait for an owner until the drain times out.
+    pub(crate) fn refuse_values(&mut self) {
+        self.origin.refuses_values = true;
+    }
+
     /// Marks the messages that clients have published so far.
     pub(crate) fn mark_published(&mut self, now: Time) {
         self.origin.in_flight.mark(now);

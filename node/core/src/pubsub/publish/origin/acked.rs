@@ -111,7 +111,9 @@ impl Origin {
         bytes: usize,
     ) -> Option<PublishError> {
         let partition = context.partitions.of_topic(topic);
-        if context.clients.is_withdrawn() {
+        if context.clients.is_withdrawn()
+            || self.refuses_values && is_kept(Self::stream_of(context, topic))
+        {
             Some(PublishError::Leaving)
         } else if context.now < self.stale_until && is_kept(Self::stream_of(context, topic)) {
             Some(PublishError::Paused)
