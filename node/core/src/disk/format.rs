@@ -186,7 +186,7 @@ impl Rows {
                 let (header, rest) = decode_start(value)?;
                 self.header = header;
                 self.header.extension = (!rest.is_empty())
-                    .then(|| decode_padded(rest, 8))
+                    .then(|| decode_padded(rest, 10))
                     .transpose()?;
             }
             HORIZON => {
