@@ -9,6 +9,10 @@ const COMMIT: Option<[u8; DIGITS]> = last_commit(include_bytes!(
 ));
 
 fn main() -> std::process::ExitCode {
+    // The tests with real processes use a debug build.
+    if cfg!(debug_assertions) {
+        zmesh_core::invariants::enable();
+    }
     match COMMIT {
         Some(commit) => zmesh::main_with_commit(&String::from_utf8_lossy(&commit)),
         None => zmesh::main(),

@@ -432,6 +432,7 @@ impl Plan {
             queues: self.budgets.tighten(self.tasks.limits()),
             services: self.requests.limits(),
         };
+        zmesh_core::invariants::enable();
         let mut core = Core::new(me, limits, now);
         self.edges.configure(&mut core, host);
         self.load_rules(&mut core, host, self.budgets.kept_size, now);

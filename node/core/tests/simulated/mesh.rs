@@ -85,6 +85,7 @@ pub(crate) struct Mesh<M: Machine> {
 impl<M: Machine> Mesh<M> {
     /// This number of nodes, which know nothing of each other.
     pub(crate) fn apart(count: u64, now: Time, start: impl Fn(Instance) -> M + 'static) -> Self {
+        zmesh_core::invariants::enable();
         Self {
             rng: Xoshiro256PlusPlus::seed_from_u64(0),
             now,
