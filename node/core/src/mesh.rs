@@ -15,6 +15,7 @@ mod placement;
 mod recovery;
 mod state;
 mod time;
+mod timers;
 mod topology;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -31,19 +32,12 @@ pub(crate) use self::ids::WorkerId;
 pub use self::ids::{ClientId, Instance};
 pub(crate) use self::mix::mix;
 use self::placement::Sites;
-pub(crate) use self::recovery::AGREEMENT_TIMEOUT;
 use self::recovery::Recovery;
 pub(crate) use self::state::{PeerState, Standing};
 pub(crate) use self::time::Awake;
 pub use self::time::Time;
+pub(crate) use self::timers::{AGREEMENT_TIMEOUT, PAUSE, TRANSIT};
 pub use self::topology::{Peer, Ring, Topology};
-
-/// If an input comes this long after its deadline, this node was paused. Other nodes declare it
-/// dead only after a longer time.
-pub(crate) const PAUSE: Time = Time::from_secs(1);
-
-/// The data of a member that stays away for this long counts as lost.
-const LOST_AFTER: Time = Time::from_secs(600);
 
 /// Something that happens on the links between this node and a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -33,12 +33,9 @@ use self::roster::Roster;
 pub(crate) use self::statement::Holdings;
 use self::statement::Own;
 use super::barrier::Gap;
-use super::{Instance, LOST_AFTER, Mesh, Standing, Time, Topology};
+use super::timers::{ABSENCE_REPORTED_FOR, DATA_LOST_AFTER, RETURN_MERGE_TIMEOUT};
+use super::{Instance, Mesh, Standing, Time, Topology};
 
-/// Readers wait this long for the copies of a member that has returned. Then they get an error.
-const MERGE_TIMEOUT: Time = Time::from_secs(30);
-/// An absent disk is named for this long, or for as long as gossip reports its node as dead.
-const NAMED_FOR: Time = Time::from_secs(3600);
 /// The limit of processes that gossip does not list.
 const MAX_REMEMBERED: usize = 1024;
 
@@ -171,7 +168,9 @@ impl Absences {
 
     /// None of these seeds has answered.
     pub(crate) fn note_silent_seeds(&mut self, seeds: &[String], now: Time) {
-        let (names, _) = self.seeds.get_or_insert((Vec::new(), now + LOST_AFTER));
+        let (names, _) = self
+            .seeds
+            .get_or_insert((Vec::new(), now + DATA_LOST_AFTER));
         *names = seeds.to_vec();
     }
 
@@ -234,9 +233,9 @@ impl Absences {
             self.disks.insert(name());
         }
         let waited = one.returned_at.map_or(one.age(now), |at| now - at);
-        let is_over = fate.is_accepted || stops || one.age(now).max(waited) >= LOST_AFTER;
+        let is_over = fate.is_accepted || stops || one.age(now).max(waited) >= DATA_LOST_AFTER;
         one.was_awaited = (has_last_copies || is_lost || is_back) && !is_over;
-        if one.was_awaited && is_back && waited < MERGE_TIMEOUT {
+        if one.was_awaited && is_back && waited < RETURN_MERGE_TIMEOUT {
             self.unmerged.insert(name());
         } else if one.was_awaited {
             self.awaited.insert(name());
@@ -293,8 +292,8 @@ impl Absences {
     fn forget(&mut self, mesh: &Mesh, now: Time) {
         let is_full = self.processes.len() > mesh.standings.len() + MAX_REMEMBERED;
         self.processes.retain(|id, it| {
-            let is_needed = it.age(now) < NAMED_FOR && it.had_last_copies
-                || (it.age(now) < LOST_AFTER || it.cut != Cut::None) && !is_full;
+            let is_needed = it.age(now) < ABSENCE_REPORTED_FOR && it.had_last_copies
+                || (it.age(now) < DATA_LOST_AFTER || it.cut != Cut::None) && !is_full;
             is_needed || it.record.is_loss_open() || mesh.state_of(*id).standing().is_current()
         });
     }

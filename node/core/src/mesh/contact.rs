@@ -2,20 +2,10 @@
 
 use super::barrier::{Barrier, Gap};
 use super::state::{Health, Hearing, PeerState, Standing};
-use super::{Awake, LinkEvent, Time};
-
-/// A node is unreachable when one of its links has been down for this long, or both silent.
-const UNREACHABLE_AFTER: Time = Time::from_secs(5);
-
-/// If this node cannot dial an owner for this long, published messages go to its successor.
-const UNLINKED_AFTER: Time = Time::from_secs(2);
-
-/// Links carry a ping every second. After this much silence, the other node may have declared this
-/// one dead and be about to continue without it.
-const SILENT_AFTER: Time = Time::from_secs(2);
-
-/// A link that carries nothing for this long has stalled: a ping is well overdue.
-const STALLED_AFTER: Time = Time::from_millis(1400);
+use super::timers::{
+    LINK_SILENT_AFTER, LINK_STALLED_AFTER, PEER_UNLINKED_AFTER, PEER_UNREACHABLE_AFTER,
+};
+use super::{Awake, LinkEvent};
 
 #[derive(Clone, Debug)]
 pub(super) struct Contact {
@@ -62,7 +52,9 @@ impl Contact {
 
     /// Whether one of the links carries nothing, on any route. A slow one still delivers bytes.
     pub(super) fn lacks_link(&self, now: Awake) -> bool {
-        self.carried_at.iter().any(|it| now >= *it + SILENT_AFTER)
+        self.carried_at
+            .iter()
+            .any(|it| now >= *it + LINK_SILENT_AFTER)
     }
 
     /// Notes what gossip reports. Returns whether an answer has changed, as the next methods do.
@@ -81,7 +73,7 @@ impl Contact {
             LinkEvent::Heard => it.heard_at = Some(now),
             LinkEvent::Received => {
                 it.heard_at = Some(now);
-                if now >= std::mem::replace(&mut it.received_at, now) + STALLED_AFTER {
+                if now >= std::mem::replace(&mut it.received_at, now) + LINK_STALLED_AFTER {
                     it.barrier.raise(Some(Gap::Stall));
                 }
             }
@@ -104,13 +96,13 @@ impl Contact {
         self.state.set_health(Health {
             hearing: match self.heard_at {
                 None => Hearing::Never,
-                at if has_lasted(at, SILENT_AFTER) => Hearing::Silent,
+                at if has_lasted(at, LINK_SILENT_AFTER) => Hearing::Silent,
                 Some(_) => Hearing::Recent,
             },
-            is_unlinked: has_lasted(self.dialing_since, UNLINKED_AFTER),
+            is_unlinked: has_lasted(self.dialing_since, PEER_UNLINKED_AFTER),
             is_broken: bad_since
                 .iter()
-                .any(|it| has_lasted(*it, UNREACHABLE_AFTER)),
+                .any(|it| has_lasted(*it, PEER_UNREACHABLE_AFTER)),
         });
         if before.is_lost() && !self.state.is_lost() {
             self.barrier.raise(Some(Gap::Cut));

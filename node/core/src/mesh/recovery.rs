@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 
 use super::barrier::Gap;
 use super::contact::Contact;
-use super::{Awake, Coverage, Instance, LOST_AFTER, Mesh, Ring, Standing, Time};
-
-/// How long a node waits for the members to agree. One of them may hang.
-pub(crate) const AGREEMENT_TIMEOUT: Time = Time::from_secs(2);
+use super::timers::{AGREEMENT_TIMEOUT, DATA_LOST_AFTER};
+use super::{Awake, Coverage, Instance, Mesh, Ring, Standing, Time};
 
 /// Invariant: it is reviewed after each change of a contact.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,7 +81,7 @@ impl Mesh {
     /// Whether no other node can have values that this one lacks as their owner. A member that has
     /// been cut off for long counts as lost, unless all are.
     pub(crate) fn is_complete(&self, now: Time) -> bool {
-        let is_over = now >= self.recovery.widened_at + LOST_AFTER && !self.live.is_empty();
+        let is_over = now >= self.recovery.widened_at + DATA_LOST_AFTER && !self.live.is_empty();
         let is_whole = self.whole_since().is_some() || is_over;
         is_whole && self.is_agreed() && self.coverage == Coverage::Complete
     }

@@ -15,13 +15,10 @@ use super::context::Context;
 use super::log::Log;
 use super::store::{Store, key_of};
 use crate::copies::Id;
-use crate::mesh::{ClientId, Time};
+use crate::mesh::{ClientId, TRANSIT, Time};
 use crate::names::name_of;
 use crate::pubsub::for_each_message;
 use crate::wire::values::Record;
-
-/// A record that reaches the log within this time has not waited on a link.
-const TRANSIT: Time = Time::from_millis(500);
 
 /// At most this many unpublished messages are searched for a topic. Beyond that, a late message
 /// fails, which is always safe.

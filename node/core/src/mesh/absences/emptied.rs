@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Absences, NAMED_FOR, Process, Record, Stored};
+use super::{Absences, Process, Record, Stored};
+use crate::mesh::timers::ABSENCE_REPORTED_FOR;
 use crate::mesh::{Mesh, Standing, Time};
 
 /// Whether a process may have acked something behind a cut. A host that fails looks the same.
@@ -59,7 +60,7 @@ impl Absences {
                 Some(_) => Cut::Lost(now),
                 None => Cut::Open,
             },
-            Cut::Lost(at) if at + NAMED_FOR <= now => Cut::None,
+            Cut::Lost(at) if at + ABSENCE_REPORTED_FOR <= now => Cut::None,
             cut => cut,
         }
     }

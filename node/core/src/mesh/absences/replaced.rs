@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Absences, NAMED_FOR, Stored};
+use super::{Absences, Stored};
+use crate::mesh::timers::ABSENCE_REPORTED_FOR;
 use crate::mesh::{Instance, Time};
 
 #[derive(Debug, Default)]
@@ -46,7 +47,7 @@ impl Absences {
             if is_back && it.statement.stored == Stored::New {
                 named
                     .entry(it.process)
-                    .or_insert(Some((it.name().into(), now + NAMED_FOR)));
+                    .or_insert(Some((it.name().into(), now + ABSENCE_REPORTED_FOR)));
             }
         }
         named.retain(|process, warning| {

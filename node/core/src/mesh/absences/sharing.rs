@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 
 use super::retiring::remembered_process;
-use super::{Absences, Attestation, History, MAX_REMEMBERED, NAMED_FOR, Process, Record, Stored};
+use super::{Absences, Attestation, History, MAX_REMEMBERED, Process, Record, Stored};
 use crate::mesh::barrier::Gap;
+use crate::mesh::timers::ABSENCE_REPORTED_FOR;
 use crate::mesh::{Instance, Mesh, Time};
 
 impl Absences {
@@ -49,7 +50,10 @@ impl Absences {
         now: Time,
     ) {
         for (record, ms) in records.into_iter().filter(|it| it.0.process != mesh.me) {
-            let (id, age) = (record.process, Time::from_millis(ms).min(NAMED_FOR));
+            let (id, age) = (
+                record.process,
+                Time::from_millis(ms).min(ABSENCE_REPORTED_FOR),
+            );
             let is_full = self.processes.len() > mesh.standings.len() + 2 * MAX_REMEMBERED;
             if is_full && !self.processes.contains_key(&id) {
                 continue;

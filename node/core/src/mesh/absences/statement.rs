@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bincode::{Decode, Encode};
 
 use super::record::Fate;
-use super::{Absences, Attestation, LOST_AFTER, Stored};
+use super::{Absences, Attestation, Stored};
 use crate::mesh::placement::{Distance, Site};
+use crate::mesh::timers::DATA_LOST_AFTER;
 use crate::mesh::{Awake, Instance, Mesh, Time};
 
 /// Who may have the second copies of a process. Its partners are all processes within its reach,
@@ -100,7 +101,12 @@ impl Own {
 
     /// The overdue processes whose values do not count as lost yet.
     fn await_overdue(&mut self, all: BTreeSet<Instance>, awake: Awake) -> BTreeSet<Instance> {
-        let until = |it| self.overdue.get(&it).copied().unwrap_or(awake + LOST_AFTER);
+        let until = |it| {
+            self.overdue
+                .get(&it)
+                .copied()
+                .unwrap_or(awake + DATA_LOST_AFTER)
+        };
         self.overdue = all.into_iter().map(|it| (it, until(it))).collect();
         let awaited = self.overdue.iter().filter(|it| awake < *it.1);
         awaited.map(|it| *it.0).collect()

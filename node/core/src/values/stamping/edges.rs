@@ -6,8 +6,8 @@
 use zmesh_partition::Partition;
 use zmesh_zmtp::frames::{Item, WIDEST, item_at};
 
-use super::{TRANSIT, last_since};
-use crate::mesh::Time;
+use super::last_since;
+use crate::mesh::{TRANSIT, Time};
 use crate::names::deletes;
 use crate::values::context::Context;
 use crate::values::log::Log;
