@@ -8,7 +8,7 @@ use crate::memory::Shrink;
 use crate::mesh::Time;
 
 /// How long a resend is recognized. After that, a client may use its id for another message.
-pub(crate) const REMEMBERED: Time = Time::from_secs(120);
+pub(crate) const KEY_LIFETIME: Time = Time::from_secs(120);
 
 /// How many keys a node remembers at most: of tasks, of values, and of delivered messages.
 pub(crate) const MOST_KEYS: usize = 1_000_000;

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
+use crate::copies::KEY_LIFETIME;
 use crate::disk::{RecentIds, Rows, millis};
-use crate::pubsub::REMEMBERED;
 
 /// How many ids for deduplication the disk keeps: as many as queues and topics keep in memory.
 const MAX_RECENT_IDS: usize = 2_000_000;
@@ -27,7 +27,7 @@ impl Recent {
     /// Adds the row of new ids to a batch, and erases the rows of old ones, unless they `are_held`.
     pub(super) fn add(&mut self, batch: &mut Rows, mut ids: RecentIds, are_held: bool) {
         ids.written_at = batch.header.clocks.elapsed;
-        let is_old = |at: u64| at.saturating_add(millis(REMEMBERED)) < ids.written_at;
+        let is_old = |at: u64| at.saturating_add(millis(KEY_LIFETIME)) < ids.written_at;
         while let Some((number, at, count)) = self.rows.front().copied()
             && (is_old(at) && !are_held || self.ids > MAX_RECENT_IDS)
         {

@@ -6,7 +6,7 @@ use super::context::Context;
 use super::copies::Copies;
 use super::offers::Offers;
 use super::pieces::Whole;
-use crate::copies::SyncBarrier;
+use crate::copies::SyncWaiters;
 use crate::mesh::Instance;
 use crate::wire::PartitionSet;
 use crate::wire::values::{Message, Stamped};
@@ -21,7 +21,7 @@ pub(super) struct Replicas {
     /// Owners that an ack is due for.
     unacked: BTreeSet<Instance>,
     /// The last request to sync of each owner.
-    asked: SyncBarrier<BTreeMap<Instance, u64>>,
+    asked: SyncWaiters<BTreeMap<Instance, u64>>,
 }
 
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::Context;
 use super::copies::Copies;
-use crate::copies::{Id, SyncBarrier};
+use crate::copies::{Id, SyncWaiters};
 use crate::mesh::Instance;
 use crate::pubsub::MISSED;
 use crate::wire::PartitionSet;
@@ -54,7 +54,7 @@ struct Requests {
 pub(super) struct Syncs {
     waiting: BTreeMap<(u16, Ack), Wait>,
     /// The number of the last ack that waits for each batch of this node's disk.
-    batches: SyncBarrier<Option<u64>>,
+    batches: SyncWaiters<Option<u64>>,
     last_ack: u64,
     synced: u64,
     /// The partitions for which the last synced batch does not count.

@@ -7,8 +7,7 @@ use std::collections::HashSet;
 
 use foldhash::fast::FixedState;
 
-pub(crate) use crate::copies::REMEMBERED;
-use crate::copies::{KeyOrder, MOST_KEYS};
+use crate::copies::{KEY_LIFETIME, KeyOrder, MOST_KEYS};
 use crate::memory::Shrink;
 use crate::mesh::Time;
 
@@ -35,7 +34,7 @@ impl Delivered {
         let new = self.keys.insert(key);
         if new {
             let is_restricted = key & RESTRICTED_KEY == RESTRICTED_KEY;
-            self.order[usize::from(is_restricted)].push(now + REMEMBERED, key);
+            self.order[usize::from(is_restricted)].push(now + KEY_LIFETIME, key);
         }
         new
     }

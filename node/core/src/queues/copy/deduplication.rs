@@ -14,7 +14,7 @@ use zmesh_zmtp::frames::frames;
 
 use super::index::Index;
 use super::sharded::Sharded;
-use crate::copies::{KeyCursor, KeyOrder, REMEMBERED};
+use crate::copies::{KEY_LIFETIME, KeyCursor, KeyOrder};
 use crate::mesh::Time;
 use crate::pubsub::{Mark, marked};
 use crate::wire::queues::{MessageId, TaskId};
@@ -110,9 +110,9 @@ impl Deduplication {
     /// Adds an id, or more tasks of a known one. Moving does not make an id younger.
     pub(in crate::queues) fn merge(&mut self, other: &MessageId, now: Time) {
         let created = now + PAST - Time::from_millis(other.age_ms.into());
-        let is_old = |created: Time| created + REMEMBERED <= now + PAST;
+        let is_old = |created: Time| created + KEY_LIFETIME <= now + PAST;
         // Ages end at these limits.
-        let is_unknown = [REMEMBERED, PAST].contains(&(now + PAST - created));
+        let is_unknown = [KEY_LIFETIME, PAST].contains(&(now + PAST - created));
         if is_old(created) && now >= self.held_until || is_unknown {
             return;
         }
@@ -178,12 +178,12 @@ impl Deduplication {
 
     /// The network may be split, so ids stay until the copies have had the time to merge.
     pub(super) fn hold(&mut self, now: Time) {
-        self.held_until = now + REMEMBERED;
+        self.held_until = now + KEY_LIFETIME;
     }
 
     /// Forgets the ids whose time is over, unless they are held.
     pub(in crate::queues) fn expire(&mut self, now: Time) {
-        self.expired = now + PAST - REMEMBERED;
+        self.expired = now + PAST - KEY_LIFETIME;
         if now >= self.held_until {
             self.forget(MAX_EXPIRED, self.expired);
         }
@@ -245,7 +245,7 @@ mod tests {
     fn an_expired_id_does_not_join_a_new_message_with_the_same_id() {
         let (mut paused, mut owner) = (Deduplication::default(), Deduplication::default());
         paused.merge(&MessageId::new(7, task(1)), Time::ZERO);
-        let now = REMEMBERED + Time::from_secs(5);
+        let now = KEY_LIFETIME + Time::from_secs(5);
         owner.merge(&MessageId::new(7, task(2)), now);
         owner.merge(&paused.get(7, now).unwrap(), now);
         assert_eq!(owner.tasks(7), [task(2)]);

@@ -13,7 +13,7 @@ use foldhash::fast::FixedState;
 use super::rewrites::Rewrites;
 use super::stored::is_disputed;
 use super::{Replaced, Stored, rows};
-use crate::copies::SyncBarrier;
+use crate::copies::SyncWaiters;
 use crate::disk::{QueueRows, RecentIds, Rows, TaskRow};
 use crate::mesh::{Instance, Mesh, Time};
 use crate::queues::context::Acks;
@@ -37,7 +37,7 @@ const BACKLOG_POSITIONS: u64 = 1 << 22;
 /// stays with the batch that has its change, and only leaves when that is synced.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Journal {
-    batches: SyncBarrier<Unsynced>,
+    batches: SyncWaiters<Unsynced>,
     /// The disk has all changes up to this sequence number.
     synced: u64,
     /// How many rows of finished ids each queue has on the disk.

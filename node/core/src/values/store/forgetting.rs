@@ -9,7 +9,7 @@ use zmesh_partition::Partition;
 use zmesh_zmtp::frames::WIDEST;
 
 use super::{Store, clock, unmarked_body};
-use crate::copies::REMEMBERED;
+use crate::copies::KEY_LIFETIME;
 use crate::mesh::{Instance, Time};
 use crate::names::name_of;
 use crate::pubsub::{Orders, for_each_message};
@@ -167,7 +167,7 @@ impl Store {
         while let Some((since, name)) = self.index.ended.oldest() {
             // Deletions beyond their share wait for a node that is cut off, or restarts.
             let is_excess = self.index.ended.bytes > self.history_limit() && !self.holds_keys();
-            let end = since + if is_excess { REMEMBERED } else { HISTORY };
+            let end = since + if is_excess { KEY_LIFETIME } else { HISTORY };
             if clock(now) < end || !budget.allows(now) {
                 break;
             }

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use foldhash::fast::FixedState;
 
-use crate::copies::{Id, KeyOrder, MOST_KEYS, REMEMBERED};
+use crate::copies::{Id, KEY_LIFETIME, KeyOrder, MOST_KEYS};
 use crate::memory::Shrink;
 use crate::mesh::Time;
 use crate::values::budget::Budget;
@@ -45,7 +45,7 @@ impl Keys {
     /// counts: whatever the stamps are, a known one may already have been published.
     pub(super) fn admit(&mut self, partition: u16, key: u128, attempt: Attempt) -> Attempt {
         let known = self.get(partition, key).copied();
-        let known = known.filter(|it| attempt.at < it.at + REMEMBERED);
+        let known = known.filter(|it| attempt.at < it.at + KEY_LIFETIME);
         if known.is_none() {
             self.note(partition, key, attempt);
         }
@@ -59,7 +59,7 @@ impl Keys {
         let (is_new, resend) = match attempts.get(&key) {
             None => (true, None),
             // After this time, a publisher may use its id for another message.
-            Some(known) if known.at.abs_diff(attempt.at) >= REMEMBERED => {
+            Some(known) if known.at.abs_diff(attempt.at) >= KEY_LIFETIME => {
                 (attempt.at > known.at, None)
             }
             Some(known) if rank(known) == rank(&attempt) => (false, None),
@@ -97,7 +97,7 @@ impl Keys {
 
     /// Two attempts on two sides of a split meet only after it, so keys wait.
     pub(super) fn hold(&mut self, clock: Time) {
-        self.held_until = Some(clock + REMEMBERED);
+        self.held_until = Some(clock + KEY_LIFETIME);
     }
 
     pub(super) fn are_held(&self) -> bool {
@@ -113,7 +113,7 @@ impl Keys {
     pub(super) fn expire(&mut self, budget: &mut Budget, now: Time) {
         let clock = super::clock(now);
         self.held_until.take_if(|at| *at <= clock);
-        while !self.are_held() && budget.allows(now) && self.forget_oldest(clock - REMEMBERED) {
+        while !self.are_held() && budget.allows(now) && self.forget_oldest(clock - KEY_LIFETIME) {
             budget.spend(1);
         }
     }

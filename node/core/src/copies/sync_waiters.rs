@@ -4,12 +4,12 @@
 ///
 /// Invariant: what is added leaves only after the sync of a batch that was taken later.
 #[derive(Debug, Default)]
-pub(crate) struct SyncBarrier<T> {
+pub(crate) struct SyncWaiters<T> {
     next: T,
     writing: T,
 }
 
-impl<T: Default> SyncBarrier<T> {
+impl<T: Default> SyncWaiters<T> {
     pub(crate) fn next(&self) -> &T {
         &self.next
     }
