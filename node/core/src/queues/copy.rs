@@ -164,8 +164,8 @@ impl QueueCopy {
         }
     }
 
-    /// Notes a worker's claim, unless progress of the task is known.
-    pub(super) fn note_claim(&mut self, task: ReportedTask, now: Time) {
+    /// Notes a worker's reclaim, unless progress of the task is known.
+    pub(super) fn note_reclaim(&mut self, task: ReportedTask, now: Time) {
         if self.store.notes().of(task.id).is_first_report(task.mark) {
             self.store
                 .note(task.id, &Note::Progress(Some(task.mark)), now);

@@ -182,7 +182,7 @@ impl Queues {
                 done,
                 claimed,
             } => {
-                (self.replicas).note_claims(context, scope.as_deref(), &claimed);
+                (self.replicas).note_reclaims(context, scope.as_deref(), &claimed);
                 owner.handle_find(context, (from, worker), scope, done, claimed);
             }
             Job::Found {

@@ -25,8 +25,8 @@ pub(super) const FORGOTTEN: u64 = u64::MAX;
 /// after all.
 const ORPHANED_AFTER: Time = Time::from_secs(2);
 
-/// How many claims of one worker are looked up in each replica. A node can have thousands.
-const MAX_CLAIMS: usize = 256;
+/// How many reclaims of one worker are looked up in each replica. A node can have thousands.
+const MAX_RECLAIMS: usize = 256;
 
 /// The replica of one queue.
 ///
@@ -91,7 +91,7 @@ impl Replicas {
         self.queues.get(key).is_some_and(|it| it.is_complete)
     }
 
-    /// The copies of a queue no longer claim to have any bodies.
+    /// The copies of a queue no longer reclaim to have any bodies.
     pub(super) fn clear_held(&mut self, queue: &Bytes) {
         for (_, replica) in self.queues.iter_mut().filter(|((_, it), _)| it == queue) {
             replica.copy.store.clear_held();
@@ -117,12 +117,12 @@ impl Replicas {
         replicas.map(|it| (&it.copy, &it.former)).collect()
     }
 
-    /// A worker claims tasks. If their owner has died, this may be the only report that survives.
-    pub(super) fn note_claims(
+    /// A worker reclaims tasks. If their owner has died, this may be the only report that survives.
+    pub(super) fn note_reclaims(
         &mut self,
         context: &Context,
         scope: Option<&Scope>,
-        claimed: &[ReportedTask],
+        reclaimed: &[ReportedTask],
     ) {
         let replicas = self
             .queues
@@ -132,8 +132,8 @@ impl Replicas {
             if scope.is_some_and(|it| !it.allows(queue)) {
                 continue;
             }
-            for task in claimed.iter().take(MAX_CLAIMS) {
-                replica.copy.note_claim(*task, context.now);
+            for task in reclaimed.iter().take(MAX_RECLAIMS) {
+                replica.copy.note_reclaim(*task, context.now);
             }
         }
     }

@@ -290,7 +290,7 @@ impl Workers {
         client: ClientId,
         task: ReportedTask,
     ) {
-        self.unmatched.refuse_claim(client, task);
+        self.unmatched.refuse_reclaim(client, task);
         if let Some(worker) = self.clients.get_mut(&client) {
             worker.expire(context, client, task);
         }
@@ -391,7 +391,7 @@ impl Workers {
             return;
         };
         worker.return_held(context, client, |_, _| true);
-        self.unmatched.forget_claims(client);
+        self.unmatched.forget_reclaims(client);
         let (queues, why) = worker.crash();
         for (queue, mut tasks) in queues {
             if self.stage == Stage::Retiring {

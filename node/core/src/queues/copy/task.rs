@@ -25,7 +25,7 @@ pub(in crate::queues) enum State {
     Later(Time),
     /// Its pusher, its last worker or a rule has delayed it until this time.
     Delayed(Time),
-    /// Its worker was lost for this reason, and can claim it again until this time.
+    /// Its worker was lost for this reason, and can reclaim it again until this time.
     Reserved(Awake, FailureKind),
     /// The worker that has it, if known, and since when.
     Given(Option<WorkerId>, Awake),

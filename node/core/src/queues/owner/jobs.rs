@@ -12,7 +12,7 @@ use crate::queues::copy::{State, Store};
 use crate::settings::Scope;
 use crate::wire::queues::{Job, Message, ReportedTask, TaskId};
 
-/// The tasks of [`Job::Find`], each with its mark if it is claimed.
+/// The tasks of [`Job::Find`], each with its mark if it is reclaimed.
 type Sought = BTreeMap<TaskId, Option<u8>>;
 
 impl QueueOwner {
@@ -61,9 +61,9 @@ impl QueueOwner {
         worker_id: WorkerId,
         scope: Option<Arc<Scope>>,
         done: Vec<TaskId>,
-        claimed: Vec<ReportedTask>,
+        reclaimed: Vec<ReportedTask>,
     ) {
-        let mut sought: Sought = claimed.iter().map(|it| (it.id, Some(it.mark))).collect();
+        let mut sought: Sought = reclaimed.iter().map(|it| (it.id, Some(it.mark))).collect();
         sought.extend(done.into_iter().map(|id| (id, None)));
         self.expire_abandoned(context, worker_id, &sought);
         let all = self.queues.all().iter();
@@ -85,7 +85,7 @@ impl QueueOwner {
                 context.send(node, Message::Job(Job::Applied { worker, tasks: old }));
             }
             tasks.retain(|id| match sought[id] {
-                Some(mark) => owned.claim(context, ReportedTask { id: *id, mark }, worker_id),
+                Some(mark) => owned.reclaim(context, ReportedTask { id: *id, mark }, worker_id),
                 None => true,
             });
             let done = Vec::from_iter(tasks.iter().copied().filter(|id| sought[id].is_none()));
@@ -103,7 +103,7 @@ impl QueueOwner {
         }
     }
 
-    /// Ends the claimed jobs that are beyond their time limit, if their tasks are gone or dead.
+    /// Ends the reclaimed jobs that are beyond their time limit, if their tasks are gone or dead.
     fn expire_abandoned(&self, context: &mut Context, (node, worker): WorkerId, sought: &Sought) {
         let mut expired = Vec::new();
         for (task, queue) in context.abandoned.overdue(context.now) {

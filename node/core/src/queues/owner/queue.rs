@@ -9,7 +9,6 @@ mod arrival;
 mod backfill;
 mod cancelling;
 mod chores;
-mod claims;
 mod commits;
 mod consumers;
 mod dead_letters;
@@ -23,6 +22,7 @@ mod merge;
 mod moving;
 mod operations;
 mod outage;
+mod reclaims;
 mod redelivery;
 mod replicated;
 mod retry;
@@ -309,7 +309,7 @@ impl OwnedQueue {
         waiting: &[TaskId],
     ) {
         let (copy, consumers) = (&mut self.copy, &mut self.consumers);
-        claims::handle_working(context, copy, consumers, by, reported, waiting);
+        reclaims::handle_working(context, copy, consumers, by, reported, waiting);
     }
 
     pub(super) fn handle_holding(
@@ -320,20 +320,21 @@ impl OwnedQueue {
         is_relayed: bool,
     ) {
         let (copy, consumers) = (&mut self.copy, &mut self.consumers);
-        claims::handle_holding(context, copy, consumers, by, tasks, is_relayed);
+        reclaims::handle_holding(context, copy, consumers, by, tasks, is_relayed);
     }
 
-    /// A worker claims a task from an earlier connection. Returns whether it gets the task.
-    pub(super) fn claim(
+    /// A worker reclaims a task from an earlier connection. Returns whether it gets the task.
+    pub(super) fn reclaim(
         &mut self,
         context: &mut Context,
         task: ReportedTask,
         by: WorkerId,
     ) -> bool {
         let (is_owner, copy) = (context.owns(self.name()), &mut self.copy);
-        let is_claimed = is_owner && claims::claim(context, copy, &mut self.consumers, task, by);
-        claims::note_early_claim(context, copy, task);
-        is_claimed
+        let is_reclaimed =
+            is_owner && reclaims::reclaim(context, copy, &mut self.consumers, task, by);
+        reclaims::note_early_reclaim(context, copy, task);
+        is_reclaimed
     }
 
     /// Adds tasks of a backup.

@@ -32,7 +32,7 @@ use crate::workers::Siblings;
 
 /// One connection of a worker.
 ///
-/// **Invariant:** a task is in flight from when it is given or claimed, also while it is held or
+/// **Invariant:** a task is in flight from when it is given or reclaimed, also while it is held or
 /// unwritten. It ends when each of its deliveries is reported, or when it goes back undelivered.
 #[derive(Debug, Default)]
 pub(super) struct Worker {
@@ -250,12 +250,12 @@ impl Worker {
     }
 
     /// It has a task that it received over an earlier connection, so before all others.
-    pub(super) fn claim(&mut self, queue: &Bytes, task: ReportedTask, now: Time) {
+    pub(super) fn reclaim(&mut self, queue: &Bytes, task: ReportedTask, now: Time) {
         self.in_flight.entry(task.id).or_insert_with(|| {
-            let mut claimed = InFlight::new(queue, 0, now);
-            (claimed.times, claimed.reported) = (1, Some(task.mark));
-            claimed.note_mark(task.mark);
-            claimed
+            let mut reclaimed = InFlight::new(queue, 0, now);
+            (reclaimed.times, reclaimed.reported) = (1, Some(task.mark));
+            reclaimed.note_mark(task.mark);
+            reclaimed
         });
     }
 

@@ -107,7 +107,7 @@ impl Workers {
             } else if outcome == Outcome::Working
                 && let Some(worker) = self.clients.get_mut(&client)
             {
-                worker.claim(&queue, task, context.now);
+                worker.reclaim(&queue, task, context.now);
                 self.reports.update(context, client, queue.clone());
                 self.note_progress(context, client, 0);
             }

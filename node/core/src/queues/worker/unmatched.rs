@@ -12,7 +12,7 @@ use crate::queues::limits::CLAIM_TIME;
 use crate::wire::queues::{Job, Message, Outcome, ReportedTask, TaskId};
 use crate::workers::relay::Reporter;
 
-/// How many reports are remembered, or twice as many with claims: a repeated `done` is never
+/// How many reports are remembered, or twice as many with reclaims: a repeated `done` is never
 /// confirmed, and must not crowd them out. The tasks of further reports are redelivered.
 const MAX_REPORTS: usize = 10_000;
 
@@ -22,7 +22,7 @@ const MAX_PAUSE: Time = Time::from_secs(1);
 
 /// The reports that no node has confirmed.
 ///
-/// **Invariant:** it has one report for each client and task. Only a claim is ever replaced.
+/// **Invariant:** it has one report for each client and task. Only a reclaim is ever replaced.
 #[derive(Debug, Default)]
 pub(super) struct Unmatched(BTreeMap<(ClientId, TaskId), Report>);
 
@@ -98,10 +98,10 @@ impl Unmatched {
     }
 
     /// A client cannot get a task back with this mark. Its `done` still counts.
-    pub(super) fn refuse_claim(&mut self, client: ClientId, task: ReportedTask) {
+    pub(super) fn refuse_reclaim(&mut self, client: ClientId, task: ReportedTask) {
         let key = (client, task.id);
-        let is_claim = |it: &Report| it.mark == task.mark && it.outcome != Outcome::Done;
-        if self.0.get(&key).is_some_and(is_claim) {
+        let is_reclaim = |it: &Report| it.mark == task.mark && it.outcome != Outcome::Done;
+        if self.0.get(&key).is_some_and(is_reclaim) {
             self.0.remove(&key);
         }
     }
@@ -121,8 +121,8 @@ impl Unmatched {
         }
     }
 
-    /// A client has disconnected, so it claims nothing. Its outcomes still count.
-    pub(super) fn forget_claims(&mut self, client: ClientId) {
+    /// A client has disconnected, so it reclaims nothing. Its outcomes still count.
+    pub(super) fn forget_reclaims(&mut self, client: ClientId) {
         let stays = |of: ClientId, it: &Report| of != client || it.outcome != Outcome::Working;
         self.0.retain(|key, it| stays(key.0, it));
     }
@@ -131,12 +131,12 @@ impl Unmatched {
 /// Asks all nodes for tasks, each with whether it is done.
 fn ask(context: &mut Context, by: &Reporter, tasks: &[(ReportedTask, bool)]) {
     let done = tasks.iter().filter(|it| it.1).map(|it| it.0.id);
-    let claimed = tasks.iter().filter(|it| !it.1).map(|it| it.0);
+    let reclaimed = tasks.iter().filter(|it| !it.1).map(|it| it.0);
     let find = Job::Find {
         worker: by.at.1,
         scope: by.scope.clone(),
         done: done.collect(),
-        claimed: claimed.collect(),
+        claimed: reclaimed.collect(),
     };
     let mut nodes = Vec::from_iter(context.mesh.live().iter().copied().chain([context.me]));
     nodes.sort_unstable();

@@ -1,4 +1,4 @@
-//! Long jobs, claims, and reports that come late.
+//! Long jobs, reclaims, and reports that come late.
 
 use zmesh_core::mesh::Time;
 use zmesh_core::output::Output;

@@ -205,8 +205,8 @@ impl Consumers {
         );
     }
 
-    /// A worker has claimed a task, with or without a credit.
-    pub(super) fn claim(&mut self, worker_id: WorkerId, id: TaskId, load: Load) {
+    /// A worker has reclaimed a task, with or without a credit.
+    pub(super) fn reclaim(&mut self, worker_id: WorkerId, id: TaskId, load: Load) {
         match self.pool.get(&worker_id).map(|it| it.number(id)) {
             Some(Some(_)) => {}
             Some(None) => self.pool.change(&worker_id, |it| it.give(id, 0, load)),

@@ -36,7 +36,7 @@ struct Feed {
     begun: u64,
     /// Acks below this change confirm nothing. A node of link version 14 drops a replica that was
     /// never complete when it begins again.
-    kept_from: u64,
+    trusted_from: u64,
     backfill: Option<Box<Backfill>>,
     /// The tasks whose bodies its node has.
     held: Held,
@@ -63,7 +63,7 @@ impl Feeds {
             seq: 0,
             acked: 0,
             begun: u64::MAX,
-            kept_from: if context.knows_backlogs(to) {
+            trusted_from: if context.knows_backlogs(to) {
                 0
             } else {
                 u64::MAX
@@ -179,7 +179,7 @@ impl Feeds {
     pub(super) fn complete(&mut self, context: &mut Context, queue: &Bytes) {
         self.send(context, queue, Change::Seen(Vec::new()));
         if let Some(feed) = &mut self.current {
-            (feed.begun, feed.kept_from) = (feed.seq, feed.kept_from.min(feed.seq));
+            (feed.begun, feed.trusted_from) = (feed.seq, feed.trusted_from.min(feed.seq));
             feed.backfill.iter_mut().for_each(|it| it.reader = None);
         }
     }
@@ -224,7 +224,7 @@ impl Feeds {
     /// The last change that the replica has acked and this node's disk has, if there are these.
     pub(super) fn acked_change(&self, context: &Context) -> u64 {
         let acked = self.current.as_ref().map_or(u64::MAX, |feed| {
-            if feed.acked >= feed.kept_from {
+            if feed.acked >= feed.trusted_from {
                 feed.acked
             } else {
                 0

@@ -4,8 +4,8 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::chores::Chores;
-use super::claims::reservation;
 use super::operations::is_waiting;
+use super::reclaims::reservation;
 use super::redelivery::Redelivery;
 use super::replicated::{ReplicatedCopy, Source};
 use super::worker_pool::WorkerPool;

@@ -288,8 +288,8 @@ impl Streak {
                 Some(State::Dead) | None => continue,
                 Some(_) => {}
             }
-            let kept = task.failures_before.max(min_failures(copy, id, is_doubted));
-            let failures = failures_of(copy, id).min(kept);
+            let counted = task.failures_before.max(min_failures(copy, id, is_doubted));
+            let failures = failures_of(copy, id).min(counted);
             let (attempt, dead) = (failures | AGAIN, false);
             copy.change(context, Change::Attempt { id, attempt, dead });
         }

@@ -6,11 +6,11 @@ use std::collections::{BTreeSet, HashMap};
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
-use super::claims::reservation;
 use super::consumers::{Consumers, Lost};
 use super::failing::Failing;
 use super::operations::is_waiting;
 use super::outage::Outage;
+use super::reclaims::reservation;
 use super::replicated::ReplicatedCopy;
 use super::worker_pool::{Worker, WorkerPool};
 use super::{dead_letters, marks, time_limit};

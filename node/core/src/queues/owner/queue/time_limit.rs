@@ -25,7 +25,7 @@ pub(super) fn exceeded(context: &Context, copy: &ReplicatedCopy) -> Vec<(Reporte
     copy.store().in_flight().filter_map(job).collect()
 }
 
-/// Ends a job, so that its worker cannot claim the task again.
+/// Ends a job, so that its worker cannot reclaim the task again.
 pub(super) fn expire(
     context: &mut Context,
     copy: &mut ReplicatedCopy,

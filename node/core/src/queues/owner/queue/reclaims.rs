@@ -1,7 +1,7 @@
 //! Tasks whose worker reports progress. If the worker is lost, such a task waits for it, because it
 //! may only have lost its connection.
 //!
-//! The worker's mark is in the notes of the task, so its claim survives the owner.
+//! The worker's mark is in the notes of the task, so its reclaim survives the owner.
 
 use super::consumers::Consumers;
 use super::replicated::ReplicatedCopy;
@@ -60,14 +60,14 @@ pub(super) fn handle_holding(
         consumers.note_mark(&worker_id, *task);
         let state = copy.store().state(task.id);
         if assigns && matches!(state, Some(State::Reserved(..) | State::Given(None, _))) {
-            claim(context, copy, consumers, *task, worker_id);
+            reclaim(context, copy, consumers, *task, worker_id);
         }
     }
 }
 
-/// A worker claims a task that it has received over another connection. Returns whether it gets
+/// A worker reclaims a task that it has received over another connection. Returns whether it gets
 /// the task.
-pub(super) fn claim(
+pub(super) fn reclaim(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
     consumers: &mut Consumers,
@@ -92,15 +92,15 @@ fn assign(
 ) {
     let (id, store) = (task.id, copy.states());
     store.set(id, State::Given(Some(worker_id), context.awake_time()));
-    consumers.claim(worker_id, id, Load::of(store, id));
+    consumers.reclaim(worker_id, id, Load::of(store, id));
     copy.note_progress(context, id, Some(task.mark));
     marks::reserve(context, copy, id, task.mark);
     restart_time(context, copy, id, worker_id);
 }
 
-/// A claim can be the first report that arrives, if the worker has lost its node at once. The
+/// A reclaim can be the first report that arrives, if the worker has lost its node at once. The
 /// task must then wait for it when that loss is found, or at the next owner.
-pub(super) fn note_early_claim(
+pub(super) fn note_early_reclaim(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
     task: ReportedTask,
