@@ -41,6 +41,7 @@ mod pieces;
 mod pusher;
 mod replica;
 mod stats;
+mod timers;
 mod worker;
 
 use self::context::Context;
@@ -55,18 +56,13 @@ use self::pusher::Pushes;
 pub(crate) use self::pusher::{AckedPush, LastTasks};
 use self::replica::Replicas;
 pub use self::stats::{Counts, DeadTask, FailingTasks, QueueStats, Stats};
+use self::timers::{EXPIRY_EVERY, SHORT_TASK_TIME};
 use self::worker::Workers;
 use crate::mesh::{Instance, Mesh, Time};
 pub use crate::output::DropReason;
 use crate::output::Output;
 use crate::settings::WorkQueueRule;
 use crate::wire::queues::{Job, Message};
-
-/// See [`Queues::awaits_ack`].
-const SHORT_TIME: Time = Time::from_secs(1);
-
-/// How often all copies are searched for old ids.
-const EXPIRY: Time = Time::from_secs(1);
 
 /// The work queues of one node. It passes each input to the roles that are concerned.
 ///
@@ -170,7 +166,7 @@ impl Queues {
     }
 
     fn expire(&mut self) {
-        self.next_expiry = self.context.now + EXPIRY;
+        self.next_expiry = self.context.now + EXPIRY_EVERY;
         self.pushes.report_late(&mut self.context);
         self.replicas.promote_orphans(&self.context);
         self.promote_parked(false);
@@ -292,7 +288,7 @@ impl Queues {
     /// Whether a time limit waits for the ack of a message: tasks in transit do not time out, and
     /// an ack that nobody asks for takes a good part of a second.
     pub(crate) fn awaits_ack(&self, message: &Message) -> bool {
-        matches!(message, Message::Give { queue, .. } if self.context.rule(queue).time < SHORT_TIME)
+        matches!(message, Message::Give { queue, .. } if self.context.rule(queue).time < SHORT_TASK_TIME)
     }
 
     /// A message has arrived over the link from a node.

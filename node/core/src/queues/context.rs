@@ -25,6 +25,7 @@ use self::windows::Windows;
 pub(super) use self::windows::{Permit, Route};
 use super::copy::{Deduplication, QueueCopy, Store};
 use super::disk::{Journal, Parked, Stored};
+use super::timers::TICK;
 use super::{DropReason, Limits};
 use crate::mesh::{AGREEMENT_TIMEOUT, Awake, ClientId, Instance, Mesh, Ring, Time};
 use crate::names::Prefixes;
@@ -32,9 +33,6 @@ use crate::output::Output;
 use crate::settings::{RuleSet, Shares, WorkQueueRule};
 use crate::wire::queues::{BACKLOG_PROTOCOL, Change, Message, TaskId};
 use crate::wire::{PartitionSet, Trailing};
-
-/// How often the queues are checked.
-const TICK: Time = Time::from_millis(100);
 
 /// What each role gets with an input.
 ///

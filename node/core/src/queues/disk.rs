@@ -16,7 +16,7 @@ pub(super) use self::parked::Parked;
 pub(crate) use self::replaced::Replaced;
 pub(super) use self::replaced::origin_of_moved;
 pub(super) use self::rows::{task_pieces, task_row};
-pub(super) use self::stored::{MAX_TRANSIT, Stored};
+pub(super) use self::stored::Stored;
 use super::Queues;
 use super::owner::QueueOwner;
 use super::replica::Replicas;

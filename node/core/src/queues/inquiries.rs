@@ -6,12 +6,10 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 use super::context::Context;
+use super::timers::INQUIRY_TIMEOUT;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Inner, InquiryError, Output, PushId};
 use crate::wire::queues::{Inquiry, Message, Verdict};
-
-/// Long enough for a failover, and shorter than the timeout of the commands for HTTP.
-const TIMEOUT: Time = Time::from_secs(10);
 
 /// Limits of open inquiries. Those for ids have no limit for each client, because one ack can
 /// commit all its pushes.
@@ -125,7 +123,7 @@ impl Inquiries {
     /// lives is still awaited, because only it knows whether it has cancelled the task.
     pub(super) fn check(&mut self, context: &mut Context) {
         let now = context.now;
-        let is_late = |it: &Open| it.since + TIMEOUT <= now;
+        let is_late = |it: &Open| it.since + INQUIRY_TIMEOUT <= now;
         let is_gone = |node: &Instance| !context.mesh.is_live(*node);
         let is_due = |it: &Open| is_late(it) || it.asked.is_empty() || it.asked.iter().any(is_gone);
         let due = Vec::from_iter(self.open.iter().filter(|it| is_due(it.1)).map(|it| *it.0));

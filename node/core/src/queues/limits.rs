@@ -1,14 +1,6 @@
 //! The limits of work queues at a node, and the times that owners and workers' nodes agree on.
 
 use super::copy::OVERHEAD_BYTES;
-use crate::mesh::Time;
-
-/// How long a task waits for its worker. The worker needs up to 4 s to notice a lost host, and must
-/// then send its next report.
-pub(super) const CLAIM_TIME: Time = Time::from_secs(15);
-
-/// A lost host is only noticed after some seconds. A task with reports must not time out before.
-pub(super) const MIN_REPORTED_TIME: Time = Time::from_secs(5);
 
 /// The limits of the queue core.
 #[derive(Clone, Copy, Debug)]

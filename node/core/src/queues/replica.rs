@@ -10,6 +10,7 @@ use bytes::Bytes;
 use self::spares::Spares;
 use super::context::Context;
 use super::copy::{Former, Ids, QueueCopy, Store};
+use super::timers::REPLICA_ORPHANED_AFTER;
 use crate::copies::Amount;
 use crate::mesh::{Instance, Time};
 use crate::settings::Scope;
@@ -20,10 +21,6 @@ pub(super) const NO_REPLICA: u64 = 0;
 
 /// The ack of a node that has removed its replica on request.
 pub(super) const FORGOTTEN: u64 = u64::MAX;
-
-/// An owner that is considered dead can still send changes. If it stops for this long, it is dead
-/// after all.
-const ORPHANED_AFTER: Time = Time::from_secs(2);
 
 /// How many reclaims of one worker are looked up in each replica. A node can have thousands.
 const MAX_RECLAIMS: usize = 256;
@@ -251,7 +248,7 @@ impl Replicas {
     pub(super) fn promote_orphans(&mut self, context: &Context) {
         let mesh = &context.mesh;
         self.promote(|(owner, _), replica| {
-            let is_quiet = context.now >= replica.changed_at + ORPHANED_AFTER;
+            let is_quiet = context.now >= replica.changed_at + REPLICA_ORPHANED_AFTER;
             is_quiet && !mesh.is_live(*owner) && !mesh.is_answering(*owner)
         })
     }

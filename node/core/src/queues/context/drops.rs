@@ -5,10 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::mesh::Time;
+use crate::queues::timers::DROP_REPORTED_FOR;
 use crate::queues::{Counts, DropReason};
-
-/// For how long a queue's last drop is reported: long enough for an alert to be sent.
-const REPORTED_FOR: Time = Time::from_secs(600);
 
 /// How many queues are named for each reason. The counters include the others.
 const MAX_QUEUES: usize = 100;
@@ -29,7 +27,7 @@ impl Drops {
     /// The queues that have dropped tasks lately, and how many.
     pub(in crate::queues) fn recent(&self, why: DropReason, now: Time) -> Vec<(Bytes, u64)> {
         let queues = self.recent.get(&why).into_iter().flatten();
-        let recent = queues.filter(|(_, (at, _))| now < *at + REPORTED_FOR);
+        let recent = queues.filter(|(_, (at, _))| now < *at + DROP_REPORTED_FOR);
         recent.map(|(queue, it)| (queue.clone(), it.1)).collect()
     }
 
@@ -46,7 +44,7 @@ impl Drops {
             DropReason::TooOld => self.counts.too_old += tasks,
         }
         let recent = self.recent.entry(why).or_default();
-        recent.retain(|_, it| now < it.0 + REPORTED_FOR);
+        recent.retain(|_, it| now < it.0 + DROP_REPORTED_FOR);
         let known = recent.remove(queue);
         let has_room = recent.len() < MAX_QUEUES;
         if has_room {

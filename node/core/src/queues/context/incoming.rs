@@ -6,12 +6,9 @@ use std::ops::Bound::{Excluded, Unbounded};
 use bytes::Bytes;
 
 use crate::copies::Amount;
-use crate::mesh::{AGREEMENT_TIMEOUT, Awake, Instance, Mesh, Time};
+use crate::mesh::{AGREEMENT_TIMEOUT, Awake, Instance, Mesh};
+use crate::queues::timers::HANDOFF_SILENCE_TIMEOUT;
 use crate::wire::queues::TaskId;
-
-/// Deliveries wait this long for a node that sends no piece of any queue. Only their order is at
-/// stake, because marks make a delivery without the other copy safe.
-const MAX_SILENCE: Time = Time::from_secs(10);
 
 /// Unfinished hand-offs to this node, and its own copies that it merges in steps.
 ///
@@ -45,7 +42,8 @@ impl Incoming {
         from: Instance,
         now: Awake,
     ) -> &mut Progress {
-        self.awaited_until.insert(from, now + MAX_SILENCE);
+        self.awaited_until
+            .insert(from, now + HANDOFF_SILENCE_TIMEOUT);
         self.queues
             .entry(queue.clone())
             .or_default()
@@ -71,7 +69,7 @@ impl Incoming {
     pub(in crate::queues) fn close(&mut self, queue: &Bytes, from: Instance, now: Awake) {
         self.awaited_until
             .entry(from)
-            .and_modify(|at| *at = now + MAX_SILENCE);
+            .and_modify(|at| *at = now + HANDOFF_SILENCE_TIMEOUT);
         if let Some(senders) = self.queues.get_mut(queue) {
             senders.remove(&from);
             if senders.is_empty() {

@@ -4,9 +4,7 @@ use bytes::Bytes;
 
 use super::line::Line;
 use crate::mesh::Time;
-
-/// The least time from the start of one step to the next.
-const STEP_EVERY: Time = Time::from_millis(1);
+use crate::queues::timers::STEP_EVERY;
 
 /// Turning to a queue takes about as long as the work on this many tasks.
 const VISIT_TASKS: usize = 8;

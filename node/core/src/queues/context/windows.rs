@@ -9,9 +9,7 @@ use bytes::Bytes;
 
 use super::line::Line;
 use crate::mesh::{Instance, Time};
-
-/// How much longer than two of the fastest round trips an ack may take in a window that grows.
-const TARGET_DELAY: Time = Time::from_millis(100);
+use crate::queues::timers::WINDOW_TARGET_DELAY;
 
 /// Where pieces go. The acks of a hand-off wait for a replica, so the two cannot share a window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -101,7 +99,7 @@ impl Windows {
         let (max, time) = (self.max_bytes, now.saturating_sub(permit.sent_at));
         let window = self.window(permit.route);
         (window.fastest, window.acked_at) = (window.fastest.min(time), now);
-        window.size = match time <= 2 * window.fastest + TARGET_DELAY {
+        window.size = match time <= 2 * window.fastest + WINDOW_TARGET_DELAY {
             true => (window.size + permit.weight.div_ceil(2)).min(max),
             false => window
                 .size

@@ -17,24 +17,18 @@ use super::sharded::Sharded;
 use crate::copies::{KEY_LIFETIME, KeyCursor, KeyOrder};
 use crate::mesh::Time;
 use crate::pubsub::{Mark, marked};
+use crate::queues::timers::{MESSAGE_ID_CLOCK_OFFSET, SAME_MESSAGE_WITHIN};
 use crate::wire::queues::{MessageId, TaskId};
 
 /// How many tasks one id lists. It gets another one only if the queue lacks the first, as on the
 /// other side of a network partition.
 const MAX_TASKS: usize = 64;
 
-/// Held ids are one message if their ages differ by less than this. Ages are too low by their time
-/// in transit, and the margin keeps that from joining an id with its next use.
-const SAME_AGE: Time = Time::from_secs(60);
-
 /// A node holds ids only while it has at most this many, because a lost host looks like a cut.
 pub(super) const MOST_HELD: usize = 100_000;
 
 /// How many ids one call forgets. The others match no new message while they wait.
 const MAX_EXPIRED: usize = 20_000;
-
-/// Ids can be older than this node, so their times begin this long before its start.
-const PAST: Time = Time::from_millis(u32::MAX as u64);
 
 /// The ids of a queue's recent messages, each with its tasks.
 #[derive(Debug, Default)]
@@ -66,7 +60,10 @@ pub(in crate::queues) fn key_in(body: &[u8]) -> Option<u128> {
 }
 
 fn age_ms(created: Time, now: Time) -> u32 {
-    (now + PAST).saturating_sub(created).min(PAST).as_millis() as u32
+    (now + MESSAGE_ID_CLOCK_OFFSET)
+        .saturating_sub(created)
+        .min(MESSAGE_ID_CLOCK_OFFSET)
+        .as_millis() as u32
 }
 
 impl MessageId {
@@ -109,16 +106,17 @@ impl Deduplication {
 
     /// Adds an id, or more tasks of a known one. Moving does not make an id younger.
     pub(in crate::queues) fn merge(&mut self, other: &MessageId, now: Time) {
-        let created = now + PAST - Time::from_millis(other.age_ms.into());
-        let is_old = |created: Time| created + KEY_LIFETIME <= now + PAST;
+        let created = now + MESSAGE_ID_CLOCK_OFFSET - Time::from_millis(other.age_ms.into());
+        let is_old = |created: Time| created + KEY_LIFETIME <= now + MESSAGE_ID_CLOCK_OFFSET;
         // Ages end at these limits.
-        let is_unknown = [KEY_LIFETIME, PAST].contains(&(now + PAST - created));
+        let is_unknown = [KEY_LIFETIME, MESSAGE_ID_CLOCK_OFFSET]
+            .contains(&(now + MESSAGE_ID_CLOCK_OFFSET - created));
         if is_old(created) && now >= self.held_until || is_unknown {
             return;
         }
         if let Some(known) = self.ids.get(other.key).map(|it| it.created)
             && is_old(known.min(created))
-            && known.abs_diff(created) >= SAME_AGE
+            && known.abs_diff(created) >= SAME_MESSAGE_WITHIN
         {
             // These are two messages, and the id stands for the later one.
             if created < known {
@@ -183,7 +181,7 @@ impl Deduplication {
 
     /// Forgets the ids whose time is over, unless they are held.
     pub(in crate::queues) fn expire(&mut self, now: Time) {
-        self.expired = now + PAST - KEY_LIFETIME;
+        self.expired = now + MESSAGE_ID_CLOCK_OFFSET - KEY_LIFETIME;
         if now >= self.held_until {
             self.forget(MAX_EXPIRED, self.expired);
         }

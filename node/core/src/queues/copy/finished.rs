@@ -7,10 +7,8 @@ use super::held::ranges_of;
 use super::pause::{self, Switch};
 use crate::copies::Ids;
 use crate::mesh::{Instance, Time};
+use crate::queues::timers::FINISHED_ID_LIFETIME;
 use crate::wire::queues::{FinishedIds, IdRange, TaskId};
-
-/// The ids of an origin are remembered for this long after its last task was done.
-const REMEMBERED: Time = Time::from_secs(7 * 24 * 3600);
 
 /// An edge can resend a task after any time. So its ids stay, in a queue with at most so many
 /// ranges.
@@ -53,12 +51,13 @@ impl Finished {
     /// A task is done now. It stands for the numbers from `first` to its own.
     pub(in crate::queues) fn insert(&mut self, first: u64, id: TaskId, now: Time) {
         let origin = Instance(id.origin);
-        self.ids.insert(origin, first..=id.number, now + REMEMBERED);
+        self.ids
+            .insert(origin, first..=id.number, now + FINISHED_ID_LIFETIME);
     }
 
     /// Adds the ids from another copy. Moving does not make them younger.
     pub(in crate::queues) fn merge(&mut self, other: &FinishedIds, now: Time) {
-        let expires_at = now + REMEMBERED.saturating_sub(Time::from_millis(other.age_ms));
+        let expires_at = now + FINISHED_ID_LIFETIME.saturating_sub(Time::from_millis(other.age_ms));
         for (first, last) in &other.ranges {
             match other.origin {
                 pause::ORIGIN => {
@@ -124,7 +123,7 @@ impl Finished {
         self.ids
             .forget_until_except(now, |it| TaskId::is_edge(it.0) && before <= MAX_LASTING);
         let switch = self.switch.take_if(|it| it.expires_at() <= now);
-        (self.len() < before || switch.is_some()).then_some(REMEMBERED)
+        (self.len() < before || switch.is_some()).then_some(FINISHED_ID_LIFETIME)
     }
 
     /// Forgets this many ranges. Returns their least age.
@@ -134,7 +133,7 @@ impl Finished {
 }
 
 fn age(expires_at: Time, now: Time) -> Time {
-    REMEMBERED.saturating_sub(expires_at.saturating_sub(now))
+    FINISHED_ID_LIFETIME.saturating_sub(expires_at.saturating_sub(now))
 }
 
 #[cfg(test)]

@@ -11,10 +11,8 @@ use super::Journal;
 use crate::copies::Parking;
 use crate::mesh::{Mesh, Time};
 use crate::queues::copy::{Deduplication, QueueCopy, Store};
+use crate::queues::timers::PARKED_ASK_FINISHED_EVERY;
 use crate::wire::queues::{BATCH_IDS, Change, FinishedIds, TaskId};
-
-/// How often owners are asked for their finished ids.
-const ASK_EVERY: Time = Time::from_secs(10);
 
 /// The parked tasks of all queues.
 ///
@@ -67,7 +65,7 @@ impl Parked {
 
     /// Returns the queues whose owners are asked for their finished ids now.
     pub(in crate::queues) fn check(&mut self, now: Time) -> Vec<Bytes> {
-        if !self.parking.take_ask_due(ASK_EVERY, now) {
+        if !self.parking.take_ask_due(PARKED_ASK_FINISHED_EVERY, now) {
             return Vec::from_iter(std::mem::take(&mut self.behind));
         }
         for parked in self.queues.values_mut() {

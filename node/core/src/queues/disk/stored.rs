@@ -6,10 +6,8 @@ use foldhash::fast::FixedState;
 
 use crate::mesh::Time;
 use crate::queues::copy::{Notes, QueueCopy, State, Store, TaskNotes};
+use crate::queues::timers::DELAY_TOLERANCE;
 use crate::wire::queues::{Piece, Standing, TaskId, failures};
-
-/// A delay seems longer in another copy by the time that its piece was in transit.
-pub(in crate::queues) const MAX_TRANSIT: Time = Time::from_secs(60);
 
 /// The tasks and message ids of a piece that are on the disk, or listed for its next batch.
 #[derive(Debug, Default)]
@@ -91,6 +89,6 @@ impl RowState {
         let notes = |it: TaskNotes| (it.progress, it.is_suspect, it.free_mark, it.retries);
         let exact = |it: Self| (it.failures, it.is_dead, notes(it.notes));
         let due_at = |it: Self| it.notes.due_at.unwrap_or(now).max(now);
-        exact(self) == exact(other) && due_at(self).abs_diff(due_at(other)) <= MAX_TRANSIT
+        exact(self) == exact(other) && due_at(self).abs_diff(due_at(other)) <= DELAY_TOLERANCE
     }
 }

@@ -15,20 +15,13 @@ use crate::pubsub::PrefixIndex;
 use crate::queues::context::Context;
 use crate::queues::copy::{Order, QueueCopy, State, topic_of};
 use crate::queues::disk::origin_of_moved;
+use crate::queues::timers::{
+    GROUP_ABANDONED_AFTER, GROUP_BACKLOG_LIFETIME, GROUP_MOVE_EVERY, GROUP_RETURN_TIMEOUT,
+};
 use crate::wire::queues::{BATCH_IDS, Entry, Piece, Standing, TaskId, batches};
-
-/// After this time without members, a queue's messages may move to another prefix of its group.
-const ABANDONED_AFTER: Time = Time::from_secs(30);
 
 /// Up to so many messages move every second. A prefix that was given up can collect for a day.
 const SHORT_BACKLOG: usize = 1000;
-const MOVE_EVERY: Time = Time::from_secs(1);
-
-/// How long a group whose members ack keeps its backlog without them.
-const BACKLOG_TIME: Time = Time::from_secs(24 * 3600);
-
-/// After a restart of all nodes or a restore, the members of groups have this long to return.
-const RETURN_TIME: Time = Time::from_secs(600);
 
 /// Decides what becomes of the messages of groups without members.
 ///
@@ -69,9 +62,9 @@ impl Groups {
         self.unclaimed
     }
 
-    /// Groups without members keep their messages for this time, or [`RETURN_TIME`] at most.
+    /// Groups without members keep their messages for this time, or [`GROUP_RETURN_TIMEOUT`] at most.
     pub(super) fn keep(&mut self, time: Time, now: Time) {
-        self.keep_until = self.keep_until.max(now + time.min(RETURN_TIME));
+        self.keep_until = self.keep_until.max(now + time.min(GROUP_RETURN_TIMEOUT));
     }
 
     /// For how long they still do.
@@ -98,14 +91,17 @@ impl Groups {
 
     fn is_abandoned(&self, context: &Context, owned: &OwnedQueue) -> bool {
         owned.name().starts_with(GROUP)
-            && owned.activity().unattended_for(context.awake_time()) >= ABANDONED_AFTER
+            && owned.activity().unattended_for(context.awake_time()) >= GROUP_ABANDONED_AFTER
             && (context.now >= self.keep_until || context.mesh.coverage() == Coverage::Complete)
             && context.owns(owned.name())
     }
 
     /// Whether the members may still be starting, or on the other side of a network partition.
     fn may_return(&self, now: Time) -> bool {
-        now < self.keep_until || self.split_at.is_some_and(|at| now < at + ABANDONED_AFTER)
+        now < self.keep_until
+            || self
+                .split_at
+                .is_some_and(|at| now < at + GROUP_ABANDONED_AFTER)
     }
 
     /// The group that has been abandoned longest, if another queue waits for room.
@@ -148,8 +144,8 @@ impl Groups {
             return None;
         };
         let pause = match owned.store().len() <= SHORT_BACKLOG {
-            true => MOVE_EVERY,
-            false => ABANDONED_AFTER,
+            true => GROUP_MOVE_EVERY,
+            false => GROUP_ABANDONED_AFTER,
         };
         let may_move = context.awake_time() >= owned.activity().reviewed_at() + pause
             && attended_siblings(queues, queue).next().is_some();
@@ -176,7 +172,7 @@ impl Groups {
     /// Whether the time for the return of a member is over.
     fn has_ended(&self, context: &Context, owned: &OwnedQueue) -> bool {
         let time = match owned.activity().has_acks() || self.durable.contains(owned.name()) {
-            true => BACKLOG_TIME,
+            true => GROUP_BACKLOG_LIFETIME,
             false => context
                 .rule(owned.name())
                 .absence_for(false)

@@ -12,13 +12,8 @@ use super::schedule::{Schedule, Usage};
 use crate::mesh::{Instance, Time};
 use crate::queues::Counts;
 use crate::queues::context::Context;
+use crate::queues::timers::{DORMANT_AFTER, DORMANT_AFTER_IF_MANY};
 use crate::wire::queues::Message;
-
-/// When an empty queue becomes dormant.
-const DORMANT_AFTER: Time = Time::from_secs(600);
-
-/// When it does so if the node has many queues.
-const DORMANT_AFTER_IF_MANY: Time = Time::from_secs(60);
 
 /// Each check also visits this many resting queues in turn, for all that is not urgent, such as
 /// their `max-age`. It visits more of them while new queues wait for slots.

@@ -7,9 +7,6 @@ use smallvec::SmallVec;
 use crate::mesh::{ClientId, Time};
 use crate::output::PushId;
 
-/// A task that is not committed by then is reported as late. It may still be committed.
-pub(super) const TIMEOUT: Time = Time::from_secs(30);
-
 /// How many pushes with one key can wait for the same task. Further ones displace the oldest.
 const MAX_WAITERS: usize = 1000;
 

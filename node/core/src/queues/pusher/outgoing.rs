@@ -6,13 +6,14 @@ use std::collections::{HashMap, VecDeque};
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
-use super::acked::{Acked, TIMEOUT, Waiter};
+use super::acked::{Acked, Waiter};
 use super::budget::Used;
 use super::shares::Name;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Receipt;
 use crate::queues::context::Context;
 use crate::queues::copy::millis_until;
+use crate::queues::timers::PUSH_TIMEOUT;
 use crate::wire::Trailing;
 use crate::wire::queues::{AckedTask, Inquiry, Message, NewEntry, Pushed, TaskId};
 
@@ -229,7 +230,7 @@ impl Outgoing {
                 // They are in the order of their arrival.
                 let old = acked
                     .waiters
-                    .partition_point(|it| it.since + TIMEOUT <= now);
+                    .partition_point(|it| it.since + PUSH_TIMEOUT <= now);
                 late.extend(acked.waiters.drain(..old));
             }
         }

@@ -24,7 +24,7 @@ use crate::output::Output;
 use crate::pubsub::plain;
 use crate::queues::Limits;
 use crate::queues::context::Context;
-use crate::queues::limits::MIN_REPORTED_TIME;
+use crate::queues::timers::MIN_PROGRESS_TIMEOUT;
 use crate::wire::queues::{
     Carried, FailureKind, Job, Message, Registration, ReportedTask, TaskId, mark,
 };
@@ -282,7 +282,7 @@ impl Worker {
         let in_flight = self.in_flight.get(&task.id);
         in_flight.is_some_and(|it| {
             let limit = context.rule(&it.queue).jobs.time_limit;
-            let is_over = |limit| context.now >= it.began_at + limit + MIN_REPORTED_TIME;
+            let is_over = |limit| context.now >= it.began_at + limit + MIN_PROGRESS_TIMEOUT;
             it.reported == Some(task.mark) && limit.is_some_and(is_over)
         })
     }

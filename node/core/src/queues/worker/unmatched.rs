@@ -8,17 +8,13 @@ use std::collections::BTreeMap;
 
 use crate::mesh::{ClientId, Time};
 use crate::queues::context::Context;
-use crate::queues::limits::CLAIM_TIME;
+use crate::queues::timers::{FIRST_SEARCH_PAUSE, MAX_SEARCH_PAUSE, RECLAIM_TIMEOUT};
 use crate::wire::queues::{Job, Message, Outcome, ReportedTask, TaskId};
 use crate::workers::relay::Reporter;
 
 /// How many reports are remembered, or twice as many with reclaims: a repeated `done` is never
 /// confirmed, and must not crowd them out. The tasks of further reports are redelivered.
 const MAX_REPORTS: usize = 10_000;
-
-/// The pause before the owners are asked again. It doubles each time.
-const FIRST_PAUSE: Time = Time::from_millis(200);
-const MAX_PAUSE: Time = Time::from_secs(1);
 
 /// The reports that no node has confirmed.
 ///
@@ -54,7 +50,9 @@ impl Unmatched {
         match self.0.get_mut(&key) {
             // An owner's answer would not say which of two outcomes it is about.
             Some(known) if known.outcome != Outcome::Working => return,
-            Some(known) if outcome == Outcome::Working => return known.until = now + CLAIM_TIME,
+            Some(known) if outcome == Outcome::Working => {
+                return known.until = now + RECLAIM_TIMEOUT;
+            }
             None if is_full => return,
             _ => {}
         }
@@ -62,9 +60,9 @@ impl Unmatched {
             by: by.clone(),
             mark: task.mark,
             outcome,
-            ask_at: now + FIRST_PAUSE,
-            pause: FIRST_PAUSE,
-            until: now + CLAIM_TIME,
+            ask_at: now + FIRST_SEARCH_PAUSE,
+            pause: FIRST_SEARCH_PAUSE,
+            until: now + RECLAIM_TIMEOUT,
         };
         if !at_sibling {
             // This comes before the worker's next registration, which would bring the task back.
@@ -80,7 +78,7 @@ impl Unmatched {
         self.0.retain(|_, it| now < it.until);
         let mut due: BTreeMap<&Reporter, Vec<(ReportedTask, bool)>> = BTreeMap::new();
         for ((_, id), report) in self.0.iter_mut().filter(|it| it.1.ask_at <= now) {
-            report.pause = MAX_PAUSE.min(2 * report.pause);
+            report.pause = MAX_SEARCH_PAUSE.min(2 * report.pause);
             report.ask_at = now + report.pause;
             let (id, mark, is_done) = (*id, report.mark, report.outcome == Outcome::Done);
             let tasks = due.entry(&report.by).or_default();

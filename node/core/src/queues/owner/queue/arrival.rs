@@ -8,14 +8,8 @@ use super::operations::is_waiting;
 use crate::mesh::{Instance, Time};
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Store};
+use crate::queues::timers::{HANDOFF_RETURN_DELAY, HANDOFF_STALLED_AFTER};
 use crate::wire::queues::{Message, TaskId};
-
-/// The longest delay before a queue is handed back to its sender. The sender may have the newer
-/// ring, and a needless hand-off would mark the tasks.
-const RETURN_DELAY: Time = Time::from_secs(1);
-
-/// If a piece gets no ack for this long, a disk may be full. Only finished tasks make room there.
-const STALLED_AFTER: Time = Time::from_secs(1);
 
 /// What has arrived from former owners.
 ///
@@ -60,13 +54,13 @@ impl Arrival {
                 .state(**id)
                 .is_some_and(|it| is_waiting(it) || it == State::Dead)
         });
-        now >= first.at + STALLED_AFTER && waiting.count() <= last.tasks.len() / 2
+        now >= first.at + HANDOFF_STALLED_AFTER && waiting.count() <= last.tasks.len() / 2
     }
 
     /// Whether a node has just sent a piece, and so may have a newer ring.
     pub(super) fn may_be_ahead(&self, node: Instance, now: Time) -> bool {
         let mut pieces = self.unacked.iter();
-        pieces.any(|it| it.from == node && !it.has_same_ring && now < it.at + RETURN_DELAY)
+        pieces.any(|it| it.from == node && !it.has_same_ring && now < it.at + HANDOFF_RETURN_DELAY)
     }
 
     pub(super) fn note_same_ring(&mut self, node: Instance) {

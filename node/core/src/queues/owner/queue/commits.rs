@@ -12,18 +12,11 @@ use crate::names::{MESSAGES_OUTBOX, VALUES_OUTBOX};
 use crate::queues::context::Context;
 use crate::queues::copy::{QueueCopy, State, key_in};
 use crate::queues::owner::capacity::Capacity;
+use crate::queues::timers::{COMMIT_CONFIRMED_AFTER, GONE_PUSHER_LIFETIME};
 use crate::wire::queues::{
     AGAIN, AckedTask, Carried, Change, Entry, IdRange, Message, MessageId, NewEntry, Note, Piece,
     Standing, TaskId,
 };
-
-/// How long an owner remembers a pusher's node that is gone. If it returns later, it begins a new
-/// session, and sends its uncommitted tasks again.
-const REMEMBERED: Time = Time::from_secs(600);
-
-/// A node that is not cut off this long after an ack has received it. Nodes count as cut off after
-/// half this time.
-const CONFIRMED_AFTER: Time = Time::from_secs(4);
 
 /// What the pushers' nodes have sent to a queue.
 ///
@@ -306,7 +299,7 @@ impl Commits {
     /// Notes which acks have arrived, and forgets nodes that have been gone for long.
     pub(super) fn expire(&mut self, context: &Context) {
         self.origins.retain(|node, origin| {
-            let next = (origin.committed, context.now + CONFIRMED_AFTER);
+            let next = (origin.committed, context.now + COMMIT_CONFIRMED_AFTER);
             if context.mesh.is_apart_from(*node) {
                 origin.next_confirmed = (origin.confirmed, next.1);
             } else if origin.next_confirmed.1 <= context.now {
@@ -314,7 +307,7 @@ impl Commits {
             }
             let since = origin.gone_since.unwrap_or(context.now);
             origin.gone_since = (!context.mesh.is_live(*node)).then_some(since);
-            origin.gone_since.is_none() || context.now < since + REMEMBERED
+            origin.gone_since.is_none() || context.now < since + GONE_PUSHER_LIFETIME
         });
     }
 }

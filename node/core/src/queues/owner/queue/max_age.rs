@@ -7,10 +7,9 @@ use crate::names::{MESSAGES_OUTBOX, VALUES_OUTBOX};
 use crate::queues::DropReason;
 use crate::queues::context::Context;
 use crate::queues::copy::{Order, Task};
+use crate::queues::timers::MAX_AGE_SWEEP_EVERY;
 use crate::wire::queues::{BATCH_IDS, TaskId};
 
-/// How often a sweep goes on, and over how many tasks, so that a long queue delays no messages.
-const SWEEP_EVERY: Time = Time::from_secs(1);
 const SWEPT_TASKS: usize = 4096;
 
 /// Finds old tasks wherever they are. Delays and merges leave some behind younger ones.
@@ -41,7 +40,7 @@ impl Sweep {
         if now >= self.due_at {
             let part = Vec::from_iter(copy.store().after(self.after).take(SWEPT_TASKS));
             self.after = part.get(SWEPT_TASKS - 1).map_or(0, |it| it.1.order);
-            self.due_at = now + SWEEP_EVERY;
+            self.due_at = now + MAX_AGE_SWEEP_EVERY;
             let old = part.into_iter().filter(is_old).map(|it| it.0).collect();
             drop_tasks(context, copy, old);
         }

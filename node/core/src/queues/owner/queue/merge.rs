@@ -12,7 +12,7 @@ use super::worker_pool::WorkerPool;
 use crate::mesh::{Time, WorkerId};
 use crate::queues::context::Context;
 use crate::queues::copy::{QueueCopy, State, Task};
-use crate::queues::disk::MAX_TRANSIT;
+use crate::queues::timers::DELAY_TOLERANCE;
 use crate::wire::queues::{
     AGAIN, Carried, Change, Entry, FailureKind, FinishedIds, Note, Piece, Standing, TaskId,
     failures, merge,
@@ -197,7 +197,7 @@ fn due_too_early(
     let longer = piece.notes.iter().filter(|(id, note)| {
         let own = copy.store.notes().of(*id);
         let left = own.due_at.unwrap_or(now).saturating_sub(now);
-        matches!(note, Note::Delay(ms) if Time::from_millis(*ms) > left + MAX_TRANSIT)
+        matches!(note, Note::Delay(ms) if Time::from_millis(*ms) > left + DELAY_TOLERANCE)
             && retries.get(id).copied().unwrap_or(0) == own.retries
     });
     let longer = BTreeSet::from_iter(longer.map(|it| it.0));

@@ -9,32 +9,21 @@ use crate::mesh::{Awake, Time, WorkerId};
 use crate::output::Output;
 use crate::queues::context::Context;
 use crate::queues::copy::{Order, State, Store};
+use crate::queues::timers::{
+    MAX_FAILURE_GAP, MAX_OUTAGE_SPACING, MIN_OUTAGE_SPACING, OUTAGE_BEGINS_AFTER,
+    OUTAGE_RELAPSE_WITHIN, OUTAGE_RETRY_ROUND,
+};
 use crate::wire::queues::{AGAIN, Change, Note, TaskId, failures};
 
 /// This many tasks must fail for their first time. The others are known to fail beside good ones.
 const MIN_TASKS: usize = 10;
 
-/// No task must be done for this long, because reports of failures overtake those of successes.
-const MIN_TIME: Time = Time::from_millis(200);
-
 /// A streak of this many tasks does not wait for that time, and remembers no further ones.
 const MAX_TASKS: usize = 10_000;
-
-/// Failures are unrelated if they are further apart than this, plus the `time` of a task.
-const MAX_GAP: Time = Time::from_secs(300);
-
-/// An outage that begins within this time after the last one continues it.
-const RELAPSE_WITHIN: Time = Time::from_secs(60);
 
 /// A batch of bad tasks causes a relapse after each good task. From this relapse on, the first
 /// failure of each task counts, so that it causes no further one.
 const MAX_RELAPSES: u8 = 2;
-
-/// In an outage, failed tasks line up. Each gets a turn within this time, as far as the times
-/// between two of them allow.
-const ROUND: Time = Time::from_secs(10);
-const MIN_SPACING: Time = Time::from_millis(20);
-const MAX_SPACING: Time = Time::from_secs(1);
 
 /// Orders the deliveries of tasks.
 type Delivery = (Awake, Order);
@@ -99,7 +88,8 @@ impl Outage {
     /// In an outage: when a task that fails now gets its next turn.
     pub(super) fn next_turn(&self, store: &Store, now: Time) -> Option<Time> {
         let tasks = u32::try_from(store.open().0).unwrap_or(u32::MAX);
-        let spacing = (ROUND / tasks.max(1)).clamp(MIN_SPACING, MAX_SPACING);
+        let spacing =
+            (OUTAGE_RETRY_ROUND / tasks.max(1)).clamp(MIN_OUTAGE_SPACING, MAX_OUTAGE_SPACING);
         let last = store.last_later().unwrap_or(now).max(now);
         self.is_active.then_some(last + spacing)
     }
@@ -189,7 +179,7 @@ impl Outage {
             }
             Some(_) => copy.store().open().0 == 0,
             None if self.is_calm() => return,
-            None => now >= self.failed_at + MAX_GAP + rule.time,
+            None => now >= self.failed_at + MAX_FAILURE_GAP + rule.time,
         };
         if is_over || !context.owns(copy.name()) {
             self.end(copy.states(), workers, now);
@@ -221,7 +211,10 @@ impl Outage {
         if streak.in_a_row.len() < MIN_TASKS || !is_urgent && is_early() {
             return;
         }
-        let is_recent = |it: &Episode| it.recovered_at.is_none_or(|at| now < at + RELAPSE_WITHIN);
+        let is_recent = |it: &Episode| {
+            it.recovered_at
+                .is_none_or(|at| now < at + OUTAGE_RELAPSE_WITHIN)
+        };
         let last = self.episode.filter(is_recent);
         let began_at = last.map_or(now, |it| it.began_at);
         self.episode = Some(Episode {
@@ -273,7 +266,10 @@ impl Streak {
     }
 
     fn is_long(&self, now: Time) -> bool {
-        self.tasks.len() >= MAX_TASKS || self.began_at.is_some_and(|at| now >= at + MIN_TIME)
+        self.tasks.len() >= MAX_TASKS
+            || self
+                .began_at
+                .is_some_and(|at| now >= at + OUTAGE_BEGINS_AFTER)
     }
 
     /// Takes its failures back. In a quiet queue, they have made dead letters by now.

@@ -10,7 +10,7 @@ use super::{marks, time_limit};
 use crate::mesh::{Awake, Time, WorkerId};
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Store};
-use crate::queues::limits::{CLAIM_TIME, MIN_REPORTED_TIME};
+use crate::queues::timers::{MIN_PROGRESS_TIMEOUT, RECLAIM_TIMEOUT};
 use crate::wire::queues::{FailureKind, ReportedTask, TaskId};
 
 /// A worker has reported progress on some tasks, and the others wait behind them.
@@ -114,7 +114,7 @@ pub(super) fn note_early_reclaim(
 
 fn restart_time(context: &Context, copy: &mut ReplicatedCopy, id: TaskId, worker_id: WorkerId) {
     let extra = match copy.store().notes().of(id).progress {
-        Some(_) => MIN_REPORTED_TIME.saturating_sub(context.rule(copy.name()).time),
+        Some(_) => MIN_PROGRESS_TIMEOUT.saturating_sub(context.rule(copy.name()).time),
         None => Time::ZERO,
     };
     let state = State::Given(Some(worker_id), context.awake_time() + extra);
@@ -141,5 +141,5 @@ pub(super) fn reservation(
     now: Awake,
 ) -> Option<State> {
     let is_reported = store.notes().of(id).progress.is_some();
-    is_reported.then_some(State::Reserved(now + CLAIM_TIME, why))
+    is_reported.then_some(State::Reserved(now + RECLAIM_TIMEOUT, why))
 }

@@ -20,6 +20,7 @@ use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Store};
 use crate::queues::failure::{Failure, backoff};
+use crate::queues::timers::LONG_RETRY_DELAY;
 use crate::text;
 use crate::wire::queues::{AGAIN, Change, FailureKind, Note, TaskId, failures};
 
@@ -28,9 +29,6 @@ const MAX_FAILED_EARLY: usize = 100_000;
 
 /// The reason of a retried task is cut to this length, because the budget does not count it.
 const RETRY_REASON_BYTES: usize = 200;
-
-/// From this delay on, the replica gets the reason, too. Otherwise, a new owner soon has its own.
-const LONG_DELAY: Time = Time::from_secs(10);
 
 /// Decides what becomes of the tasks of a queue that workers have not done.
 ///
@@ -399,7 +397,7 @@ impl Redelivery {
                 let reason = dead_letters::reason(context, copy.store(), whole);
                 copy.note(context, id, Note::Reason(reason));
             }
-            Some(State::Delayed(until)) if until >= now + LONG_DELAY => {
+            Some(State::Delayed(until)) if until >= now + LONG_RETRY_DELAY => {
                 copy.note(context, id, Note::Reason(short));
             }
             _ if failure.why.is_counted() || !short.is_empty() => {

@@ -7,16 +7,10 @@ use crate::copies::Amount;
 use crate::mesh::{Instance, Time};
 use crate::queues::context::{Context, Permit, Route};
 use crate::queues::copy::{Held, Reader};
+use crate::queues::timers::{
+    HANDOFF_ASK_FINISHED_EVERY, HANDOFF_REPEAT_AFTER, MAX_HANDOFF_REPEAT_AFTER,
+};
 use crate::wire::queues::{Change, Message};
-
-/// Pieces are repeated after this time without an ack. The time doubles with each repetition,
-/// because the links may be slow.
-const REPEAT_AFTER: Time = Time::from_secs(5);
-const MAX_REPEAT_AFTER: Time = Time::from_secs(80);
-
-/// How often a hand-off that waits for disks asks which tasks are finished. Full disks can only
-/// sync it once all copies have dropped these.
-const ASK_EVERY: Time = Time::from_secs(2);
 
 /// How many pieces the next owner gets beyond the window when it asks for them.
 const ASKED_PIECES: usize = 4;
@@ -62,7 +56,7 @@ impl Transfer {
             held: Held::default(),
             must_park: false,
             progress_at: now,
-            patience: REPEAT_AFTER,
+            patience: HANDOFF_REPEAT_AFTER,
             asked_at: now,
         }
     }
@@ -195,18 +189,16 @@ impl Transfer {
         {
             self.progress_at = now;
         }
-        let is_waiting = self
-            .unacked
-            .values()
-            .next()
-            .is_some_and(|it| now >= it.permit.sent_at().max(self.asked_at) + ASK_EVERY);
+        let is_waiting = self.unacked.values().next().is_some_and(|it| {
+            now >= it.permit.sent_at().max(self.asked_at) + HANDOFF_ASK_FINISHED_EVERY
+        });
         if is_waiting && context.mesh.knows_disks() && copy.store().len() > 0 {
             self.asked_at = now;
             let queue = copy.name().clone();
             context.send(to, Message::AskFinished { queue });
         }
         if now >= self.progress_at + self.patience {
-            self.patience = MAX_REPEAT_AFTER.min(2 * self.patience);
+            self.patience = MAX_HANDOFF_REPEAT_AFTER.min(2 * self.patience);
             self.rewind(context);
         }
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 use crate::mesh::Time;
-use crate::queues::limits::MIN_REPORTED_TIME;
+use crate::queues::timers::MIN_PROGRESS_TIMEOUT;
 use crate::wire::queues::{Carried, TaskId, mark};
 
 /// The tasks of one client.
@@ -61,7 +61,10 @@ impl InFlight {
 
     /// When it has exceeded the `time` of its queue.
     pub(super) fn late_at(&self, time: Time) -> Time {
-        self.at + self.reported.map_or(time, |_| time.max(MIN_REPORTED_TIME))
+        self.at
+            + self
+                .reported
+                .map_or(time, |_| time.max(MIN_PROGRESS_TIMEOUT))
     }
 
     pub(super) fn note_mark(&mut self, mark: u8) {

@@ -15,14 +15,9 @@ use super::in_flight::{InFlight, Tasks, mark_unwritten};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::queues::context::Context;
 use crate::queues::failure::Failure;
+use crate::queues::timers::{FIRST_ISOLATION_WAIT, MAX_ISOLATION_HOLD};
 use crate::queues::worker::reports::send_failed;
 use crate::wire::queues::{Carried, FailureKind, Standing, TaskId, mark};
-
-/// The wait for a suspect without a mark.
-const SHORTEST_WAIT: Time = Time::from_millis(250);
-
-/// A task that is held for longer than this goes back to its owner.
-const LONGEST_HOLD: Time = Time::from_secs(2);
 
 /// The tasks that wait because of a suspect.
 ///
@@ -91,7 +86,7 @@ impl Isolation {
         let (next, _) = self.held.front()?;
         let held_at = tasks.get(&next.id).map_or(now, |it| it.given_at);
         let is_alone = next.standing == Standing::Alone;
-        let own = is_alone.then(|| SHORTEST_WAIT * (1 << mark(next.attempt).min(20)));
+        let own = is_alone.then(|| FIRST_ISOLATION_WAIT * (1 << mark(next.attempt).min(20)));
         let wait = own.max(self.suspect.map(|it| it.1));
         let wait = wait.unwrap_or_default();
         let mut others = tasks.iter().filter(|(id, _)| **id != next.id);
@@ -160,7 +155,7 @@ impl Isolation {
         let mut held = self.held.iter().map(|(task, _)| task.id);
         let first = held.find(|id| *id != cause);
         let first = first.and_then(|id| tasks.get(&id));
-        let is_long = first.is_some_and(|it| now > it.given_at + LONGEST_HOLD);
+        let is_long = first.is_some_and(|it| now > it.given_at + MAX_ISOLATION_HOLD);
         let queue = &tasks.get(&cause)?.queue;
         (is_long || self.only.as_ref() == Some(queue)).then(|| (cause, queue.clone()))
     }

@@ -9,12 +9,12 @@ use super::credits::Credits;
 use super::in_flight::Tasks;
 use crate::mesh::{ClientId, Time};
 use crate::queues::context::Context;
+use crate::queues::timers::MAX_PROGRESS_INTERVAL;
 use crate::wire::queues::{Job, Message, ReportedTask, TaskId};
 
 /// Owners learn of a worker's progress at most this often within the time of a task, and at least
-/// every [`MAX_INTERVAL`].
+/// every [`MAX_PROGRESS_INTERVAL`].
 const PER_TASK_TIME: u32 = 10;
-const MAX_INTERVAL: Time = Time::from_secs(1);
 
 /// The progress of a worker that is not yet sent to the queues' owners.
 ///
@@ -53,7 +53,7 @@ impl Progress {
         let queues = self.restart(tasks, context.now);
         let all = credits.queues().chain(queues.keys());
         let intervals = all.map(|queue| context.rule(queue).time / PER_TASK_TIME);
-        self.next_at = context.now + intervals.fold(MAX_INTERVAL, Time::min);
+        self.next_at = context.now + intervals.fold(MAX_PROGRESS_INTERVAL, Time::min);
         for (queue, restarted) in queues {
             send_working(context, client, &queue, restarted);
         }

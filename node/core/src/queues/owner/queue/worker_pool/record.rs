@@ -1,13 +1,11 @@
 //! What the outcomes of its tasks say about a worker.
 
 use crate::mesh::Time;
+use crate::queues::timers::BROKEN_WORKER_REPORTED_FOR;
 
 /// A worker is broken when others have done this many of the tasks that it has failed in a row.
 /// With fewer, tasks that fail by chance would often look the same.
 const MIN_DONE_ELSEWHERE: u32 = 5;
-
-/// A broken worker without new tasks cannot show its repair, so it is only reported for this long.
-const REPORTED_FOR: Time = Time::from_secs(3600);
 
 /// The record of one worker at one owner.
 ///
@@ -48,7 +46,7 @@ impl Record {
     }
 
     pub(in crate::queues::owner::queue) fn is_reported(&self, now: Time) -> bool {
-        let is_recent = |it: Failing| now < it.last_at + REPORTED_FOR;
+        let is_recent = |it: Failing| now < it.last_at + BROKEN_WORKER_REPORTED_FOR;
         self.is_broken() && self.failing.is_some_and(is_recent)
     }
 
