@@ -56,8 +56,8 @@ const LAYERS: [(&str, &str); 3] = [
         "node/core/src/",
         "invariants text memory mesh stats names settings wire disk output command workers \
          peers copies \
-         pubsub values queues services rules patterns clients endpoints tunnels storage core edges \
-         life dialing lib",
+         pubsub values queues services rules patterns clients endpoints tunnels storage base edges \
+         core life dialing lib",
     ),
     (
         "node/data/src/",
@@ -208,9 +208,7 @@ fn modules_only_use_lower_layers() {
             let module = path[folder.len()..].split(['/', '.']).next().unwrap();
             let own = layer(module).unwrap_or_else(|| panic!("add {module} to LAYERS"));
             for used in used_modules(&text) {
-                // Edges use a core as its clients do, but the core holds their state.
-                let is_held = path == "node/core/src/core.rs" && used == "edges";
-                if layer(&used).is_none_or(|it| it > own) && !is_held {
+                if layer(&used).is_none_or(|it| it > own) {
                     complaints.push(format!("{path}: `{used}` is not below `{module}`"));
                 }
             }

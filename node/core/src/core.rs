@@ -14,7 +14,7 @@ mod absences;
 mod barriers;
 mod clients;
 mod disk;
-mod input;
+mod edges;
 mod leaving;
 mod links;
 mod members;
@@ -23,14 +23,12 @@ mod moves;
 mod output;
 mod rules;
 
-use std::collections::VecDeque;
-
 use bytes::Bytes;
 
 use self::barriers::Barriers;
-pub use self::input::{Input, Rules};
 pub use self::moves::Move;
-use crate::clients::Clients;
+use crate::base::Base;
+pub use crate::base::{Input, Rules};
 pub use crate::clients::{ClientKind, ClientMessages, Segment};
 pub use crate::copies::{Amount, Moving};
 use crate::disk::{FormatError, Rows};
@@ -39,18 +37,15 @@ pub use crate::edges::{
     EdgeSettings, RESUMABLE as UPLINK_RESUMABLE, UPLINK_ELECTION, UPLINK_LIMITS, UPLINK_PING,
     UPLINK_PINGS, UplinkStatus,
 };
-use crate::endpoints::Candidacies;
 pub use crate::endpoints::Endpoints;
-use crate::mesh::{Absences, ClientId, Coverage, Instance, Mesh, Time};
+use crate::mesh::{ClientId, Coverage, Instance, Mesh, Time};
 use crate::patterns::Patterns;
-use crate::patterns::context::Context;
 pub use crate::patterns::{Limits, Turn};
 pub use crate::peers::Urgency;
 use crate::pubsub::{Router, SubscribeError};
 use crate::queues::{Operated, Operation, Queues, Retried};
 use crate::rules::MeshRules;
 use crate::services::Services;
-use crate::storage::Disk;
 pub use crate::storage::backup::{Added, BackupPage};
 pub use crate::storage::{Batch, START_WAIT};
 pub use crate::tunnels::{TunnelStatus, Tunnels};
@@ -63,18 +58,12 @@ use crate::{pubsub, tunnels};
 /// outputs after each call that changes the core.
 #[derive(Debug)]
 pub struct Core {
-    pub(crate) context: Context,
-    pub(crate) patterns: Patterns,
-    pub(crate) rules: MeshRules,
-    pub(crate) clients: Clients,
-    candidacies: Candidacies,
+    pub(crate) base: Base,
+    edges: Edges,
     deletions: Deletions,
     tunnels: tunnels::State,
-    pub(crate) edges: Option<Box<Edges>>,
-    pub(crate) disk: Disk,
     barriers: Barriers,
     course: Option<moves::Course>,
-    absences: Absences,
     /// Their last change for which the links were woken.
     announced: u64,
 }
@@ -82,75 +71,63 @@ pub struct Core {
 impl Core {
     /// Creates a core that knows no other node.
     pub fn new(me: Instance, limits: Limits, now: Time) -> Self {
-        let (mesh, outputs) = (Mesh::new(me), VecDeque::new());
         Self {
-            patterns: Patterns::new(me, limits, now),
-            context: Context {
-                mesh,
-                protection: Default::default(),
-                now,
-                outputs,
-            },
-            rules: MeshRules::new(me),
-            clients: Clients::default(),
-            candidacies: Candidacies::default(),
+            base: Base::new(me, limits, now),
+            edges: Edges::default(),
             deletions: Deletions::default(),
             tunnels: tunnels::State::default(),
-            edges: None,
-            disk: Disk::default(),
             course: None,
             barriers: Barriers::default(),
-            absences: Absences::default(),
             announced: 0,
         }
     }
 
     /// The other nodes, as this one sees them.
     pub fn mesh(&self) -> &Mesh {
-        &self.context.mesh
+        &self.base.context.mesh
     }
 
     /// The publish/subscribe part, read-only.
     pub fn router(&self) -> &Router {
-        &self.patterns.router
+        &self.base.patterns.router
     }
 
     /// The request/reply part, read-only.
     pub fn services(&self) -> &Services {
-        &self.patterns.services
+        &self.base.patterns.services
     }
 
     /// The work queues, read-only.
     pub fn queues(&self) -> &Queues {
-        &self.patterns.queues
+        &self.base.patterns.queues
     }
 
     /// The kept messages, read-only.
     pub fn kept(&self) -> &LastValues {
-        &self.patterns.kept
+        &self.base.patterns.kept
     }
 
     /// How many messages were refused because values with `when-full = refuse` fill a node.
     pub fn refused_values(&self) -> u64 {
-        self.context.protection.refused()
+        self.base.context.protection.refused()
     }
 
     /// The rules of all members, read-only.
     pub fn rules(&self) -> &MeshRules {
-        &self.rules
+        &self.base.rules
     }
 
     /// Handles an input.
     pub fn handle(&mut self, input: Input<'_>, now: Time) {
         self.enter(now);
-        if self.intercept(&input) {
+        if self.edges.intercept(&mut self.base, &input) {
             return;
         }
         if let Some((peer, event)) = input.link_event() {
             self.take_link_event(peer, event);
         }
-        let (context, patterns) = (&mut self.context, &mut self.patterns);
-        let (clients, router) = (&mut self.clients, &mut patterns.router);
+        let (context, patterns) = (&mut self.base.context, &mut self.base.patterns);
+        let (clients, router) = (&mut self.base.clients, &mut patterns.router);
         match input {
             Input::Clock(wall) => patterns.kept.handle_clock(wall, now),
             Input::Topology(topology) => self.take_topology(topology),
@@ -158,7 +135,7 @@ impl Core {
                 patterns.kept.handle_joined(now);
                 router.handle_joined(now);
             }
-            Input::Rules(rules) => self.take_rules(&rules),
+            Input::Rules(rules) => self.base.take_rules(&rules),
             Input::ClientRules(rules) => patterns.handle_client_rules(rules),
             Input::Memory(limit) => {
                 patterns.kept.handle_memory(limit);
@@ -174,7 +151,7 @@ impl Core {
             Input::Timeout => self.take_timeout(),
             Input::LinkUp(peer) => {
                 router.handle_link_up(peer, now);
-                self.disk.handle_session(context, patterns, peer);
+                self.base.disk.handle_session(context, patterns, peer);
             }
             Input::LinkDown(peer) => router.handle_link_down(peer, now),
             Input::LinkRefused(peer) => router.handle_refused(peer, now),
@@ -184,25 +161,18 @@ impl Core {
             Input::LinkHeard(_) | Input::LinkReceived(_) => {}
             Input::LinkWritten(peer) => router.sessions().note_progress(peer, now),
             Input::LinkTook(peer, others) => router.sessions().count_given(peer, others),
-            Input::ClientOpened(client, kind) => clients.open(patterns, client, kind, now),
+            Input::ClientOpened(client, kind) => self.base.open(client, kind),
             Input::ClientLossy(client) => router.handle_lossy(client),
             Input::ClientAcksLate(client) => router.handle_late_acks(client),
-            Input::ClientClosed(client) => clients.close(patterns, client, now),
+            Input::ClientClosed(client) => self.base.close(client),
             Input::ClientRetired(client) => clients.retire(patterns, client, now),
-            Input::ClientSent(client, messages) => {
-                clients.handle_messages(context, patterns, client, &messages);
-            }
+            Input::ClientSent(client, messages) => self.base.handle_sent(client, &messages),
             Input::ClientExceeded(client, excess, text) => {
                 clients.handle_excess(context, patterns, client, excess, text);
             }
-            Input::ClientAllowed(client, rule) => {
-                let rights = clients.rights_mut();
-                rights.restrict(context, patterns, client, rule);
-            }
+            Input::ClientAllowed(client, rule) => self.base.restrict(client, rule),
             Input::Unsubscribe(client, prefix) => self.unsubscribe(client, prefix),
-            Input::TasksWritten(client, bytes) => {
-                patterns.queues.handle_written(client, bytes, now);
-            }
+            Input::TasksWritten(client, bytes) => self.base.handle_written(client, bytes),
             Input::ClientAcked(client, number) => router.handle_client_acked(client, number, now),
             Input::ClientSilent(client) => router.handle_client_silent(client, now),
             Input::Unwritten { messages, bytes } => router.handle_unwritten(messages, bytes),
@@ -213,23 +183,24 @@ impl Core {
     ///
     /// [`Output::Client`]: crate::output::Output::Client
     pub fn may_read(&mut self, client: ClientId) -> bool {
-        self.clients.may_read(&mut self.patterns, client) && !self.is_unread_edge(client)
+        self.base.may_read(client) && !self.edges.is_unread_edge(client)
     }
 
     /// Whether neither the client nor the node waits for the other. Publishers do not wait for
     /// their messages, unless these are acked.
     pub fn is_idle(&self, client: ClientId) -> bool {
-        self.clients.is_idle(&self.patterns, client) && !self.is_busy_with_hub(client)
+        self.base.is_idle(client) && !self.edges.is_busy_with(client)
     }
 
     /// The next messages to write to a client.
     pub fn take_segment(&mut self, client: ClientId, now: Time) -> Option<Segment> {
         self.enter(now);
-        let segment = match self.edges {
-            Some(_) => self.take_wanted_segment(client),
-            None => self.clients.take_segment(&mut self.patterns, client, now),
+        let segment = match self.edges.is_configured() {
+            true => self.take_wanted_segment(client),
+            false => self.base.take_segment(client),
         };
-        segment.or_else(|| self.take_last_segment(client))
+        let is_busy = || self.edges.is_busy_with(client);
+        segment.or_else(|| self.base.take_last_segment(client, is_busy))
     }
 
     /// A client subscribes to a prefix.
@@ -240,25 +211,25 @@ impl Core {
         now: Time,
     ) -> Result<(), SubscribeError> {
         self.enter(now);
-        if self.clients.members_mut().contains(client) {
+        if self.base.clients.members_mut().contains(client) {
             return self.subscribe_member(client, prefix);
         }
-        self.note_subscription(client, prefix);
-        let (rights, router) = (self.clients.rights_mut(), &mut self.patterns.router);
-        rights.subscribe(&mut self.context, router, client, prefix)
+        self.edges.note_subscription(&mut self.base, client, prefix);
+        self.base.subscribe(client, prefix)
     }
 
     /// Gives the next dead letters of a queue at this node to workers again, from `after` 0 on.
     pub fn retry_dead(&mut self, queue: &Bytes, after: u64, now: Time) -> Retried {
         self.enter(now);
-        self.patterns.queues.handle_retry(queue, after, now)
+        self.base.patterns.queues.handle_retry(queue, after, now)
     }
 
     /// Applies an operator's change to this node's copy of a queue.
     pub fn operate(&mut self, queue: &Bytes, operation: Operation, now: Time) -> Operated {
         self.enter(now);
-        let is_group = operation == Operation::Delete && self.patterns.router.delete_group(queue);
-        let mut operated = self.patterns.queues.operate(queue, operation, now);
+        let is_group =
+            operation == Operation::Delete && self.base.patterns.router.delete_group(queue);
+        let mut operated = self.base.patterns.queues.operate(queue, operation, now);
         operated.exists |= is_group;
         operated
     }
@@ -274,7 +245,7 @@ impl Core {
         now: Time,
     ) -> (Vec<(Bytes, Vec<Bytes>)>, Option<Bytes>) {
         self.enter(now);
-        self.patterns.kept.read(prefix, after, limit, now)
+        self.base.patterns.kept.read(prefix, after, limit, now)
     }
 
     /// Like [`Core::read_values`], but with the deletions that wait for a disk. A crash would bring
@@ -287,23 +258,26 @@ impl Core {
         now: Time,
     ) -> (Vec<(Bytes, Vec<Bytes>)>, Option<Bytes>) {
         self.enter(now);
-        self.patterns.kept.read_undeleted(prefix, after, limit, now)
+        self.base
+            .patterns
+            .kept
+            .read_undeleted(prefix, after, limit, now)
     }
 
     /// Whether some topics with this prefix can have kept messages.
     pub fn may_keep(&self, prefix: &[u8]) -> bool {
-        self.patterns.router.may_keep(prefix)
+        self.base.patterns.router.may_keep(prefix)
     }
 
     /// Explains who gets the messages of a topic.
     pub fn explain(&mut self, topic: &[u8], now: Time) -> pubsub::Explained {
-        self.patterns.router.explain(topic, now)
+        self.base.patterns.router.explain(topic, now)
     }
 
     /// Deletes the values of these topics.
     pub fn delete_values(&mut self, topics: &[DeletedTopic], now: Time) -> Deletion {
         self.enter(now);
-        let (router, me) = (&mut self.patterns.router, self.context.mesh.me());
+        let (router, me) = (&mut self.base.patterns.router, self.base.context.mesh.me());
         self.deletions.start(router, me, topics, now)
     }
 
@@ -317,22 +291,21 @@ impl Core {
         self.enter(now);
         Tunnels::new(
             &mut self.tunnels,
-            &mut self.patterns.router,
-            &mut self.context,
+            &mut self.base.patterns.router,
+            &mut self.base.context,
         )
     }
 
     /// Access for this node's endpoints.
     pub fn endpoints(&mut self, now: Time) -> Endpoints<'_> {
         self.enter(now);
-        let router = &mut self.patterns.router;
-        Endpoints::new(&self.context, router, &mut self.candidacies)
+        self.base.endpoints()
     }
 
     /// The number of tasks and topics that this node owns, unless some are moving.
     pub fn backup_size(&mut self, now: Time) -> Option<usize> {
         self.enter(now);
-        let Patterns { queues, kept, .. } = &self.patterns;
+        let Patterns { queues, kept, .. } = &self.base.patterns;
         let is_settled = queues.is_settled() && kept.is_settled() && !self.is_restoring();
         let is_merging = self.mesh().coverage() == Coverage::Merging;
         (is_settled && !is_merging).then(|| queues.owned_tasks() + kept.owned_topics())
@@ -356,14 +329,16 @@ impl Core {
     /// return under new ids.
     pub fn add_backup(&mut self, mut part: Rows, again: bool, now: Time) -> Added {
         self.enter(now);
-        let (router, groups) = (&mut self.patterns.router, part.groups.take());
+        let (router, groups) = (&mut self.base.patterns.router, part.groups.take());
         router.restore_groups(groups.unwrap_or_default(), part.queues.keys(), now);
-        let Patterns { queues, kept, .. } = &mut self.patterns;
+        let Patterns { queues, kept, .. } = &mut self.base.patterns;
         let has_groups = part.has_group_messages();
         let added = Added::restore(queues, kept, part, again, now);
         if has_groups {
             // Their next owner must wait for the members, too.
-            self.disk.announce(&mut self.context, &self.patterns);
+            self.base
+                .disk
+                .announce(&mut self.base.context, &self.base.patterns);
         }
         added
     }
@@ -375,36 +350,42 @@ impl Core {
 
     /// About the memory of all tasks, last values and waiting messages.
     pub fn held_bytes(&self) -> usize {
-        self.patterns.held_bytes()
+        self.base.patterns.held_bytes()
     }
 
     /// When [`Input::Timeout`] is due.
     pub fn next_deadline(&self) -> Time {
-        let disk = self.disk.next_deadline(&self.patterns, self.context.now);
-        let others = disk.into_iter().chain(self.edges_deadline());
-        others.fold(self.patterns.next_deadline(), Time::min)
+        let disk = self
+            .base
+            .disk
+            .next_deadline(&self.base.patterns, self.base.context.now);
+        let others = disk.into_iter().chain(self.edges.next_deadline());
+        others.fold(self.base.patterns.next_deadline(), Time::min)
     }
 
     fn take_timeout(&mut self) {
-        let now = self.context.now;
-        self.context.mesh.handle_timeout(now);
-        self.patterns.share_mesh(&mut self.context);
+        let now = self.base.context.now;
+        self.base.context.mesh.handle_timeout(now);
+        self.base.patterns.share_mesh(&mut self.base.context);
         let (is_tick, was_restoring) = (
-            self.patterns.router.next_deadline() <= now,
+            self.base.patterns.router.next_deadline() <= now,
             self.is_restoring(),
         );
         if is_tick {
-            self.patterns.router.handle_timeout(now);
+            self.base.patterns.router.handle_timeout(now);
             self.review_groups();
             self.review_rules();
             self.tunnels(now).handle_tick();
-            self.tick_edges();
+            self.edges.handle_tick(&mut self.base);
         }
-        self.patterns.handle_timeout(now);
+        self.base.patterns.handle_timeout(now);
         self.review_barriers();
-        self.disk
-            .handle_timeout(&mut self.context, &mut self.patterns, &mut self.absences);
-        if is_tick || self.disk.is_restoring() != was_restoring {
+        self.base.disk.handle_timeout(
+            &mut self.base.context,
+            &mut self.base.patterns,
+            &mut self.base.absences,
+        );
+        if is_tick || self.base.disk.is_restoring() != was_restoring {
             self.review_absences();
         }
     }

@@ -26,18 +26,18 @@ mod waits;
 use zmesh_zmtp::frames::FrameLimits;
 
 use self::context::{Common, Context};
-use self::edge::Edge;
+pub(crate) use self::edge::Edge;
 pub use self::edge::UplinkStatus;
-use self::hub::Hub;
+pub(crate) use self::hub::Hub;
 use self::pings::Pings;
 pub use self::pings::{UPLINK_PING, UPLINK_PINGS};
-use crate::core::{ClientKind, ClientMessages, Core, Input, Segment};
+use crate::base::{Base, Input};
+use crate::clients::{ClientKind, ClientMessages, Segment};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::Prefixes;
 use crate::output::Output;
 use crate::wire::edges::clocks::nanos;
-use crate::wire::edges::waits::Wait;
-use crate::wire::edges::{KnownEdge, Notice, Packet, encode};
+use crate::wire::edges::{Notice, Packet, encode};
 use crate::wire::{Body, Carried};
 
 /// The limits of a ZMTP message on an uplink. The largest one has the hub's rules.
@@ -81,8 +81,12 @@ pub struct EdgeSettings {
 #[derive(Clone, Copy, Debug)]
 struct Broken;
 
+/// This node as a part of a hub or an edge. Until it is configured, all inputs and outputs pass.
+#[derive(Debug, Default)]
+pub(crate) struct Edges(Option<Box<State>>);
+
 #[derive(Debug)]
-pub(crate) struct Edges {
+struct State {
     common: Common,
     role: Role,
 }
@@ -93,116 +97,64 @@ enum Role {
     Edge(Box<Edge>),
 }
 
-impl Core {
-    /// Lets the node accept uplinks, or have one. Call it before the first [`Input::Rules`].
-    pub fn configure_edges(&mut self, settings: EdgeSettings) {
-        if let Some(edges) = &mut self.edges {
+impl Edges {
+    pub(crate) fn configure(&mut self, base: &mut Base, settings: EdgeSettings) {
+        if let Some(edges) = &mut self.0 {
             edges.common.settings.compresses = settings.compresses;
             return;
         }
         let role = match settings.local.clone() {
             Some(local) => {
-                self.patterns.queues.watch_outboxes(local.clone());
-                self.patterns.router.set_edge();
+                base.patterns.queues.watch_outboxes(local.clone());
+                base.patterns.router.set_edge();
                 Role::Edge(Box::new(Edge::new(local, settings.name.clone())))
             }
             None => Role::Hub(Box::default()),
         };
-        self.edges = Some(Box::new(Edges {
+        self.0 = Some(Box::new(State {
             common: Common::new(settings),
             role,
         }));
     }
 
-    /// Sets the time between the pings of this node's next uplinks, within [`UPLINK_PINGS`].
-    pub fn set_uplink_ping(&mut self, every: Time) {
-        if let Some(edges) = &mut self.edges {
+    pub(crate) fn is_configured(&self) -> bool {
+        self.0.is_some()
+    }
+
+    pub(crate) fn set_ping(&mut self, every: Time) {
+        if let Some(edges) = &mut self.0 {
             edges.common.pings = Pings::new(every);
         }
     }
 
-    /// The state of the uplink, at an edge.
-    pub fn uplink(&self) -> Option<UplinkStatus> {
-        self.edge().map(|it| it.status(self))
-    }
-
-    /// Whether an edge knows which acked messages to store. Its disks may tell that late.
-    pub fn knows_demand(&self) -> bool {
-        self.edge().is_none_or(Edge::knows_demand)
-    }
-
-    /// Whether the hub's node leaves, so that the driver should open a further uplink to another.
-    pub fn seeks_uplink(&self) -> bool {
-        self.edge().is_some_and(Edge::seeks_uplink)
-    }
-
-    /// Whether the hub has accepted the last uplink that was opened.
-    pub fn is_last_uplink_up(&self) -> bool {
-        self.edge().is_some_and(Edge::is_last_uplink_up)
-    }
-
-    /// No other node has accepted an uplink, so the leaving one need not wait.
-    pub fn stay_at_hub_node(&mut self, now: Time) {
-        self.enter(now);
-        self.with_edges(|role, context| {
+    pub(crate) fn stay_at_hub_node(&mut self, base: &mut Base) {
+        self.with_role(base, |role, context| {
             if let Role::Edge(edge) = role {
                 edge.stay(context);
             }
         });
     }
 
-    /// The edges of the whole hub, by name.
-    pub fn known_edges(&self) -> Vec<KnownEdge> {
-        match self.edges.as_ref().map(|it| &it.role) {
-            Some(Role::Hub(hub)) => hub.roster().list(self),
-            _ => Vec::new(),
-        }
+    /// Stops reporting the edges that may have lost data, and returns their names.
+    pub(crate) fn accept_loss(&mut self, base: &mut Base) -> Vec<String> {
+        self.with_role(base, |role, context| match role {
+            Role::Hub(hub) => hub.accept_loss(context.now),
+            Role::Edge(_) => Vec::new(),
+        })
     }
 
-    /// The names that several edges of the hub use at the same time.
-    pub fn duplicate_edges(&self) -> Vec<String> {
-        match self.edges.as_ref().map(|it| &it.role) {
-            Some(Role::Hub(hub)) => hub.roster().shared_names(),
-            _ => Vec::new(),
-        }
-    }
-
-    /// What waits for the uplink of one of these edges. The oldest comes first.
-    pub fn waits_of(&self, edge: &KnownEdge) -> Vec<Wait> {
-        match self.edges.as_ref().map(|it| &it.role) {
-            Some(Role::Hub(hub)) => hub.waits().of(edge, self.context.now),
-            _ => Vec::new(),
-        }
-    }
-
-    /// Forgets the offline edges of this name at all members. Returns their number.
-    pub fn forget_edge(&mut self, name: &str, now: Time) -> usize {
-        self.enter(now);
-        self.with_edges(|role, context| match role {
+    pub(crate) fn forget_edge(&mut self, base: &mut Base, name: &str) -> usize {
+        self.with_role(base, |role, context| match role {
             Role::Hub(hub) => hub.forget(context, name),
             Role::Edge(_) => 0,
         })
     }
 
-    /// Whether [`Core::read_values`] finds the values with a prefix. If not, an edge fetches them
-    /// from its hub, and keeps them for a while.
-    pub fn fetch_values(&mut self, prefix: &[u8], now: Time) -> bool {
-        self.enter(now);
-        !self.with_edges(|role, _| match role {
+    pub(crate) fn fetch_values(&mut self, base: &mut Base, prefix: &[u8]) -> bool {
+        !self.with_role(base, |role, context| match role {
             Role::Hub(_) => false,
-            Role::Edge(edge) => !edge.fetch_values(prefix, now),
+            Role::Edge(edge) => !edge.fetch_values(prefix, context.now),
         })
-    }
-
-    /// Whether a client gets tasks of the hub.
-    pub fn has_proxy(&self, client: ClientId) -> bool {
-        self.edge()
-            .is_some_and(|it| it.proxies().has_worker(client))
-    }
-
-    /// Whether it reports on them, and has too few to overlook a PING.
-    pub fn works_for_hub(&self, client: ClientId) -> bool {
-        self.edge().is_some_and(|it| it.proxies().works(client))
     }
 
     /// Whether a worker that gets no more tasks of the hub still has some.
@@ -223,37 +175,39 @@ impl Core {
         self.edge().is_some_and(|it| !it.knows_hub())
     }
 
-    fn edge(&self) -> Option<&Edge> {
-        match &self.edges.as_ref()?.role {
+    pub(crate) fn hub(&self) -> Option<&Hub> {
+        match &self.0.as_ref()?.role {
+            Role::Hub(hub) => Some(hub),
+            Role::Edge(_) => None,
+        }
+    }
+
+    pub(crate) fn edge(&self) -> Option<&Edge> {
+        match &self.0.as_ref()?.role {
             Role::Edge(edge) => Some(edge),
             Role::Hub(_) => None,
         }
     }
 
-    fn with_edges<T: Default>(&mut self, call: impl FnOnce(&mut Role, &mut Context<'_>) -> T) -> T {
-        let Some(mut edges) = self.edges.take() else {
+    fn with_role<T: Default>(
+        &mut self,
+        base: &mut Base,
+        call: impl FnOnce(&mut Role, &mut Context<'_>) -> T,
+    ) -> T {
+        let Some(State { common, role }) = self.0.as_deref_mut() else {
             return T::default();
         };
-        let (now, common) = (self.context.now, &mut edges.common);
-        let result = call(
-            &mut edges.role,
-            &mut Context {
-                core: self,
-                common,
-                now,
-            },
-        );
-        self.edges = Some(edges);
-        result
+        let now = base.context.now;
+        call(role, &mut Context { base, common, now })
     }
 
     /// Sees each input before the patterns. Returns whether they must not get it.
-    pub(crate) fn intercept(&mut self, input: &Input<'_>) -> bool {
-        self.with_edges(|role, context| role.intercept(context, input))
+    pub(crate) fn intercept(&mut self, base: &mut Base, input: &Input<'_>) -> bool {
+        self.with_role(base, |role, context| role.intercept(context, input))
     }
 
     /// Sees each output. Returns it, unless it is for an internal client.
-    pub(crate) fn divert(&mut self, mut output: Output) -> Option<Output> {
+    pub(crate) fn divert(&mut self, base: &mut Base, mut output: Output) -> Option<Output> {
         match &mut output {
             Output::Client(client)
             | Output::CloseClient(client)
@@ -263,7 +217,7 @@ impl Core {
                 if client.is_internal() =>
             {
                 let client = *client;
-                self.with_edges(|role, context| match role {
+                self.with_role(base, |role, context| match role {
                     Role::Hub(hub) => hub.handle_output(context, client, output),
                     Role::Edge(edge) => {
                         edge.wake();
@@ -272,7 +226,7 @@ impl Core {
                 })
             }
             Output::Grouped(messages) => {
-                self.with_edges(|role, context| {
+                self.with_role(base, |role, context| {
                     if let Role::Edge(edge) = role {
                         edge.redirect_writes(context, messages);
                     }
@@ -284,26 +238,26 @@ impl Core {
     }
 
     /// Does what is due, once all outputs are drained. Returns whether anything was.
-    pub(crate) fn advance_edges(&mut self) -> bool {
-        self.with_edges(|role, context| match role {
+    pub(crate) fn advance(&mut self, base: &mut Base) -> bool {
+        self.with_role(base, |role, context| match role {
             Role::Hub(hub) => {
-                context.common.steady.watch(context.core, context.now);
+                context.common.steady.watch(context.base, context.now);
                 hub.advance(context)
             }
             Role::Edge(edge) => edge.advance(context),
         })
     }
 
-    pub(crate) fn edges_deadline(&self) -> Option<Time> {
-        match &self.edges.as_ref()?.role {
+    pub(crate) fn next_deadline(&self) -> Option<Time> {
+        match &self.0.as_ref()?.role {
             Role::Hub(hub) => hub.next_deadline(),
             Role::Edge(edge) => edge.next_deadline(),
         }
     }
 
-    pub(crate) fn tick_edges(&mut self) {
-        self.with_edges(|role, context| {
-            context.common.members.handle_tick(context.core);
+    pub(crate) fn handle_tick(&mut self, base: &mut Base) {
+        self.with_role(base, |role, context| {
+            context.common.members.handle_tick(context.base);
             match role {
                 Role::Hub(hub) => hub.handle_tick(context),
                 Role::Edge(edge) => edge.handle_tick(context),
@@ -312,31 +266,34 @@ impl Core {
     }
 
     /// A client is about to subscribe.
-    pub(crate) fn note_subscription(&mut self, client: ClientId, prefix: &[u8]) {
-        self.with_edges(|role, context| match role {
+    pub(crate) fn note_subscription(&mut self, base: &mut Base, client: ClientId, prefix: &[u8]) {
+        self.with_role(base, |role, context| match role {
             Role::Hub(hub) => hub.note_change(),
             Role::Edge(edge) => edge.note_subscription(context, client, prefix),
         });
     }
 
     /// A durable subscriber joins or leaves a group. Returns whether that is the hub's.
-    pub(crate) fn set_member_at_hub(&mut self, client: ClientId, name: &[u8], joins: bool) -> bool {
-        self.with_edges(|role, _| match role {
+    pub(crate) fn set_member_at_hub(
+        &mut self,
+        base: &mut Base,
+        client: ClientId,
+        name: &[u8],
+        joins: bool,
+    ) -> bool {
+        self.with_role(base, |role, _| match role {
             Role::Hub(_) => false,
             Role::Edge(edge) => edge.set_member(client, name, joins),
         })
     }
 
     /// The next packet for an uplink, or the next messages for a client, also from the hub.
-    pub(crate) fn take_any_segment(&mut self, client: ClientId) -> Option<Segment> {
-        self.with_edges(|role, context| {
+    pub(crate) fn take_segment(&mut self, base: &mut Base, client: ClientId) -> Option<Segment> {
+        self.with_role(base, |role, context| {
             if let Some(packet) = context.common.take_packet(client) {
                 return Some(Segment::Replies(packet));
             }
-            let core = &mut *context.core;
-            let own = core
-                .clients
-                .take_segment(&mut core.patterns, client, context.now);
+            let own = context.base.take_segment(client);
             match role {
                 Role::Hub(_) => own,
                 Role::Edge(edge) => edge.take_segment(context, client, own),
@@ -345,58 +302,55 @@ impl Core {
     }
 
     pub(crate) fn is_unread_edge(&self, client: ClientId) -> bool {
-        let unwritten = self
-            .edges
-            .as_ref()
-            .and_then(|it| it.common.unwritten(client));
+        let unwritten = self.0.as_ref().and_then(|it| it.common.unwritten(client));
         unwritten >= Some(MAX_UNWRITTEN) && self.edge().is_none()
     }
 
     /// Whether a client waits for the other end of an uplink, or that for the client.
-    pub(crate) fn is_busy_with_hub(&self, client: ClientId) -> bool {
-        self.edges.as_ref().is_some_and(|it| match &it.role {
+    pub(crate) fn is_busy_with(&self, client: ClientId) -> bool {
+        self.0.as_ref().is_some_and(|it| match &it.role {
             Role::Hub(hub) => hub.is_finishing(client),
             Role::Edge(edge) => edge.is_busy_with(client),
         })
     }
 
-    pub(crate) fn is_uplink_drained(&self) -> bool {
-        self.edges.as_ref().is_none_or(|it| match &it.role {
-            Role::Hub(hub) => hub.have_edges_moved(self.context.now),
-            Role::Edge(edge) => edge.is_drained(self),
+    pub(crate) fn is_drained(&self, base: &Base) -> bool {
+        self.0.as_ref().is_none_or(|it| match &it.role {
+            Role::Hub(hub) => hub.have_edges_moved(base.context.now),
+            Role::Edge(edge) => edge.is_drained(base),
         })
     }
 
     /// A session to a member begins. Earlier notices may be lost.
-    pub(crate) fn repeat_notices(&mut self, peer: Instance) {
-        self.with_edges(|role, context| match role {
+    pub(crate) fn repeat_notices(&mut self, base: &mut Base, peer: Instance) {
+        self.with_role(base, |role, context| match role {
             Role::Hub(hub) => hub.repeat_notices(context, peer),
             Role::Edge(edge) => {
                 edge.handle_notice(context, peer, Notice::Repeat);
                 context
                     .common
                     .members
-                    .send(context.core, peer, Notice::Repeat);
+                    .send(context.base, peer, Notice::Repeat);
             }
         });
     }
 
-    pub(crate) fn next_notice(&mut self, peer: Instance) -> Option<Carried> {
-        let mut notice = self.edges.as_mut()?.common.members.take(peer)?;
+    pub(crate) fn next_notice(&mut self, peer: Instance, now: Time) -> Option<Carried> {
+        let mut notice = self.0.as_mut()?.common.members.take(peer)?;
         if let Notice::Clock(readings) = &mut notice {
-            readings.uptime = nanos(self.context.now);
+            readings.uptime = nanos(now);
         }
         Some(Carried::Edge(Body(encode(&notice).into())))
     }
 
-    pub(crate) fn take_notice(&mut self, peer: Instance, bytes: &[u8]) {
+    pub(crate) fn take_notice(&mut self, base: &mut Base, peer: Instance, bytes: &[u8]) {
         match postcard::from_bytes(bytes) {
             Ok(Notice::Gap(topics)) => {
-                self.patterns
+                base.patterns
                     .router
-                    .report_gap(&topics, ClientId::INTERNAL, self.context.now)
+                    .report_gap(&topics, ClientId::INTERNAL, base.context.now)
             }
-            Ok(notice) => self.with_edges(|role, context| match role {
+            Ok(notice) => self.with_role(base, |role, context| match role {
                 Role::Hub(hub) => hub.handle_notice(context, peer, notice),
                 Role::Edge(edge) => edge.handle_notice(context, peer, notice),
             }),

@@ -14,11 +14,12 @@
 //!    `copies`: what the copies of queues and values share.
 //! 4. The patterns: [`pubsub`], [`values`], [`queues`] and [`services`].
 //! 5. [`rules`] merges the settings of all members, and `patterns` holds the four patterns.
-//!    `clients`, `endpoints`, `tunnels` and `storage` build on them, and [`core`] passes each input
-//!    to its part.
-//! 6. `edges` joins a core to its hub or its edges,
-//!    [`life`] joins and drains a core, and [`dialing`] chooses its links.
+//!    `clients`, `endpoints`, `tunnels` and `storage` build on them.
+//! 6. `base` holds the parts that serve clients, and `edges` joins them to a hub or to edges.
+//!    [`core`] owns both, and passes each input to its part.
+//! 7. [`life`] joins and drains a core, and [`dialing`] chooses its links.
 
+mod base;
 mod clients;
 pub mod command;
 mod copies;

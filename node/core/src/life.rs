@@ -106,8 +106,8 @@ impl Life {
             self.fitness.inherit(self.role.returns, now);
         }
         match (self.is_deaf(), members.is_deaf()) {
-            (false, true) => core.patterns.router.announce(DEAF),
-            (true, false) => core.patterns.router.retract(DEAF),
+            (false, true) => core.base.patterns.router.announce(DEAF),
+            (true, false) => core.base.patterns.router.retract(DEAF),
             _ => {}
         }
         (self.members, self.check_at) = (Some(members), now);

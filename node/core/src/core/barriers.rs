@@ -38,14 +38,14 @@ impl Core {
 
     /// A session to a peer begins.
     pub(super) fn repeat_barriers(&mut self, peer: Instance) {
-        self.context.mesh.repeat_barrier(peer);
-        self.context.outputs.push_back(Output::Link(peer));
+        self.base.context.mesh.repeat_barrier(peer);
+        self.base.context.outputs.push_back(Output::Link(peer));
         self.answer_barrier(peer, true);
     }
 
     /// Answers again where this node agrees by now.
     pub(super) fn review_barriers(&mut self) {
-        let (mesh, router) = (&self.context.mesh, &self.patterns.router);
+        let (mesh, router) = (&self.base.context.mesh, &self.base.patterns.router);
         let all = &mut self.barriers.0;
         all.retain(|it, _| mesh.state_of(*it).is_any_up() || router.has_member(*it));
         let open = all.iter().filter(|it| it.1.is_answered && !it.1.agrees);
@@ -55,7 +55,7 @@ impl Core {
     }
 
     fn answer_barrier(&mut self, peer: Instance, is_due: bool) {
-        let (mesh, patterns) = (&self.context.mesh, &mut self.patterns);
+        let (mesh, patterns) = (&self.base.context.mesh, &mut self.base.patterns);
         let Some(barrier) = self.barriers.0.get_mut(&peer) else {
             return;
         };
@@ -68,18 +68,19 @@ impl Core {
         if is_due || barrier.agrees {
             barrier.is_answered = false;
             patterns.begin_flush(peer);
-            self.context.outputs.push_back(Output::Link(peer));
+            self.base.context.outputs.push_back(Output::Link(peer));
         }
     }
 
     /// The barrier or the answer to send to a peer now.
     pub(super) fn next_barrier(&mut self, peer: Instance) -> Option<Carried> {
-        if let Some(number) = self.context.mesh.take_barrier(peer) {
-            let ring = self.context.mesh.ring().digest();
+        if let Some(number) = self.base.context.mesh.take_barrier(peer) {
+            let ring = self.base.context.mesh.ring().digest();
             return Some(Carried::Core(Message::CatchUp { number, ring }));
         }
         let barrier = self.barriers.0.get_mut(&peer);
-        let barrier = barrier.filter(|it| !it.is_answered && self.patterns.is_flushed(peer))?;
+        let barrier =
+            barrier.filter(|it| !it.is_answered && self.base.patterns.is_flushed(peer))?;
         barrier.is_answered = true;
         let (number, agrees) = (barrier.number, barrier.agrees);
         if !agrees {

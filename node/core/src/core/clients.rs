@@ -1,6 +1,6 @@
 //! The inputs and questions about single clients that concern several parts of the core.
 
-use super::{Core, Segment};
+use super::Core;
 use crate::mesh::{ClientId, Time};
 
 impl Core {
@@ -8,7 +8,8 @@ impl Core {
     /// meanwhile, but its replies still count.
     pub fn handle_stalled(&mut self, client: ClientId, is_stalled: bool, now: Time) {
         self.enter(now);
-        self.patterns
+        self.base
+            .patterns
             .services
             .handle_stalled(client, is_stalled, now);
     }
@@ -23,28 +24,13 @@ impl Core {
 
     /// Whether a client has asked for notices.
     pub fn has_notices(&self, client: ClientId) -> bool {
-        self.clients.notices().has_asked(client)
+        self.base.clients.notices().has_asked(client)
     }
 
     /// Acts as if a client had asked for notices. Its connection has asked under another id.
     pub fn continue_notices(&mut self, client: ClientId) {
-        self.clients.begin_notices(&mut self.patterns, client);
-    }
-
-    /// The messages that must follow everything else that waits for a client.
-    pub(super) fn take_last_segment(&mut self, client: ClientId) -> Option<Segment> {
-        let services = &self.patterns.services;
-        let synced = self.clients.notices_mut().take_synced(services, client);
-        if synced.is_some() && self.mesh().is_draining() && self.has_notices(client) {
-            // After `leaving`, a worker moves away without `$zmesh.unserve`.
-            self.patterns
-                .services
-                .handle_moving(client, self.context.now);
-        }
-        let closed = || {
-            let is_over = self.clients.notices().is_closing(client) && self.is_idle(client);
-            is_over.then(|| self.clients.notices_mut().close(client))
-        };
-        synced.or_else(closed).map(Segment::Replies)
+        self.base
+            .clients
+            .begin_notices(&mut self.base.patterns, client);
     }
 }

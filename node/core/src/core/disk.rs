@@ -10,11 +10,14 @@ impl Core {
     pub fn open_disk(&mut self, rows: Rows, now: Time) {
         self.enter(now);
         let has_data = rows.tasks() + rows.topics() > 0;
-        (self.absences).note_stored(rows.stored(), has_data, has_data && rows.was_alone());
-        self.absences
-            .note_evidence(rows.evidence(), self.context.mesh.me());
+        (self.base.absences).note_stored(rows.stored(), has_data, has_data && rows.was_alone());
+        self.base
+            .absences
+            .note_evidence(rows.evidence(), self.base.context.mesh.me());
         let rules = rows.header.extension.as_ref().map(|it| it.rules.clone());
-        self.disk.open(&mut self.context, &mut self.patterns, rows);
+        self.base
+            .disk
+            .open(&mut self.base.context, &mut self.base.patterns, rows);
         if let Some(rules) = rules.filter(|it| !it.is_empty()) {
             self.restore_rules(&rules);
         }
@@ -22,18 +25,20 @@ impl Core {
 
     /// Whether the node may not join yet, because it has not merged its disk.
     pub fn is_restoring(&self) -> bool {
-        self.disk.is_restoring()
+        self.base.disk.is_restoring()
     }
 
     /// Since when the disk has had a batch without making progress, or has lacked room.
     pub(crate) fn disk_failing_since(&self) -> Option<Time> {
-        self.disk.failing_since()
+        self.base.disk.failing_since()
     }
 
     /// The next batch, after [`Output::Disk`](crate::output::Output::Disk).
     pub fn take_batch(&mut self, now: Time) -> Option<Batch> {
         self.enter(now);
-        self.disk.take_batch(&self.context, &mut self.patterns)
+        self.base
+            .disk
+            .take_batch(&self.base.context, &mut self.base.patterns)
     }
 
     /// The last batch does not fit into the space that this node can use in all, and
@@ -41,42 +46,44 @@ impl Core {
     /// must [absorb](Batch::absorb) before the next attempt.
     pub fn handle_full(&mut self, room_bytes: u64, now: Time) -> Option<Batch> {
         self.enter(now);
-        self.disk
-            .handle_full(&mut self.context, &mut self.patterns, room_bytes)
+        self.base
+            .disk
+            .handle_full(&mut self.base.context, &mut self.base.patterns, room_bytes)
     }
 
     /// The disk has done a part of the work that the last batch waits for, so it does not hang.
     pub fn handle_disk_progress(&mut self, now: Time) {
         self.enter(now);
-        self.disk.handle_progress(now);
+        self.base.disk.handle_progress(now);
     }
 
     /// The space that this node can use in all. Pass it before [`Core::handle_synced`].
     pub fn handle_room(&mut self, room_bytes: u64) {
-        self.disk.handle_room(room_bytes);
+        self.base.disk.handle_room(room_bytes);
     }
 
     /// The disk has synced the last batch.
     pub fn handle_synced(&mut self, now: Time) {
         self.enter(now);
-        self.disk
-            .handle_synced(&mut self.context, &mut self.patterns);
+        self.base
+            .disk
+            .handle_synced(&mut self.base.context, &mut self.base.patterns);
     }
 
     /// Whether the disk has lost what it had synced. A drain does not rely on it then.
     pub fn handle_disk_loss(&mut self, is_lost: bool, now: Time) {
         self.enter(now);
-        self.context.mesh.handle_disk_loss(is_lost);
-        self.patterns.share_mesh(&mut self.context);
+        self.base.context.mesh.handle_disk_loss(is_lost);
+        self.base.patterns.share_mesh(&mut self.base.context);
     }
 
     /// Whether the disk is full, and retries have not helped.
     pub(crate) fn disk_stays_full(&self) -> bool {
-        self.disk.stays_full()
+        self.base.disk.stays_full()
     }
 
     /// Whether the disk is full, as it was before this node restarted. Waiting will not help then.
     pub(crate) fn is_disk_full_again(&self) -> bool {
-        self.disk.is_full_again()
+        self.base.disk.is_full_again()
     }
 }

@@ -7,33 +7,38 @@ use crate::services::Pause;
 impl Core {
     /// Whether this node has finished everything for clients and other nodes.
     pub fn is_drained(&self) -> bool {
-        self.patterns.is_drained()
+        self.base.patterns.is_drained()
             && self.is_disk_drained()
             && self.tunnels.is_drained(self.mesh())
-            && self.is_uplink_drained()
+            && self.edges.is_drained(&self.base)
     }
 
     /// Whether a drain need not wait for the disk: it has everything, or it is stuck while other
     /// nodes take over.
     pub fn is_disk_drained(&self) -> bool {
-        self.disk.is_drained(&self.context, &self.patterns)
+        self.base
+            .disk
+            .is_drained(&self.base.context, &self.base.patterns)
     }
 
     pub(super) fn take_leaving(&mut self) {
-        let notices = self.clients.notices_mut();
-        notices.handle_leaving(&mut self.patterns.services);
-        self.disk.handle_leaving();
-        self.context.mesh.handle_leaving();
-        self.patterns.router.handle_mesh(&self.context.mesh);
-        self.patterns.share_mesh(&mut self.context);
-        self.patterns.handle_leaving(self.context.now);
+        let notices = self.base.clients.notices_mut();
+        notices.handle_leaving(&mut self.base.patterns.services);
+        self.base.disk.handle_leaving();
+        self.base.context.mesh.handle_leaving();
+        self.base
+            .patterns
+            .router
+            .handle_mesh(&self.base.context.mesh);
+        self.base.patterns.share_mesh(&mut self.base.context);
+        self.base.patterns.handle_leaving(self.base.context.now);
     }
 
     pub(super) fn take_withdrawal(&mut self) {
-        self.clients.notices_mut().handle_withdrawal();
-        self.patterns.handle_withdrawal();
+        self.base.clients.notices_mut().handle_withdrawal();
+        self.base.patterns.handle_withdrawal();
         self.tunnels.handle_withdrawal();
-        self.absences.note_withdrawal(&self.context.mesh);
+        self.base.absences.note_withdrawal(&self.base.context.mesh);
         self.review_absences();
     }
 
@@ -42,29 +47,29 @@ impl Core {
         self.queues().has_moved_copies()
             && self.kept().is_drained()
             && !self.router().is_handing_off()
-            && self.is_uplink_drained()
+            && self.edges.is_drained(&self.base)
     }
 
     /// Whether a worker that gets no new tasks still has some.
     pub(crate) fn has_jobs(&self) -> bool {
-        self.queues().has_jobs() || self.has_jobs_of_hub()
+        self.queues().has_jobs() || self.edges.has_jobs_of_hub()
     }
 
     /// Whether new tasks could neither be stored nor done before this node ends.
     pub(crate) fn would_lose_tasks(&self) -> bool {
         let is_stored = self.mesh().has_successor() || self.mesh().has_intact_disk();
-        !is_stored && !self.reaches_hub() && !self.queues().has_silent_workers()
+        !is_stored && !self.edges.reaches_hub() && !self.queues().has_silent_workers()
     }
 
     pub(crate) fn pause_workers(&mut self, pause: Pause, now: Time) {
         self.enter(now);
-        self.patterns.services.pause_workers(pause, now);
+        self.base.patterns.services.pause_workers(pause, now);
     }
 
     /// Marks the messages and tasks that clients have sent so far.
     pub(crate) fn mark_sent(&mut self, now: Time) {
-        self.patterns.router.mark_published(now);
-        self.patterns.queues.mark_pushed();
+        self.base.patterns.router.mark_published(now);
+        self.base.patterns.queues.mark_pushed();
     }
 
     /// Whether other nodes have all of these.

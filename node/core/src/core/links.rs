@@ -12,58 +12,73 @@ impl Core {
     /// The next message for the link that this node dialed. After a break, unacked messages come
     /// first.
     pub fn take_message(&mut self, peer: Instance, turn: &mut Turn) -> Option<Rc<Carried>> {
-        if !self.patterns.router.is_linked(peer) {
+        if !self.base.patterns.router.is_linked(peer) {
             return None;
         }
-        if let Some(again) = self.patterns.router.sessions().take_resend(peer) {
+        if let Some(again) = self.base.patterns.router.sessions().take_resend(peer) {
             return Some(again);
         }
         // The peer must know the rules before it gets anything that they apply to.
         let rules = self.next_rules(peer).or_else(|| self.next_records(peer));
         let status = || {
-            self.disk
-                .take_status(&self.context, &self.patterns, &self.absences, peer)
+            self.base.disk.take_status(
+                &self.base.context,
+                &self.base.patterns,
+                &self.base.absences,
+                peer,
+            )
         };
         if let Some(first) = rules.or_else(status) {
-            return self.patterns.router.sessions().number(peer, first);
+            return self.base.patterns.router.sessions().number(peer, first);
         }
-        if let Some(reading) = self.patterns.kept.take_reading(peer, self.context.now) {
+        if let Some(reading) = self
+            .base
+            .patterns
+            .kept
+            .take_reading(peer, self.base.context.now)
+        {
             return self
+                .base
                 .patterns
                 .router
                 .sessions()
                 .number(peer, Carried::Kept(reading));
         }
-        if let Some(next) = self.next_notice(peer).or_else(|| self.next_barrier(peer)) {
-            return self.patterns.router.sessions().number(peer, next);
+        if let Some(next) = self
+            .edges
+            .next_notice(peer, self.base.context.now)
+            .or_else(|| self.next_barrier(peer))
+        {
+            return self.base.patterns.router.sessions().number(peer, next);
         }
         let is_first = *turn
             .has_tunnels_first
             .get_or_insert_with(|| self.tunnels.begin_turn(peer));
         let first = is_first.then(|| self.next_of_tunnels(peer)).flatten();
         let next = first
-            .or_else(|| self.patterns.take_message(peer, turn))
+            .or_else(|| self.base.patterns.take_message(peer, turn))
             .or_else(|| self.next_of_tunnels(peer))?;
         let is_awaited = match &*next {
             // Their window measures the delay of acks.
             Carried::Tunnel(_) => true,
-            Carried::Queue(it) => self.patterns.queues.awaits_ack(it),
+            Carried::Queue(it) => self.base.patterns.queues.awaits_ack(it),
             _ => false,
         };
         if is_awaited {
-            self.patterns.router.sessions().ask_for_ack(peer);
+            self.base.patterns.router.sessions().ask_for_ack(peer);
         }
         Some(next)
     }
 
     fn next_of_tunnels(&mut self, peer: Instance) -> Option<Rc<Carried>> {
-        let message = self.tunnels.take_message(&mut self.context, peer)?;
-        self.patterns.router.sessions().number(peer, message)
+        let message = self.tunnels.take_message(&mut self.base.context, peer)?;
+        self.base.patterns.router.sessions().number(peer, message)
     }
 
     /// The next message for the link that the peer dialed. The router tells how urgent it is.
     pub fn take_reply(&mut self, peer: Instance) -> Option<Carried> {
-        self.patterns
+        self.base
+            .patterns
             .router
             .sessions()
             .take_ack(peer)
@@ -79,7 +94,7 @@ impl Core {
     ) -> Result<(), BadMessage> {
         self.enter(now);
         self.take_link_event(peer, LinkEvent::Accepted);
-        let router = &mut self.patterns.router;
+        let router = &mut self.base.patterns.router;
         let Some(slot) = router.handle_sign_of_life(peer, now) else {
             return Ok(());
         };
@@ -92,7 +107,7 @@ impl Core {
 
     fn dispatch(&mut self, peer: Instance, message: Carried, now: Time) {
         let is_data = matches!(message, Carried::Queue(_) | Carried::Kept(_));
-        let (context, patterns) = (&mut self.context, &mut self.patterns);
+        let (context, patterns) = (&mut self.base.context, &mut self.base.patterns);
         match message {
             Carried::Request(message) => patterns.services.handle_message(peer, message, now),
             Carried::Queue(message) => patterns.queues.handle_message(peer, message, now),
@@ -106,7 +121,7 @@ impl Core {
                     self.review_barriers();
                 }
             }
-            Carried::Edge(notice) => self.take_notice(peer, &notice),
+            Carried::Edge(notice) => self.edges.take_notice(&mut self.base, peer, &notice),
             Carried::Tunnel(message) => self.tunnels(now).handle_message(peer, message),
             Carried::Core(Message::CatchUp { number, ring }) => {
                 self.take_barrier(peer, number, ring);
@@ -125,13 +140,15 @@ impl Core {
                 self.take_member_rules(peer, members, notes)
             }
             Carried::Core(Message::DiskNews(news)) => {
-                self.absences.handle_news(peer, &news.history);
-                self.disk.handle_news(context, patterns, peer, *news)
+                self.base.absences.handle_news(peer, &news.history);
+                self.base.disk.handle_news(context, patterns, peer, *news)
             }
-            Carried::Core(Message::Disk(status)) => {
-                self.disk.handle_status(context, patterns, peer, status, 0)
-            }
+            Carried::Core(Message::Disk(status)) => self
+                .base
+                .disk
+                .handle_status(context, patterns, peer, status, 0),
             Carried::Core(Message::DiskWithPauses { status, paused_ms }) => self
+                .base
                 .disk
                 .handle_status(context, patterns, peer, status, paused_ms),
             Carried::Core(_) => {}
@@ -153,19 +170,24 @@ impl Core {
         let Carried::Core(message) = message else {
             return Err(BadMessage::Direction);
         };
-        self.patterns.router.handle_reply(peer, message, now)?;
+        self.base.patterns.router.handle_reply(peer, message, now)?;
         self.tunnels(now).handle_ack(peer);
         Ok(())
     }
 
     /// A session to a peer begins. Earlier messages may be lost.
     pub(super) fn begin_session(&mut self, peer: Instance) {
-        self.absences.handle_session(&self.context.mesh, peer);
-        self.repeat_notices(peer);
-        self.disk
-            .handle_session(&mut self.context, &self.patterns, peer);
-        if self.context.mesh.live().contains(&peer) {
-            self.patterns.handle_session(peer, self.context.now);
+        self.base
+            .absences
+            .handle_session(&self.base.context.mesh, peer);
+        self.edges.repeat_notices(&mut self.base, peer);
+        self.base
+            .disk
+            .handle_session(&mut self.base.context, &self.base.patterns, peer);
+        if self.base.context.mesh.live().contains(&peer) {
+            self.base
+                .patterns
+                .handle_session(peer, self.base.context.now);
         }
         self.repeat_barriers(peer);
     }

@@ -8,19 +8,22 @@ use crate::pubsub::SubscribeError;
 
 impl Core {
     pub(super) fn review_groups(&mut self) {
-        let (is_cut_off, now) = (self.absences.is_outnumbered(self.mesh()), self.context.now);
-        let Patterns { router, queues, .. } = &mut self.patterns;
+        let (is_cut_off, now) = (
+            self.base.absences.is_outnumbered(self.mesh()),
+            self.base.context.now,
+        );
+        let Patterns { router, queues, .. } = &mut self.base.patterns;
         router.review_groups(|| queues.groups_with_jobs(now), is_cut_off, now);
         queues.note_durable_groups(|name| router.is_durable(name));
     }
 
     pub(super) fn confirm_join(&mut self, client: ClientId, name: &[u8], is_new: bool) {
-        let is_new = self.clients.wants_continuity(client).then_some(is_new);
-        notify_joined(&mut self.patterns.services, client, name, is_new);
+        let is_new = self.base.clients.wants_continuity(client).then_some(is_new);
+        notify_joined(&mut self.base.patterns.services, client, name, is_new);
     }
 
     pub(super) fn report_gap(&mut self, client: ClientId, name: &[u8]) {
-        if self.clients.wants_continuity(client) {
+        if self.base.clients.wants_continuity(client) {
             self.confirm_join(client, name, true);
         }
     }
@@ -30,14 +33,17 @@ impl Core {
         client: ClientId,
         prefix: &[u8],
     ) -> Result<(), SubscribeError> {
-        let (rights, now) = (self.clients.rights_mut(), self.context.now);
-        let parts = rights.narrowed(&mut self.context, client, prefix);
-        let Some(member) = self.clients.members_mut().get_mut(client) else {
+        let (rights, now) = (self.base.clients.rights_mut(), self.base.context.now);
+        let parts = rights.narrowed(&mut self.base.context, client, prefix);
+        let Some(member) = self.base.clients.members_mut().get_mut(client) else {
             return Ok(());
         };
         for name in member.subscribe(prefix, &parts)? {
-            if !self.set_member_at_hub(client, &name, true) {
-                let patterns = &mut self.patterns;
+            if !self
+                .edges
+                .set_member_at_hub(&mut self.base, client, &name, true)
+            {
+                let patterns = &mut self.base.patterns;
                 patterns
                     .router
                     .handle_group_joined(client, &name, true, now)?;
@@ -50,17 +56,19 @@ impl Core {
     }
 
     pub(super) fn unsubscribe(&mut self, client: ClientId, prefix: &[u8]) {
-        let Some(member) = self.clients.members_mut().get_mut(client) else {
-            let rights = self.clients.rights_mut();
-            return rights.unsubscribe(&mut self.patterns.router, client, prefix);
+        let Some(member) = self.base.clients.members_mut().get_mut(client) else {
+            return self.base.unsubscribe(client, prefix);
         };
         for name in member.unsubscribe(prefix) {
-            if !self.set_member_at_hub(client, &name, false) {
-                let patterns = &mut self.patterns;
+            if !self
+                .edges
+                .set_member_at_hub(&mut self.base, client, &name, false)
+            {
+                let patterns = &mut self.base.patterns;
                 patterns.router.handle_unsubscribe(client, &name);
                 patterns
                     .queues
-                    .handle_retired(client, &name, self.context.now);
+                    .handle_retired(client, &name, self.base.context.now);
             }
         }
     }
@@ -68,8 +76,8 @@ impl Core {
     /// A hub answers the commands that its edge sends for a durable subscriber. The program would
     /// take the answers for messages.
     pub(super) fn take_wanted_segment(&mut self, client: ClientId) -> Option<Segment> {
-        let is_member = self.clients.members_mut().contains(client);
-        std::iter::from_fn(|| self.take_any_segment(client))
+        let is_member = self.base.clients.members_mut().contains(client);
+        std::iter::from_fn(|| self.edges.take_segment(&mut self.base, client))
             .find(|it| !(is_member && matches!(it, Segment::Replies(_))))
     }
 }

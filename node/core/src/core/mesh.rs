@@ -8,47 +8,58 @@ use crate::wire::rules::RuleNotes;
 impl Core {
     /// Sets the time of an input. After a pause, the parts learn of it before anything else.
     pub(crate) fn enter(&mut self, now: Time) {
-        let start = self.patterns.kept.clock_start();
-        self.patterns.router.set_clock(start, now);
-        let before = std::mem::replace(&mut self.context.now, now);
+        self.base.share_clock(now);
+        let before = std::mem::replace(&mut self.base.context.now, now);
         if now.saturating_sub(before) >= PAUSE {
-            self.disk.note_pause(now - before);
+            self.base.disk.note_pause(now - before);
             let deadline = self.next_deadline().max(before);
-            self.context.mesh.handle_deadline(deadline, now);
-            self.patterns.share_mesh(&mut self.context);
+            self.base.context.mesh.handle_deadline(deadline, now);
+            self.base.patterns.share_mesh(&mut self.base.context);
         }
     }
 
     /// The time of the last input, without this node's pauses.
     pub(crate) fn awake_time(&self) -> Awake {
-        self.context.mesh.awake_time(self.context.now)
+        self.base.context.mesh.awake_time(self.base.context.now)
     }
 
     pub(super) fn take_link_event(&mut self, peer: Instance, event: LinkEvent) {
         // Sessions follow each change of a link, and the other patterns only lasting ones.
-        if self.context.mesh.change_link(peer, event, self.context.now) {
-            self.patterns.router.handle_mesh(&self.context.mesh);
+        if self
+            .base
+            .context
+            .mesh
+            .change_link(peer, event, self.base.context.now)
+        {
+            self.base
+                .patterns
+                .router
+                .handle_mesh(&self.base.context.mesh);
         }
-        self.patterns.share_mesh(&mut self.context);
+        self.base.patterns.share_mesh(&mut self.base.context);
     }
 
     pub(super) fn take_min_copies(&mut self, copies: u8) {
-        self.context.mesh.handle_min_copies(copies);
-        self.rules.handle_min_copies(self.context.mesh.me(), copies);
-        let notices = self.clients.notices_mut();
-        notices.handle_mesh(&mut self.patterns.services, &self.context.mesh);
+        self.base.context.mesh.handle_min_copies(copies);
+        self.base
+            .rules
+            .handle_min_copies(self.base.context.mesh.me(), copies);
+        let notices = self.base.clients.notices_mut();
+        notices.handle_mesh(&mut self.base.patterns.services, &self.base.context.mesh);
     }
 
     pub(super) fn take_topology(&mut self, topology: Topology) {
-        let (context, patterns) = (&mut self.context, &mut self.patterns);
-        self.rules.handle_record(&topology.record);
-        let gossiped = self.rules.read_gossiped(&topology);
-        self.disk
+        let (context, patterns) = (&mut self.base.context, &mut self.base.patterns);
+        self.base.rules.handle_record(&topology.record);
+        let gossiped = self.base.rules.read_gossiped(&topology);
+        self.base
+            .disk
             .handle_topology(&patterns.kept, &topology, context.now);
         let before = context.mesh.live().clone();
-        self.absences
+        self.base
+            .absences
             .handle_topology(&mut context.mesh, &topology, context.now);
-        let notices = self.clients.notices_mut();
+        let notices = self.base.clients.notices_mut();
         notices.handle_record(&topology.record);
         notices.handle_mesh(&mut patterns.services, &context.mesh);
         let live = context.mesh.live();

@@ -13,31 +13,35 @@ impl Core {
     /// The next output, oldest first. The driver must drain all outputs after each input.
     pub fn poll_output(&mut self) -> Option<Output> {
         loop {
-            let context = &mut self.context;
+            let context = &mut self.base.context;
             context.protection.update(
-                &mut self.patterns.router,
-                &self.patterns.kept,
+                &mut self.base.patterns.router,
+                &self.base.patterns.kept,
                 &context.mesh,
             );
-            let output = self.context.outputs.pop_front();
-            let output = output.or_else(|| self.patterns.poll_output());
-            let output = output.or_else(|| self.disk.poll_output(&self.patterns, self.context.now));
-            if output.is_none() && self.advance_edges() {
+            let output = self.base.context.outputs.pop_front();
+            let output = output.or_else(|| self.base.patterns.poll_output());
+            let output = output.or_else(|| {
+                self.base
+                    .disk
+                    .poll_output(&self.base.patterns, self.base.context.now)
+            });
+            if output.is_none() && self.edges.advance(&mut self.base) {
                 continue;
             }
             match output? {
                 Output::Inner(inner) => self.pass(inner),
                 output => {
-                    let Some(output) = self.divert(output) else {
+                    let Some(output) = self.edges.divert(&mut self.base, output) else {
                         continue;
                     };
                     if let Output::Grouped(messages) = &output {
-                        let Patterns { router, queues, .. } = &mut self.patterns;
+                        let Patterns { router, queues, .. } = &mut self.base.patterns;
                         match messages.first().and_then(|it| it.receipt) {
                             Some(receipt) if router.is_patient(receipt) => {
-                                queues.handle_patient(messages, self.context.now);
+                                queues.handle_patient(messages, self.base.context.now);
                             }
-                            _ => queues.handle_grouped(messages, self.context.now),
+                            _ => queues.handle_grouped(messages, self.base.context.now),
                         }
                     }
                     return Some(output);
@@ -52,11 +56,11 @@ impl Core {
             services,
             kept,
             ..
-        } = &mut self.patterns;
-        let (mesh, now) = (&self.context.mesh, self.context.now);
+        } = &mut self.base.patterns;
+        let (mesh, now) = (&self.base.context.mesh, self.base.context.now);
         match name_missing_replica(inner, mesh) {
             Inner::Began(peer) => {
-                self.rules.handle_session(peer);
+                self.base.rules.handle_session(peer);
                 self.begin_session(peer);
             }
             Inner::Published { client, id, .. } if client == NOBODY => {

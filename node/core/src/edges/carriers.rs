@@ -39,7 +39,7 @@ impl Carriers {
             .map(|it| it.epoch)
             .max_by_key(|it| it.number);
         // The hub may remember an earlier series of this node.
-        let new = || mix(context.core.mesh().me().0) ^ context.now.as_nanos() as u64;
+        let new = || mix(context.base.mesh().me().0) ^ context.now.as_nanos() as u64;
         Epoch {
             edge: last.map_or_else(new, |it| it.edge),
             number: last.map_or(0, |it| it.number.saturating_add(1)),
@@ -54,7 +54,7 @@ impl Carriers {
         epoch: Epoch,
         client: ClientId,
     ) -> Vec<ClientId> {
-        let (node, client) = (context.core.mesh().me().0, client.0);
+        let (node, client) = (context.base.mesh().me().0, client.0);
         let carriers = vec![Carrier {
             rule,
             epoch,
@@ -91,15 +91,15 @@ impl Carriers {
         };
         for former in series.filter(|it| it.epoch < newest.epoch) {
             let (node, client) = (Instance(former.node), ClientId(former.client));
-            if !context.core.patterns.router.fence(node, client) {
+            if !context.base.patterns.router.fence(node, client) {
                 continue;
             }
-            if node == context.core.mesh().me() {
+            if node == context.base.mesh().me() {
                 own.push(client);
             } else {
                 // That session must end, even if its node has missed the announcement.
                 let notice = Notice::Carriers(vec![newest.clone()]);
-                context.common.members.send(context.core, node, notice);
+                context.common.members.send(context.base, node, notice);
             }
         }
     }
@@ -107,7 +107,7 @@ impl Carriers {
     pub(super) fn send_all(&self, context: &mut Context<'_>, peer: Instance) {
         for carrier in self.all.keys() {
             let notice = Notice::Carriers(vec![carrier.clone()]);
-            context.common.members.send(context.core, peer, notice);
+            context.common.members.send(context.base, peer, notice);
         }
     }
 
@@ -118,11 +118,11 @@ impl Carriers {
         self.next_renewal = context.now + RENEW_EVERY;
         self.all.retain(|carrier, until| {
             let (node, client) = (Instance(carrier.node), ClientId(carrier.client));
-            if node == context.core.mesh().me() && context.common.owner_of(client).is_some() {
+            if node == context.base.mesh().me() && context.common.owner_of(client).is_some() {
                 *until = context.now + REMEMBERED;
                 context.broadcast(&Notice::Carriers(vec![carrier.clone()]));
             } else if *until <= context.now {
-                context.core.patterns.router.unfence(node, client);
+                context.base.patterns.router.unfence(node, client);
             }
             context.now < *until
         });

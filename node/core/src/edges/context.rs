@@ -1,4 +1,4 @@
-//! What all parts of hubs and edges work with: the core, their internal clients at it, the
+//! What all parts of hubs and edges work with: the base, their internal clients at it, the
 //! connections, and the other members.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -12,7 +12,8 @@ use super::members::Members;
 use super::pings::Pings;
 use super::steady::Steady;
 use super::{Broken, EdgeSettings};
-use crate::core::{ClientKind, ClientMessages, Core, Input};
+use crate::base::Base;
+use crate::clients::{ClientKind, ClientMessages, Segment};
 use crate::mesh::{ClientId, Time};
 use crate::names::Prefixes;
 use crate::output::Output;
@@ -89,9 +90,9 @@ impl Common {
     }
 }
 
-/// Meanwhile, the core lacks its `edges`, and treats all inputs as in any mesh.
+/// The state that a hub or an edge borrows for one call.
 pub(super) struct Context<'a> {
-    pub(super) core: &'a mut Core,
+    pub(super) base: &'a mut Base,
     pub(super) common: &'a mut Common,
     pub(super) now: Time,
 }
@@ -106,7 +107,7 @@ pub(super) struct Owner {
 impl Context<'_> {
     /// The clock that stamps the values of this mesh.
     pub(super) fn clock(&self) -> u64 {
-        self.core
+        self.base
             .kept()
             .clock_start()
             .saturating_add(self.now.as_nanos() as u64)
@@ -128,7 +129,7 @@ impl Context<'_> {
     }
 
     pub(super) fn output(&mut self, output: Output) {
-        self.core.context.outputs.push_back(output);
+        self.base.context.outputs.push_back(output);
     }
 
     pub(super) fn write(&mut self, connection: ClientId, packet: &Packet) {
@@ -147,12 +148,12 @@ impl Context<'_> {
     }
 
     pub(super) fn broadcast(&mut self, notice: &Notice) {
-        self.common.members.broadcast(self.core, notice);
+        self.common.members.broadcast(self.base, notice);
     }
 
     /// Tells the subscribers of these topics at all members that messages are missing.
     pub(super) fn report_gap(&mut self, topics: &Prefixes, source: ClientId) {
-        self.core
+        self.base
             .patterns
             .router
             .report_gap(topics, source, self.now);
@@ -168,31 +169,39 @@ impl Context<'_> {
             }
         };
         self.common.owners.insert(client, owner.session);
-        self.input(Input::ClientAllowed(client, owner.rule.clone()));
-        self.input(Input::ClientOpened(client, kind));
+        self.enter().restrict(client, owner.rule.clone());
+        self.enter().open(client, kind);
         client
     }
 
     pub(super) fn close(&mut self, client: ClientId) {
         self.common.owners.remove(&client);
-        self.input(Input::ClientClosed(client));
+        self.enter().close(client);
     }
 
-    pub(super) fn input(&mut self, input: Input<'_>) {
-        self.core.handle(input, self.now);
+    /// The base, ready for an input. The clock of the values may have stepped since the last input.
+    pub(super) fn enter(&mut self) -> &mut Base {
+        self.base.share_clock(self.now);
+        self.base
+    }
+
+    /// The next messages for an internal client.
+    pub(super) fn take_segment(&mut self, client: ClientId) -> Option<Segment> {
+        let segment = self.enter().take_segment(client);
+        segment.or_else(|| self.base.take_last_segment(client, || false))
     }
 
     /// An internal client sends messages.
     pub(super) fn send(&mut self, client: ClientId, chunk: &Bytes, spans: &[Span]) {
         let identity = b"$zmesh.uplink";
-        self.input(Input::ClientSent(
+        self.enter().handle_sent(
             client,
-            ClientMessages {
+            &ClientMessages {
                 identity,
                 chunk,
                 spans,
             },
-        ));
+        );
     }
 
     /// It sends these frames, and then those of a body.
@@ -214,7 +223,7 @@ impl Context<'_> {
     /// Passes on all messages that wait for an internal DEALER socket.
     pub(super) fn read(&mut self, client: ClientId, mut each: impl FnMut(&Parts<'_>)) {
         let mut all = Vec::new();
-        while let Some(segment) = self.core.take_segment(client, self.now) {
+        while let Some(segment) = self.take_segment(client) {
             all.extend_from_slice(segment.bytes());
         }
         let chunk = Bytes::from(all);

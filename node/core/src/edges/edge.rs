@@ -73,7 +73,7 @@ const MEMBERS_DIFFER: &str = "a member of this mesh has no uplink, or another lo
 
 /// Invariant: the sessions use the uplink of the holder that the `facts` name.
 #[derive(Debug, Default)]
-pub(super) struct Edge {
+pub(crate) struct Edge {
     name: String,
     rules: EdgeRules,
     facts: Facts,
@@ -109,7 +109,7 @@ impl Edge {
         self.rules.knows_hub()
     }
 
-    pub(super) fn knows_demand(&self) -> bool {
+    pub(crate) fn knows_demand(&self) -> bool {
         self.messages.is_settled()
     }
 
@@ -121,7 +121,7 @@ impl Edge {
         }
     }
 
-    pub(super) fn proxies(&self) -> &Proxies {
+    pub(crate) fn proxies(&self) -> &Proxies {
         &self.proxies
     }
 
@@ -134,7 +134,7 @@ impl Edge {
     }
 
     pub(super) fn connect(&mut self, context: &mut Context<'_>, client: ClientId) {
-        if !self.facts.agree(context.core.mesh()) {
+        if !self.facts.agree(context.base.mesh()) {
             self.unused = Some(client);
             return;
         }
@@ -162,7 +162,7 @@ impl Edge {
             self.requests.note_heard(context.now);
         }
         let is_session = matches!(packet, Packet::Session(..));
-        self.is_founder |= matches!(packet, Packet::Welcome(_)) && self.is_blank(context.core);
+        self.is_founder |= matches!(packet, Packet::Welcome(_)) && self.is_blank(context.base);
         // Sessions follow the report, so their answers confirm it.
         self.is_founder &= !is_session;
         let uplink = self.moving.find(client).unwrap_or(&mut self.uplink);
@@ -188,13 +188,13 @@ impl Edge {
 
     fn share_uplink(&mut self, context: &mut Context<'_>) {
         if self.facts.share(context, self.uplink_fact()) {
-            self.follow_holder(context, Some(context.core.mesh().me()));
+            self.follow_holder(context, Some(context.base.mesh().me()));
         }
     }
 
     /// Chooses the holder. The way through the `renewed` node may have lost something.
     fn follow_holder(&mut self, context: &mut Context<'_>, renewed: Option<Instance>) {
-        let holder = self.facts.holder(context.core.mesh());
+        let holder = self.facts.holder(context.base.mesh());
         let node = holder.map(|it| it.0);
         if node == self.sessions.holder() && (node != renewed || node.is_none()) {
             return;
@@ -237,14 +237,14 @@ impl Edge {
                 let clock = self.clock.notice();
                 let facts = self
                     .facts
-                    .of(context.core.mesh().me())
+                    .of(context.base.mesh().me())
                     .cloned()
                     .map(Notice::Fact);
                 for notice in [clock, self.waits.notice(context.now)]
                     .into_iter()
                     .chain(facts)
                 {
-                    context.common.members.send(context.core, peer, notice);
+                    context.common.members.send(context.base, peer, notice);
                 }
             }
             Notice::ToHub(number, step) => {
@@ -281,8 +281,8 @@ impl Edge {
     }
 
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
-        context.core.patterns.queues.note_time(context.now);
-        self.review.is_needed |= self.facts.handle_tick(context.core);
+        context.base.patterns.queues.note_time(context.now);
+        self.review.is_needed |= self.facts.handle_tick(context.base);
         self.messages
             .review(context, &mut self.facts, self.rules.local());
         self.follow_holder(context, None);
@@ -302,12 +302,12 @@ impl Edge {
                 .handle_tick(context, &mut self.sessions, &mut self.rules, &self.clock);
         self.requests
             .review(context, &mut self.facts, &self.sessions, self.rules.local());
-        let backlog = self.own_backlog(context.core);
+        let backlog = self.own_backlog(context.base);
         self.facts.share(context, Fact::Backlog(backlog));
-        let total: Backlog = self.facts.backlog(context.core.mesh());
+        let total: Backlog = self.facts.backlog(context.base.mesh());
         let aliases = self
             .facts
-            .names(context.core.mesh())
+            .names(context.base.mesh())
             .filter(|it| **it != self.name);
         let aliases = aliases.take(MAX_ALIASES).cloned().collect();
         self.uplink.report_aliases(context, aliases);
@@ -331,7 +331,7 @@ impl Edge {
         if self.review.is_due(context.now) {
             self.review_now(context);
         }
-        if !std::mem::take(&mut self.is_due) && !self.keeper.is_due(context.core) {
+        if !std::mem::take(&mut self.is_due) && !self.keeper.is_due(context.base) {
             return false;
         }
         context.common.hub_start = self.clock.start(context);
@@ -361,7 +361,7 @@ impl Edge {
     fn review_now(&mut self, context: &mut Context<'_>) {
         let (local, mut count) = (self.rules.local(), 0);
         let own = context
-            .core
+            .base
             .router()
             .subscriptions_of_programs()
             .inspect(|_| count += 1);

@@ -34,7 +34,7 @@ use super::context::{Context, Owner, SessionId};
 use super::pings::Pings;
 use super::terms::HubRules;
 use super::{Broken, MAX_ALIASES, RESUMABLE, Review};
-use crate::core::Input;
+use crate::base::Input;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::wire::edges::{Kind, Notice, Packet, Step};
@@ -58,7 +58,7 @@ const OWN_MEMBER: &str = "this node is a member of its own hub: remove its uplin
 /// Invariant: a connection lists exactly the sessions that are attached to it, and they have its
 /// rule.
 #[derive(Debug, Default)]
-pub(super) struct Hub {
+pub(crate) struct Hub {
     connections: BTreeMap<ClientId, Connection>,
     sessions: BTreeMap<SessionId, Session>,
     due: BTreeSet<SessionId>,
@@ -80,7 +80,7 @@ pub(super) struct Hub {
 }
 
 impl Hub {
-    pub(super) fn roster(&self) -> &Roster {
+    pub(crate) fn roster(&self) -> &Roster {
         &self.roster
     }
 
@@ -158,7 +158,7 @@ impl Hub {
 
     pub(super) fn connect(&mut self, context: &mut Context<'_>, client: ClientId) {
         self.restore_edges(context);
-        let rule = context.core.clients.rights_mut().rule_of(client).cloned();
+        let rule = context.base.clients.rights_mut().rule_of(client).cloned();
         let connection = Connection::new(rule, context.now);
         self.connections.insert(client, connection);
         self.follow_rules(context);
@@ -228,7 +228,7 @@ impl Hub {
                 }
             }
             // Its messages would circle for ever.
-            (Packet::Session(node, ..), Some(_)) if context.core.mesh().is_live(Instance(node)) => {
+            (Packet::Session(node, ..), Some(_)) if context.base.mesh().is_live(Instance(node)) => {
                 context.write(client, &Packet::Refused(OWN_MEMBER.into()));
             }
             (Packet::Session(node, number, step), Some(_)) => {
@@ -278,7 +278,7 @@ impl Hub {
             owner.session,
         );
         // The members resend what this node has missed, and the edge may have got that elsewhere.
-        let is_behind = context.core.mesh().was_paused();
+        let is_behind = context.base.mesh().was_paused();
         let epoch = match kind {
             Kind::Topics(_) if is_behind || context.now < connection.next_topics => {
                 return Err(Broken);
@@ -401,9 +401,9 @@ impl Hub {
             return false;
         }
         self.check_moves(context.now);
-        let version = context.core.router().interest_version();
+        let version = context.base.router().interest_version();
         self.review.is_needed |= std::mem::replace(&mut self.version, version) != version;
-        self.review.is_needed |= !self.due.is_empty() && self.subscribers.is_outdated(context.core);
+        self.review.is_needed |= !self.due.is_empty() && self.subscribers.is_outdated(context.base);
         if self.review.is_due(context.now) {
             self.review_demand(context);
         }
@@ -423,7 +423,7 @@ impl Hub {
         if self
             .sessions
             .get(&id)
-            .is_some_and(|it| it.is_over(context.core))
+            .is_some_and(|it| it.is_over(context.base))
         {
             self.end(context, id);
         }
@@ -440,7 +440,7 @@ impl Hub {
         self.carriers.handle_tick(context);
         self.watch_waits(context);
         self.published.handle_tick(context);
-        self.subscribers.handle_tick(context.core);
+        self.subscribers.handle_tick(context.base);
         self.follow_rules(context);
         let silent = self.connections.iter().filter(|it| it.1.is_silent(now));
         silent.for_each(|it| context.output(Output::CloseClient(*it.0)));
@@ -466,7 +466,7 @@ impl Hub {
     }
 
     fn follow_rules(&mut self, context: &mut Context<'_>) {
-        let rules = (!self.connections.is_empty()).then(|| HubRules::of(context.core));
+        let rules = (!self.connections.is_empty()).then(|| HubRules::of(context.base));
         // Terms also make an edge measure the clock, by which its deadlines count.
         let since = context.common.steady.since();
         let has_stepped =

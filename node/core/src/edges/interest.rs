@@ -9,7 +9,7 @@ use zmesh_zmtp::frames::frames;
 use super::Broken;
 use super::context::{Context, Owner};
 use super::stream::Stream;
-use crate::core::{ClientKind, Input};
+use crate::clients::ClientKind;
 use crate::mesh::{ClientId, Coverage};
 use crate::names::{Prefixes, is_reserved};
 use crate::wire::edges::Frame;
@@ -91,7 +91,7 @@ impl Subscriber {
         for topic in [&b"$zmesh.ready"[..], b"$zmesh.dropped"] {
             // Without room for these, its other subscriptions fail, too.
             let _ = context
-                .core
+                .base
                 .patterns
                 .router
                 .handle_subscribe(client, topic, context.now);
@@ -125,7 +125,7 @@ impl Subscriber {
         {
             return Err(Broken);
         }
-        let subscribe = |prefix: &Bytes| context.core.subscribe(self.client, prefix, context.now);
+        let subscribe = |prefix: &Bytes| context.enter().subscribe(self.client, prefix);
         added.iter().try_for_each(subscribe).map_err(|_| Broken)
     }
 
@@ -140,7 +140,7 @@ impl Subscriber {
         while length < bytes
             && self.placed.front().is_none_or(|it| it.0 > self.taken)
             && let Some(segment) = context
-                .core
+                .base
                 .patterns
                 .router
                 .take_segment(self.client, context.now)
@@ -165,18 +165,18 @@ impl Subscriber {
     }
 
     fn place_answers(&mut self, context: &mut Context<'_>) {
-        if self.removed.is_some() && !context.core.router().is_ready(self.client) {
+        if self.removed.is_some() && !context.base.router().is_ready(self.client) {
             return;
         }
         if let Some(removed) = self.removed.take() {
             removed
                 .iter()
-                .for_each(|it| context.input(Input::Unsubscribe(self.client, it)));
-            let is_complete = context.core.mesh().coverage() == Coverage::Complete;
+                .for_each(|it| context.enter().unsubscribe(self.client, it));
+            let is_complete = context.base.mesh().coverage() == Coverage::Complete;
             self.unplaced.insert(0, Frame::Subscribed(is_complete));
         }
         if !self.unplaced.is_empty() {
-            let after = self.taken + context.core.router().client_waiting(self.client).messages;
+            let after = self.taken + context.base.router().client_waiting(self.client).messages;
             self.placed
                 .extend(self.unplaced.drain(..).map(|it| (after, it)));
         }

@@ -5,7 +5,7 @@ use std::mem::discriminant;
 
 use bytes::Bytes;
 
-use crate::core::Core;
+use crate::base::Base;
 use crate::mesh::Instance;
 use crate::names::Prefixes;
 use crate::output::Output;
@@ -24,7 +24,7 @@ const MAX_CARRIERS: usize = 256;
 pub(super) struct Members(BTreeMap<Instance, VecDeque<Notice>>);
 
 impl Members {
-    pub(super) fn send(&mut self, core: &mut Core, to: Instance, mut notice: Notice) {
+    pub(super) fn send(&mut self, base: &mut Base, to: Instance, mut notice: Notice) {
         let waiting = self.0.entry(to).or_default();
         match &mut notice {
             Notice::Fact(new) => {
@@ -53,20 +53,20 @@ impl Members {
             _ => {}
         }
         waiting.push_back(notice);
-        core.context.outputs.push_back(Output::Link(to));
+        base.context.outputs.push_back(Output::Link(to));
     }
 
-    pub(super) fn broadcast(&mut self, core: &mut Core, notice: &Notice) {
-        let mut peers = BTreeSet::from_iter(core.mesh().live().iter().copied());
+    pub(super) fn broadcast(&mut self, base: &mut Base, notice: &Notice) {
+        let mut peers = BTreeSet::from_iter(base.mesh().live().iter().copied());
         // A node that is reported dead may return within its session, and gets messages first.
         if matches!(
             notice,
             Notice::Gap(_) | Notice::Fact(_) | Notice::Carriers(_) | Notice::Subscribers(_)
         ) {
-            peers.extend(core.router().member_instances());
+            peers.extend(base.router().member_instances());
         }
         for peer in peers {
-            self.send(core, peer, notice.clone());
+            self.send(base, peer, notice.clone());
         }
     }
 
@@ -75,9 +75,9 @@ impl Members {
     }
 
     /// Forgets the members that have gone.
-    pub(super) fn handle_tick(&mut self, core: &Core) {
+    pub(super) fn handle_tick(&mut self, base: &Base) {
         self.0.retain(|peer, waiting| {
-            !waiting.is_empty() && (core.mesh().is_live(*peer) || core.router().has_member(*peer))
+            !waiting.is_empty() && (base.mesh().is_live(*peer) || base.router().has_member(*peer))
         });
     }
 }

@@ -221,11 +221,11 @@ impl Request {
         deadline: Option<Deadline>,
     ) {
         let Self { id, service, body } = self;
-        let (usual, most) = context.core.services().deadlines(&service);
+        let (usual, most) = context.base.services().deadlines(&service);
         let left = deadline
             .map(|it| Time::from_millis(it.left_ms.into()).saturating_sub(context.since(it.sent)));
         // Version 1 tells no deadline, but this node knows for how long it has not read.
-        let pause = context.core.mesh().pause().filter(|_| !stream.speaks(2));
+        let pause = context.base.mesh().pause().filter(|_| !stream.speaks(2));
         let is_outdated =
             pause.is_some_and(|it| it.length >= usual && context.now < it.resumed_at + 10 * GRACE);
         if is_outdated || left.is_some_and(|it| it < MIN_DEADLINE) {

@@ -1,6 +1,6 @@
 //! For how long the clock of a hub's node has not stepped. Edges need that to date their writes.
 
-use crate::core::Core;
+use crate::base::Base;
 use crate::mesh::Time;
 
 /// The readings of other nodes move the clock by fewer nanoseconds.
@@ -19,9 +19,9 @@ pub(super) struct Steady {
 }
 
 impl Steady {
-    pub(super) fn watch(&mut self, core: &Core, now: Time) {
-        let start = core.kept().clock_start();
-        if start.abs_diff(self.start) > JITTER || core.is_restoring() {
+    pub(super) fn watch(&mut self, base: &Base, now: Time) {
+        let start = base.kept().clock_start();
+        if start.abs_diff(self.start) > JITTER || base.disk.is_restoring() {
             let stamp = start.saturating_add(now.as_nanos() as u64);
             self.since = now + Time::from_nanos(GRID - stamp % GRID);
         }

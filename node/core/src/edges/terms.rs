@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use zmesh_zmtp::frames::FrameLimits;
 
-use crate::core::Core;
+use crate::base::Base;
 use crate::names::Prefixes;
 use crate::settings::{ClientRule, Right, TopicOrder, TopicRule};
 use crate::wire::edges::{HubRule, Terms};
@@ -56,7 +56,7 @@ impl HubRules {
         Self { all, keeping }
     }
 
-    pub(super) fn of(hub: &Core) -> Self {
+    pub(super) fn of(hub: &Base) -> Self {
         let protected = hub.rules.protected();
         let convert = |rule: &TopicRule| HubRule {
             prefix: rule.prefix.clone(),

@@ -144,7 +144,7 @@ impl Topics {
         self.is_new &= !wanted.is_empty();
         while stream.has_frame()
             && !self.moving.has_passed
-            && context.core.may_read(client)
+            && context.base.may_read(client)
             && let Some(frame) = stream.take_part()?
         {
             has_changed |= matches!(frame, Frame::Subscribe { .. } | Frame::Subscribed(_));

@@ -106,7 +106,7 @@ impl Drain {
         self.senders.follow(core, connections, now);
         let do_all_stop = !core.mesh().live().is_empty() && !core.mesh().has_successor();
         if do_all_stop && !std::mem::replace(&mut self.senders.are_all_stopped, true) {
-            core.patterns.router.refuse_values();
+            core.base.patterns.router.refuse_values();
             return Some(Act::StopAllSenders);
         }
         if let Some(pause) = self.pause {
@@ -127,7 +127,7 @@ impl Drain {
         match act {
             Act::MarkSent => {
                 core.mark_sent(now);
-                core.patterns.queues.hurry(LastTasks::Marked, now);
+                core.base.patterns.queues.hurry(LastTasks::Marked, now);
             }
             Act::AnnounceHandOff => (self.awaited, self.has_announced) = (others, true),
             Act::CloseCallers => self.requests_until = now,
@@ -136,7 +136,7 @@ impl Drain {
             }
             Act::PauseWorkers => self.pause = Some(Pause::AllSince(now)),
             Act::CloseSenders => {
-                core.patterns.queues.hurry(LastTasks::OfSenders, now);
+                core.base.patterns.queues.hurry(LastTasks::OfSenders, now);
                 (self.senders.are_all_closing, self.senders.were_closing) = (true, true)
             }
             Act::RetireWorkers => core.handle(Input::Retiring, now),

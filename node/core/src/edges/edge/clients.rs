@@ -6,8 +6,9 @@ use zmesh_zmtp::frames::{Span, message};
 use zmesh_zmtp::parts::Parts;
 
 use super::Edge;
+use crate::base::Input;
+use crate::clients::{ClientKind, ClientMessages, Segment};
 use crate::command::{Command, DURABLE, is_about_requests, is_publish};
-use crate::core::{ClientKind, ClientMessages, Input, Segment};
 use crate::edges::context::{Context, fits};
 use crate::mesh::{ClientId, Time};
 use crate::names::{Prefixes, groups, is_reserved};
@@ -39,7 +40,7 @@ impl Edge {
                 if !self.rules.local().covers(queue) =>
             {
                 // To the patterns, it is a client that gets nothing.
-                context.input(Input::ClientOpened(*client, ClientKind::Subscriber));
+                context.enter().open(*client, ClientKind::Subscriber);
                 self.proxies.worker(*client, Kind::Puller(queue.clone()));
             }
             Input::ClientRetired(client) if self.proxies.has_worker(*client) => {
@@ -88,7 +89,7 @@ impl Edge {
         client: ClientId,
         messages: &ClientMessages<'_>,
     ) -> bool {
-        let kind = match context.core.clients.kind_of(client) {
+        let kind = match context.base.clients.kind_of(client) {
             Some(ClientKind::Dealer) => Kind::Dealer,
             Some(ClientKind::Req) => Kind::Req,
             _ => return false,
@@ -98,14 +99,14 @@ impl Edge {
             first if is_publish(first) => true,
             // A join in the same read must see it.
             b"$zmesh.notices" => {
-                context.core.clients.note_notices_at_edge(client);
+                context.base.clients.note_notices_at_edge(client);
                 true
             }
             b"$zmesh.sync" => !self
                 .proxies
                 .pass_barrier(&mut self.sessions, client, chunk, span),
             b"$zmesh.serve" | b"$zmesh.unserve" => {
-                self.review.is_needed |= !context.core.services().serves(client);
+                self.review.is_needed |= !context.base.services().serves(client);
                 true
             }
             first if is_about_requests(first) => {
@@ -114,13 +115,13 @@ impl Edge {
             _ => !self.take_command(context, client, chunk, span),
         });
         self.is_due |= self.proxies.has_due();
-        context.input(Input::ClientSent(
+        context.enter().handle_sent(
             client,
-            ClientMessages {
+            &ClientMessages {
                 spans: &spans,
                 ..*messages
             },
-        ));
+        );
         true
     }
 
@@ -133,12 +134,12 @@ impl Edge {
         chunk: &Bytes,
         span: &Span,
     ) -> bool {
-        let Some(prefix) = context.core.services().permitted_get(client, chunk, span) else {
+        let Some(prefix) = context.base.services().permitted_get(client, chunk, span) else {
             return false;
         };
         let shared = Prefixes::from_iter([prefix.clone()]).and(self.rules.hub().keeping());
         let is_kept = |it: &Bytes| {
-            self.keeper.keeps(it, &self.sessions) && context.core.kept().stats().evicted == 0
+            self.keeper.keeps(it, &self.sessions) && context.base.kept().stats().evicted == 0
         };
         let is_here = match self.rules.knows_hub() {
             true => shared
@@ -152,7 +153,7 @@ impl Edge {
                 .proxies
                 .add_get(client, kind.clone(), message.clone(), context.now)
         {
-            context.core.patterns.services.fail_get(
+            context.base.patterns.services.fail_get(
                 client,
                 &message,
                 "too many gets wait for the hub: ask later",
@@ -191,7 +192,7 @@ impl Edge {
         let Ok(command) = Command::parse(&Parts::of(chunk, span)) else {
             return false;
         };
-        let (core, local) = (&mut *context.core, self.rules.local());
+        let (base, local) = (&mut *context.base, self.rules.local());
         let is_local = |name: &[u8]| local.covers(groups::parts(name).map_or(name, |it| it.1));
         let has_proxy = self.proxies.has_worker(client);
         let (stays, may_be_local) = match &command {
@@ -206,11 +207,11 @@ impl Edge {
             | Command::Reject { id, .. } => {
                 // After a reconnect, only the owner knows a task. The hub cannot check a local
                 // rule.
-                let is_restricted = core.clients.rights_mut().scope_of(client).is_some();
+                let is_restricted = base.clients.rights_mut().scope_of(client).is_some();
                 let is_known =
-                    core.queues().queue_of(client, id).is_some() || TaskId::parse(id).is_none();
+                    base.queues().queue_of(client, id).is_some() || TaskId::parse(id).is_none();
                 (
-                    is_known || !has_proxy && (is_restricted || core.queues().works(client)),
+                    is_known || !has_proxy && (is_restricted || base.queues().works(client)),
                     !self.proxies.works(client) && !local.is_empty(),
                 )
             }
@@ -219,14 +220,14 @@ impl Edge {
         if stays {
             return false;
         }
-        if core.clients.rights_mut().permits(
-            &mut core.context,
-            &mut core.patterns,
+        if base.clients.rights_mut().permits(
+            &mut base.context,
+            &mut base.patterns,
             client,
             &Address::NONE,
             &command,
         ) {
-            if matches!(command, Command::Join { .. }) && core.clients.wants_continuity(client) {
+            if matches!(command, Command::Join { .. }) && base.clients.wants_continuity(client) {
                 let proxy = self.proxies.worker(client, Kind::Dealer);
                 proxy.note_notices(&mut self.sessions);
             }
@@ -302,7 +303,7 @@ impl Edge {
         client: ClientId,
         prefix: &[u8],
     ) {
-        let router = &mut context.core.patterns.router;
+        let router = &mut context.base.patterns.router;
         if is_reserved(prefix)
             || self.rules.local().covers(prefix)
             || router.subscribes(client, prefix)
@@ -321,12 +322,12 @@ impl Edge {
 
     /// Lets those subscriptions become ready whose topics and values come from the hub.
     pub(super) fn release_subscriptions(&mut self, context: &mut Context<'_>) {
-        if self.withheld.is_empty() && !context.core.router().has_waiting_watchers() {
+        if self.withheld.is_empty() && !context.base.router().has_waiting_watchers() {
             return;
         }
         let ((topics, values), rules) =
-            (self.facts.confirmed(context.core.mesh()), self.rules.hub());
-        context.core.patterns.router.hold_snapshots(|prefix| {
+            (self.facts.confirmed(context.base.mesh()), self.rules.hub());
+        context.base.patterns.router.hold_snapshots(|prefix| {
             let kept = Prefixes::from_iter([Bytes::copy_from_slice(prefix)]).and(rules.keeping());
             let is_here = |it: &Bytes| values.covers(it) || self.rules.local().covers(it);
             let allowed = self.sessions.terms().map(|it| it.allowed(Right::Subscribe));
@@ -349,7 +350,7 @@ impl Edge {
                     });
             if !waits {
                 context
-                    .core
+                    .base
                     .patterns
                     .router
                     .release_ready(*client, prefix, context.now);

@@ -101,7 +101,7 @@ impl HubClock {
 
     /// How far it is ahead of the edge's clock.
     pub(super) fn offset(&self, context: &Context<'_>) -> Option<i64> {
-        let start = Saturating(context.core.kept().clock_start().into());
+        let start = Saturating(context.base.kept().clock_start().into());
         Some((self.own(context)?.0.start - start).0 as i64)
     }
 
@@ -122,7 +122,7 @@ impl HubClock {
     pub(super) fn next_moment(&mut self, context: &Context<'_>, stored_offset: i64) -> Moment {
         self.last_write = nanos(context.now).max(self.last_write + Saturating(1));
         let (uptime, own) = (self.last_write, self.own(context));
-        let at_edge = uptime + Saturating(context.core.kept().clock_start().into());
+        let at_edge = uptime + Saturating(context.base.kept().clock_start().into());
         let guess = at_edge + Saturating(stored_offset.into());
         Moment {
             uptime: stamp_of(uptime),
@@ -190,7 +190,7 @@ impl HubClock {
     }
 
     fn set(&mut self, context: &mut Context<'_>, start: Nanos, since: Nanos, at: Nanos) {
-        let node = context.core.mesh().me().0;
+        let node = context.base.mesh().me().0;
         self.measured = Some((Era { node, start, since }, at));
         self.version += 1;
         context.broadcast(&self.notice());
@@ -208,7 +208,7 @@ impl HubClock {
     ) -> Option<(Era, Nanos)> {
         let (mut era, at) = measured?;
         let lead = self.uptimes.lead_of(context, era.node)?;
-        (era.node, era.start) = (context.core.mesh().me().0, era.start + lead);
+        (era.node, era.start) = (context.base.mesh().me().0, era.start + lead);
         Some((era, at - lead))
     }
 }

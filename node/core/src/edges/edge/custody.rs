@@ -1,7 +1,7 @@
 //! Tells the hub if this edge has begun without data, has a full outbox, or ends without a backlog.
 
 use super::Edge;
-use crate::core::Core;
+use crate::base::Base;
 use crate::edges::context::Context;
 use crate::mesh::Coverage;
 use crate::names::MESSAGES_OUTBOX;
@@ -10,27 +10,27 @@ use crate::wire::edges::{Backlog, Profile};
 
 impl Edge {
     /// Whether neither a node nor a disk remembers a hub.
-    pub(super) fn is_blank(&self, core: &Core) -> bool {
-        let is_whole = core.mesh().live().is_empty()
-            && core.mesh().coverage() == Coverage::Complete
-            && !core.is_restoring();
+    pub(super) fn is_blank(&self, base: &Base) -> bool {
+        let is_whole = base.mesh().live().is_empty()
+            && base.mesh().coverage() == Coverage::Complete
+            && !base.disk.is_restoring();
         // Among several nodes, the stored profile can arrive after the hub's answer.
         !self.knows_hub()
-            && Profile::load(core).is_none()
-            && (is_whole || !core.absences().has_restored_disk())
+            && Profile::load(base).is_none()
+            && (is_whole || !base.absences.has_restored_disk())
     }
 
     /// With a disk, the custody stays open: the edge may restart offline and ack more.
     pub(super) fn report_custody(&mut self, context: &mut Context<'_>) {
-        let core = &*context.core;
+        let base = &*context.base;
         let ends_empty = context.common.is_leaving
-            && !core.mesh().knows_disks()
-            && self.own_backlog(core) == Backlog::default()
-            && core.queues().waiting_in(MESSAGES_OUTBOX) == 0;
+            && !base.mesh().knows_disks()
+            && self.own_backlog(base) == Backlog::default()
+            && base.queues().waiting_in(MESSAGES_OUTBOX) == 0;
         let custody = Custody {
             is_open: !ends_empty,
-            founder: self.is_founder.then_some(core.mesh().me().0),
-            is_outbox_full: core.router().overflow().0,
+            founder: self.is_founder.then_some(base.mesh().me().0),
+            is_outbox_full: base.router().overflow().0,
         };
         self.uplink.report_custody(context, custody);
     }

@@ -46,7 +46,7 @@ impl Due {
     }
 
     pub(super) fn publish(self, context: &mut Context<'_>, publisher: ClientId) {
-        let (router, chunk) = (&mut context.core.patterns.router, Bytes::from(self.plain));
+        let (router, chunk) = (&mut context.base.patterns.router, Bytes::from(self.plain));
         if !chunk.is_empty() {
             let all = spans(&chunk, WIDEST).unwrap_or_default();
             router.publish_for_hub(publisher, &chunk, &all, context.now);

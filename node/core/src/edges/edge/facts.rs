@@ -5,7 +5,7 @@ use std::mem::discriminant;
 
 use bytes::Bytes;
 
-use crate::core::Core;
+use crate::base::Base;
 use crate::edges::context::Context;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::names::Prefixes;
@@ -37,7 +37,7 @@ impl Facts {
 
     /// Sets a fact of this node. Returns whether it is new.
     pub(super) fn share(&mut self, context: &mut Context<'_>, fact: Fact) -> bool {
-        let me = context.core.mesh().me();
+        let me = context.base.mesh().me();
         let is_new = self.of(me).all(|it| *it != fact);
         if is_new {
             context.broadcast(&Notice::Fact(fact.clone()));
@@ -47,13 +47,13 @@ impl Facts {
     }
 
     /// Returns whether the nodes have changed.
-    pub(super) fn handle_tick(&mut self, core: &Core) -> bool {
+    pub(super) fn handle_tick(&mut self, base: &Base) -> bool {
         let known = self.nodes.len();
         self.nodes
-            .retain(|it, _| core.mesh().is_live(*it) || core.router().has_member(*it));
-        let since = self.differing_since.unwrap_or(core.context.now);
-        self.differing_since = (!self.agree(core.mesh())).then_some(since);
-        let live = core.mesh().live().iter().copied().collect();
+            .retain(|it, _| base.mesh().is_live(*it) || base.router().has_member(*it));
+        let since = self.differing_since.unwrap_or(base.context.now);
+        self.differing_since = (!self.agree(base.mesh())).then_some(since);
+        let live = base.mesh().live().iter().copied().collect();
         std::mem::replace(&mut self.live, live) != self.live || self.nodes.len() < known
     }
 

@@ -54,10 +54,10 @@ impl Flushes {
         last_get: u64,
         writes: Option<&Writes>,
     ) -> Flushed {
-        let me = context.core.mesh().me();
+        let me = context.base.mesh().me();
         if self.flushed.up_to < last_get && !std::mem::replace(&mut self.is_asked, true) {
             let keeper = context
-                .core
+                .base
                 .mesh()
                 .live_owner_of(Partition::of_topic(VALUES_OUTBOX));
             match keeper == me {
@@ -65,7 +65,7 @@ impl Flushes {
                 false => context
                     .common
                     .members
-                    .send(context.core, keeper, Notice::Flush(last_get)),
+                    .send(context.base, keeper, Notice::Flush(last_get)),
             }
         }
         for (node, (number, end)) in std::mem::take(&mut self.questions) {
@@ -79,7 +79,7 @@ impl Flushes {
                 self.handle_answer(number, writes.has_deferred());
             } else {
                 let answer = Notice::Flushed(number, writes.has_deferred());
-                context.common.members.send(context.core, node, answer);
+                context.common.members.send(context.base, node, answer);
             }
         }
         self.flushed

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::{frames, message};
 
 use super::sessions::{Sessions, Slot};
+use crate::clients::Segment;
 use crate::command::MAX_CREDIT;
-use crate::core::Segment;
 use crate::wire::edges::Frame;
 use crate::wire::queues::TaskId;
 

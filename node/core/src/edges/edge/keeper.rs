@@ -13,7 +13,7 @@ use super::sessions::{Sessions, Slot};
 use super::values::EdgeValues;
 use super::write::OUTBOX;
 use super::writes::Writes;
-use crate::core::Core;
+use crate::base::Base;
 use crate::edges::context::Context;
 use crate::edges::terms::HubRules;
 use crate::mesh::Instance;
@@ -42,8 +42,8 @@ impl Keeper {
         self.slot
     }
 
-    pub(super) fn is_due(&self, core: &Core) -> bool {
-        self.values.as_ref().is_some_and(|it| it.has_stored(core))
+    pub(super) fn is_due(&self, base: &Base) -> bool {
+        self.values.as_ref().is_some_and(|it| it.has_stored(base))
     }
 
     pub(super) fn writes(&self) -> Option<&Writes> {
@@ -99,7 +99,7 @@ impl Keeper {
         rules: &mut EdgeRules,
     ) -> bool {
         let [new, old] = [&profile, &self.profile].map(|it| Some(it.as_ref()?.version()));
-        let is_better = new > old || new == old && is_keeper(context.core, from);
+        let is_better = new > old || new == old && is_keeper(context.base, from);
         if let Some(mut profile) = profile.filter(|_| is_better) {
             if !rules.knows_hub() {
                 rules.follow(context, &profile.topics);
@@ -121,9 +121,9 @@ impl Keeper {
 
     /// The first profile is stored at once, so that the disk has it before any value is acked.
     fn store(&self, context: &mut Context<'_>) {
-        let (mesh, queues) = (context.core.mesh(), context.core.queues());
+        let (mesh, queues) = (context.base.mesh(), context.base.queues());
         let may_store = match queues.waiting_in(&profile::QUEUE) {
-            0 => is_keeper(context.core, mesh.me()) && !context.core.is_restoring(),
+            0 => is_keeper(context.base, mesh.me()) && !context.base.disk.is_restoring(),
             _ => self.values.is_some() && queues.may_deliver(&profile::QUEUE),
         };
         if let Some(profile) = &self.profile
@@ -144,13 +144,13 @@ impl Keeper {
     ) -> bool {
         let has_changed = self.follow_role(context, sessions, rules)
             | self.watch(context, sessions, rules, clock);
-        if context.core.queues().waiting_in(&profile::QUEUE) != 1 {
+        if context.base.queues().waiting_in(&profile::QUEUE) != 1 {
             self.store(context);
         }
         if self
             .values
             .as_ref()
-            .is_some_and(|it| self.has_new_profile || it.is_outdated(context.core))
+            .is_some_and(|it| self.has_new_profile || it.is_outdated(context.base))
         {
             return self.stop(context, sessions);
         }
@@ -179,7 +179,7 @@ impl Keeper {
         let (Some(values), Some(profile)) = (&mut self.values, &mut self.profile) else {
             return has_changed;
         };
-        if let Some(confirmed) = values.take_confirmed(context.core) {
+        if let Some(confirmed) = values.take_confirmed(context.base) {
             profile.note_kept(confirmed, context.clock());
             (self.confirmed, has_changed) = (confirmed.clone(), true);
         }
@@ -240,25 +240,25 @@ impl Keeper {
         sessions: &mut Sessions,
         rules: &mut EdgeRules,
     ) -> bool {
-        let (me, mut has_changed) = (context.core.mesh().me(), false);
+        let (me, mut has_changed) = (context.base.mesh().me(), false);
         let is_new = self.profile.as_ref().is_none_or(|it| !it.has_contributed);
         if is_new
-            && let Some(stored) = Profile::load(context.core)
+            && let Some(stored) = Profile::load(context.base)
             && (stored.has_contributed || self.profile.is_none())
         {
             self.handle_profile(context, me, Some(stored), rules);
             has_changed = true;
         }
         // During a pause, another keeper may have published later values than those that wait here.
-        let may_be_behind = context.core.mesh().was_paused();
-        if !rules.knows_hub() || context.core.is_restoring() || may_be_behind {
+        let may_be_behind = context.base.mesh().was_paused();
+        if !rules.knows_hub() || context.base.disk.is_restoring() || may_be_behind {
             return self.stop(context, sessions) || has_changed;
         }
         let profile = self.profile.get_or_insert_with(|| Profile {
             topics: rules.hub().all().to_vec(),
             ..Profile::default()
         });
-        let queues = context.core.queues();
+        let queues = context.base.queues();
         if !queues.may_deliver(&OUTBOX) || is_new && !queues.may_deliver(&profile::QUEUE) {
             return self.stop(context, sessions) || has_changed;
         }
@@ -285,6 +285,6 @@ impl Keeper {
     }
 }
 
-fn is_keeper(core: &Core, node: Instance) -> bool {
-    core.mesh().owner_of(Partition::of_topic(VALUES_OUTBOX)) == Some(node)
+fn is_keeper(base: &Base, node: Instance) -> bool {
+    base.mesh().owner_of(Partition::of_topic(VALUES_OUTBOX)) == Some(node)
 }

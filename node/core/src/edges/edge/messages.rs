@@ -9,7 +9,7 @@ use super::facts::Facts;
 use super::record;
 use super::sessions::{Sessions, Slot};
 use super::write::first_frame;
-use crate::core::Core;
+use crate::base::Base;
 use crate::edges::Broken;
 use crate::edges::context::{Context, fits};
 use crate::edges::stream::Stream;
@@ -89,7 +89,7 @@ impl Messages {
         facts: &mut Facts,
         local: &Prefixes,
     ) {
-        let mesh = context.core.mesh();
+        let mesh = context.base.mesh();
         let owner = mesh.owner_of(Partition::of_topic(MESSAGES_OUTBOX));
         let is_owner = owner == Some(mesh.me());
         if self.demand.is_none() {
@@ -113,7 +113,7 @@ impl Messages {
         let stores = !self.is_hub_old;
         self.is_settled = !stores || self.demand.is_some();
         let prefixes = names.filter(|it| stores && !is_reserved(it));
-        let storing = context.core.patterns.router.storing();
+        let storing = context.base.patterns.router.storing();
         (storing.wanted, storing.local) = (prefixes.cloned().collect(), local.clone());
         storing.is_full = self.is_full;
         storing.refuses = context.common.settings.refuses_overflow;
@@ -126,7 +126,7 @@ impl Messages {
     }
 
     fn count_unstored(&self, context: &mut Context<'_>, online_since: Time) {
-        let router = &mut context.core.patterns.router;
+        let router = &mut context.base.patterns.router;
         let Some(demand) = &self.demand else {
             return;
         };
@@ -147,15 +147,15 @@ impl Messages {
 
     /// Returns whether a review is due.
     pub(super) fn advance(&mut self, context: &mut Context<'_>, sessions: &mut Sessions) -> bool {
-        let core = &*context.core;
-        let owner = core.mesh().owner_of(Partition::of_topic(MESSAGES_OUTBOX));
-        if owner != Some(core.mesh().me()) || core.is_restoring() {
+        let base = &*context.base;
+        let owner = base.mesh().owner_of(Partition::of_topic(MESSAGES_OUTBOX));
+        if owner != Some(base.mesh().me()) || base.disk.is_restoring() {
             sessions.close(self.slot);
             return false;
         }
-        let is_full = self.lacks_room(core);
+        let is_full = self.lacks_room(base);
         let mut has_changed = std::mem::replace(&mut self.is_full, is_full) != is_full;
-        if !self.is_loaded && self.load(context.core) {
+        if !self.is_loaded && self.load(context.base) {
             // The hub must await these receivers, too.
             sessions.close(self.slot);
             has_changed = true;
@@ -174,9 +174,9 @@ impl Messages {
     }
 
     /// Returns whether the disks have added to the demand.
-    fn load(&mut self, core: &mut Core) -> bool {
-        self.is_loaded = core.queues().may_deliver(&DEMAND);
-        let stored = record::all(core, &DEMAND).last();
+    fn load(&mut self, base: &mut Base) -> bool {
+        self.is_loaded = base.queues().may_deliver(&DEMAND);
+        let stored = record::all(base, &DEMAND).last();
         let stored = stored.and_then(|it| postcard::from_bytes::<BTreeSet<Bytes>>(&it).ok());
         let (unstored, names): (Vec<_>, Vec<_>) = stored
             .into_iter()
@@ -187,7 +187,7 @@ impl Messages {
                 .iter()
                 .map(|it| it.slice(UNSTORED.len()..))
                 .collect();
-            core.patterns
+            base.patterns
                 .router
                 .storing()
                 .unstored
@@ -199,13 +199,13 @@ impl Messages {
         new.count() > 0
     }
 
-    fn lacks_room(&self, core: &Core) -> bool {
+    fn lacks_room(&self, base: &Base) -> bool {
         let limit = if self.is_full { HAS_ROOM } else { FULL };
-        core.queues().usage_of(&OUTBOX) >= limit || core.disk.lacks_room()
+        base.queues().usage_of(&OUTBOX) >= limit || base.disk.lacks_room()
     }
 
     fn store(&mut self, context: &mut Context<'_>) {
-        let waiting = context.core.queues().waiting_in(&DEMAND);
+        let waiting = context.base.queues().waiting_in(&DEMAND);
         if let Some(demand) = self
             .demand
             .as_ref()
@@ -213,7 +213,7 @@ impl Messages {
             && self.is_loaded
             && (!self.is_stored || waiting != 1)
             && self.next_store <= context.now
-            && context.core.mesh().knows_disks()
+            && context.base.mesh().knows_disks()
         {
             let unstored = self
                 .unstored
@@ -266,17 +266,17 @@ impl Messages {
                 .iter()
                 .filter_map(|it| self.sent.remove(it))
                 .sum::<usize>();
-            let queues = &mut context.core.patterns.queues;
+            let queues = &mut context.base.patterns.queues;
             queues.end_in_outbox(&OUTBOX, &ids, refusal.as_deref(), context.now);
         }
-        if self.is_loaded && context.core.queues().may_deliver(&OUTBOX) {
+        if self.is_loaded && context.base.queues().may_deliver(&OUTBOX) {
             self.send(context, stream, terms);
         }
         Ok(has_changed)
     }
 
     fn send(&mut self, context: &mut Context<'_>, stream: &mut Stream, terms: &Terms) {
-        let (queues, mut too_large) = (&mut context.core.patterns.queues, Vec::new());
+        let (queues, mut too_large) = (&mut context.base.patterns.queues, Vec::new());
         if std::mem::replace(&mut self.moves, queues.moves_in(&OUTBOX)) != self.moves {
             self.after = 0;
         }
@@ -310,7 +310,7 @@ fn set_aside(context: &mut Context<'_>, gone: &[(&[u8], &[u8])], demand: &BTreeS
         // One may only be missing from the list.
         return;
     }
-    let queues = &mut context.core.patterns.queues;
+    let queues = &mut context.base.patterns.queues;
     let mut orphans: BTreeMap<&[u8], Vec<OutboxId>> = BTreeMap::new();
     for (_, _, task) in queues.outbox(&OUTBOX, 0).filter(|it| it.1) {
         let message = plain(&task.body);

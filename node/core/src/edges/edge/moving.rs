@@ -51,11 +51,11 @@ impl Moving {
 }
 
 impl Edge {
-    pub(in crate::edges) fn seeks_uplink(&self) -> bool {
+    pub(crate) fn seeks_uplink(&self) -> bool {
         self.uplink.is_leaving() && self.moving.next.is_none() && self.unused.is_none()
     }
 
-    pub(in crate::edges) fn is_last_uplink_up(&self) -> bool {
+    pub(crate) fn is_last_uplink_up(&self) -> bool {
         self.uplink.terms().is_some() && self.moving.next.is_none() && self.unused.is_none()
     }
 
@@ -102,9 +102,9 @@ impl Edge {
         }
         self.share_uplink(context);
         for (&node, &highest) in former.nodes() {
-            match node == context.core.mesh().me() {
+            match node == context.base.mesh().me() {
                 true => self.handle_former(highest),
-                false => (context.common.members).send(context.core, node, Notice::Former(highest)),
+                false => (context.common.members).send(context.base, node, Notice::Former(highest)),
             }
         }
         self.moving.formers.push(former);
@@ -123,6 +123,6 @@ impl Edge {
 
     fn repeat_uplink(&mut self, context: &mut Context<'_>) {
         context.broadcast(&Notice::Fact(self.uplink_fact()));
-        self.follow_holder(context, Some(context.core.mesh().me()));
+        self.follow_holder(context, Some(context.base.mesh().me()));
     }
 }

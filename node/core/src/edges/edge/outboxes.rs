@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 
 use super::sessions::{Sessions, Slot};
-use crate::core::Core;
+use crate::base::Base;
 use crate::edges::Broken;
 use crate::edges::context::{Context, fits};
 use crate::edges::stream::{PIECE_BYTES, Stream};
@@ -68,7 +68,7 @@ impl Outboxes {
         local: &Prefixes,
     ) {
         // The owner lists each queue with tasks again at its next check.
-        let advanced = context.core.patterns.queues.take_advanced();
+        let advanced = context.base.patterns.queues.take_advanced();
         if sessions.open(&mut self.slot, &Kind::Outboxes, context.now) {
             *self = Self {
                 slot: self.slot,
@@ -121,7 +121,7 @@ impl Outboxes {
             }
             for (queue, ids) in moved {
                 context
-                    .core
+                    .base
                     .patterns
                     .queues
                     .end_in_outbox(&queue, &ids, None, context.now);
@@ -140,7 +140,7 @@ impl Outboxes {
     ) -> Turn {
         let sent = context.hub_time();
         let (queues, window) = (
-            &mut context.core.patterns.queues,
+            &mut context.base.patterns.queues,
             self.windows.entry(queue.clone()).or_default(),
         );
         if !queues.may_deliver(queue) {
@@ -205,9 +205,9 @@ pub(super) fn is_outbox(queue: &[u8], local: &Prefixes) -> bool {
 }
 
 /// What waits in the outboxes that this node owns.
-pub(super) fn backlog(core: &Core, local: &Prefixes, terms: Option<&Terms>) -> Backlog {
+pub(super) fn backlog(base: &Base, local: &Prefixes, terms: Option<&Terms>) -> Backlog {
     let mut backlog = Backlog::default();
-    for (queue, waiting, dead) in core.queues().sizes() {
+    for (queue, waiting, dead) in base.queues().sizes() {
         if queue == MESSAGES_OUTBOX {
             backlog.refused += dead as u64;
         }

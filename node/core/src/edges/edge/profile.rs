@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use super::clock::STEP;
 use super::record;
-use crate::core::Core;
+use crate::base::Base;
 use crate::edges::context::Context;
 use crate::names::Prefixes;
 use crate::wire::edges::clocks::Era;
@@ -27,9 +27,9 @@ const MAX_ERAS: usize = 256;
 
 impl Profile {
     /// A node may have begun a new one before the older one has reached it.
-    pub(super) fn load(core: &Core) -> Option<Self> {
+    pub(super) fn load(base: &Base) -> Option<Self> {
         // A profile that ends before its eras has none.
-        record::all(core, &QUEUE)
+        record::all(base, &QUEUE)
             .map(|it| [it, vec![0]].concat())
             .filter_map(|it| postcard::from_bytes::<Self>(&it).ok())
             .max_by_key(Self::version)

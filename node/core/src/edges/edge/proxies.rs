@@ -9,7 +9,7 @@ use zmesh_zmtp::frames::Span;
 use super::flushes::Flushed;
 use super::proxy::Proxy;
 use super::sessions::{Sessions, Slot};
-use crate::core::{Input, Segment};
+use crate::clients::Segment;
 use crate::edges::context::Context;
 use crate::mesh::{ClientId, Time};
 use crate::wire::edges::{Frame, Kind};
@@ -30,7 +30,7 @@ type Key = (ClientId, u64);
 /// Invariant: `by_session` names the sessions of each proxy, and some that have ended since the
 /// last tick.
 #[derive(Debug, Default)]
-pub(in crate::edges) struct Proxies {
+pub(crate) struct Proxies {
     all: BTreeMap<Key, Proxy>,
     by_session: BTreeMap<u64, Key>,
     due: BTreeSet<Key>,
@@ -49,11 +49,11 @@ fn keys_of(client: ClientId) -> RangeInclusive<Key> {
 }
 
 impl Proxies {
-    pub(in crate::edges) fn works(&self, client: ClientId) -> bool {
+    pub(crate) fn works(&self, client: ClientId) -> bool {
         self.all.get(&(client, 0)).is_some_and(Proxy::reports_tasks)
     }
 
-    pub(in crate::edges) fn has_worker(&self, client: ClientId) -> bool {
+    pub(crate) fn has_worker(&self, client: ClientId) -> bool {
         self.all.contains_key(&(client, 0))
     }
 
@@ -244,7 +244,7 @@ impl Proxies {
             match slot.map(|it| sessions.stream(it)) {
                 Some(Some(stream)) => stream.send(&Frame::Delivered(written as u64)),
                 Some(None) => {}
-                None => context.input(Input::TasksWritten(client, written)),
+                None => context.enter().handle_written(client, written),
             }
         }
     }

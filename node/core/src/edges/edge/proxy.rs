@@ -7,8 +7,8 @@ use bytes::Bytes;
 use super::flushes::Flushed;
 use super::formers::Formers;
 use super::sessions::{Sessions, Slot};
+use crate::clients::Segment;
 use crate::command::MAX_CREDIT;
-use crate::core::Segment;
 use crate::edges::context::Context;
 use crate::edges::terms::BEHIND;
 use crate::mesh::{ClientId, Time};
@@ -236,14 +236,14 @@ impl Proxy {
             Some(_) if !self.is_busy() => return false,
             Some((message, _)) if is_lost || sessions.terms().is_none() => {
                 context
-                    .core
+                    .base
                     .patterns
                     .services
                     .fail_get(client, &message, OFFLINE);
                 return false;
             }
             Some((message, until)) if has_writes && until <= context.now => {
-                let services = &mut context.core.patterns.services;
+                let services = &mut context.base.patterns.services;
                 services.fail_get(client, &message, BEHIND);
                 return false;
             }

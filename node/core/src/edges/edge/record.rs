@@ -4,7 +4,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::last_frame;
 
 use super::write::first_frame;
-use crate::core::Core;
+use crate::base::Base;
 use crate::edges::context::Context;
 use crate::mesh::Time;
 
@@ -12,19 +12,21 @@ use crate::mesh::Time;
 const NEVER: Time = Time::from_secs(100 * 365 * 24 * 3600);
 
 /// The versions that are still there, in the order of the queue.
-pub(super) fn all(core: &Core, queue: &[u8]) -> impl Iterator<Item = Vec<u8>> {
-    let tasks = core.queues().outbox(queue, 0);
+pub(super) fn all(base: &Base, queue: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    let tasks = base.queues().outbox(queue, 0);
     tasks.map(|it| first_frame(&it.2.body).to_vec())
 }
 
 /// A full disk stores the end of a task, but no new one. So the first task stays until the disk
 /// has the last.
 pub(super) fn store(context: &mut Context<'_>, queue: &Bytes, value: &[u8]) {
-    let (core, body) = (&mut *context.core, last_frame(value));
-    let mut stored = Vec::from_iter(core.queues().outbox(queue, 0).map(|it| it.2));
+    let (base, body) = (&mut *context.base, last_frame(value));
+    let mut stored = Vec::from_iter(base.queues().outbox(queue, 0).map(|it| it.2));
     let is_last = stored.pop_if(|it| it.body == body).is_some();
-    let is_synced = is_last && core.is_disk_drained() && core.disk.failing_since().is_none();
-    let queues = &mut core.patterns.queues;
+    let is_synced = is_last
+        && base.disk.is_drained(&base.context, &base.patterns)
+        && base.disk.failing_since().is_none();
+    let queues = &mut base.patterns.queues;
     if !is_last {
         queues.append_to_outbox(queue, body, NEVER, context.now);
     }

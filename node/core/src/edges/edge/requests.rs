@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::facts::Facts;
 use super::sessions::{Sessions, Slot};
-use crate::core::ClientKind;
+use crate::clients::ClientKind;
 use crate::edges::Broken;
 use crate::edges::context::{Context, Owner, answer_in, fits};
 use crate::edges::requests::{Asked, Request};
@@ -56,7 +56,7 @@ impl Requests {
     ) {
         let offers = Vec::from_iter(
             context
-                .core
+                .base
                 .services()
                 .offers()
                 .into_iter()
@@ -68,9 +68,9 @@ impl Requests {
             Fact::Offered(offers.iter().map(|it| it.0.clone()).collect()),
         );
         self.has_offered &= std::mem::replace(&mut self.offers, offers) == self.offers;
-        let served = facts.offered_elsewhere(context.core.mesh());
+        let served = facts.offered_elsewhere(context.base.mesh());
         let forwarding = Forwarding::new(local.clone(), served, sessions.terms().is_some());
-        context.core.patterns.services.handle_forwarding(forwarding);
+        context.base.patterns.services.handle_forwarding(forwarding);
     }
 
     pub(super) fn advance(
@@ -156,7 +156,7 @@ impl Requests {
         let (now, is_offline) = (context.now, sessions.terms().is_none());
         let is_serving = || {
             self.requester
-                .is_some_and(|it| context.core.services().asks(it))
+                .is_some_and(|it| context.base.services().asks(it))
         };
         sessions.peek(self.slot).is_some_and(|stream| {
             !sessions.is_flowing(self.slot) && self.asked.would_resend_expired(stream, now)
@@ -174,7 +174,7 @@ impl Requests {
             true => _ = self.asked.send(context, None),
             false => failed.extend(self.asked.take_all()),
         }
-        let services = &mut context.core.patterns.services;
+        let services = &mut context.base.patterns.services;
         failed.extend(std::iter::from_fn(|| services.take_forwarded()).map(|it| it.id));
         for id in failed {
             let text = "no worker of this edge serves it, and the uplink is down";
@@ -192,7 +192,7 @@ impl Requests {
         if !std::mem::replace(&mut self.has_offered, true) {
             stream.send(&Frame::Serve(self.offers.clone()));
         }
-        while let Some(new) = context.core.patterns.services.take_forwarded() {
+        while let Some(new) = context.base.patterns.services.take_forwarded() {
             if !fits(&new.body, terms.limits()) {
                 fail(context, new.id, Code::BadRequest, TOO_LARGE);
             } else if stream.backlog() + self.asked.memory() >= MAX_BACKLOG {
@@ -252,7 +252,7 @@ impl Requests {
                         reply.map_err(|it| (code(&it.0), it.1)),
                     );
                     context
-                        .core
+                        .base
                         .patterns
                         .services
                         .handle_hub_reply(id, reply, context.now);
@@ -266,7 +266,7 @@ impl Requests {
 
 fn fail(context: &mut Context<'_>, id: RequestId, code: Code, text: &str) {
     context
-        .core
+        .base
         .patterns
         .services
         .handle_hub_reply(id, Err((code, text.into())), context.now);

@@ -1,6 +1,6 @@
 //! The topic rules of an edge's node: its own, and those of the hub.
 
-use crate::core::Rules;
+use crate::base::Rules;
 use crate::edges::context::Context;
 use crate::edges::terms::HubRules;
 use crate::names::{Prefixes, groups};
@@ -53,7 +53,7 @@ impl EdgeRules {
             rules.queues.to_vec(),
         );
         let topics = &self.hub.with(rules.topics, &self.local);
-        context.core.take_rules(&Rules { topics, ..*rules });
+        context.base.take_rules(&Rules { topics, ..*rules });
     }
 
     pub(super) fn follow(&mut self, context: &mut Context<'_>, rules: &[HubRule]) {
@@ -62,7 +62,7 @@ impl EdgeRules {
             return;
         }
         let before = std::mem::replace(&mut self.hub, HubRules::new(rules.to_vec()));
-        let router = &mut context.core.patterns.router;
+        let router = &mut context.base.patterns.router;
         self.hub
             .keeping()
             .iter()
@@ -73,7 +73,7 @@ impl EdgeRules {
             .for_each(|it| router.set_group(&groups::name(b"", it), false));
         let (topics, kept_size, queues) = &self.own;
         context
-            .core
+            .base
             .share_rules(&self.hub.with(topics, &self.local), *kept_size, queues);
     }
 }

@@ -203,7 +203,7 @@ impl Sessions {
             }
         }
         for (number, step) in self.steps.drain(..) {
-            match holder == context.core.mesh().me() {
+            match holder == context.base.mesh().me() {
                 true => moving
                     .former_of(holder, number)
                     .unwrap_or(uplink)
@@ -212,7 +212,7 @@ impl Sessions {
                     context
                         .common
                         .members
-                        .send(context.core, holder, Notice::ToHub(number, step))
+                        .send(context.base, holder, Notice::ToHub(number, step))
                 }
             }
         }

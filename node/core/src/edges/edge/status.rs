@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::Edge;
 use super::outboxes::{backlog, is_outbox};
-use crate::core::Core;
+use crate::base::Base;
 use crate::edges::waits::notable;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::MESSAGES_OUTBOX;
@@ -46,32 +46,32 @@ pub struct UplinkStatus {
 }
 
 impl Edge {
-    pub(in crate::edges) fn status(&self, core: &Core) -> UplinkStatus {
-        let (terms, waits) = (self.sessions.terms(), self.waits.all(core.context.now));
-        let (is_outbox_full, overflowed) = core.router().overflow();
+    pub(crate) fn status(&self, base: &Base) -> UplinkStatus {
+        let (terms, waits) = (self.sessions.terms(), self.waits.all(base.context.now));
+        let (is_outbox_full, overflowed) = base.router().overflow();
         UplinkStatus {
             name: self.name.clone(),
             route: self.sessions.holder().zip(terms.map(|it| it.node.clone())),
             since: self.sessions.since(),
             round_trip: self.uplink.round_trip(),
-            backlog: self.facts.backlog(core.mesh()),
+            backlog: self.facts.backlog(base.mesh()),
             messages: Wait::messages_to_hub(&waits),
             waits: notable(waits),
-            denied: terms.map(|it| self.denied(core, it)).unwrap_or_default(),
+            denied: terms.map(|it| self.denied(base, it)).unwrap_or_default(),
             refusal: self.uplink.refusal(),
             is_outbox_full,
             overflowed,
         }
     }
 
-    fn denied(&self, core: &Core, terms: &Terms) -> Vec<(Right, Bytes)> {
+    fn denied(&self, base: &Base, terms: &Terms) -> Vec<(Right, Bytes)> {
         let (local, wanted) = (self.rules.local(), self.facts.wanted());
-        let queues = core
+        let queues = base
             .queues()
             .sizes()
             .filter(|it| it.1 > 0)
             .map(|it| (Right::Push, it.0.clone()));
-        let services = core
+        let services = base
             .services()
             .offers()
             .into_keys()
@@ -113,10 +113,10 @@ impl Edge {
     }
 
     /// Whether the hub has all that would otherwise end with this node.
-    pub(in crate::edges) fn is_drained(&self, core: &Core) -> bool {
-        let (left, mesh) = (self.own_backlog(core), core.mesh());
-        let messages = core.queues().waiting_in(MESSAGES_OUTBOX) as u64;
-        (self.sessions.terms().is_none() || self.topics.is_drained(core))
+    pub(in crate::edges) fn is_drained(&self, base: &Base) -> bool {
+        let (left, mesh) = (self.own_backlog(base), base.mesh());
+        let messages = base.queues().waiting_in(MESSAGES_OUTBOX) as u64;
+        (self.sessions.terms().is_none() || self.topics.is_drained(base))
             && (mesh.has_intact_disk() || left.tasks + left.values + messages == 0)
     }
 
@@ -126,9 +126,9 @@ impl Edge {
     }
 
     /// What waits in the outboxes that this node owns.
-    pub(super) fn own_backlog(&self, core: &Core) -> Backlog {
+    pub(super) fn own_backlog(&self, base: &Base) -> Backlog {
         let all = backlog(
-            core,
+            base,
             self.rules.local(),
             self.sessions.terms().map(Rc::as_ref),
         );

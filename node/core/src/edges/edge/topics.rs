@@ -7,7 +7,7 @@ use zmesh_zmtp::frames::WIDEST;
 use super::rules::EdgeRules;
 use super::sessions::{Sessions, Slot};
 use super::successor::Successor;
-use crate::core::Core;
+use crate::base::Base;
 use crate::edges::carriers::Carriers;
 use crate::edges::context::{Context, Owner};
 use crate::edges::topics::{Filter, Topics};
@@ -68,10 +68,10 @@ impl HeldTopics {
         Some((self.topics.as_ref()?.client(), self.slot))
     }
 
-    pub(super) fn is_drained(&self, core: &Core) -> bool {
+    pub(super) fn is_drained(&self, base: &Base) -> bool {
         self.topics
             .as_ref()
-            .is_none_or(|it| core.router().client_waiting(it.client()).messages == 0)
+            .is_none_or(|it| base.router().client_waiting(it.client()).messages == 0)
     }
 
     /// Returns whether the confirmed topics may have changed.
@@ -81,13 +81,10 @@ impl HeldTopics {
         sessions: &mut Sessions,
         rules: &EdgeRules,
     ) -> bool {
-        let me = context.core.mesh().me();
-        let holds = match self.is_in_doubt || context.core.mesh().was_paused() {
+        let me = context.base.mesh().me();
+        let holds = match self.is_in_doubt || context.base.mesh().was_paused() {
             _ if sessions.holder().is_some_and(|it| it != me) => Some(false),
-            true => context
-                .core
-                .endpoints(context.now)
-                .may_publish(UPLINK_ELECTION),
+            true => context.enter().endpoints().may_publish(UPLINK_ELECTION),
             false => Some(true),
         };
         self.is_in_doubt = holds.is_none();
@@ -174,7 +171,7 @@ impl HeldTopics {
         if is_open {
             self.epoch = Some(epoch);
             let topics = Topics::open(context, &Owner::default());
-            context.core.patterns.router.set_uplink(topics.client());
+            context.base.patterns.router.set_uplink(topics.client());
             self.carriers
                 .announce(context, String::new(), epoch, topics.client());
             let former = self.topics.replace(topics);

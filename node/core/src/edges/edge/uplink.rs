@@ -145,12 +145,12 @@ impl Uplink {
                     (self.probe, self.pinged_at) = (Some(probe), None);
                 }
             }
-            Packet::Session(node, number, step) if node == context.core.mesh().me().0 => {
+            Packet::Session(node, number, step) if node == context.base.mesh().me().0 => {
                 return Ok(Some((number, step)));
             }
             Packet::Session(node, number, step) => {
                 context.common.members.send(
-                    context.core,
+                    context.base,
                     Instance(node),
                     Notice::FromHub(number, step),
                 );
@@ -212,7 +212,7 @@ impl Uplink {
             );
         }
         self.nodes.retain(|node, _| {
-            let is_live = context.core.mesh().is_live(*node);
+            let is_live = context.base.mesh().is_live(*node);
             if !is_live {
                 context.write(connection, &Packet::Gone(node.0));
             }

@@ -25,7 +25,7 @@ pub(super) struct Uptimes(BTreeMap<u64, VecDeque<(u64, Nanos)>>);
 
 impl Uptimes {
     pub(super) fn lead_of(&self, context: &Context<'_>, node: u64) -> Option<Nanos> {
-        match node == context.core.mesh().me().0 {
+        match node == context.base.mesh().me().0 {
             true => Some(Nanos::default()),
             false => highest(self.0.get(&node)?),
         }
@@ -43,7 +43,7 @@ impl Uptimes {
         readings: &Readings,
         needed: &[Option<u64>],
     ) {
-        let (mesh, lead) = (context.core.mesh(), readings.uptime - nanos(context.now));
+        let (mesh, lead) = (context.base.mesh(), readings.uptime - nanos(context.now));
         self.note(context, from.0, lead);
         for &(node, further) in readings.leads.iter().filter(|it| it.0 != mesh.me().0) {
             let known = self.lead_of(context, node);

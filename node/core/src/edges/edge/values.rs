@@ -11,7 +11,8 @@ use super::mirror::Mirror;
 use super::rules::EdgeRules;
 use super::write::{self, Stamp};
 use super::writes::Writes;
-use crate::core::{ClientKind, Core};
+use crate::base::Base;
+use crate::clients::ClientKind;
 use crate::edges::Broken;
 use crate::edges::context::{Context, Owner, spans};
 use crate::edges::interest::{Interest, Subscriber};
@@ -65,7 +66,7 @@ impl EdgeValues {
             .hub()
             .keeping()
             .clone()
-            .limited(context.core.router().limits().subscriptions / 3);
+            .limited(context.base.router().limits().subscriptions / 3);
         // Without room for them, it misses deletions, and can use no guards.
         let subscribed = watcher.change(
             context,
@@ -96,19 +97,19 @@ impl EdgeValues {
         &self.writes
     }
 
-    pub(super) fn has_stored(&self, core: &Core) -> bool {
-        self.phase == Phase::Storing && core.router().has_published_all(self.publisher)
+    pub(super) fn has_stored(&self, base: &Base) -> bool {
+        self.phase == Phase::Storing && base.router().has_published_all(self.publisher)
     }
 
     /// The prefixes whose values the edge has just finished storing.
-    pub(super) fn take_confirmed(&mut self, core: &Core) -> Option<&Prefixes> {
-        self.has_stored(core).then(|| self.phase = Phase::Running)?;
+    pub(super) fn take_confirmed(&mut self, base: &Base) -> Option<&Prefixes> {
+        self.has_stored(base).then(|| self.phase = Phase::Running)?;
         Some(self.interest.confirmed())
     }
 
     /// Whether a merge or an operator has changed the outbox since it was just read.
-    pub(super) fn is_outdated(&self, core: &Core) -> bool {
-        self.writes.is_reordered() || core.queues().waiting_in(VALUES_OUTBOX) != self.writes.len()
+    pub(super) fn is_outdated(&self, base: &Base) -> bool {
+        self.writes.is_reordered() || base.queues().waiting_in(VALUES_OUTBOX) != self.writes.len()
     }
 
     /// Reads what is new at the edge. Returns the topics that programs have begun to write.
@@ -131,10 +132,10 @@ impl EdgeValues {
                 _ => {}
             }
         }
-        let nodes = context.core.mesh().live().len() + 1;
+        let nodes = context.base.mesh().live().len() + 1;
         self.mirror.set_guarded(nodes > 1 && self.is_watching);
         self.mirror
-            .limit(context.core.rules.kept_size().saturating_mul(2 * nodes));
+            .limit(context.base.rules.kept_size().saturating_mul(2 * nodes));
         self.writes.read(context, rules, clock, is_online)
     }
 
@@ -156,7 +157,7 @@ impl EdgeValues {
         written: &Prefixes,
         clock: &HubClock,
     ) {
-        if self.phase != Phase::Running || !context.core.may_read(self.publisher) {
+        if self.phase != Phase::Running || !context.base.may_read(self.publisher) {
             return;
         }
         self.mirror.settle(
@@ -185,7 +186,7 @@ impl EdgeValues {
         if stream.speaks(2) && !added.is_empty() {
             let values = self.mirror.values();
             let values = values.filter(|it| wanted.covers(it.0) && !asked.covers(it.0));
-            let salt = Salt(mix(context.core.mesh().me().0 ^ context.clock()));
+            let salt = Salt(mix(context.base.mesh().me().0 ^ context.clock()));
             self.comparison = Comparison::begin(salt, added, values, stream);
         }
         self.compared = Some(Rc::clone(wanted));
@@ -236,7 +237,7 @@ impl EdgeValues {
     ) -> Result<(), Broken> {
         while self.phase == Phase::Running
             && stream.has_frame()
-            && context.core.may_read(self.publisher)
+            && context.base.may_read(self.publisher)
             && let Some(frame) = stream.take()?
         {
             match frame {
@@ -312,7 +313,7 @@ impl EdgeValues {
 
 /// When the edge has stored a value, in the hub's time.
 fn time_of(context: &Context<'_>, name: &[u8], value: &[u8], clock: &HubClock) -> Option<u64> {
-    let stamp = context.core.router().stamp_of(name, value)?;
+    let stamp = context.base.router().stamp_of(name, value)?;
     let latest = context.clock().saturating_sub(OFFER_AGE.as_nanos() as u64);
     stamp.min(latest).checked_add_signed(clock.offset(context)?)
 }

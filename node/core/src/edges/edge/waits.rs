@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::Edge;
 use super::outboxes::is_outbox;
 use super::sessions::Slot;
-use crate::core::Core;
+use crate::base::Base;
 use crate::edges::context::Context;
 use crate::edges::waits::{Lag, Report, merged};
 use crate::mesh::{ClientId, Instance, Time};
@@ -59,12 +59,12 @@ impl Waits {
 impl Edge {
     /// Takes a sample, and tells the members and the hub what has changed.
     pub(super) fn watch_waits(&mut self, context: &mut Context<'_>) {
-        let (core, now) = (&*context.core, context.now);
-        let queues = core.queues().longest_waits(now);
-        let mut own = Vec::from_iter(queues.filter_map(|it| self.wait_in_queue(core, it)));
+        let (base, now) = (&*context.base, context.now);
+        let queues = base.queues().longest_waits(now);
+        let mut own = Vec::from_iter(queues.filter_map(|it| self.wait_in_queue(base, it)));
         if let Some((client, slot)) = self.topics.source() {
-            let queued = core.router().client_positions(client);
-            let count = core.router().client_waiting(client).messages;
+            let queued = base.router().client_positions(client);
+            let count = base.router().client_waiting(client).messages;
             own.extend(self.wait_in_session(Item::Messages, slot, queued, count, now));
         }
         let (slot, (count, oldest)) = self.requests.waiting(now);
@@ -72,7 +72,7 @@ impl Edge {
         own.extend(oldest.map(|age| self.wait(Item::Requests, Reason::Line, count, age)));
         let waits = &mut self.waits;
         waits.follow(self.uplink.connection());
-        waits.members.retain(|it, _| core.mesh().is_live(*it));
+        waits.members.retain(|it, _| base.mesh().is_live(*it));
         waits.own = merged(own.into_iter().chain(waits.from_hub.read(now)));
         if let Some(news) = waits.shared.update(waits.own.clone(), now) {
             context.broadcast(&Notice::Waits(news));
@@ -87,7 +87,7 @@ impl Edge {
         }
     }
 
-    fn wait_in_queue(&self, core: &Core, (queue, count, age): (&Bytes, u64, Time)) -> Option<Wait> {
+    fn wait_in_queue(&self, base: &Base, (queue, count, age): (&Bytes, u64, Time)) -> Option<Wait> {
         let (item, slot, is_refused) = match &queue[..] {
             VALUES_OUTBOX => {
                 let is_held = self.keeper.held().next().is_some();
@@ -103,7 +103,7 @@ impl Edge {
         };
         let reason = match self.sessions.peek(slot) {
             _ if is_refused => Reason::Refused,
-            _ if !core.queues().may_deliver(queue) => Reason::Paused,
+            _ if !base.queues().may_deliver(queue) => Reason::Paused,
             Some(stream) if stream.backlog() > 0 => Reason::Line,
             _ => Reason::Hub,
         };

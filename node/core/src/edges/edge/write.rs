@@ -91,7 +91,7 @@ pub(super) fn redirect(
     stored_offset: i64,
 ) {
     // A new node learns the group and the rules of the other members before those of the hub.
-    let merged = (!rules.knows_hub()).then(|| HubRules::of(context.core));
+    let merged = (!rules.knows_hub()).then(|| HubRules::of(context.base));
     let hub = merged.as_ref().unwrap_or(rules.hub());
     messages.retain_mut(|message| {
         if !groups::is_nameless(&message.queue) {
@@ -106,7 +106,7 @@ pub(super) fn redirect(
                 ..task(&message.body, stamp)
             };
         } else if let Some(receipt) = message.receipt {
-            context.core.patterns.router.handle_group_has(receipt, None);
+            context.base.patterns.router.handle_group_has(receipt, None);
         }
         crosses
     });
@@ -114,7 +114,7 @@ pub(super) fn redirect(
 
 /// Adds a value that the edge has stored before.
 pub(super) fn append(context: &mut Context<'_>, message: &Bytes, stamp: impl Serialize) {
-    let (queues, body) = (&mut context.core.patterns.queues, task(message, stamp).body);
+    let (queues, body) = (&mut context.base.patterns.queues, task(message, stamp).body);
     queues.append_to_outbox(&OUTBOX, body, Time::ZERO, context.now);
 }
 

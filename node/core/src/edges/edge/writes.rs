@@ -134,7 +134,7 @@ impl Writes {
         is_online: bool,
     ) -> Vec<Bytes> {
         let (mut names, mut replaced) = (Vec::new(), Vec::new());
-        let queues = context.core.queues();
+        let queues = context.base.queues();
         for (position, _, task) in queues.outbox(&OUTBOX, self.after) {
             self.after = position;
             if self.ids.contains(&task.id) {
@@ -172,7 +172,7 @@ impl Writes {
         for name in grown {
             self.compact(&name, is_online, &mut replaced);
         }
-        let queues = &mut context.core.patterns.queues;
+        let queues = &mut context.base.patterns.queues;
         queues.end_in_outbox(&OUTBOX, &replaced, None, context.now);
         names
     }
@@ -215,7 +215,7 @@ impl Writes {
             }
             // A merge can bring the writes of a member before its clock.
             let is_known = clock.uptimes().lead_of(context, id.0).is_some();
-            if !is_known && context.core.mesh().is_live(Instance(id.0)) {
+            if !is_known && context.base.mesh().is_live(Instance(id.0)) {
                 return;
             }
             let write = topic.unsent.pop_front().expect("it was found");
@@ -277,7 +277,7 @@ impl Writes {
     }
 
     fn transmit(&mut self, context: &Context<'_>, stream: &mut Stream, time: u64, write: Write) {
-        let can_wait = context.core.mesh().has_intact_disk() && !context.common.is_leaving;
+        let can_wait = context.base.mesh().has_intact_disk() && !context.common.is_leaving;
         let topic = self.topics.get_mut(&write.name).expect("it has a write");
         // A history is never deferred, and the hub recognises its resends by their stamps.
         let is_urgent = !can_wait && topic.keep == 1;
@@ -328,7 +328,7 @@ impl Writes {
             self.topics.remove(&write.name);
         }
         let refusal = refusal.filter(|_| write.stamp != Stamp::IfLost);
-        let queues = &mut context.core.patterns.queues;
+        let queues = &mut context.base.patterns.queues;
         queues.end_in_outbox(&OUTBOX, &[write.id], refusal, context.now);
     }
 }

@@ -74,7 +74,7 @@ impl Connection {
             client,
             version,
             node: context.common.settings.name.clone(),
-            instance: context.core.mesh().me().0,
+            instance: context.base.mesh().me().0,
             is_online: true,
             ..KnownEdge::default()
         });
@@ -91,7 +91,7 @@ impl Connection {
             node: settings.name.clone(),
             message_bytes: settings.limits.message_bytes,
             frames: settings.limits.frames,
-            subscriptions: context.core.router().limits().subscriptions,
+            subscriptions: context.base.router().limits().subscriptions,
             rights: Right::ALL.map(|it| allowed(self.rule.as_deref(), it)),
             topics: rules.all().to_vec(),
         };

@@ -4,10 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Connection;
 use super::roster::{Key, MAX_EDGES, Roster};
-use crate::core::Core;
-use crate::edges::Role;
+use super::{Connection, Hub};
 use crate::edges::context::Context;
 use crate::mesh::{Instance, Time};
 use crate::output::Output;
@@ -37,31 +35,21 @@ struct Entry {
     named_until: Time,
 }
 
-impl Core {
-    /// The edges that have lately returned without their data, and may have had a backlog.
-    pub fn emptied_edges(&self) -> Vec<String> {
-        let Some(Role::Hub(hub)) = self.edges.as_ref().map(|it| &it.role) else {
-            return Vec::new();
-        };
-        let named = hub.custodies.named(self.context.now);
+impl Hub {
+    pub(crate) fn emptied_edges(&self, now: Time) -> Vec<String> {
+        let named = self.custodies.named(now);
         named.into_iter().map(|it| it.0).collect()
     }
 
-    /// The edges of this node whose outbox of acked messages has lately been full.
-    pub fn overflowed_edges(&self) -> Vec<String> {
-        match self.edges.as_ref().map(|it| &it.role) {
-            Some(Role::Hub(hub)) => hub.custodies.overflowed.keys().cloned().collect(),
-            _ => Vec::new(),
-        }
+    pub(crate) fn overflowed_edges(&self) -> Vec<String> {
+        self.custodies.overflowed.keys().cloned().collect()
     }
 
-    pub(crate) fn accept_loss_of_edges(&mut self) -> Vec<String> {
-        let names = [self.emptied_edges(), self.overflowed_edges()].concat();
-        if let Some(Role::Hub(hub)) = self.edges.as_mut().map(|it| &mut it.role) {
-            hub.custodies.overflowed.clear();
-            for key in hub.custodies.named(self.context.now) {
-                hub.custodies.change(key, |it| it.named_until = Time::ZERO);
-            }
+    pub(in crate::edges) fn accept_loss(&mut self, now: Time) -> Vec<String> {
+        let names = [self.emptied_edges(now), self.overflowed_edges()].concat();
+        self.custodies.overflowed.clear();
+        for key in self.custodies.named(now) {
+            self.custodies.change(key, |it| it.named_until = Time::ZERO);
         }
         names
     }
@@ -142,7 +130,7 @@ impl Custodies {
 
     pub(super) fn send_all(&self, context: &mut Context<'_>, peer: Instance) {
         if let Some(notice) = self.notice(self.edges.keys(), context.now) {
-            context.common.members.send(context.core, peer, notice);
+            context.common.members.send(context.base, peer, notice);
         }
     }
 

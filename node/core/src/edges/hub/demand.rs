@@ -21,8 +21,8 @@ impl Hub {
     /// Tells the sessions for topics and for stored messages what the hub wants now.
     pub(super) fn review_demand(&mut self, context: &mut Context<'_>) {
         self.subscribers.share(context, &self.rules);
-        let subscribers = self.subscribers.all(context.core, &self.rules);
-        let mut demand = Demand::of(context.core.router(), &self.rules, subscribers);
+        let subscribers = self.subscribers.all(context.base, &self.rules);
+        let mut demand = Demand::of(context.base.router(), &self.rules, subscribers);
         let mut by_connection = BTreeMap::new();
         for (id, session) in &mut self.sessions {
             if let Some(client) = session.subscriber()

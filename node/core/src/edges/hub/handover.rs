@@ -44,7 +44,7 @@ impl Handover {
             let Some(passed) = topics.take_passed() else {
                 return Ok(has_changed);
             };
-            let router = &mut context.core.patterns.router;
+            let router = &mut context.base.patterns.router;
             router
                 .open_gate(client, passed, context.now)
                 .ok_or(Broken)?;
@@ -55,7 +55,7 @@ impl Handover {
             return Ok(false);
         }
         has_changed |= topics.advance(context, stream, wanted, filter)?;
-        let router = &mut context.core.patterns.router;
+        let router = &mut context.base.patterns.router;
         if topics.take_passed().is_some() || stream.is_moving() && !context.common.is_leaving {
             return Err(Broken);
         }

@@ -34,14 +34,14 @@ pub(super) struct Leaving {
 impl Hub {
     /// Tells the edges that do not know yet, if they have another node to go to.
     pub(super) fn tell_leaving(&mut self, context: &mut Context<'_>) {
-        if !context.common.is_leaving || context.core.mesh().live().is_empty() {
+        if !context.common.is_leaving || context.base.mesh().live().is_empty() {
             return;
         }
         let is_due = |it: &Connection| it.protocol >= 2 && it.departure == Departure::Untold;
         for (client, connection) in self.connections.iter_mut().filter(|it| is_due(it.1)) {
             connection.departure = Departure::Told;
             context.write(*client, &Packet::Leaving);
-            context.core.patterns.router.expect_moves();
+            context.base.patterns.router.expect_moves();
             self.leaving.get_or_insert(Leaving {
                 until: context.now + MOVE_TIMEOUT,
                 check_at: context.now,

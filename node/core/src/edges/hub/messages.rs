@@ -7,7 +7,8 @@ use zmesh_zmtp::address::Address;
 
 use super::published::Published;
 use super::receivers::Receivers;
-use crate::core::{ClientKind, Core};
+use crate::base::Base;
+use crate::clients::ClientKind;
 use crate::edges::Broken;
 use crate::edges::context::{Context, Owner, answer_in, spans};
 use crate::edges::stream::Stream;
@@ -148,7 +149,7 @@ impl Messages {
         {
             match (frame, &self.receivers) {
                 (Frame::Subscribe { added, .. }, None) => {
-                    let router = &mut context.core.patterns.router;
+                    let router = &mut context.base.patterns.router;
                     router.note_lost_groups(&added, &self.doubtful, context.now);
                     let waited = published.waited();
                     self.receivers = Some(Receivers::new(self.node, added, waited, context.now));
@@ -241,7 +242,7 @@ impl Messages {
             return;
         };
         let next = self.waiting.front().map(|it| &it.topic[..]);
-        let is_split = context.core.mesh().may_hide_clients();
+        let is_split = context.base.mesh().may_hide_clients();
         receivers.count_wait(next, is_split, published.waited(), context.now);
         if std::mem::take(&mut self.is_demand_new) {
             receivers.set_demand(demand, published.waited(), context.now);
@@ -279,21 +280,21 @@ impl Messages {
                 self.bytes -= message.cost;
                 return true;
             }
-            let core = &mut *context.core;
+            let base = &mut *context.base;
             if is_awaited
-                || !core.may_read(client)
-                || has_full_group(core, topic)
-                || !(core.patterns.router).takes_acked(topic, rest.len(), context.now)
+                || !base.may_read(client)
+                || has_full_group(base, topic)
+                || !(base.patterns.router).takes_acked(topic, rest.len(), context.now)
             {
                 return false;
             }
-            let (rights, name) = (core.clients.rights_mut(), encode(&message.id));
+            let (rights, name) = (base.clients.rights_mut(), encode(&message.id));
             let mut key = rights.message_key(client, b"$zmesh.uplink", &name);
             if is_value {
                 // The topic has got its rule since. The owner caps this stamp at the present.
                 key = stamped_key(key, GUARDED - 1);
             }
-            let router = &mut core.patterns.router;
+            let router = &mut base.patterns.router;
             router.set_sibling(client, Some(*subscriber));
             let name = Address::NONE.join(&name);
             router.handle_acked_publish(client, name, key, (topic, rest), context.now);
@@ -316,16 +317,16 @@ impl Messages {
     }
 
     pub(super) fn close(self, context: &mut Context<'_>) {
-        let router = &mut context.core.patterns.router;
+        let router = &mut context.base.patterns.router;
         router.set_sibling(self.publisher, None);
         context.close(self.publisher);
     }
 }
 
 /// A message that waits for such a group has reached all others, and a resend may reach them again.
-fn has_full_group(core: &mut Core, topic: &[u8]) -> bool {
-    let groups = core.patterns.router.groups_of(topic);
-    groups.iter().any(|it| core.queues().is_group_full(it))
+fn has_full_group(base: &mut Base, topic: &[u8]) -> bool {
+    let groups = base.patterns.router.groups_of(topic);
+    groups.iter().any(|it| base.queues().is_group_full(it))
 }
 
 /// The message becomes a dead letter at the edge.
@@ -340,12 +341,12 @@ fn refusal(
     topic: &[u8],
     rest: &[u8],
 ) -> Option<String> {
-    let (core, rights) = (&mut context.core.context, context.core.clients.rights_mut());
-    if is_reserved(topic) || !rights.may(core, client, Right::Publish, topic) {
+    let (base, rights) = (&mut context.base.context, context.base.clients.rights_mut());
+    if is_reserved(topic) || !rights.may(base, client, Right::Publish, topic) {
         return Some(Right::Publish.denial(topic));
     }
-    let is_refused = core
+    let is_refused = base
         .protection
-        .refuses(&context.core.patterns.router, topic, rest);
+        .refuses(&context.base.patterns.router, topic, rest);
     is_refused.then(|| REFUSAL.into())
 }

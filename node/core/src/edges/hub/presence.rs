@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::roster::Key;
-use crate::core::Core;
+use crate::base::Base;
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::Contact;
 
@@ -63,12 +63,12 @@ impl Presence {
     }
 
     /// Returns the news for the other members.
-    pub(super) fn handle_tick(&mut self, core: &Core) -> Vec<Contact> {
+    pub(super) fn handle_tick(&mut self, base: &Base) -> Vec<Contact> {
         self.names.retain(|_, uplinks| {
             uplinks.retain(|(node, _), it| {
-                it.is_live = core.mesh().is_live(Instance(*node));
-                core.context.now < it.until
-                    && (it.is_live || core.router().has_member(Instance(*node)))
+                it.is_live = base.mesh().is_live(Instance(*node));
+                base.context.now < it.until
+                    && (it.is_live || base.router().has_member(Instance(*node)))
             });
             !uplinks.is_empty()
         });
@@ -77,9 +77,9 @@ impl Presence {
     }
 
     /// The uplinks of this node, for a member that may have missed them.
-    pub(super) fn own(&self, core: &Core) -> Vec<Contact> {
+    pub(super) fn own(&self, base: &Base) -> Vec<Contact> {
         let all = self.names.values().flat_map(BTreeMap::values);
-        let own = all.filter(|it| it.contact.uplink.0 == core.mesh().me().0);
+        let own = all.filter(|it| it.contact.uplink.0 == base.mesh().me().0);
         own.map(|it| it.contact.clone()).collect()
     }
 

@@ -2,7 +2,8 @@
 
 use zmesh_zmtp::frames::{Span, WIDEST};
 
-use crate::core::{ClientKind, Core, Input, Segment};
+use crate::base::Base;
+use crate::clients::{ClientKind, Segment};
 use crate::edges::Broken;
 use crate::edges::context::{Context, Owner, spans};
 use crate::edges::stream::Stream;
@@ -44,7 +45,7 @@ impl Proxy {
     }
 
     pub(super) fn set_online(&self, context: &mut Context<'_>, is_online: bool) {
-        let queues = &mut context.core.patterns.queues;
+        let queues = &mut context.base.patterns.queues;
         queues.handle_stalled(self.client, !is_online, context.now);
     }
 
@@ -55,15 +56,15 @@ impl Proxy {
     ) -> Result<(), Broken> {
         let client = self.client;
         while stream.has_frame()
-            && context.core.may_read(client)
+            && context.base.may_read(client)
             && let Some(frame) = stream.take_part()?
         {
             match frame {
                 Frame::Gap => self.lacks_writes = true,
                 Frame::Messages(chunk)
-                    if self.lacks_writes && context.core.mesh().coverage() != Coverage::Partial =>
+                    if self.lacks_writes && context.base.mesh().coverage() != Coverage::Partial =>
                 {
-                    let services = &mut context.core.patterns.services;
+                    let services = &mut context.base.patterns.services;
                     services.fail_get(client, &chunk, BEHIND);
                 }
                 Frame::Messages(chunk) => context.send(
@@ -71,15 +72,15 @@ impl Proxy {
                     &chunk,
                     &spans(&chunk, context.common.settings.limits)?,
                 ),
-                Frame::Delivered(HAS_NOTICES) => context.core.clients.note_notices_at_edge(client),
+                Frame::Delivered(HAS_NOTICES) => context.base.clients.note_notices_at_edge(client),
                 Frame::Delivered(bytes) => {
                     self.undelivered = self.undelivered.checked_sub(bytes).ok_or(Broken)?;
-                    context.input(Input::TasksWritten(client, bytes as usize));
+                    context.enter().handle_written(client, bytes as usize);
                 }
                 Frame::Retire(queues) => {
                     for queue in &queues {
                         context
-                            .core
+                            .base
                             .patterns
                             .queues
                             .handle_retired(client, queue, context.now);
@@ -91,7 +92,7 @@ impl Proxy {
         }
         while stream.has_room() {
             let Some(frame) = self.held.take().or_else(|| self.take(context)) else {
-                if self.is_retiring && context.core.is_idle(client) && stream.has_empty_lanes() {
+                if self.is_retiring && context.base.is_idle(client) && stream.has_empty_lanes() {
                     self.is_retiring = false;
                     stream.send(&Frame::Idle);
                 }
@@ -99,7 +100,7 @@ impl Proxy {
                     && stream.has_empty_lanes()
                     && !std::mem::replace(&mut self.has_listed_tasks, true)
                 {
-                    stream.send(&holding(context.core, client));
+                    stream.send(&holding(context.base, client));
                 }
                 break;
             };
@@ -122,7 +123,7 @@ impl Proxy {
         stream: &mut Stream,
         frame: &Frame,
     ) -> Option<()> {
-        let (queues, client) = (context.core.queues(), self.client);
+        let (queues, client) = (context.base.queues(), self.client);
         let tasks = match frame {
             Frame::Tasks(tasks) if queues.has_several(client) && !queues.is_silent(client) => tasks,
             _ => return None,
@@ -137,11 +138,11 @@ impl Proxy {
     }
 
     fn take(&mut self, context: &mut Context<'_>) -> Option<Frame> {
-        let first = context.core.take_segment(self.client, context.now)?;
+        let first = context.take_segment(self.client)?;
         let mut bytes = first.bytes().to_vec();
         // A large body is a segment of its own.
         while spans(&bytes, WIDEST).is_err() {
-            bytes.extend_from_slice(context.core.take_segment(self.client, context.now)?.bytes());
+            bytes.extend_from_slice(context.take_segment(self.client)?.bytes());
         }
         if !matches!(first, Segment::Tasks(_)) {
             return Some(Frame::Messages(bytes.into()));
@@ -156,8 +157,8 @@ impl Proxy {
 }
 
 /// The reports about tasks beyond the limit reach their owners through the next node.
-fn holding(core: &Core, client: ClientId) -> Frame {
-    let tasks = core.queues().tasks_of(client);
+fn holding(base: &Base, client: ClientId) -> Frame {
+    let tasks = base.queues().tasks_of(client);
     let mut tasks =
         Vec::from_iter(tasks.map(|(id, queue)| ((id.origin, id.number), queue.clone())));
     tasks.sort_unstable();

@@ -81,7 +81,7 @@ impl Published {
 
     pub(super) fn send_all(&self, context: &mut Context<'_>, peer: Instance) {
         for notice in self.notices(self.all.keys(), context.now) {
-            context.common.members.send(context.core, peer, notice);
+            context.common.members.send(context.base, peer, notice);
         }
     }
 

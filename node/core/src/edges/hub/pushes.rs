@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 
+use crate::clients::ClientKind;
 use crate::command::{MAX_DELAY, wrong_queue_name};
-use crate::core::ClientKind;
 use crate::edges::Broken;
 use crate::edges::context::{Context, Owner, answer_in, fits};
 use crate::edges::stream::Stream;
@@ -45,7 +45,7 @@ impl Pushes {
             stream.send(&Frame::Pushed(ids.collect::<Option<_>>().ok_or(Broken)?));
         }
         while stream.has_frame()
-            && context.core.may_read(self.client)
+            && context.base.may_read(self.client)
             && let Some(frame) = stream.take()?
         {
             let (queue, tasks, transit) = match frame {
@@ -75,7 +75,7 @@ impl Pushes {
                 .map(|it| push(&queue, it, transit))
                 .collect();
             context
-                .core
+                .base
                 .patterns
                 .queues
                 .handle_acked_pushes(self.client, pushes, context.now);

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::clients::ClientKind;
 use crate::command::MAX_NAME_BYTES;
-use crate::core::ClientKind;
 use crate::edges::Broken;
 use crate::edges::context::{Context, Owner, answer_in, fits};
 use crate::edges::requests::{Asked, EXPIRED, Request};
@@ -60,7 +60,7 @@ impl Requests {
 
     /// Whether going on could run expired requests. An edge of version 1 cannot tell.
     fn is_stale(&self, context: &Context<'_>, stream: &Stream) -> bool {
-        let is_serving = context.core.services().asks(self.requester);
+        let is_serving = context.base.services().asks(self.requester);
         self.given.would_resend_expired(stream, context.now)
             || !is_serving && self.given.may_get_expired(stream, context.now)
     }
@@ -88,7 +88,7 @@ impl Requests {
         let limits = context.common.settings.limits;
         // As with any worker, others wait for its replies, so it is read at its limits.
         while stream.has_frame()
-            && (!self.given.is_empty() || context.core.may_read(self.requester))
+            && (!self.given.is_empty() || context.base.may_read(self.requester))
             && let Some(frame) = stream.take()?
         {
             let (frame, deadline) = self.given.receive(frame, context.now);
@@ -120,7 +120,7 @@ impl Requests {
 
     fn send(&mut self, context: &mut Context<'_>, stream: &mut Stream) {
         for (id, worker) in self.given.send(context, Some(stream)) {
-            let services = &mut context.core.patterns.services;
+            let services = &mut context.base.patterns.services;
             services.handle_lost_at_edge(worker, &id, EXPIRED.into(), context.now);
         }
     }
@@ -139,10 +139,10 @@ impl Requests {
                 });
             }
             for request in requests {
-                let until = context.core.services().deadline_at(*worker, &request.id);
+                let until = context.base.services().deadline_at(*worker, &request.id);
                 self.given.add(request, *worker, until, context.now);
             }
-            let stays = *credit > 0 || context.core.services().in_flight_of(*worker) > 0;
+            let stays = *credit > 0 || context.base.services().in_flight_of(*worker) > 0;
             if !stays {
                 self.given.take_sent(|it| it == worker);
                 context.close(*worker);
@@ -163,7 +163,7 @@ impl Requests {
             Err((_, text)) => {
                 let text = format!("at an edge: {}", String::from_iter(text.chars().take(1024)));
                 context
-                    .core
+                    .base
                     .patterns
                     .services
                     .handle_lost_at_edge(worker, id, text, context.now);
@@ -203,7 +203,7 @@ fn register(context: &mut Context<'_>, worker: ClientId, service: &[u8], credit:
             &[b"$zmesh.serve", service, credit.to_string().as_bytes()],
             b"",
         );
-    } else if context.core.services().serves(worker) {
+    } else if context.base.services().serves(worker) {
         context.command(worker, &[b"$zmesh.unserve", service], b"");
     }
 }

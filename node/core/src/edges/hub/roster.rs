@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Connection;
 use super::presence::Presence;
-use crate::core::Core;
+use crate::base::Base;
 use crate::edges::context::Context;
 use crate::edges::pings::Pings;
 use crate::mesh::{ClientId, Instance, Time};
@@ -27,7 +27,7 @@ pub(super) type Key = (String, String);
 /// Invariant: of two reports about an edge, that with the later contact stays. The outputs about an
 /// edge alternate between online and offline.
 #[derive(Debug, Default)]
-pub(in crate::edges) struct Roster {
+pub(crate) struct Roster {
     edges: BTreeMap<Key, Row>,
     /// Those that the other members have yet to learn.
     changed: BTreeSet<Key>,
@@ -47,26 +47,26 @@ struct Row {
 }
 
 impl Roster {
-    pub(in crate::edges) fn list(&self, core: &Core) -> Vec<KnownEdge> {
+    pub(crate) fn list(&self, base: &Base) -> Vec<KnownEdge> {
         let describe = |(key, row): (&Key, &Row)| KnownEdge {
-            is_online: row.is_heard(core) || self.presence.is_connected(key),
-            ..row.current(core)
+            is_online: row.is_heard(base) || self.presence.is_connected(key),
+            ..row.current(base)
         };
         self.edges.iter().map(describe).collect()
     }
 
     /// The names that several edges use at the same time.
-    pub(in crate::edges) fn shared_names(&self) -> Vec<String> {
+    pub(crate) fn shared_names(&self) -> Vec<String> {
         let shared = self.edges.iter().filter(|it| it.1.was_shared);
         shared.map(|it| it.1.edge.name.clone()).collect()
     }
 
     pub(in crate::edges) fn send_all(&self, context: &mut Context<'_>, peer: Instance) {
         if !self.edges.is_empty() {
-            let edges = self.edges.values().map(|it| it.current(context.core));
-            let contacts = self.presence.own(context.core);
+            let edges = self.edges.values().map(|it| it.current(context.base));
+            let contacts = self.presence.own(context.base);
             for notice in [Notice::Contacts(contacts), Notice::Edges(edges.collect())] {
-                context.common.members.send(context.core, peer, notice);
+                context.common.members.send(context.base, peer, notice);
             }
         }
     }
@@ -175,7 +175,7 @@ impl Roster {
 
     pub(super) fn forget(&mut self, context: &mut Context<'_>, name: &str) -> usize {
         let offline = self.edges.iter().filter(|(key, row)| {
-            key.0 == name && !row.is_heard(context.core) && !self.presence.is_connected(key)
+            key.0 == name && !row.is_heard(context.base) && !self.presence.is_connected(key)
         });
         let offline = Vec::from_iter(offline.map(|it| it.0.clone()));
         offline.iter().for_each(|it| self.remove(context, it));
@@ -190,7 +190,7 @@ impl Roster {
     }
 
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
-        let contacts = self.presence.handle_tick(context.core);
+        let contacts = self.presence.handle_tick(context.base);
         if !contacts.is_empty() {
             context.broadcast(&Notice::Contacts(contacts));
         }
@@ -200,7 +200,7 @@ impl Roster {
         let changed = std::mem::take(&mut self.changed)
             .into_iter()
             .filter_map(|it| self.edges.get(&it));
-        let changed = Vec::from_iter(changed.map(|it| it.current(context.core)));
+        let changed = Vec::from_iter(changed.map(|it| it.current(context.base)));
         if !changed.is_empty() {
             context.broadcast(&Notice::Edges(changed));
         }
@@ -209,7 +209,7 @@ impl Roster {
     fn report_changes(&mut self, context: &mut Context<'_>) {
         let mut reported = 0;
         for (key, row) in &mut self.edges {
-            let is_online = row.is_heard(context.core) || self.presence.is_connected(key);
+            let is_online = row.is_heard(context.base) || self.presence.is_connected(key);
             let is_shared = is_online && self.presence.is_shared(key);
             match (row.was_online, is_online) {
                 (false, true) => row.report(context, EdgeChange::Online),
@@ -229,21 +229,21 @@ impl Roster {
 }
 
 impl Row {
-    fn silence(&self, core: &Core) -> Time {
-        (core.context.now + REMEMBERED).saturating_sub(self.until)
+    fn silence(&self, base: &Base) -> Time {
+        (base.context.now + REMEMBERED).saturating_sub(self.until)
     }
 
     /// Whether the last report shows it online. Contacts know better, but older members send none.
-    fn is_heard(&self, core: &Core) -> bool {
+    fn is_heard(&self, base: &Base) -> bool {
         self.edge.is_online
-            && core.mesh().is_live(Instance(self.edge.instance))
-            && self.silence(core) < 2 * Pings::default().silence()
+            && base.mesh().is_live(Instance(self.edge.instance))
+            && self.silence(base) < 2 * Pings::default().silence()
     }
 
-    fn current(&self, core: &Core) -> KnownEdge {
+    fn current(&self, base: &Base) -> KnownEdge {
         KnownEdge {
-            is_online: self.is_heard(core),
-            silence: self.silence(core),
+            is_online: self.is_heard(base),
+            silence: self.silence(base),
             ..self.edge.clone()
         }
     }

@@ -13,8 +13,9 @@ use super::published::Published;
 use super::pushes::Pushes;
 use super::requests::Requests;
 use super::values::HubValues;
+use crate::base::Base;
+use crate::clients::ClientKind;
 use crate::command::wrong_queue_name;
-use crate::core::{ClientKind, Core};
 use crate::edges::Broken;
 use crate::edges::context::{Context, Owner};
 use crate::edges::stream::Stream;
@@ -124,7 +125,7 @@ impl Session {
     }
 
     /// What waits for the edge, if anything.
-    pub(super) fn sample(&mut self, core: &Core, now: Time) -> Option<Wait> {
+    pub(super) fn sample(&mut self, base: &Base, now: Time) -> Option<Wait> {
         let (item, subscriber, (count, oldest)) = match &self.part {
             Part::Topics(topics, ..) => (Item::Messages, Some(topics.client()), (0, None)),
             Part::Values(values) => (Item::Values, Some(values.subscriber()), (0, None)),
@@ -132,13 +133,13 @@ impl Session {
             Part::Proxy(_) => (Item::Tasks, None, (0, None)),
             _ => return None,
         };
-        let queued = subscriber.map_or(0..0, |it| core.router().client_positions(it));
+        let queued = subscriber.map_or(0..0, |it| base.router().client_positions(it));
         let age = self.lag.sample(queued, &self.stream, now).max(oldest)?;
         Some(Wait {
             is_to_edge: true,
             item,
             reason: Reason::Line,
-            count: subscriber.map_or(count, |it| core.router().client_waiting(it).messages),
+            count: subscriber.map_or(count, |it| base.router().client_waiting(it).messages),
             age,
         })
     }
@@ -172,13 +173,13 @@ impl Session {
     }
 
     /// Whether it has moved, and the edge has all its answers. The edge ends that of its topics.
-    pub(super) fn is_over(&self, core: &Core) -> bool {
+    pub(super) fn is_over(&self, base: &Base) -> bool {
         let is_quiet = self.stream.backlog() == 0 && !self.stream.has_frame();
         self.is_moving()
             && is_quiet
             && match &self.part {
-                Part::Requests(requests) => requests.clients().all(|it| core.is_idle(it)),
-                Part::Proxy(proxy) => core.is_idle(proxy.client()),
+                Part::Requests(requests) => requests.clients().all(|it| base.is_idle(it)),
+                Part::Proxy(proxy) => base.is_idle(proxy.client()),
                 _ => false,
             }
     }

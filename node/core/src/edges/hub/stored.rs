@@ -23,7 +23,7 @@ struct StoredEdge {
 impl Hub {
     /// Adds the edges that only the disk knows. Their silence counts from now.
     pub(super) fn restore_edges(&mut self, context: &mut Context<'_>) {
-        let entries = context.core.disk.take_unread_edges().into_iter().flatten();
+        let entries = context.base.disk.take_unread_edges().into_iter().flatten();
         for stored in entries.filter_map(|it| postcard::from_bytes::<StoredEdge>(&it).ok()) {
             let key = (stored.name.clone(), stored.rule.clone());
             if !self.roster.has(&key) {
@@ -41,7 +41,8 @@ impl Hub {
 
     pub(super) fn store_edges(&mut self, context: &mut Context<'_>) {
         let revision = Some(self.roster.revision() + self.custodies.revision());
-        if context.core.is_restoring() || std::mem::replace(&mut self.stored, revision) == revision
+        if context.base.disk.is_restoring()
+            || std::mem::replace(&mut self.stored, revision) == revision
         {
             return;
         }
@@ -54,7 +55,7 @@ impl Hub {
             })
         });
         context
-            .core
+            .base
             .disk
             .store_edges(|| entries.take(MAX_STORED).collect());
     }

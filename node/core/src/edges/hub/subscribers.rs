@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::core::Core;
+use crate::base::Base;
 use crate::edges::context::Context;
 use crate::edges::terms::HubRules;
 use crate::mesh::Instance;
@@ -44,26 +44,26 @@ impl Subscribers {
 
     pub(super) fn send_all(&self, context: &mut Context<'_>, peer: Instance) {
         if let Some(notice) = self.shared.clone().map(Notice::Subscribers) {
-            context.common.members.send(context.core, peer, notice);
+            context.common.members.send(context.base, peer, notice);
         }
     }
 
     /// The subscriptions of a dead member stay for a while, but its subscribers are absent.
-    pub(super) fn is_outdated(&self, core: &Core) -> bool {
-        let live = core.mesh().live();
+    pub(super) fn is_outdated(&self, base: &Base) -> bool {
+        let live = base.mesh().live();
         live.len() != self.live.len() || self.live.iter().any(|it| !live.contains(it))
     }
 
     /// Forgets the members that have gone.
-    pub(super) fn handle_tick(&mut self, core: &Core) {
+    pub(super) fn handle_tick(&mut self, base: &Base) {
         self.members
-            .retain(|it, _| core.mesh().is_live(*it) || core.router().has_member(*it));
+            .retain(|it, _| base.mesh().is_live(*it) || base.router().has_member(*it));
     }
 
     /// Tells the members if this node's list has changed.
     pub(super) fn share(&mut self, context: &mut Context<'_>, rules: &HubRules) {
-        self.live = context.core.mesh().live().iter().copied().collect();
-        let own = context.core.router().awaited_subscriptions();
+        self.live = context.base.mesh().live().iter().copied().collect();
+        let own = context.base.router().awaited_subscriptions();
         let own = shortest(own.filter(|it| is_awaited(it, rules)));
         if self.shared.as_ref().is_none_or(|it| *it != own) {
             let own = Vec::from_iter(own.into_iter().map(Bytes::copy_from_slice));
@@ -73,14 +73,14 @@ impl Subscribers {
     }
 
     /// Those of all live members, with repeats.
-    pub(super) fn all<'a>(&self, core: &'a Core, rules: &HubRules) -> Vec<&'a [u8]> {
+    pub(super) fn all<'a>(&self, base: &'a Base, rules: &HubRules) -> Vec<&'a [u8]> {
         let may_list = |list: &Vec<Bytes>, prefix: &[u8]| {
             let position = list.binary_search_by(|it| rank(it).cmp(&rank(prefix)));
             matches!(position, Ok(_) | Err(MAX_SUBSCRIBERS..))
         };
-        let router = core.router();
+        let router = base.router();
         let others = router.subscriptions_of_peers().filter(|(node, prefix)| {
-            core.mesh().is_live(*node)
+            base.mesh().is_live(*node)
                 && self.members.get(node).is_none_or(|it| may_list(it, prefix))
         });
         let all = (router.awaited_subscriptions()).chain(others.map(|it| it.1));

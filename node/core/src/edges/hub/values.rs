@@ -7,7 +7,7 @@ use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::WIDEST;
 
 use super::known::Known;
-use crate::core::ClientKind;
+use crate::clients::ClientKind;
 use crate::edges::Broken;
 use crate::edges::context::{Context, Owner, answer_in, spans};
 use crate::edges::interest::Subscriber;
@@ -96,7 +96,7 @@ impl HubValues {
                 _ => return Err(Broken),
             }
         }
-        let is_partial = context.core.mesh().coverage() == Coverage::Partial;
+        let is_partial = context.base.mesh().coverage() == Coverage::Partial;
         context.read(self.publisher, |message| {
             let (id, mut answer) = answer_in(message);
             if let Err((code, _)) = &mut answer
@@ -150,7 +150,7 @@ impl HubValues {
     }
 
     fn may_write(&self, context: &mut Context<'_>) -> bool {
-        self.writes.len() < MAX_WRITES && context.core.may_read(self.publisher)
+        self.writes.len() < MAX_WRITES && context.base.may_read(self.publisher)
     }
 
     fn write(
@@ -172,13 +172,13 @@ impl HubValues {
             self.by_message.insert(digest, id);
         }
         let (topic, rest) = (span.topic(message), &message[span.topic_end as usize..]);
-        let (core, rights) = (&mut context.core.context, context.core.clients.rights_mut());
+        let (base, rights) = (&mut context.base.context, context.base.clients.rights_mut());
         let (code, text) =
-            if is_reserved(topic) || !rights.may(core, self.publisher, Right::Publish, topic) {
+            if is_reserved(topic) || !rights.may(base, self.publisher, Right::Publish, topic) {
                 ("denied", Right::Publish.denial(topic))
-            } else if core
+            } else if base
                 .protection
-                .refuses(&context.core.patterns.router, topic, rest)
+                .refuses(&context.base.patterns.router, topic, rest)
             {
                 ("busy", REFUSAL.into())
             } else {
@@ -188,7 +188,7 @@ impl HubValues {
                     Some(time) => dated_key(time, name_of(&span, message)),
                     None => rights.message_key(self.publisher, b"", &id),
                 };
-                context.core.patterns.router.handle_acked_publish(
+                context.base.patterns.router.handle_acked_publish(
                     self.publisher,
                     id,
                     stamped_key(key, stamp),

@@ -16,7 +16,7 @@ const SWEEP_EVERY: Time = Time::from_secs(60);
 
 /// Invariant: an edge for which nothing waits has no report in `edges`.
 #[derive(Debug, Default)]
-pub(in crate::edges) struct Waits {
+pub(crate) struct Waits {
     /// What the edge of each connection has reported, and what it was told.
     connections: BTreeMap<ClientId, (Report, Report)>,
     /// By the names of the edge and of its rule, each with the node that has made it.
@@ -26,7 +26,7 @@ pub(in crate::edges) struct Waits {
 }
 
 impl Waits {
-    pub(in crate::edges) fn of(&self, edge: &KnownEdge, now: Time) -> Vec<Wait> {
+    pub(crate) fn of(&self, edge: &KnownEdge, now: Time) -> Vec<Wait> {
         let report = self.edges.get(&(edge.name.clone(), edge.client.clone()));
         let all = report.filter(|it| it.0 == edge.instance).into_iter();
         let all = all.flat_map(|it| it.1.read(now));
@@ -54,12 +54,12 @@ impl Waits {
 
     /// Sends a member the reports that this node has made.
     pub(super) fn send_all(&self, context: &mut Context<'_>, peer: Instance) {
-        let (me, now) = (context.core.mesh().me().0, context.now);
+        let (me, now) = (context.base.mesh().me().0, context.now);
         let own = self.edges.iter().filter(|it| it.1.0 == me);
         let own = Vec::from_iter(own.map(|(key, it)| (key.clone(), me, it.1.read(now).collect())));
         if !own.is_empty() {
             let notice = Notice::EdgeWaits(own);
-            context.common.members.send(context.core, peer, notice);
+            context.common.members.send(context.base, peer, notice);
         }
     }
 
@@ -77,7 +77,7 @@ impl Waits {
 }
 
 impl Hub {
-    pub(in crate::edges) fn waits(&self) -> &Waits {
+    pub(crate) fn waits(&self) -> &Waits {
         &self.waits
     }
 
@@ -100,7 +100,7 @@ impl Hub {
             let Some(edge) = &connection.edge else {
                 continue;
             };
-            let sample = |id| self.sessions.get_mut(id)?.sample(context.core, now);
+            let sample = |id| self.sessions.get_mut(id)?.sample(context.base, now);
             let mut all = Vec::from_iter(connection.sessions.iter().filter_map(sample));
             let (theirs, told) = waits.connections.entry(*client).or_default();
             if connection.protocol >= 2

@@ -48,7 +48,7 @@ impl Moving {
     ) {
         self.owes_answer = true;
         if std::mem::take(&mut self.is_replacing) {
-            let mut former = context.core.router().subscriptions_of(client);
+            let mut former = context.base.router().subscriptions_of(client);
             added.iter().for_each(|it| _ = former.remove(&it[..]));
             removed.extend(
                 former
@@ -67,7 +67,7 @@ impl Topics {
             is_new: false,
             ..Self::open(context, owner)
         };
-        context.core.patterns.router.hold_gate(topics.client());
+        context.base.patterns.router.hold_gate(topics.client());
         topics
     }
 

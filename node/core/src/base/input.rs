@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use zmesh_zmtp::excess::Excess;
 
-use super::{ClientKind, ClientMessages};
+use crate::clients::{ClientKind, ClientMessages};
 use crate::mesh::{ClientId, Instance, LinkEvent, Topology};
 use crate::settings::{ClientRule, QueueConfig, QueueRule, ServiceRule, TopicRule, WorkQueueRule};
 use crate::stats::Amount;
 
 /// An input of the core. Inputs that can be refused or return something are methods of
-/// [`super::Core`] instead.
+/// `Core` instead.
 #[derive(Debug)]
 pub enum Input<'a> {
     /// The members or the ring have changed.
@@ -40,7 +40,7 @@ pub enum Input<'a> {
     Retiring,
     /// The node is drained: its clients are disconnected once nothing waits for them.
     Withdrawal,
-    /// The time of [`super::Core::next_deadline`] has come.
+    /// The time of `Core::next_deadline` has come.
     Timeout,
 
     /// A link that this node dialed is up.
@@ -111,7 +111,7 @@ pub enum Input<'a> {
 
 impl Input<'_> {
     /// What it says about the links to a peer.
-    pub(super) fn link_event(&self) -> Option<(Instance, LinkEvent)> {
+    pub(crate) fn link_event(&self) -> Option<(Instance, LinkEvent)> {
         match *self {
             Self::LinkUp(peer) => Some((peer, LinkEvent::Up)),
             Self::LinkDown(peer) => Some((peer, LinkEvent::Down)),

@@ -1,0 +1,85 @@
+//! The parts of a core that serve clients within one mesh, and know nothing of hubs and edges.
+//!
+//! `Core` owns the [`Base`] and the state of `edges`, and lends the base to the edges for each
+//! call. The base is private to this crate, so a driver cannot bypass the edges.
+
+mod clients;
+mod input;
+mod rules;
+
+use std::collections::VecDeque;
+
+pub use self::input::{Input, Rules};
+use crate::clients::Clients;
+use crate::endpoints::{Candidacies, Endpoints};
+use crate::mesh::{Absences, Instance, Mesh, Time};
+use crate::patterns::context::Context;
+use crate::patterns::{Limits, Patterns};
+use crate::pubsub::Router;
+use crate::queues::Queues;
+use crate::rules::MeshRules;
+use crate::services::Services;
+use crate::storage::Disk;
+use crate::values::LastValues;
+
+/// The four patterns with their clients, their rules and the disk.
+#[derive(Debug)]
+pub(crate) struct Base {
+    pub(crate) context: Context,
+    pub(crate) patterns: Patterns,
+    pub(crate) rules: MeshRules,
+    pub(crate) clients: Clients,
+    pub(crate) disk: Disk,
+    pub(crate) absences: Absences,
+    candidacies: Candidacies,
+}
+
+impl Base {
+    pub(crate) fn new(me: Instance, limits: Limits, now: Time) -> Self {
+        Self {
+            context: Context {
+                mesh: Mesh::new(me),
+                protection: Default::default(),
+                now,
+                outputs: VecDeque::new(),
+            },
+            patterns: Patterns::new(me, limits, now),
+            rules: MeshRules::new(me),
+            clients: Clients::default(),
+            disk: Disk::default(),
+            absences: Absences::default(),
+            candidacies: Candidacies::default(),
+        }
+    }
+
+    pub(crate) fn mesh(&self) -> &Mesh {
+        &self.context.mesh
+    }
+
+    pub(crate) fn router(&self) -> &Router {
+        &self.patterns.router
+    }
+
+    pub(crate) fn services(&self) -> &Services {
+        &self.patterns.services
+    }
+
+    pub(crate) fn queues(&self) -> &Queues {
+        &self.patterns.queues
+    }
+
+    pub(crate) fn kept(&self) -> &LastValues {
+        &self.patterns.kept
+    }
+
+    pub(crate) fn endpoints(&mut self) -> Endpoints<'_> {
+        let router = &mut self.patterns.router;
+        Endpoints::new(&self.context, router, &mut self.candidacies)
+    }
+
+    /// Gives the router the clock of the last values, with which it stamps new messages.
+    pub(crate) fn share_clock(&mut self, now: Time) {
+        let start = self.patterns.kept.clock_start();
+        self.patterns.router.set_clock(start, now);
+    }
+}
