@@ -68,7 +68,10 @@ mod tests {
                 "core::names::groups::ABSENCE",
                 millis(names::groups::ABSENCE),
             ),
-            ("core::edges::pings::UPLINK_PING", millis(core::UPLINK_PING)),
+            (
+                "core::edges::timers::UPLINK_PING",
+                millis(core::UPLINK_PING),
+            ),
             (
                 "core::settings::workers::MAX_AGE",
                 millis(settings::MAX_AGE),

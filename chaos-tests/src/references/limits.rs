@@ -122,7 +122,7 @@ fn computed(sources: &Sources) -> Result<BTreeMap<&'static str, u64>> {
     let worker_silence = (of("zmtp::heartbeat::UNANSWERED")? + 1)
         * of("data::clients::session::alive::WORKER_PING_EVERY")?;
     let uplink_silence = of("core::edges::pings::MISSED_PINGS")? * of("uplink-ping")?
-        + of("core::edges::pings::PING_DELAY")?;
+        + of("core::edges::timers::PING_GRACE")?;
     let outbox = of("tasks-budget")? / of("core::queues::owner::admission::OUTBOX_SHARE")?;
     let reserve = of("connection-budget")? / of("core::pubsub::publish::budgets::RESERVE")?;
     let parked = of("node-budget")? / of("core::pubsub::context::PARKED")?;

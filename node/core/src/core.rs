@@ -34,8 +34,8 @@ pub use crate::copies::{Amount, Moving};
 use crate::disk::{FormatError, Rows};
 use crate::edges::Edges;
 pub use crate::edges::{
-    EdgeSettings, RESUMABLE as UPLINK_RESUMABLE, UPLINK_ELECTION, UPLINK_LIMITS, UPLINK_PING,
-    UPLINK_PINGS, UplinkStatus,
+    EdgeSettings, UPLINK_ELECTION, UPLINK_LIMITS, UPLINK_PING, UPLINK_PINGS, UPLINK_RESUMABLE,
+    UplinkStatus,
 };
 pub use crate::endpoints::Endpoints;
 use crate::mesh::{ClientId, Coverage, Instance, Mesh, Time};

@@ -12,6 +12,7 @@ mod probation;
 mod refusal;
 mod search;
 mod self_test;
+mod timers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,9 +21,9 @@ use zmesh_gossip::{Member, NodeId, State};
 use self::attempts::Outputs;
 pub use self::attempts::{Attempt, Failure, Output, Route};
 use self::dial::Dial;
-pub use self::dial::{FIRST_PAUSE, LAST_PAUSE};
 use self::search::Relays;
 use self::self_test::SelfTest;
+pub use self::timers::{FIRST_REDIAL_PAUSE as FIRST_PAUSE, MAX_REDIAL_PAUSE as LAST_PAUSE};
 use crate::life::Reach;
 use crate::mesh::{Instance, Mesh, Standing, Time};
 use crate::wire::Hello;

@@ -20,6 +20,7 @@ mod requests;
 mod steady;
 mod stream;
 mod terms;
+mod timers;
 mod topics;
 mod waits;
 
@@ -30,7 +31,8 @@ pub(crate) use self::edge::Edge;
 pub use self::edge::UplinkStatus;
 pub(crate) use self::hub::Hub;
 use self::pings::Pings;
-pub use self::pings::{UPLINK_PING, UPLINK_PINGS};
+use self::timers::{REVIEW_PAUSE, REVIEW_PAUSE_PER_PREFIX};
+pub use self::timers::{UPLINK_PING, UPLINK_PINGS, UPLINK_RESUMABLE};
 use crate::base::{Base, Input};
 use crate::clients::{ClientKind, ClientMessages, Segment};
 use crate::mesh::{ClientId, Instance, Time};
@@ -48,9 +50,6 @@ pub const UPLINK_LIMITS: FrameLimits = FrameLimits {
 
 /// What the nodes of an edge compete for. No endpoint has this address.
 pub const UPLINK_ELECTION: &str = "uplink";
-
-/// For how long sessions wait for the next connection.
-pub const RESUMABLE: Time = Time::from_secs(30);
 
 /// An edge tells its hub at most so many other names.
 const MAX_ALIASES: usize = 16;
@@ -429,6 +428,6 @@ impl Review {
 
     fn finish(&mut self, prefixes: usize, now: Time) {
         self.is_needed = false;
-        self.not_before = now + Time::from_micros(10_000 + 20 * prefixes as u64);
+        self.not_before = now + REVIEW_PAUSE + REVIEW_PAUSE_PER_PREFIX * prefixes as u32;
     }
 }

@@ -7,6 +7,7 @@ mod drain;
 mod fitness;
 mod members;
 mod steps;
+mod timers;
 
 use zmesh_gossip::{Role, Standby};
 
@@ -16,17 +17,10 @@ pub use self::fitness::Reach;
 use self::fitness::{DEAF, Fitness};
 use self::members::Members;
 pub use self::steps::{Act, Facts, Steps};
+pub use self::timers::JOIN_TIMEOUT;
+use self::timers::{FITNESS_CHECK_EVERY, PROGRESS_CHECK_EVERY};
 use crate::core::{Core, Input};
 use crate::mesh::{Awake, Instance, Time, Topology};
-
-/// How long a member that cannot open a link to this node can prevent it from joining.
-pub const JOIN_TIMEOUT: Time = Time::from_secs(10);
-
-/// How often a joining or draining node checks its progress. That is too costly for each input.
-const CHANGING_EVERY: Time = Time::from_millis(10);
-
-/// A running node judges itself at most this often, when the core's timers wake it anyway.
-const RUNNING_EVERY: Time = Time::from_millis(100);
 
 /// What the driver must do or report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,8 +150,8 @@ impl Life {
         });
         self.check_at = match (&self.phase, event) {
             (_, Some(_)) => now,
-            (Phase::Running, None) => now + RUNNING_EVERY,
-            (_, None) => now + CHANGING_EVERY,
+            (Phase::Running, None) => now + FITNESS_CHECK_EVERY,
+            (_, None) => now + PROGRESS_CHECK_EVERY,
         };
         event
     }

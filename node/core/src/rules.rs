@@ -14,6 +14,7 @@ mod former;
 mod gossiped;
 mod merge;
 mod stored;
+mod timers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,14 +23,11 @@ use zmesh_gossip::Member;
 pub use self::differences::{Difference, SettingValue};
 pub(crate) use self::flags::Flags;
 use self::former::Former;
+pub use self::timers::RULES_REMEMBERED_FOR;
 use crate::mesh::{Instance, Time};
 use crate::settings::TopicRule;
 use crate::wire::Trailing;
 use crate::wire::rules::{FormerRules, MemberRules, Positions, RuleNotes, Settings, Topic};
-
-/// How long the rules of an absent member count. A host can reboot and be repaired in this time.
-/// It must end, because a replaced node can have a new name, so that the old one never returns.
-pub const REMEMBERED: Time = Time::from_secs(3600);
 
 /// The maximum number of absent members whose rules are remembered. Each session repeats them.
 const MOST_ABSENT: usize = 64;
@@ -289,7 +287,7 @@ impl MeshRules {
             let instance = known.rules.version.instance;
             let is_present = is_present(instance) || self.gossiping.contains(&instance);
             if is_present == known.until.is_some() {
-                known.until = (!is_present).then_some(now + REMEMBERED);
+                known.until = (!is_present).then_some(now + RULES_REMEMBERED_FOR);
                 gone.extend(known.until.map(|_| known.rules.id));
                 self.changes += 1;
             }
@@ -365,7 +363,7 @@ impl Known {
     fn new(mut rules: MemberRules, positions: &[u32], is_present: bool, now: Time) -> Self {
         rules.make_valid();
         let absent = Time::from_millis(std::mem::take(&mut rules.absent_ms).into());
-        let until = (!is_present).then_some(now + REMEMBERED.saturating_sub(absent));
+        let until = (!is_present).then_some(now + RULES_REMEMBERED_FOR.saturating_sub(absent));
         Self {
             flags: Flags::read(&rules.settings.topics, positions),
             rules,
@@ -384,9 +382,11 @@ impl Known {
 
     /// The rules as a peer gets them.
     fn relayed(&self, now: Time) -> MemberRules {
-        let left = self.until.map_or(REMEMBERED, |it| it.saturating_sub(now));
+        let left = self
+            .until
+            .map_or(RULES_REMEMBERED_FOR, |it| it.saturating_sub(now));
         MemberRules {
-            absent_ms: REMEMBERED.saturating_sub(left).as_millis() as u32,
+            absent_ms: RULES_REMEMBERED_FOR.saturating_sub(left).as_millis() as u32,
             ..self.rules.clone()
         }
     }

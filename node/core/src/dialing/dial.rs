@@ -7,20 +7,8 @@ use super::attempts::{Attempt, Failure, Output, Outputs, Route};
 use super::probation::Probation;
 use super::refusal::Refusal;
 use super::search::{Relays, Search};
+use super::timers::{FIRST_REDIAL_PAUSE, LINK_OVERDUE_AFTER, MAX_REDIAL_PAUSE, USUAL_ROUTE_GRACE};
 use crate::mesh::{Instance, Time};
-
-/// The pause before the second attempt. It is short, because most failures end at once.
-pub const FIRST_PAUSE: Time = Time::from_millis(50);
-/// The longest pause between attempts. Pauses double up to it.
-pub const LAST_PAUSE: Time = Time::from_secs(1);
-
-/// A link gets a PONG every second. After this time without an answer, other routes are tried. So a
-/// relay takes over before 2 s of silence make the two nodes doubt each other.
-const OVERDUE: Time = Time::from_millis(1300);
-
-/// A relay that has got through waits this long for a new attempt on the usual route. The peer or
-/// the network may just have returned.
-const GRACE: Time = Time::from_millis(100);
 
 /// After this many failed handshakes, with and without a key, the route is suspected instead.
 const MOST_FAILED_HANDSHAKES: u8 = 2;
@@ -74,7 +62,7 @@ impl Dial {
             phase: Phase::Resting,
             racing: Vec::new(),
             retry_at: now,
-            pause: FIRST_PAUSE,
+            pause: FIRST_REDIAL_PAUSE,
             tries_plain: false,
             failed_handshakes: 0,
             preferred: None,
@@ -117,7 +105,7 @@ impl Dial {
         let Some(link) = &mut self.link else {
             return false;
         };
-        link.overdue_at = now + OVERDUE;
+        link.overdue_at = now + LINK_OVERDUE_AFTER;
         matches!(self.phase, Phase::Searching(_) | Phase::Found(..))
     }
 
@@ -149,7 +137,7 @@ impl Dial {
                 self.end_search(outputs);
             }
             (Route::Direct, Phase::Resting) if self.link.is_some() => {
-                self.retry_at = now + LAST_PAUSE;
+                self.retry_at = now + MAX_REDIAL_PAUSE;
                 match self.probation.note_answer(now) {
                     true => self.open(attempt, outputs),
                     false => outputs.close([attempt]),
@@ -161,7 +149,7 @@ impl Dial {
                 self.open(attempt, outputs);
             }
             (Route::Through(_), Phase::Searching(_)) => {
-                self.phase = Phase::Found(attempt, now + GRACE);
+                self.phase = Phase::Found(attempt, now + USUAL_ROUTE_GRACE);
                 self.connect(self.usual_route(), outputs);
             }
             (Route::Through(_), _) => outputs.close([attempt]),
@@ -172,7 +160,7 @@ impl Dial {
         if self.chosen() != Some(attempt) {
             return;
         }
-        let (route, overdue_at) = (attempt.route(), now + OVERDUE);
+        let (route, overdue_at) = (attempt.route(), now + LINK_OVERDUE_AFTER);
         let old = self.link.replace(Link {
             attempt,
             overdue_at,
@@ -185,7 +173,7 @@ impl Dial {
             _ => {}
         }
         (self.phase, self.refusal) = (Phase::Resting, Refusal::after_link(route));
-        (self.retry_at, self.pause) = (now + LAST_PAUSE, LAST_PAUSE);
+        (self.retry_at, self.pause) = (now + MAX_REDIAL_PAUSE, MAX_REDIAL_PAUSE);
         (self.preferred, self.tries_plain) = (route.relay(), false);
         self.failed_handshakes = 0;
     }
@@ -200,7 +188,7 @@ impl Dial {
         let route = attempt.route();
         if self.link.take_if(|it| it.attempt == attempt).is_some() {
             self.refusal.note_end_of_link(failure);
-            self.pause = FIRST_PAUSE;
+            self.pause = FIRST_REDIAL_PAUSE;
             self.back_off(now);
             if let Phase::Searching(search) = &mut self.phase {
                 search.renew(now);
@@ -364,6 +352,6 @@ impl Dial {
     }
 
     fn back_off(&mut self, now: Time) {
-        (self.retry_at, self.pause) = (now + self.pause, LAST_PAUSE.min(2 * self.pause));
+        (self.retry_at, self.pause) = (now + self.pause, MAX_REDIAL_PAUSE.min(2 * self.pause));
     }
 }

@@ -1,14 +1,7 @@
 //! Decides when a relayed link returns to the direct route.
 
+use super::timers::{MAX_PROBATION, MIN_PROBATION, PROBATION_RESET_AFTER};
 use crate::mesh::Time;
-
-/// For how long the direct route must answer every attempt. This time doubles whenever the route
-/// fails again soon, because each failure stalls the link.
-const SHORTEST: Time = Time::from_secs(4);
-const LONGEST: Time = Time::from_secs(64);
-
-/// A direct route that has worked for this long starts again with the shortest time.
-const STEADY_AFTER: Time = Time::from_secs(120);
 
 /// Invariant: a probation passes only after its whole length without a failure.
 #[derive(Debug, Default)]
@@ -23,8 +16,8 @@ impl Probation {
     pub(super) fn begin(&mut self, now: Time) {
         self.answers_since = None;
         self.length = match self.ended_at {
-            Some(at) if now < at + STEADY_AFTER => LONGEST.min(2 * self.length),
-            _ => SHORTEST,
+            Some(at) if now < at + PROBATION_RESET_AFTER => MAX_PROBATION.min(2 * self.length),
+            _ => MIN_PROBATION,
         };
     }
 

@@ -2,11 +2,8 @@
 
 use zmesh_gossip::State;
 
+use super::timers::{FIRST_RELAY_PAUSE, MAX_RELAY_PAUSE};
 use crate::mesh::{Instance, Time};
-
-/// The head start of the usual route, and the first pause between two rounds. Pauses double.
-const FIRST_PAUSE: Time = Time::from_millis(200);
-const LAST_PAUSE: Time = Time::from_secs(2);
 
 /// How many members a round asks. The fastest becomes the relay.
 const ROUND: usize = 3;
@@ -38,8 +35,8 @@ pub(super) struct Search {
 impl Search {
     pub(super) fn new(now: Time) -> Self {
         Self {
-            next_at: now + FIRST_PAUSE,
-            pause: FIRST_PAUSE,
+            next_at: now + FIRST_RELAY_PAUSE,
+            pause: FIRST_RELAY_PAUSE,
             rounds: 0,
             asked: 0,
         }
@@ -67,7 +64,7 @@ impl Search {
 
     /// Something has changed that may let a relay through.
     pub(super) fn hurry(&mut self, now: Time) {
-        (self.next_at, self.pause) = (self.next_at.min(now + FIRST_PAUSE), FIRST_PAUSE);
+        (self.next_at, self.pause) = (self.next_at.min(now + FIRST_RELAY_PAUSE), FIRST_RELAY_PAUSE);
     }
 
     pub(super) fn deadline(&self, peer: State) -> Time {
@@ -97,7 +94,7 @@ impl Search {
         let first = relays.offset + self.asked;
         let turns = (first..first + size).map(|it| usable[it % usable.len()]);
         (self.asked, self.rounds) = (self.asked + size, self.rounds.saturating_add(1));
-        (self.next_at, self.pause) = (now + self.pause, LAST_PAUSE.min(2 * self.pause));
+        (self.next_at, self.pause) = (now + self.pause, MAX_RELAY_PAUSE.min(2 * self.pause));
         let proven = relays.proven.filter(|it| usable.contains(it));
         proven.into_iter().chain(turns).collect()
     }

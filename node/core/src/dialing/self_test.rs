@@ -5,13 +5,11 @@ use std::collections::BTreeSet;
 
 use super::Target;
 use super::attempts::{Attempt, Failure, Output, Outputs, Route};
+use super::timers::SELF_TEST_PAUSE;
 use crate::mesh::{Instance, Time, mix};
 
 /// How many members a round asks first. One success is enough.
 const FIRST: usize = 3;
-
-/// The time until a round asks all the others, and the pause between two rounds.
-const PAUSE: Time = Time::from_secs(1);
 
 /// Invariant: the test fails only without any direct link, or when the attempts through all members
 /// have failed. So a slow route passes it.
@@ -69,7 +67,7 @@ impl SelfTest {
             // Nodes choose different relays.
             relays.sort_by_key(|it| mix(it.0 ^ self.me.0));
             relays.truncate(FIRST);
-            (self.next_at, self.has_evidence) = (now + PAUSE, false);
+            (self.next_at, self.has_evidence) = (now + SELF_TEST_PAUSE, false);
         }
         for relay in relays {
             self.asked.insert(relay);
@@ -97,7 +95,7 @@ impl SelfTest {
     pub(super) fn handle_opened(&mut self, attempt: Attempt, outputs: &mut Outputs, now: Time) {
         if self.racing.contains(&attempt) {
             self.stop(outputs);
-            (self.since, self.next_at) = (Some(now), now + PAUSE);
+            (self.since, self.next_at) = (Some(now), now + SELF_TEST_PAUSE);
         }
     }
 

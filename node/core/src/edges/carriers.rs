@@ -8,14 +8,9 @@
 use std::collections::BTreeMap;
 
 use super::context::Context;
+use super::timers::{CARRIER_LIFETIME, CARRIER_RENEW_EVERY};
 use crate::mesh::{ClientId, Instance, Time, mix};
 use crate::wire::edges::{Carrier, Epoch, Notice};
-
-/// A node announces its open carriers again after this time.
-const RENEW_EVERY: Time = Time::from_secs(30);
-
-/// A carrier is forgotten after this time without an announcement. No link keeps messages so long.
-const REMEMBERED: Time = Time::from_secs(120);
 
 /// Further sessions are not fenced.
 const MAX_CARRIERS: usize = 200_000;
@@ -72,7 +67,7 @@ impl Carriers {
             if (self.all.len() < MAX_CARRIERS || self.all.contains_key(&carrier))
                 && self
                     .all
-                    .insert(carrier.clone(), context.now + REMEMBERED)
+                    .insert(carrier.clone(), context.now + CARRIER_LIFETIME)
                     .is_none()
             {
                 self.fence(context, carrier, &mut own);
@@ -115,11 +110,11 @@ impl Carriers {
         if context.now < self.next_renewal {
             return;
         }
-        self.next_renewal = context.now + RENEW_EVERY;
+        self.next_renewal = context.now + CARRIER_RENEW_EVERY;
         self.all.retain(|carrier, until| {
             let (node, client) = (Instance(carrier.node), ClientId(carrier.client));
             if node == context.base.mesh().me() && context.common.owner_of(client).is_some() {
-                *until = context.now + REMEMBERED;
+                *until = context.now + CARRIER_LIFETIME;
                 context.broadcast(&Notice::Carriers(vec![carrier.clone()]));
             } else if *until <= context.now {
                 context.base.patterns.router.unfence(node, client);

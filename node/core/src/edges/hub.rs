@@ -33,7 +33,8 @@ use super::carriers::Carriers;
 use super::context::{Context, Owner, SessionId};
 use super::pings::Pings;
 use super::terms::HubRules;
-use super::{Broken, MAX_ALIASES, RESUMABLE, Review};
+use super::timers::{TOPICS_REOPEN_AFTER, UPLINK_RESUMABLE};
+use super::{Broken, MAX_ALIASES, Review};
 use crate::base::Input;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
@@ -45,9 +46,6 @@ const MAX_SESSIONS: usize = 4096;
 /// The internal clients of all edges. Beyond half of them, each edge gets only a few.
 const MAX_CLIENTS: usize = 200_000;
 const FEW_CLIENTS: usize = 32;
-
-/// All members learn of a session for topics, so a connection opens at most one in this time.
-const TOPICS_PAUSE: Time = Time::from_millis(500);
 
 /// The longest name or version of an edge.
 const MAX_NAME_BYTES: usize = 160;
@@ -296,7 +294,7 @@ impl Hub {
         self.sessions.insert(id, session);
         connection.sessions.insert(id);
         if let Some((epoch, carrier)) = carrier {
-            connection.next_topics = context.now + TOPICS_PAUSE;
+            connection.next_topics = context.now + TOPICS_REOPEN_AFTER;
             connection.edge_id = Some(epoch.edge);
             self.roster.note(context, client, connection, true);
             let rule = connection
@@ -447,7 +445,7 @@ impl Hub {
         let patience = if context.common.is_leaving {
             Time::ZERO
         } else {
-            RESUMABLE
+            UPLINK_RESUMABLE
         };
         let over = self
             .sessions

@@ -1,18 +1,10 @@
 //! The time between the pings of an uplink, and the silence that ends it.
 
-use std::ops::RangeInclusive;
-
+use super::timers::{PING_GRACE, UPLINK_PING, UPLINK_PINGS};
 use crate::mesh::Time;
 
-/// Short enough for any NAT. A hub of version 1 expects it.
-pub const UPLINK_PING: Time = Time::from_millis(4500);
-
-/// The times that an edge can choose.
-pub const UPLINK_PINGS: RangeInclusive<Time> = Time::from_secs(1)..=Time::from_secs(3600);
-
-/// So many pings must be missing, and the last one must be this late, before an uplink is broken.
+/// An uplink counts as broken when this many pings are missing.
 const MISSED_PINGS: u32 = 3;
-const PING_DELAY: Time = Time::from_millis(1500);
 
 /// The time between the pings of one connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,6 +31,6 @@ impl Pings {
 
     /// The connection is closed after this time without a packet.
     pub(super) fn silence(self) -> Time {
-        MISSED_PINGS * self.0 + PING_DELAY
+        MISSED_PINGS * self.0 + PING_GRACE
     }
 }

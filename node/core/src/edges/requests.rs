@@ -9,17 +9,11 @@ use bytes::Bytes;
 
 use super::context::Context;
 use super::stream::Stream;
+use super::timers::{REQUEST_GRACE, V1_REQUESTS_REFUSED_FOR, V1_REQUESTS_STALE_AFTER};
 use crate::mesh::{ClientId, Time};
 use crate::settings::MIN_DEADLINE;
 use crate::wire::edges::{Deadline, Frame};
 use crate::wire::services::Code;
-
-/// The other side waits this much longer, so that the requester's own node ends a request first.
-const GRACE: Time = Time::from_millis(50);
-
-/// The default deadline, and the time between two pings. After a longer silence, a peer of version
-/// 1 may resend expired requests.
-const STALE_AFTER: Time = Time::from_millis(9500);
 
 /// The memory of a waiting request, without its body.
 const REQUEST_BYTES: usize = 256;
@@ -112,7 +106,9 @@ impl<T> Asked<T> {
                     .open
                     .get_mut(&first.id)
                     .expect("a waiting request is open");
-                let is_expired = open.until.is_some_and(|it| it + GRACE <= context.now);
+                let is_expired = open
+                    .until
+                    .is_some_and(|it| it + REQUEST_GRACE <= context.now);
                 let stream = stream.as_deref_mut().filter(|it| {
                     !is_expired && it.has_room() && it.has_room_in(service, first.body.len())
                 });
@@ -195,7 +191,9 @@ impl<T> Asked<T> {
     /// Whether such a peer may resend some, and no request of this side needs the session.
     pub(super) fn may_get_expired(&self, stream: &Stream, now: Time) -> bool {
         let is_alive = |it: &Open<T>| it.end.is_some() && it.until.is_none_or(|at| now < at);
-        !stream.speaks(2) && self.heard_at + STALE_AFTER <= now && !self.open.values().any(is_alive)
+        !stream.speaks(2)
+            && self.heard_at + V1_REQUESTS_STALE_AFTER <= now
+            && !self.open.values().any(is_alive)
     }
 }
 
@@ -207,7 +205,9 @@ impl Request {
         };
         let deadline = Deadline {
             sent: context.hub_time(),
-            left_ms: (until + GRACE).saturating_sub(context.now).as_millis() as u32,
+            left_ms: (until + REQUEST_GRACE)
+                .saturating_sub(context.now)
+                .as_millis() as u32,
         };
         Frame::TimedRequest(id, service, deadline, body)
     }
@@ -226,8 +226,9 @@ impl Request {
             .map(|it| Time::from_millis(it.left_ms.into()).saturating_sub(context.since(it.sent)));
         // Version 1 tells no deadline, but this node knows for how long it has not read.
         let pause = context.base.mesh().pause().filter(|_| !stream.speaks(2));
-        let is_outdated =
-            pause.is_some_and(|it| it.length >= usual && context.now < it.resumed_at + 10 * GRACE);
+        let is_outdated = pause.is_some_and(|it| {
+            it.length >= usual && context.now < it.resumed_at + V1_REQUESTS_REFUSED_FOR
+        });
         if is_outdated || left.is_some_and(|it| it < MIN_DEADLINE) {
             let failure = (Code::Timeout.name().into(), EXPIRED.into());
             return stream.send(&Frame::Reply(id, Err(failure)));

@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use super::Broken;
 use super::inbox::Inbox;
 use super::lanes::{Lanes, Parts, append};
+use super::timers::{MAX_QUEUEING_DELAY, SLOW_LINE_DELAY};
 use crate::mesh::Time;
 use crate::wire::edges::{Frame, Step, UPLINK_PROTOCOL, encoded_bytes};
 
@@ -19,12 +20,7 @@ const MIN_PIECES: usize = 8;
 /// The most unacked bytes: enough for 200 Mbit/s over 150 ms.
 const MAX_WINDOW: usize = 4 << 20;
 
-/// The window shrinks while acks take this much longer than the fastest. So a backlog waits in its
-/// queue, and not on the line in front of requests.
-const QUEUEING: Time = Time::from_millis(100);
-
-/// A line is slow if acks take this long, and a full window moves fewer bytes a second than this.
-const SLOW_ACK: Time = Time::from_millis(20);
+/// A line whose full window moves this many bytes a second is too fast to gain from compression.
 const FAST_RATE: f64 = 20e6;
 
 /// Shorter pieces hardly shrink.
@@ -184,7 +180,7 @@ impl Stream {
     }
 
     fn is_slow(&self) -> bool {
-        self.delay >= SLOW_ACK && (self.window as f64) < FAST_RATE * self.delay.as_secs_f64()
+        self.delay >= SLOW_LINE_DELAY && (self.window as f64) < FAST_RATE * self.delay.as_secs_f64()
     }
 
     /// Takes data or an ack.
@@ -226,7 +222,7 @@ impl Stream {
             self.delay = now.saturating_sub(at);
             let fastest = self.fastest.map_or(self.delay, |it| it.min(self.delay));
             self.fastest = Some(fastest);
-            if self.delay > fastest + QUEUEING {
+            if self.delay > fastest + MAX_QUEUEING_DELAY {
                 self.window = self.window.saturating_sub(bytes.len() / 2);
             } else if is_used {
                 self.window = MAX_WINDOW.min(self.window + bytes.len());

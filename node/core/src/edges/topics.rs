@@ -14,13 +14,11 @@ use super::context::{Context, Owner, spans};
 use super::interest::{Interest, Subscriber};
 use super::stream::{PIECE_BYTES, Stream};
 use super::terms::HubRules;
+use super::timers::GAP_REPORT_PAUSE;
 use crate::mesh::{ClientId, Time};
 use crate::names::Prefixes;
 use crate::pubsub::for_each_message;
 use crate::wire::edges::Frame;
-
-/// A report of a gap goes to all members and their edges, and many edges can return at once.
-const GAP_PAUSE: Time = Time::from_secs(1);
 
 /// Which messages cross in this session.
 #[derive(Clone, Copy)]
@@ -90,7 +88,7 @@ pub(super) struct Topics {
     moving: Moving,
 }
 
-/// Joins the gaps that follow each other within the [`GAP_PAUSE`].
+/// Joins the gaps that follow each other within the [`GAP_REPORT_PAUSE`].
 #[derive(Debug, Default)]
 struct Gaps {
     is_pending: bool,
@@ -102,7 +100,7 @@ impl Gaps {
     fn take(&mut self, now: Time) -> bool {
         let is_due = self.is_pending && self.not_before <= now;
         if is_due {
-            (self.is_pending, self.not_before) = (false, now + GAP_PAUSE);
+            (self.is_pending, self.not_before) = (false, now + GAP_REPORT_PAUSE);
         }
         is_due
     }

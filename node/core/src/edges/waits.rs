@@ -4,14 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use super::stream::Stream;
+use super::timers::{WAIT_REPORT_PAUSE, WAIT_REPORTED_AFTER};
 use crate::mesh::Time;
 use crate::wire::edges::waits::Wait;
-
-/// A shorter wait is ordinary traffic, which must cause no reports.
-const NOTABLE: Time = Time::from_secs(2);
-
-/// The least time between two reports.
-const REPORT_PAUSE: Time = Time::from_secs(2);
 
 /// Ages are exact to this fraction. So a week of waiting takes a few hundred marks.
 const PRECISION: u32 = 32;
@@ -33,7 +28,7 @@ pub(super) fn merged(waits: impl IntoIterator<Item = Wait>) -> Vec<Wait> {
 
 pub(super) fn notable(waits: impl IntoIterator<Item = Wait>) -> Vec<Wait> {
     let mut all = merged(waits);
-    all.retain(|it| it.age >= NOTABLE);
+    all.retain(|it| it.age >= WAIT_REPORTED_AFTER);
     all
 }
 
@@ -69,11 +64,11 @@ impl Report {
         let is_known = |new: &Wait| {
             self.read(now).any(|it| {
                 Wait { age: new.age, ..it } == *new
-                    && it.age.abs_diff(new.age) < NOTABLE + new.age / PRECISION
+                    && it.age.abs_diff(new.age) < WAIT_REPORTED_AFTER + new.age / PRECISION
             })
         };
         let is_same = waits.len() == self.waits.len() && waits.iter().all(is_known);
-        if is_same || now < self.at + REPORT_PAUSE {
+        if is_same || now < self.at + WAIT_REPORT_PAUSE {
             return None;
         }
         *self = Self::new(waits.clone(), now);

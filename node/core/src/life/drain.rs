@@ -6,7 +6,8 @@
 //! It does not wait for its workers with that, or a long job would hold up the other drains, too.
 
 use super::members::Members;
-use super::steps::{Act, Facts, STUCK_AFTER, Steps};
+use super::steps::{Act, Facts, Steps};
+use super::timers::SENDER_STUCK_AFTER;
 use crate::core::{Core, Input};
 use crate::mesh::{Instance, Time};
 use crate::queues::LastTasks;
@@ -67,7 +68,8 @@ impl Senders {
             core.mark_sent(now);
             self.marked_at = Some(now);
         }
-        self.marked_at.take_if(|at| now >= *at + STUCK_AFTER)?;
+        self.marked_at
+            .take_if(|at| now >= *at + SENDER_STUCK_AFTER)?;
         (!core.has_forwarded_marked()).then_some(Act::StopSenders)
     }
 

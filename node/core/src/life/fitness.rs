@@ -8,35 +8,18 @@ use std::collections::BTreeSet;
 use zmesh_gossip::{Role, Standby};
 
 use super::members::Members;
+use super::timers::{
+    DISK_FAILS_AFTER, DISK_FULL_AFTER, FLAPPING_FORGOTTEN_AFTER, FLAPPING_WAIT_STEP,
+    SELF_ABSENT_AFTER, SELF_UNREACHABLE_AFTER, SUSPICION_ARRIVES_WITHIN,
+};
 use crate::core::Core;
 use crate::mesh::{Instance, Mesh, Standing, Time};
 
 /// The announcement of a node that hears no gossip. Only links bring it to other such nodes.
 pub(super) const DEAF: &str = "deaf";
 
-/// Each link carries a ping every second, and a relay replaces a broken link within this time.
-const UNREACHABLE_AFTER: Time = Time::from_secs(4);
-
-/// A disk that has made no progress for this long fails or hangs. One that is merely slow must
-/// not count, because a hand-off adds to the load.
-const DISK_FAILS_AFTER: Time = Time::from_secs(10);
-
-/// A disk that stays full is not merely slow. Until the hand-off, nothing is committed, so a power
-/// failure loses what has no ack yet.
-const DISK_FULL_AFTER: Time = Time::from_secs(3);
-
-/// After this much silence, the others may have continued without this node.
-const ABSENT_AFTER: Time = Time::from_secs(2);
-
-/// After an absence, a node learns within this time whether it was missed.
-const NEWS_WITHIN: Time = Time::from_secs(2);
-
-/// Each return after the first adds this much to the wait.
-const WAIT_STEP: Time = Time::from_secs(10);
+/// A node counts at most this many returns, which limits its wait after flapping.
 const MOST_RETURNS: u8 = 4;
-
-/// A node that has worked for this long forgets its returns.
-const STEADY_AFTER: Time = Time::from_secs(60);
 
 /// What [`Dialing`](crate::dialing::Dialing) has found out about this node's connections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -133,8 +116,8 @@ impl Fitness {
         let failing_since = self.has_targets_since.zip(self.reach.failing_since);
         let failing_since = failing_since.map(|(one, other)| one.max(other));
         if members.is_deaf()
-            || lasts(unlinked_since, UNREACHABLE_AFTER)
-            || lasts(failing_since, UNREACHABLE_AFTER)
+            || lasts(unlinked_since, SELF_UNREACHABLE_AFTER)
+            || lasts(failing_since, SELF_UNREACHABLE_AFTER)
         {
             Some(Standby::Unreachable)
         } else {
@@ -152,7 +135,7 @@ impl Fitness {
         self.has_failed = has_failed;
         self.had_failed |= has_failed;
         let pause = mesh.pause().filter(|it| it.resumed_at > self.working_since);
-        if has_failed || pause.is_some() || now >= mesh.received_at() + ABSENT_AFTER {
+        if has_failed || pause.is_some() || now >= mesh.received_at() + SELF_ABSENT_AFTER {
             let begin = pause.map_or(now, |it| it.resumed_at);
             let first = self.absence.map_or(begin, |(first, _)| first);
             (self.absence, self.working_since) = (Some((first, now)), now);
@@ -162,8 +145,8 @@ impl Fitness {
             self.returns = MOST_RETURNS.min(self.returns + u8::from(was_missed));
             self.is_waiting |= was_missed;
             self.absence
-                .take_if(|_| was_missed || now >= last + NEWS_WITHIN);
-        } else if now >= self.working_since + STEADY_AFTER {
+                .take_if(|_| was_missed || now >= last + SUSPICION_ARRIVES_WITHIN);
+        } else if now >= self.working_since + FLAPPING_FORGOTTEN_AFTER {
             self.returns = 0;
         }
     }
@@ -173,7 +156,7 @@ impl Fitness {
     fn must_wait(&mut self, members: &Members, now: Time) -> bool {
         let repeats = self.returns.saturating_sub(1);
         let is_steadier = |role: &Role| role.reason.is_none() && role.returns < repeats;
-        self.is_waiting &= now < self.working_since + WAIT_STEP * repeats.into();
+        self.is_waiting &= now < self.working_since + FLAPPING_WAIT_STEP * repeats.into();
         self.is_waiting && members.staying().filter(|(_, it)| is_steadier(it)).count() >= 2
     }
 }

@@ -3,19 +3,8 @@
 //! A leaving node waits first, and disconnects last. Its host's programs have no other node, so
 //! they pause from their disconnect until the next process runs.
 
+use super::timers::{DRAIN_RESERVE, SENDER_STUCK_AFTER, WITHDRAWAL_TIMEOUT};
 use crate::mesh::Time;
-
-/// How long to wait for other nodes to ack that this one's subscriptions are removed. After that,
-/// such a node would only count unwanted messages as dropped.
-const WITHDRAWAL_TIMEOUT: Time = Time::from_secs(2);
-
-/// The wait for jobs and readers ends this long before the timeout, so that the last requests can
-/// finish. It is at most a quarter of the timeout.
-const RESERVE: Time = Time::from_secs(5);
-
-/// A sender whose messages wait this long is ahead of a full queue or a blocking subscriber. It
-/// would always stay ahead, so it is disconnected before the other clients.
-pub(super) const STUCK_AFTER: Time = Time::from_secs(2);
 
 /// The conditions that the steps depend on.
 #[derive(Clone, Copy, Debug)]
@@ -139,7 +128,10 @@ impl Steps {
 
     /// Leaves time for the last steps, if the process ends after `timeout`.
     pub fn within(self, timeout: Time) -> Self {
-        let (end, reserve) = (self.since.saturating_add(timeout), RESERVE.min(timeout / 4));
+        let (end, reserve) = (
+            self.since.saturating_add(timeout),
+            DRAIN_RESERVE.min(timeout / 4),
+        );
         Self {
             patience_ends: end - reserve,
             service_ends: end - reserve / 3,
@@ -188,7 +180,7 @@ impl Steps {
             Step::Copies => facts.has_moved || must_close,
             Step::Jobs => facts.has_finished_jobs || gives_up,
             Step::Readers => facts.has_delivered || gives_up,
-            Step::Senders => facts.do_senders_flow() || waited >= STUCK_AFTER || must_close,
+            Step::Senders => facts.do_senders_flow() || waited >= SENDER_STUCK_AFTER || must_close,
             Step::StuckSenders => facts.has_forwarded || must_close,
             Step::Others => facts.others_have_handed_on || gives_up,
             Step::Requests => !facts.has_long_requests || must_close,

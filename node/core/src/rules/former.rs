@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use super::REMEMBERED;
 use super::merge::{for_each_prefix, strongest};
+use super::timers::{REMOVED_RULE_WARN_EVERY, RULES_REMEMBERED_FOR};
 use crate::mesh::Time;
 use crate::settings::TopicRule;
 use crate::wire::rules::{FormerRules, Topic, make_valid};
@@ -17,9 +17,6 @@ const MOST_LISTS: usize = 16;
 
 /// The lists that do not fit into these bytes are not sent to other nodes.
 const MESSAGE_BYTES: usize = 64 << 10;
-
-/// How often the log repeats its warning.
-const WARN_EVERY: Time = Time::from_secs(600);
 
 /// Invariant: after [`Former::apply`], each list keeps some topic that the current rules do not.
 #[derive(Debug, Default)]
@@ -35,7 +32,8 @@ impl Former {
     /// These rules have applied until a while ago.
     pub(super) fn note(&mut self, mut rules: FormerRules, now: Time) {
         make_valid(&mut rules.topics);
-        let until = now + REMEMBERED.saturating_sub(Time::from_millis(rules.age_ms.into()));
+        let until =
+            now + RULES_REMEMBERED_FOR.saturating_sub(Time::from_millis(rules.age_ms.into()));
         let known = self.lists.entry(rules.topics).or_default();
         *known = until.max(*known);
     }
@@ -46,9 +44,13 @@ impl Former {
 
     /// The lists for a disk or a peer, the latest first.
     pub(super) fn export(&self, now: Time) -> Vec<FormerRules> {
-        let mut all = Vec::from_iter(self.lists.iter().map(|(topics, until)| FormerRules {
-            topics: topics.clone(),
-            age_ms: (now + REMEMBERED).saturating_sub(*until).as_millis() as u32,
+        let mut all = Vec::from_iter(self.lists.iter().map(|(topics, until)| {
+            FormerRules {
+                topics: topics.clone(),
+                age_ms: (now + RULES_REMEMBERED_FOR)
+                    .saturating_sub(*until)
+                    .as_millis() as u32,
+            }
         }));
         all.sort_by_key(|it| it.age_ms);
         let mut bytes = 0;
@@ -99,7 +101,7 @@ impl Former {
         if self.removed.is_empty() || now < self.warn_at {
             return Vec::new();
         }
-        self.warn_at = now + WARN_EVERY;
+        self.warn_at = now + REMOVED_RULE_WARN_EVERY;
         self.removed(now)
     }
 

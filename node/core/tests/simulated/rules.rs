@@ -8,7 +8,7 @@ mod world;
 
 use world::{TOPICS, World, keep};
 use zmesh_core::mesh::Time;
-use zmesh_core::rules::REMEMBERED;
+use zmesh_core::rules::RULES_REMEMBERED_FOR;
 use zmesh_core::settings::{TopicOrder, TopicRule};
 
 const MINUTE: Time = Time::from_secs(60);
@@ -127,7 +127,7 @@ fn the_rule_of_a_node_that_never_returns_ends_although_nodes_keep_relaying_it() 
     let mut world = World::of(&[("a", &[keep("S.", 1)]), ("b", &[])]);
     world.drain("a");
     for (old, new) in [("b", "c"), ("c", "d")] {
-        world.mesh.pass(REMEMBERED / 2 - MINUTE);
+        world.mesh.pass(RULES_REMEMBERED_FOR / 2 - MINUTE);
         world.join(new, &[]);
         world.drain(old);
     }

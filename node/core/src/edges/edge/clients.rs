@@ -10,17 +10,12 @@ use crate::base::Input;
 use crate::clients::{ClientKind, ClientMessages, Segment};
 use crate::command::{Command, DURABLE, is_about_requests, is_publish};
 use crate::edges::context::{Context, fits};
+use crate::edges::timers::{FETCHED_VALUES_FOR, SUBSCRIPTION_READY_TIMEOUT};
 use crate::mesh::{ClientId, Time};
 use crate::names::{Prefixes, groups, is_reserved};
 use crate::settings::Right;
 use crate::wire::edges::{Fact, Kind};
 use crate::wire::queues::TaskId;
-
-/// A subscription waits at most this long for the hub, because the line may have just failed.
-const READY_TIMEOUT: Time = Time::from_secs(5);
-
-/// How long the values stay that an operator has read: enough for the next page.
-const FETCHED_FOR: Time = Time::from_secs(30);
 
 impl Edge {
     /// Returns whether the patterns must not get the input.
@@ -174,7 +169,7 @@ impl Edge {
             if self.fetched.len() < super::MAX_PREFIXES {
                 self.review.is_needed |= self
                     .fetched
-                    .insert(prefix.clone(), now + FETCHED_FOR)
+                    .insert(prefix.clone(), now + FETCHED_VALUES_FOR)
                     .is_none();
             }
         }
@@ -315,7 +310,7 @@ impl Edge {
             router.withhold_ready(client, prefix);
             self.withheld.insert(
                 (client, Bytes::copy_from_slice(prefix)),
-                context.now + READY_TIMEOUT,
+                context.now + SUBSCRIPTION_READY_TIMEOUT,
             );
         }
     }

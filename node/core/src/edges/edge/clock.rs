@@ -8,19 +8,12 @@ use std::num::Saturating;
 use super::uptimes::Uptimes;
 use super::write::Moment;
 use crate::edges::context::Context;
-use crate::edges::steady::GRID;
+use crate::edges::timers::{
+    CLOCK_SHARE_EVERY, ERA_GRID_NANOS, HUB_CLOCK_PRECISION, HUB_CLOCK_STEP,
+};
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::Notice;
 use crate::wire::edges::clocks::{Era, Nanos, Readings, nanos, stamp_of};
-
-/// A larger correction is taken for a step of the hub's clock.
-pub(super) const STEP: Nanos = Saturating(250_000_000);
-
-/// The widest bounds that a first round trip may leave. Each further one may leave so much more,
-/// because the line may just be slow. Answers within this time count as one: they show a stall.
-const PRECISION: Nanos = Saturating(500_000_000);
-
-const SHARE_EVERY: Time = Time::from_secs(1);
 
 /// Invariant: it changes only if a reading contradicts it, so jitter reorders no writes. Of the
 /// measurements of all nodes, the latest counts.
@@ -60,7 +53,7 @@ impl Probe {
             trips: 1,
             counted_at: nanos(now),
             sent,
-            since: since - since % Saturating(GRID.into()),
+            since: since - since % Saturating(ERA_GRID_NANOS.into()),
         }
     }
 
@@ -69,15 +62,16 @@ impl Probe {
         if least <= most {
             (self.least, self.most) = (least, most);
         }
-        (self.trips, self.counted_at) = match self.counted_at - earlier.counted_at >= PRECISION {
-            true => (earlier.trips.saturating_add(1), self.counted_at),
-            false => (earlier.trips, earlier.counted_at),
-        };
+        (self.trips, self.counted_at) =
+            match self.counted_at - earlier.counted_at >= HUB_CLOCK_PRECISION {
+                true => (earlier.trips.saturating_add(1), self.counted_at),
+                false => (earlier.trips, earlier.counted_at),
+            };
         self
     }
 
     fn is_precise(&self) -> bool {
-        self.most - self.least <= PRECISION * Saturating(self.trips.into())
+        self.most - self.least <= HUB_CLOCK_PRECISION * Saturating(self.trips.into())
     }
 }
 
@@ -134,7 +128,7 @@ impl HubClock {
 
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>) {
         if self.next_share <= context.now {
-            self.next_share = context.now + SHARE_EVERY;
+            self.next_share = context.now + CLOCK_SHARE_EVERY;
             context.broadcast(&self.notice());
         }
     }
@@ -168,7 +162,7 @@ impl HubClock {
     pub(super) fn measure(&mut self, context: &mut Context<'_>, probe: &Probe) {
         let (Probe { least, most, .. }, known) = (*probe, self.own(context));
         let (start, since) = match known.map(|it| it.0) {
-            Some(it) if (least - STEP..=most + STEP).contains(&it.start) => {
+            Some(it) if (least - HUB_CLOCK_STEP..=most + HUB_CLOCK_STEP).contains(&it.start) => {
                 (it.start.clamp(least, most), it.since)
             }
             _ => ((least + most) / Saturating(2), probe.since),
@@ -184,7 +178,7 @@ impl HubClock {
             && era.start + now < reading
         {
             // The reading may be old, so it outranks only the measurement that it corrects.
-            let at = now.min(at + STEP).max(at + Saturating(1));
+            let at = now.min(at + HUB_CLOCK_STEP).max(at + Saturating(1));
             self.set(context, reading - now, era.since, at);
         }
     }

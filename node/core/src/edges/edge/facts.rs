@@ -7,12 +7,10 @@ use bytes::Bytes;
 
 use crate::base::Base;
 use crate::edges::context::Context;
+use crate::edges::timers::SETTINGS_MISMATCH_TIMEOUT;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::names::Prefixes;
 use crate::wire::edges::{Backlog, Fact, Notice, Terms};
-
-/// The facts of a new member arrive within this time.
-const ARRIVAL: Time = Time::from_secs(5);
 
 /// Invariant: a node has at most one fact of each kind. Only a live node holds or offers anything.
 #[derive(Debug, Default)]
@@ -67,7 +65,8 @@ impl Facts {
 
     /// Whether they have not agreed for longer than a join explains.
     pub(super) fn differ(&self, now: Time) -> bool {
-        self.differing_since.is_some_and(|it| it + ARRIVAL <= now)
+        self.differing_since
+            .is_some_and(|it| it + SETTINGS_MISMATCH_TIMEOUT <= now)
     }
 
     /// The names that the live nodes would give the edge.

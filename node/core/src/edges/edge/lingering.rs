@@ -8,10 +8,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::MAX_PREFIXES;
+use crate::edges::timers::VALUES_LINGER_FOR;
 use crate::mesh::Time;
 use crate::names::Prefixes;
-
-const LINGER: Time = Time::from_secs(600);
 
 /// Invariant: a prefix ends only in this node's run time, so a restart renews all that are kept.
 #[derive(Debug, Default)]
@@ -31,8 +30,10 @@ impl Lingering {
         self.until.retain(|it, _| !self.subscribed.covers(it));
         let room = MAX_PREFIXES.saturating_sub(self.until.len() + self.subscribed.iter().count());
         let gone = before.iter().filter(|it| !self.subscribed.covers(it));
-        self.until
-            .extend(gone.take(room).map(|it| (it.clone(), now + LINGER)));
+        self.until.extend(
+            gone.take(room)
+                .map(|it| (it.clone(), now + VALUES_LINGER_FOR)),
+        );
         self.until.keys().cloned().collect()
     }
 

@@ -14,6 +14,7 @@ use crate::edges::Broken;
 use crate::edges::context::{Context, fits};
 use crate::edges::stream::Stream;
 use crate::edges::terms::TOO_LARGE;
+use crate::edges::timers::{DEMAND_PATIENCE, DEMAND_STORE_PAUSE};
 use crate::mesh::Time;
 use crate::names::{MESSAGES_OUTBOX, Prefixes, groups, is_reserved};
 use crate::pubsub::{no_credit_mark, plain};
@@ -28,12 +29,6 @@ const DEMAND: Bytes = Bytes::from_static(b"$zmesh.uplink demand");
 
 /// In the stored demand, this precedes a prefix of messages that the edge has acked and not stored.
 const UNSTORED: &[u8] = b"$zmesh.unstored ";
-
-/// Subscriptions can change all the time, and an edge's disk may be a memory card.
-const STORE_PAUSE: Time = Time::from_secs(1);
-
-/// How long an edge that is back online waits for the hub's groups. Later ones have missed nothing.
-const DEMAND_PATIENCE: Time = Time::from_secs(30);
 
 /// The outbox is full from this usage on, until it falls below the next. The rest is room for the
 /// messages that are on their way, so that their publishers never wait for the line.
@@ -221,7 +216,7 @@ impl Messages {
                 .map(|it| Bytes::from([UNSTORED, it].concat()));
             let names = BTreeSet::from_iter(demand.iter().cloned().chain(unstored));
             record::store(context, &DEMAND, &encode(&names));
-            (self.is_stored, self.next_store) = (true, context.now + STORE_PAUSE);
+            (self.is_stored, self.next_store) = (true, context.now + DEMAND_STORE_PAUSE);
         }
     }
 

@@ -14,12 +14,9 @@ use zmesh_zmtp::frames::{Span, frames, message};
 
 use super::due::Due;
 use super::writes::Writes;
-use crate::mesh::Time;
+use crate::mesh::{TRANSIT, Time};
 use crate::names::{Prefixes, deletes, name_of};
 use crate::wire::edges::guard::Guard;
-
-/// A write reaches the outbox and this mirror on different ways. The slower takes less than this.
-const TRANSIT: Time = Time::from_millis(500);
 
 /// The memory of a topic, without its messages.
 const TOPIC_BYTES: usize = 256;

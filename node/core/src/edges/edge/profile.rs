@@ -3,10 +3,10 @@
 
 use bytes::Bytes;
 
-use super::clock::STEP;
 use super::record;
 use crate::base::Base;
 use crate::edges::context::Context;
+use crate::edges::timers::{HUB_CLOCK_STEP, STORED_OFFSET_STEP_NANOS};
 use crate::names::Prefixes;
 use crate::wire::edges::clocks::Era;
 use crate::wire::edges::{Profile, encode};
@@ -18,9 +18,6 @@ const MAX_WRITTEN: usize = 256;
 
 /// The bytes of the names that can be read offline although the hub has never sent them.
 const MAX_UNCONFIRMED: usize = 32 << 10;
-
-/// A smaller change of the offset, in nanoseconds, is not worth a write to the disk.
-const OFFSET_STEP: u64 = 50_000_000;
 
 /// Enough for several steps of the hub's clock, for each process that a node remembers.
 const MAX_ERAS: usize = 256;
@@ -58,7 +55,7 @@ impl Profile {
         let mut has_changed = false;
         for era in eras {
             match self.position_of(&era) {
-                Some(at) if (self.eras[at].start - era.start).abs() <= STEP => continue,
+                Some(at) if (self.eras[at].start - era.start).abs() <= HUB_CLOCK_STEP => continue,
                 Some(at) => self.eras[at] = era,
                 None => self.eras.push(era),
             }
@@ -81,7 +78,7 @@ impl Profile {
     pub(super) fn note_offset(&mut self, offset: i64) -> bool {
         let is_new = self
             .offset
-            .is_none_or(|it| it.abs_diff(offset) >= OFFSET_STEP);
+            .is_none_or(|it| it.abs_diff(offset) >= STORED_OFFSET_STEP_NANOS);
         if is_new {
             self.offset = Some(offset);
         }

@@ -11,18 +11,12 @@ use super::proxy::Proxy;
 use super::sessions::{Sessions, Slot};
 use crate::clients::Segment;
 use crate::edges::context::Context;
+use crate::edges::timers::{GET_FLUSH_TIMEOUT, REGISTRATION_REPEAT_EVERY};
 use crate::mesh::{ClientId, Time};
 use crate::wire::edges::{Frame, Kind};
 
 /// With so many proxies, gets fail, and the reports of a client end with its connection.
 const MAX_PROXIES: usize = 2000;
-
-/// How long a get waits for earlier writes to reach the hub.
-const WRITE_TIME: Time = Time::from_secs(5);
-
-/// An idle worker repeats its registration every second. The hub needs that only to free the credit
-/// of tasks that have timed out.
-const REPEAT_EVERY: Time = Time::from_secs(30);
 
 /// A client, and 0 or the number of one of its gets.
 type Key = (ClientId, u64);
@@ -104,11 +98,11 @@ impl Proxies {
         message: &[u8],
         now: Time,
     ) -> bool {
-        let is_turn = now.as_secs() % REPEAT_EVERY.as_secs() < 2;
+        let is_turn = now.as_secs() % REGISTRATION_REPEAT_EVERY.as_secs() < 2;
         let may_be_late = self
             .given_at
             .get(&client)
-            .is_some_and(|at| is_turn || now < *at + 2 * REPEAT_EVERY);
+            .is_some_and(|at| is_turn || now < *at + 2 * REGISTRATION_REPEAT_EVERY);
         !may_be_late
             && self
                 .all
@@ -147,7 +141,7 @@ impl Proxies {
             self.last_get += 1;
             self.all.insert(
                 (client, self.last_get),
-                Proxy::new(kind, Some((message, now + WRITE_TIME))),
+                Proxy::new(kind, Some((message, now + GET_FLUSH_TIMEOUT))),
             );
             self.due.insert((client, self.last_get));
         }

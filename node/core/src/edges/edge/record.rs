@@ -6,10 +6,7 @@ use zmesh_zmtp::frames::last_frame;
 use super::write::first_frame;
 use crate::base::Base;
 use crate::edges::context::Context;
-use crate::mesh::Time;
-
-/// The task is delayed, so that nobody misses a worker.
-const NEVER: Time = Time::from_secs(100 * 365 * 24 * 3600);
+use crate::edges::timers::RECORD_DELAY;
 
 /// The versions that are still there, in the order of the queue.
 pub(super) fn all(base: &Base, queue: &[u8]) -> impl Iterator<Item = Vec<u8>> {
@@ -28,7 +25,7 @@ pub(super) fn store(context: &mut Context<'_>, queue: &Bytes, value: &[u8]) {
         && base.disk.failing_since().is_none();
     let queues = &mut base.patterns.queues;
     if !is_last {
-        queues.append_to_outbox(queue, body, NEVER, context.now);
+        queues.append_to_outbox(queue, body, RECORD_DELAY, context.now);
     }
     let older = stored.iter().skip(usize::from(!is_synced)).map(|it| it.id);
     queues.end_in_outbox(queue, &Vec::from_iter(older), None, context.now);

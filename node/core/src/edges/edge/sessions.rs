@@ -5,14 +5,11 @@ use std::rc::Rc;
 
 use super::moving::Moving;
 use super::uplink::Uplink;
-use crate::edges::RESUMABLE;
 use crate::edges::context::Context;
 use crate::edges::stream::Stream;
+use crate::edges::timers::{SESSION_REOPEN_AFTER, UPLINK_RESUMABLE};
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::{Kind, Notice, Step, Terms};
-
-/// After the hub has ended a session, the next one of its user waits this long.
-const REOPEN_AFTER: Time = Time::from_secs(1);
 
 /// Invariant: no number is used twice. After a change of the route, a session sends nothing until
 /// the hub has resumed it. The hub's node on the route has no other sessions of this node, because
@@ -84,7 +81,7 @@ impl Sessions {
     }
 
     pub(super) fn handle_tick(&mut self, now: Time) {
-        if self.route.is_none() && self.since + RESUMABLE <= now {
+        if self.route.is_none() && self.since + UPLINK_RESUMABLE <= now {
             *self = Self {
                 since: self.since,
                 last: self.last,
@@ -124,7 +121,7 @@ impl Sessions {
             self.last += 1;
             *slot = Slot {
                 number: self.last,
-                not_before: now + REOPEN_AFTER,
+                not_before: now + SESSION_REOPEN_AFTER,
             };
             let version = self.terms().map_or(1, |it| it.protocol);
             self.streams.insert(self.last, Stream::open(version));

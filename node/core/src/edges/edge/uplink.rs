@@ -6,13 +6,11 @@ use super::clock::{HubClock, Probe};
 use crate::edges::Broken;
 use crate::edges::context::Context;
 use crate::edges::pings::Pings;
+use crate::edges::timers::BACKLOG_PING_AFTER;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::wire::edges::custody::Custody;
 use crate::wire::edges::{Backlog, Notice, Packet, Step, Terms, UPLINK_PROTOCOL};
-
-/// A changed backlog is reported so soon after the last ping.
-const NEWS_AFTER: Time = Time::from_secs(1);
 
 /// Invariant: the terms count only once the hub's clock is known.
 #[derive(Debug, Default)]
@@ -199,7 +197,7 @@ impl Uplink {
         }
         let news = (backlog != self.reported).then_some(backlog);
         let pause = match news {
-            Some(_) => NEWS_AFTER,
+            Some(_) => BACKLOG_PING_AFTER,
             // After a step of the hub's clock, writes wait for the next measurement.
             None if backlog.values > 0 => self.pings.at_most_default().every(),
             None => self.pings.every(),

@@ -1,9 +1,9 @@
 //! The monotonic clocks of an edge's other processes, also of those that have ended.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::num::Saturating;
 
 use crate::edges::context::Context;
+use crate::edges::timers::UPTIME_JITTER;
 use crate::mesh::Instance;
 use crate::wire::edges::clocks::{Nanos, Readings, nanos};
 
@@ -12,9 +12,6 @@ const MAX_ENDED: usize = 32;
 
 /// The readings of so many seconds count, because clocks drift.
 const SECONDS: usize = 8;
-
-/// A smaller gain does not justify a reading at second hand.
-const JITTER: Nanos = Saturating(10_000_000);
 
 /// The *lead* of each process: by how much its uptime exceeds that of this one.
 ///
@@ -48,7 +45,7 @@ impl Uptimes {
         for &(node, further) in readings.leads.iter().filter(|it| it.0 != mesh.me().0) {
             let known = self.lead_of(context, node);
             let may_improve = known.is_none() || !mesh.is_live(Instance(node));
-            if may_improve && known < Some(lead + further - JITTER) {
+            if may_improve && known < Some(lead + further - UPTIME_JITTER) {
                 self.note(context, node, lead + further);
             }
         }

@@ -17,17 +17,12 @@ use crate::edges::Broken;
 use crate::edges::context::{Context, Owner, spans};
 use crate::edges::interest::{Interest, Subscriber};
 use crate::edges::stream::{PIECE_BYTES, Stream};
+use crate::edges::timers::{MIN_OFFER_AGE, VALUES_RETRY_EVERY};
 use crate::mesh::{ClientId, Time, mix};
 use crate::names::{Prefixes, VALUES_OUTBOX, name_of};
 use crate::wire::edges::clocks::{Era, Nanos, nanos};
 use crate::wire::edges::comparison::Salt;
 use crate::wire::edges::{Frame, Terms};
-
-/// How often the hub is asked again for what it could not do.
-const RETRY_EVERY: Time = Time::from_secs(2);
-
-/// An offer counts as at least so old. It must lose against a write that is on its way.
-const OFFER_AGE: Time = Time::from_secs(1);
 
 /// Invariant: it takes nothing from the hub before it has read the edge's values and outbox. What
 /// it publishes for the hub does not enter the outbox.
@@ -84,7 +79,7 @@ impl EdgeValues {
             comparison: Comparison::default(),
             compared: None,
             stepped_by: None,
-            next_retry: context.now + RETRY_EVERY,
+            next_retry: context.now + VALUES_RETRY_EVERY,
         }
     }
 
@@ -168,7 +163,7 @@ impl EdgeValues {
         );
         self.publish(context, written, clock);
         if self.next_retry <= context.now {
-            self.next_retry = context.now + RETRY_EVERY;
+            self.next_retry = context.now + VALUES_RETRY_EVERY;
             self.writes.retry(context, stream);
             if self.interest.confirmed() != self.interest.asked() {
                 self.ask(context, stream, wanted);
@@ -314,6 +309,8 @@ impl EdgeValues {
 /// When the edge has stored a value, in the hub's time.
 fn time_of(context: &Context<'_>, name: &[u8], value: &[u8], clock: &HubClock) -> Option<u64> {
     let stamp = context.base.router().stamp_of(name, value)?;
-    let latest = context.clock().saturating_sub(OFFER_AGE.as_nanos() as u64);
+    let latest = context
+        .clock()
+        .saturating_sub(MIN_OFFER_AGE.as_nanos() as u64);
     stamp.min(latest).checked_add_signed(clock.offset(context)?)
 }

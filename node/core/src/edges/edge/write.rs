@@ -9,10 +9,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use zmesh_zmtp::frames::{WIDEST, frames, put_header};
 
-use super::clock::{HubClock, STEP};
+use super::clock::HubClock;
 use super::rules::EdgeRules;
 use crate::edges::context::{Context, spans};
 use crate::edges::terms::HubRules;
+use crate::edges::timers::HUB_CLOCK_STEP;
 use crate::mesh::Time;
 use crate::names::{VALUES_OUTBOX, groups, name_of};
 use crate::output::Grouped;
@@ -67,7 +68,7 @@ impl Moment {
         let ago = Saturating(self.measured_ago.unwrap_or(u64::MAX).into());
         for &Era { start, since, .. } in eras {
             let shown = start + uptime;
-            if since <= shown - ago || (shown - time).abs() <= STEP {
+            if since <= shown - ago || (shown - time).abs() <= HUB_CLOCK_STEP {
                 continue;
             }
             if since <= shown {

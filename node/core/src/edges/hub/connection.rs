@@ -9,13 +9,11 @@ use super::roster::Roster;
 use crate::edges::context::{Context, SessionId};
 use crate::edges::pings::Pings;
 use crate::edges::terms::{HubRules, allowed};
+use crate::edges::timers::LOST_GROUPS_WITHIN;
 use crate::mesh::{ClientId, Time};
 use crate::settings::{ClientRule, Right};
 use crate::wire::edges::custody::Custody;
 use crate::wire::edges::{KnownEdge, Packet, Terms, UPLINK_PROTOCOL};
-
-/// An edge names the groups that it remembers within this time after its hello.
-const INTRODUCTION: Time = Time::from_secs(60);
 
 #[derive(Debug)]
 pub(super) struct Connection {
@@ -67,7 +65,7 @@ impl Connection {
         self.custody = (protocol < 3).then(Custody::default);
         let client: String = self.rule.iter().map(|it| &*it.name).collect();
         if !roster.has(&(name.clone(), client.clone())) {
-            self.unknown_until = context.now + INTRODUCTION;
+            self.unknown_until = context.now + LOST_GROUPS_WITHIN;
         }
         self.edge = Some(KnownEdge {
             name,

@@ -7,13 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::roster::{Key, MAX_EDGES, Roster};
 use super::{Connection, Hub};
 use crate::edges::context::Context;
+use crate::edges::timers::EDGE_LOSS_REPORTED_FOR;
 use crate::mesh::{Instance, Time};
 use crate::output::Output;
 use crate::wire::edges::Notice;
 use crate::wire::edges::custody::{Custody, KnownCustody};
-
-/// A loss is reported for this long, unless an operator accepts it.
-const NAMED_FOR: Time = Time::from_secs(3600);
 
 /// Invariant: of two entries for an edge, all members keep that with the higher version.
 #[derive(Debug, Default)]
@@ -65,7 +63,7 @@ impl Custodies {
         for name in names.filter(|_| new.founder.is_some()) {
             self.change((name.clone(), edge.client.clone()), |it| {
                 if it.custody.is_open && it.custody.founder != new.founder {
-                    it.named_until = context.now + NAMED_FOR;
+                    it.named_until = context.now + EDGE_LOSS_REPORTED_FOR;
                     context.output(Output::EdgeEmptied(name.clone()));
                 }
                 it.custody = if *name == edge.name {
@@ -91,7 +89,8 @@ impl Custodies {
             let key = (edge.name.clone(), edge.client.clone());
             self.change(key, |it| it.custody.is_open = new.is_open);
             if new.is_outbox_full && self.overflowed.len() < MAX_EDGES {
-                self.overflowed.insert(edge.name.clone(), now + NAMED_FOR);
+                self.overflowed
+                    .insert(edge.name.clone(), now + EDGE_LOSS_REPORTED_FOR);
             }
         }
     }
@@ -123,7 +122,7 @@ impl Custodies {
             if (new.version, new.custody) > (old.version, old.custody) {
                 self.revision += 1;
                 (old.version, old.custody) = (new.version, new.custody);
-                old.named_until = now + new.named_for.min(NAMED_FOR);
+                old.named_until = now + new.named_for.min(EDGE_LOSS_REPORTED_FOR);
             }
         }
     }

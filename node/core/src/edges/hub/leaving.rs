@@ -3,14 +3,9 @@
 use super::session::Session;
 use super::{Connection, Hub};
 use crate::edges::context::Context;
+use crate::edges::timers::{EDGE_MOVE_CHECK_EVERY, EDGE_MOVE_TIMEOUT};
 use crate::mesh::{ClientId, Time};
 use crate::wire::edges::Packet;
-
-/// How long the drain waits for an edge to move. Its line may have just failed.
-const MOVE_TIMEOUT: Time = Time::from_secs(5);
-
-/// How often moving sessions are checked. Acks of other members do not wake them.
-const CHECK_EVERY: Time = Time::from_millis(10);
 
 /// What a leaving node knows about the edge of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,7 +38,7 @@ impl Hub {
             context.write(*client, &Packet::Leaving);
             context.base.patterns.router.expect_moves();
             self.leaving.get_or_insert(Leaving {
-                until: context.now + MOVE_TIMEOUT,
+                until: context.now + EDGE_MOVE_TIMEOUT,
                 check_at: context.now,
             });
         }
@@ -55,7 +50,7 @@ impl Hub {
             self.due.extend(moving.map(|it| *it.0));
             // Later, the ticks do this.
             leaving.check_at = match now < leaving.until {
-                true => now + CHECK_EVERY,
+                true => now + EDGE_MOVE_CHECK_EVERY,
                 false => Time::MAX,
             };
         }

@@ -7,17 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::receivers::Waited;
 use crate::edges::context::Context;
+use crate::edges::timers::{EDGE_REMEMBERED_FOR, PUBLISHED_SWEEP_EVERY};
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::{Notice, Published as Entry};
-
-/// As long as the hub remembers an edge.
-const REMEMBERED: Time = Time::from_secs(7 * 24 * 3600);
 
 /// Beyond so many processes of edges, the older half is forgotten.
 const MAX_ORIGINS: usize = 100_000;
 
 const PER_NOTICE: usize = 1024;
-const EXPIRE_EVERY: Time = Time::from_secs(3600);
 
 /// The name of an edge's rule, and one of its processes.
 type Origin = (String, u64);
@@ -47,7 +44,7 @@ impl Published {
     }
 
     pub(super) fn note(&mut self, rule: &str, (origin, last): (u64, u64), after: u64, now: Time) {
-        let until = now + REMEMBERED;
+        let until = now + EDGE_REMEMBERED_FOR;
         self.add((rule.into(), origin), Range { after, last, until });
         self.changed.insert((rule.into(), origin));
     }
@@ -58,7 +55,7 @@ impl Published {
 
     pub(super) fn merge(&mut self, entries: Vec<Entry>, now: Time) {
         for it in entries {
-            let (after, last, until) = (it.after, it.last, now + it.left.min(REMEMBERED));
+            let (after, last, until) = (it.after, it.last, now + it.left.min(EDGE_REMEMBERED_FOR));
             self.add((it.rule, it.origin), Range { after, last, until });
         }
     }
@@ -91,7 +88,7 @@ impl Published {
             context.broadcast(&notice);
         }
         if self.next_expiry <= context.now {
-            self.next_expiry = context.now + EXPIRE_EVERY;
+            self.next_expiry = context.now + PUBLISHED_SWEEP_EVERY;
             self.all.retain(|_, it| context.now < it.until);
         }
     }

@@ -9,29 +9,15 @@ use bytes::Bytes;
 
 use super::demand::MAX_PREFIXES;
 use super::subscribers::{self, MAX_SUBSCRIBERS};
+use crate::edges::timers::{
+    MAX_OUTBOX_HOLD, MAX_WAIT_STEP, MIN_RECEIVER_WAIT, MIN_WAIT_STEP, SPLIT_RECEIVER_TIMEOUT,
+    SUBSCRIBER_STEADY_AFTER,
+};
 use crate::mesh::Time;
 use crate::names::groups::{self, ABSENCE};
 use crate::names::{Prefixes, is_reserved};
 use crate::pubsub::message_key;
 use crate::wire::edges::{Frame, MAX_ITEMS};
-
-/// How long messages wait for receivers that may be at a member without contact.
-const SPLIT_PATIENCE: Time = Time::from_secs(600);
-
-/// A session waits this long even if earlier ones have used up the patience, because the groups of
-/// the edge itself return with each.
-const LEAST_PATIENCE: Time = Time::from_secs(5);
-
-/// Subscribers that leave in turn could hold up an outbox for ever. So it waits for them only this
-/// much longer than it has been free to move.
-const MAX_HOLD: Time = Time::from_secs(120);
-
-/// For a subscriber that has stayed this long, the limit is twice as high. So passing ones cannot
-/// use up its time.
-const STEADY_AFTER: Time = Time::from_secs(60);
-
-/// Waits are counted in steps of at least this time, not for each message.
-const COUNT_EVERY: Time = Time::from_millis(100);
 
 /// Beyond so many waits, later sessions begin theirs anew.
 const MAX_WAITS: usize = 100_000;
@@ -59,7 +45,7 @@ pub(super) struct Receivers {
     /// What the hub has wanted in this session, and what it has awaited in vain.
     once_wanted: Prefixes,
     given_up: Prefixes,
-    /// See [`MAX_HOLD`].
+    /// See [`MAX_OUTBOX_HOLD`].
     held: Time,
     /// What the edge takes for the demand.
     told: BTreeSet<Bytes>,
@@ -71,7 +57,7 @@ struct Absence {
     /// Its key in [`Waited`].
     key: u128,
     waited: Time,
-    /// See [`MAX_HOLD`].
+    /// See [`MAX_OUTBOX_HOLD`].
     max_hold: Time,
 }
 
@@ -86,7 +72,7 @@ impl Receivers {
                 Absence {
                     key,
                     waited,
-                    max_hold: MAX_HOLD,
+                    max_hold: MAX_OUTBOX_HOLD,
                 },
             )
         });
@@ -116,7 +102,8 @@ impl Receivers {
                 && self.absent.len() < 2 * MAX_SUBSCRIBERS
             {
                 let (key, waited) = (message_key(&self.node.to_le_bytes(), name), Time::ZERO);
-                let max_hold = MAX_HOLD * (1 + u32::from(*since + STEADY_AFTER <= now));
+                let max_hold =
+                    MAX_OUTBOX_HOLD * (1 + u32::from(*since + SUBSCRIBER_STEADY_AFTER <= now));
                 self.absent.insert(
                     name.clone(),
                     Absence {
@@ -148,9 +135,8 @@ impl Receivers {
         earlier: &mut Waited,
         now: Time,
     ) {
-        // A longer step is time without a connection.
-        let step = (now.saturating_sub(self.counted_until)).min(Time::from_secs(1));
-        if step < COUNT_EVERY {
+        let step = (now.saturating_sub(self.counted_until)).min(MAX_WAIT_STEP);
+        if step < MIN_WAIT_STEP {
             return;
         }
         self.counted_until = now;
@@ -161,14 +147,14 @@ impl Receivers {
         if earlier.0.len() > MAX_WAITS {
             earlier.0.clear();
         }
-        let (may_end, mut over) = (self.opened_at + LEAST_PATIENCE <= now, Vec::new());
+        let (may_end, mut over) = (self.opened_at + MIN_RECEIVER_WAIT <= now, Vec::new());
         for (name, absence) in &mut self.absent {
             absence.waited += step;
             let patience = match is_split && subscribers::prefix_in(name).is_none() {
-                true => SPLIT_PATIENCE,
+                true => SPLIT_RECEIVER_TIMEOUT,
                 false => ABSENCE,
             };
-            if may_end && absence.waited >= patience + COUNT_EVERY {
+            if may_end && absence.waited >= patience + MIN_WAIT_STEP {
                 earlier.0.remove(&absence.key);
                 over.push(name.clone());
             } else {

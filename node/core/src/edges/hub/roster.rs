@@ -8,15 +8,13 @@ use super::presence::Presence;
 use crate::base::Base;
 use crate::edges::context::Context;
 use crate::edges::pings::Pings;
+use crate::edges::timers::{EDGE_REMEMBERED_FOR, OFFLINE_REPORT_TOLERANCE};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{EdgeChange, Output};
 use crate::wire::edges::{Contact, KnownEdge, Notice};
 
 /// Beyond so many edges, the rule with the most loses the one that has been silent longest.
 pub(super) const MAX_EDGES: usize = 20_000;
-
-/// An edge is forgotten after this time without contact.
-const REMEMBERED: Time = Time::from_secs(7 * 24 * 3600);
 
 /// The edges whose changes one tick reports. The driver has room for a few hundred events.
 const REPORTS: usize = 128;
@@ -142,12 +140,12 @@ impl Roster {
     pub(super) fn merge(&mut self, context: &mut Context<'_>, edge: KnownEdge) {
         let (key, until) = (
             (edge.name.clone(), edge.client.clone()),
-            context.now + REMEMBERED.saturating_sub(edge.silence),
+            context.now + EDGE_REMEMBERED_FOR.saturating_sub(edge.silence),
         );
         // Two reports of one contact differ by their time in transit.
         let is_newer = |known: &Row| {
             let is_end = known.edge.instance == edge.instance && !edge.is_online;
-            known.until <= until + Time::from_secs(is_end.into())
+            known.until <= until + OFFLINE_REPORT_TOLERANCE * u32::from(is_end)
         };
         if self.edges.get(&key).is_none_or(is_newer) {
             for alias in edge.aliases.iter().filter(|it| **it != edge.name) {
@@ -230,7 +228,7 @@ impl Roster {
 
 impl Row {
     fn silence(&self, base: &Base) -> Time {
-        (base.context.now + REMEMBERED).saturating_sub(self.until)
+        (base.context.now + EDGE_REMEMBERED_FOR).saturating_sub(self.until)
     }
 
     /// Whether the last report shows it online. Contacts know better, but older members send none.

@@ -4,15 +4,11 @@ use std::collections::BTreeMap;
 
 use super::Hub;
 use crate::edges::context::Context;
+use crate::edges::timers::{WAIT_SAMPLE_EVERY, WAIT_SWEEP_EVERY};
 use crate::edges::waits::{Report, merged};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::wire::edges::waits::{Item, Reason, Wait};
 use crate::wire::edges::{EdgeWaits, KnownEdge, Notice, Packet};
-
-const SAMPLE_EVERY: Time = Time::from_secs(1);
-
-/// How often the reports about forgotten edges are removed.
-const SWEEP_EVERY: Time = Time::from_secs(60);
 
 /// Invariant: an edge for which nothing waits has no report in `edges`.
 #[derive(Debug, Default)]
@@ -87,12 +83,12 @@ impl Hub {
         if now < waits.next_sample {
             return;
         }
-        waits.next_sample = now + SAMPLE_EVERY;
+        waits.next_sample = now + WAIT_SAMPLE_EVERY;
         waits
             .connections
             .retain(|it, _| self.connections.contains_key(it));
         if waits.next_sweep <= now && !waits.edges.is_empty() {
-            waits.next_sweep = now + SWEEP_EVERY;
+            waits.next_sweep = now + WAIT_SWEEP_EVERY;
             waits.edges.retain(|key, _| self.roster.has(key));
         }
         let mut news = Vec::new();

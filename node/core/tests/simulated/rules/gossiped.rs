@@ -3,7 +3,7 @@
 use zmesh_core::core::EdgeSettings;
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::names::Prefixes;
-use zmesh_core::rules::REMEMBERED;
+use zmesh_core::rules::RULES_REMEMBERED_FOR;
 use zmesh_core::settings::TopicRule;
 use zmesh_zmtp::frames::WIDEST;
 
@@ -20,7 +20,7 @@ fn a_node_without_the_rule_stores_values_for_as_long_as_only_gossip_gets_through
     world.unreachable.insert(a);
     assert_eq!(world.gossip(), ["a"]);
     world.publish("b", "S.", "1");
-    world.mesh.pass(REMEMBERED + MINUTE);
+    world.mesh.pass(RULES_REMEMBERED_FOR + MINUTE);
     world.cut_off("a", Time::ZERO);
     world.unreachable.clear();
     world.finish_joining(a);
@@ -37,7 +37,7 @@ fn the_rule_of_a_member_that_becomes_unreachable_does_not_end() {
     world.gossip();
     world.publish("b", "S.", "2");
     assert_eq!(world.gossip(), ["a"]);
-    world.mesh.pass(REMEMBERED + MINUTE);
+    world.mesh.pass(RULES_REMEMBERED_FOR + MINUTE);
     assert_eq!(world.keeping("S."), [true; 3]);
 }
 

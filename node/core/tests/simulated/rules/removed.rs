@@ -2,7 +2,7 @@
 
 use zmesh_core::core::DeletedTopic;
 use zmesh_core::output::Output;
-use zmesh_core::rules::REMEMBERED;
+use zmesh_core::rules::RULES_REMEMBERED_FOR;
 use zmesh_core::settings::TopicRule;
 
 use super::MINUTE;
@@ -69,7 +69,7 @@ fn a_node_that_joins_meanwhile_stores_writes_and_deletions() {
 #[test]
 fn values_end_after_an_hour_of_warnings() {
     let mut world = reloaded(&["a"], keep("T.", 1));
-    world.mesh.pass(REMEMBERED - MINUTE);
+    world.mesh.pass(RULES_REMEMBERED_FOR - MINUTE);
     assert_eq!(stored(&world), TOPICS);
     let outputs = world.mesh.outputs.iter();
     let minutes = outputs.filter_map(|it| match &it.1 {
@@ -108,6 +108,6 @@ fn a_lower_keep_can_be_undone_for_an_hour() {
         world.reload("a", &[keep("S.", count)]);
         assert_eq!(world.values("a", "S."), count as usize * TOPICS);
     }
-    world.mesh.pass(REMEMBERED);
+    world.mesh.pass(RULES_REMEMBERED_FOR);
     assert_eq!(stored(&world), TOPICS);
 }
