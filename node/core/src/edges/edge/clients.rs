@@ -99,7 +99,7 @@ impl Edge {
             }
             b"$zmesh.sync" => !self
                 .proxies
-                .pass_barrier(&mut self.sessions, client, chunk, span),
+                .forward_sync(&mut self.sessions, client, chunk, span),
             b"$zmesh.serve" | b"$zmesh.unserve" => {
                 self.review.is_needed |= !context.base.services().serves(client);
                 true

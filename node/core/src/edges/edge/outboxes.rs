@@ -46,7 +46,7 @@ struct Window {
 enum Turn {
     Used,
     /// The stream has no room for its next task. It goes first when there is.
-    Kept,
+    Blocked,
     Over,
 }
 
@@ -93,7 +93,7 @@ impl Outboxes {
         {
             match self.send(context, stream, &queue, &terms) {
                 Turn::Used => self.turns.push_back(queue),
-                Turn::Kept => waiting.push_back(queue),
+                Turn::Blocked => waiting.push_back(queue),
                 Turn::Over => _ = self.due.remove(&queue),
             }
         }
@@ -160,7 +160,7 @@ impl Outboxes {
                 break;
             }
             if !self.sent.contains_key(&task.id) && !stream.has_room_in(queue, task.body.len()) {
-                turn = Turn::Kept;
+                turn = Turn::Blocked;
                 break;
             }
             window.after = position;

@@ -112,7 +112,7 @@ impl Proxies {
 
     /// Sends a worker's `$zmesh.sync` to the hub, whose answer follows the tasks that are on their
     /// way. Returns `false` if no tasks can come from there.
-    pub(super) fn pass_barrier(
+    pub(super) fn forward_sync(
         &mut self,
         sessions: &mut Sessions,
         client: ClientId,

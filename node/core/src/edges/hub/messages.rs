@@ -341,11 +341,11 @@ fn refusal(
     topic: &[u8],
     rest: &[u8],
 ) -> Option<String> {
-    let (base, rights) = (&mut context.base.context, context.base.clients.rights_mut());
-    if is_reserved(topic) || !rights.may(base, client, Right::Publish, topic) {
+    let (shared, rights) = (&mut context.base.context, context.base.clients.rights_mut());
+    if is_reserved(topic) || !rights.may(shared, client, Right::Publish, topic) {
         return Some(Right::Publish.denial(topic));
     }
-    let is_refused = base
+    let is_refused = shared
         .protection
         .refuses(&context.base.patterns.router, topic, rest);
     is_refused.then(|| REFUSAL.into())

@@ -172,11 +172,11 @@ impl HubValues {
             self.by_message.insert(digest, id);
         }
         let (topic, rest) = (span.topic(message), &message[span.topic_end as usize..]);
-        let (base, rights) = (&mut context.base.context, context.base.clients.rights_mut());
+        let (shared, rights) = (&mut context.base.context, context.base.clients.rights_mut());
         let (code, text) =
-            if is_reserved(topic) || !rights.may(base, self.publisher, Right::Publish, topic) {
+            if is_reserved(topic) || !rights.may(shared, self.publisher, Right::Publish, topic) {
                 ("denied", Right::Publish.denial(topic))
-            } else if base
+            } else if shared
                 .protection
                 .refuses(&context.base.patterns.router, topic, rest)
             {
