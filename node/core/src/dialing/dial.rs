@@ -8,6 +8,7 @@ use super::probation::Probation;
 use super::refusal::Refusal;
 use super::search::{Relays, Search};
 use super::timers::{FIRST_REDIAL_PAUSE, LINK_OVERDUE_AFTER, MAX_REDIAL_PAUSE, USUAL_ROUTE_GRACE};
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 
 /// After this many failed handshakes, with and without a key, the route is suspected instead.
@@ -246,6 +247,9 @@ impl Dial {
 
     /// Does what is due.
     pub(super) fn advance(&mut self, relays: Relays<'_>, outputs: &mut Outputs, now: Time) {
+        invariant("no attempt races while another is opened", || {
+            !matches!(self.phase, Phase::Opening(_)) || self.racing.is_empty()
+        });
         match self.phase {
             Phase::Resting if now >= self.search_at() => {
                 self.phase = Phase::Searching(Search::new(now));

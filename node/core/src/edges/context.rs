@@ -14,6 +14,7 @@ use super::steady::Steady;
 use super::{Broken, EdgeSettings};
 use crate::base::Base;
 use crate::clients::{ClientKind, ClientMessages, Segment};
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
 use crate::names::Prefixes;
 use crate::output::Output;
@@ -175,6 +176,9 @@ impl Context<'_> {
     }
 
     pub(super) fn close(&mut self, client: ClientId) {
+        invariant("an internal client is closed once", || {
+            self.common.owners.contains_key(&client)
+        });
         self.common.owners.remove(&client);
         self.enter().close(client);
     }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::{Item, WIDEST, item_at};
 
 use super::Broken;
+use crate::invariants::invariant;
 use crate::wire::edges::Frame;
 
 /// The bytes of a frame's length.
@@ -79,6 +80,7 @@ impl Inbox {
         };
         self.whole_bytes -= encoded.len();
         if self.whole.is_empty() {
+            invariant("an empty inbox counts no bytes", || self.whole_bytes == 0);
             self.whole = VecDeque::new();
         }
         let frame = Frame::decode(&encoded.slice(HEADER_BYTES..));

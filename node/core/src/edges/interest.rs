@@ -10,6 +10,7 @@ use super::Broken;
 use super::context::{Context, Owner};
 use super::stream::Stream;
 use crate::clients::ClientKind;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Coverage};
 use crate::names::{Prefixes, is_reserved};
 use crate::wire::edges::Frame;
@@ -62,6 +63,9 @@ impl Interest {
     }
 
     pub(super) fn handle_answer(&mut self, is_confirmed: bool) {
+        invariant("only requested prefixes are confirmed", || {
+            self.confirmed.iter().all(|it| self.asked.covers(it))
+        });
         self.is_waiting = false;
         if is_confirmed {
             self.confirmed = Prefixes::clone(&self.asked);

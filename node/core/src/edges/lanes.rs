@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::Broken;
+use crate::invariants::invariant;
 use crate::wire::edges::{Frame, MAX_ITEMS, encode, encode_into, encoded_bytes};
 
 /// The bytes in all lanes, beside their longest frame. This also limits the receiver's parts.
@@ -85,7 +86,11 @@ impl Lanes {
                 false => self.turns.push_back(name),
             }
         }
+        invariant("each lane has one turn", || {
+            self.all.len() == self.turns.len()
+        });
         if self.all.is_empty() {
+            invariant("empty lanes count no bytes", || self.bytes == 0);
             *self = Self::default();
         }
     }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use super::context::Context;
 use super::stream::Stream;
 use super::timers::{REQUEST_GRACE, V1_REQUESTS_REFUSED_FOR, V1_REQUESTS_STALE_AFTER};
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
 use crate::settings::MIN_DEADLINE;
 use crate::wire::edges::{Deadline, Frame};
@@ -98,6 +99,9 @@ impl<T> Asked<T> {
         context: &Context<'_>,
         mut stream: Option<&mut Stream>,
     ) -> Vec<(Bytes, T)> {
+        invariant("only waiting requests count as waiting bytes", || {
+            self.waiting.is_empty() == (self.waiting_bytes == 0)
+        });
         let (mut expired, mut goes_on) = (Vec::new(), true);
         while std::mem::take(&mut goes_on) {
             self.waiting.retain(|service, line| {

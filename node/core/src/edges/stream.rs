@@ -8,6 +8,7 @@ use super::Broken;
 use super::inbox::Inbox;
 use super::lanes::{Lanes, Parts, append};
 use super::timers::{MAX_QUEUEING_DELAY, SLOW_LINE_DELAY};
+use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::wire::edges::{Frame, Step, UPLINK_PROTOCOL, encoded_bytes};
 
@@ -159,6 +160,10 @@ impl Stream {
         let is_open = self.sent - self.acked < (PIECE_BYTES + self.window) as u64;
         let has_more = !self.unsent.is_empty() || !self.has_empty_lanes();
         if self.in_flight == self.unacked.len() && is_open && has_more {
+            invariant("the unacked pieces reach up to the next offset", || {
+                let end = self.unacked.back().map(|it| it.0 + it.1.len() as u64);
+                end.unwrap_or(self.acked) == self.sent
+            });
             let piece = self.piece();
             self.lanes.fill(&mut self.unsent, piece);
             let length = self.unsent.len().min(piece);
@@ -210,6 +215,12 @@ impl Stream {
     }
 
     fn take_ack(&mut self, offset: u64, now: Time) {
+        invariant("only unacked pieces are in flight", || {
+            self.in_flight <= self.unacked.len()
+        });
+        invariant("a stream sends no more than its receiver accepts", || {
+            self.sent - self.acked <= (MAX_WINDOW + 2 * PIECE_BYTES) as u64
+        });
         let is_used = 2 * self.backlog() >= self.window;
         self.acked = self.acked.max(offset);
         while self

@@ -9,6 +9,7 @@ use super::members::Members;
 use super::steps::{Act, Facts, Steps};
 use super::timers::SENDER_STUCK_AFTER;
 use crate::core::{Core, Input};
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::queues::LastTasks;
 use crate::services::Pause;
@@ -126,6 +127,10 @@ impl Drain {
             let act = announces.then_some(Act::AnnounceHandOff);
             return act.or_else(|| self.senders.review(core, self.steps.awaits_clients(), now));
         };
+        invariant(
+            "a node withdraws and leaves only when it is drained",
+            || !matches!(act, Act::Withdraw | Act::Leave) || core.is_drained(),
+        );
         match act {
             Act::MarkSent => {
                 core.mark_sent(now);

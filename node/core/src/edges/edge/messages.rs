@@ -15,6 +15,7 @@ use crate::edges::context::{Context, fits};
 use crate::edges::stream::Stream;
 use crate::edges::terms::TOO_LARGE;
 use crate::edges::timers::{DEMAND_PATIENCE, DEMAND_STORE_PAUSE};
+use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::names::{MESSAGES_OUTBOX, Prefixes, groups, is_reserved};
 use crate::pubsub::{no_credit_mark, plain};
@@ -137,6 +138,9 @@ impl Messages {
 
     /// A retry can put messages before those that were sent.
     pub(super) fn handle_tick(&mut self) {
+        invariant("the window counts exactly the unanswered messages", || {
+            self.sent.values().sum::<usize>() == self.sent_bytes
+        });
         self.after = 0;
     }
 

@@ -14,6 +14,7 @@ use zmesh_zmtp::frames::{Span, frames, message};
 
 use super::due::Due;
 use super::writes::Writes;
+use crate::invariants::invariant;
 use crate::mesh::{TRANSIT, Time};
 use crate::names::{Prefixes, deletes, name_of};
 use crate::wire::edges::guard::Guard;
@@ -186,6 +187,9 @@ impl Mirror {
 
     /// The hub now sends exactly these topics.
     pub(super) fn handle_subscribed(&mut self, prefixes: &Prefixes) {
+        invariant("the mirror counts the memory of all topics", || {
+            self.topics.values().map(Topic::cost).sum::<usize>() == self.bytes
+        });
         for (name, topic) in &mut self.topics {
             if !prefixes.covers(name) {
                 self.bytes -= topic.cost();

@@ -11,6 +11,7 @@ use crate::edges::Broken;
 use crate::edges::context::{Context, fits};
 use crate::edges::stream::{PIECE_BYTES, Stream};
 use crate::edges::terms::TOO_LARGE;
+use crate::invariants::invariant;
 use crate::names::{MESSAGES_OUTBOX, Prefixes, VALUES_OUTBOX, is_reserved};
 use crate::settings::Right;
 use crate::wire::edges::{Backlog, Frame, Kind, OutboxId, OutboxTask, Terms};
@@ -57,6 +58,13 @@ impl Outboxes {
 
     /// A retry can put tasks before those that were sent.
     pub(super) fn handle_tick(&mut self) {
+        invariant("each due outbox has one turn", || {
+            self.due.len() == self.turns.len()
+        });
+        invariant("the windows count exactly the unanswered tasks", || {
+            let sent: usize = self.sent.values().map(|it| it.1).sum();
+            sent == self.windows.values().map(|it| it.bytes).sum::<usize>()
+        });
         self.windows.retain(|_, it| it.bytes > 0);
         self.windows.values_mut().for_each(|it| it.after = 0);
     }

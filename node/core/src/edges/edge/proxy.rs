@@ -11,6 +11,7 @@ use crate::clients::Segment;
 use crate::command::MAX_CREDIT;
 use crate::edges::context::Context;
 use crate::edges::terms::BEHIND;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
 use crate::output::Output;
 use crate::wire::edges::{Frame, HAS_NOTICES, Kind};
@@ -193,6 +194,9 @@ impl Proxy {
     }
 
     fn report(&mut self, sessions: &mut Sessions, message: Bytes) {
+        invariant("a proxy without reports counts no bytes", || {
+            !self.reports.is_empty() || self.report_bytes == 0
+        });
         self.send(sessions, message.clone());
         self.report_bytes += message.len();
         self.reports.push_back((

@@ -8,6 +8,7 @@ use super::uplink::Uplink;
 use crate::edges::context::Context;
 use crate::edges::stream::Stream;
 use crate::edges::timers::{SESSION_REOPEN_AFTER, UPLINK_RESUMABLE};
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::{Kind, Notice, Step, Terms};
 
@@ -81,6 +82,10 @@ impl Sessions {
     }
 
     pub(super) fn handle_tick(&mut self, now: Time) {
+        invariant("only open sessions are resumed or restarted", || {
+            let mut numbers = self.resuming.iter().chain(&self.restartable);
+            numbers.all(|it| self.streams.contains_key(it))
+        });
         if self.route.is_none() && self.since + UPLINK_RESUMABLE <= now {
             *self = Self {
                 since: self.since,

@@ -10,6 +10,7 @@ use super::write::{OUTBOX, Stamp, Write};
 use crate::edges::context::{Context, fits};
 use crate::edges::stream::Stream;
 use crate::edges::terms::TOO_LARGE;
+use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::settings::Right;
 use crate::wire::edges::clocks::Era;
@@ -242,6 +243,13 @@ impl Writes {
     }
 
     pub(super) fn retry(&mut self, context: &mut Context<'_>, stream: &mut Stream) {
+        invariant("the topics count all writes", || {
+            let count = |it: &Topic| it.unsent.len() + it.sent + it.postponed;
+            self.topics.values().map(count).sum::<usize>() == self.len()
+        });
+        invariant("each write is in exactly one state", || {
+            self.ids.len() == self.len()
+        });
         self.take_deferred();
         self.postponed.sort_by_key(|it| it.0);
         let due = self.postponed.extract_if(.., |(time, write)| {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use super::Hub;
 use crate::edges::context::{Context, SessionId};
+use crate::invariants::invariant;
 use crate::mesh::ClientId;
 use crate::output::Output;
 
@@ -34,6 +35,9 @@ impl Hub {
     }
 
     pub(super) fn check_budget(&mut self, context: &mut Context<'_>) {
+        invariant("internal clients end with their sessions", || {
+            !self.sessions.is_empty() || context.common.internal_clients() == 0
+        });
         context.common.grown = 0;
         for buffer in self.excess(context) {
             match buffer {

@@ -10,6 +10,7 @@ use crate::edges::context::{Context, SessionId};
 use crate::edges::pings::Pings;
 use crate::edges::terms::{HubRules, allowed};
 use crate::edges::timers::LOST_GROUPS_WITHIN;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
 use crate::settings::{ClientRule, Right};
 use crate::wire::edges::custody::Custody;
@@ -100,6 +101,15 @@ impl Connection {
 impl Hub {
     pub(super) fn handle_ping(&mut self, context: &mut Context<'_>, client: ClientId, sent: u64) {
         let connection = &self.connections[&client];
+        invariant(
+            "the sessions of an uplink are attached to it, and have its rule",
+            || {
+                connection.sessions.iter().all(|id| {
+                    let session = &self.sessions[id];
+                    session.connection() == Some(client) && session.owner().rule == connection.rule
+                })
+            },
+        );
         if connection.departure != Departure::Moved {
             self.roster.note(context, client, connection, true);
             self.custodies.confirm(connection, context.now);

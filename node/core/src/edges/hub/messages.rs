@@ -13,6 +13,7 @@ use crate::edges::Broken;
 use crate::edges::context::{Context, Owner, answer_in, spans};
 use crate::edges::stream::Stream;
 use crate::edges::terms::HubRules;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
 use crate::names::{Prefixes, is_reserved};
 use crate::settings::Right;
@@ -144,6 +145,9 @@ impl Messages {
         stream: &mut Stream,
         published: &mut Published,
     ) -> Result<(), Broken> {
+        invariant("a session without messages has its whole window", || {
+            self.waiting.len() + self.unanswered.len() > 0 || self.bytes == 0
+        });
         while self.bytes < MESSAGE_WINDOW
             && let Some(frame) = stream.take()?
         {

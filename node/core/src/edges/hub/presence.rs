@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::roster::Key;
 use crate::base::Base;
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::Contact;
 
@@ -64,6 +65,9 @@ impl Presence {
 
     /// Returns the news for the other members.
     pub(super) fn handle_tick(&mut self, base: &Base) -> Vec<Contact> {
+        invariant("all contacts are counted", || {
+            self.names.values().map(BTreeMap::len).sum::<usize>() == self.count
+        });
         self.names.retain(|_, uplinks| {
             uplinks.retain(|(node, _), it| {
                 it.is_live = base.mesh().is_live(Instance(*node));
