@@ -9,7 +9,7 @@ export PATH := $(PATH):/usr/sbin:/sbin
 export TEST_SEED ?= 0
 export PROPTEST_RNG_SEED = $(TEST_SEED)
 
-.PHONY: help setup build build-pgo fmt lint lint-python lint-js lint-boards lint-shell lint-windows check test \
+.PHONY: help setup build build-pgo fmt tidy quick lint lint-python lint-js lint-boards lint-shell lint-windows check test \
 	test-long test-nightly live chaos soak test-memory test-power test-full sim detect fuzz console performance \
 	deb test-deb test-chart test-findings test-image test-operations test-upgrade windows wheels dist test-dist \
 	test-gunicorn python-performance test-three-hosts test-go test-csharp test-java \
@@ -106,8 +106,13 @@ target/tools/bin/cargo-deb:
 fmt: ## Format all code
 	$(CARGO) fmt --all
 
-lint: ## Check the format, and clippy with warnings as errors
+tidy: ## Check the format, the rules for the code, and the pages, without compiling the product
 	$(CARGO) fmt --all --check
+	$(CARGO) test --locked --quiet --no-fail-fast -p zmesh-tidy
+
+quick: tidy lint-python lint-js lint-boards lint-shell ## The same, and the linters of all scripts
+
+lint: ## Run clippy with warnings as errors
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 
 lint-python: setup ## Check Python with ruff and mypy
@@ -130,7 +135,7 @@ lint-windows: ## Check the code for Windows with clippy (installs cross-compiler
 
 check test test-nightly live: export RUSTC_WRAPPER ?= $(CURDIR)/.ci/rustc
 
-check: lint ## Format, clippy and the fast tests
+check: tidy lint ## Format, tidy, clippy and the fast tests
 	$(CARGO) test --locked -p zmesh-gossip -p zmesh-partition -p zmesh-zmtp -p zmesh-core \
 		-p zmesh-handshake -p zmesh-client -p zmesh-node-data -p zmesh-node -p zmesh
 

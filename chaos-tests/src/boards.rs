@@ -9,7 +9,7 @@ use std::fs;
 
 use anyhow::{Context, Result};
 
-use crate::tidy::root;
+use crate::root;
 use model::Board;
 
 /// The boards, in the order in which an operator needs them.

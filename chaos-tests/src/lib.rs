@@ -17,5 +17,12 @@ pub mod references;
 pub mod seed;
 pub mod sim;
 pub mod soak;
-pub mod tidy;
 pub mod upgrade;
+
+use std::path::{Path, PathBuf};
+
+/// The root of the workspace.
+pub fn root() -> PathBuf {
+    let parent = Path::new(env!("CARGO_MANIFEST_DIR")).parent();
+    parent.expect("this crate is in a workspace").into()
+}

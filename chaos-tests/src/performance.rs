@@ -19,7 +19,7 @@ use zmesh_node::keys::KeyPair;
 
 use crate::live::options::zmesh;
 use crate::page::Page;
-use crate::tidy::root;
+use crate::root;
 
 /// The loads of the first table: names, and flags of `zmesh bench`. A figure counts each message
 /// once, however many subscribers receive it.

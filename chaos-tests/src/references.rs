@@ -9,7 +9,7 @@ use std::fs;
 
 use anyhow::{Context, Result};
 
-use crate::tidy::root;
+use crate::root;
 
 /// The command that rewrites the pages.
 pub const COMMAND: &str = "cargo run -p chaos-tests -- references";

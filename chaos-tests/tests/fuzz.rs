@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread;
 
 use chaos_tests::fuzz::{TARGETS, Target};
-use chaos_tests::tidy::root;
+use chaos_tests::root;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use proptest::test_runner::{Config, TestCaseError, TestRunner};

@@ -3,7 +3,7 @@
 
 use chaos_tests::live::Mesh;
 use chaos_tests::live::options::zmesh;
-use chaos_tests::tidy::root;
+use chaos_tests::root;
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::path::Path;

@@ -29,6 +29,6 @@ fn check_parts(rows: Rows) {
 
 /// The backup of the first format.
 pub fn examples() -> Vec<Vec<u8>> {
-    let path = crate::tidy::root().join("chaos-tests/tests/formats/1/backup.zmesh");
+    let path = crate::root().join("chaos-tests/tests/formats/1/backup.zmesh");
     vec![DataFile::load(&path).expect("it is a backup").to_bytes()]
 }

@@ -8,7 +8,7 @@
 //!
 //! Times within thresholds do not change.
 
-use crate::tidy::root;
+use crate::root;
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 use std::fs;

@@ -13,7 +13,7 @@ use crate::live::keys::{quoted, write_secret};
 use crate::live::language::compile_c;
 use crate::live::running::Program;
 use crate::live::{Mesh, http};
-use crate::tidy::root;
+use crate::root;
 
 /// The loads of the table: name, number of messages, and size in bytes.
 const LOADS: [(&str, &str, &str); 2] = [("128 B", "600000", "128"), ("1 KiB", "300000", "1024")];

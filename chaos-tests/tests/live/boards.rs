@@ -5,7 +5,7 @@ use std::fs;
 
 use chaos_tests::boards::{PROCESS_METRICS, check, metrics_page, read_all};
 use chaos_tests::live::Mesh;
-use chaos_tests::tidy::root;
+use chaos_tests::root;
 
 #[test]
 fn boards_use_existing_metrics_and_panels_do_not_overlap() {

@@ -3,7 +3,7 @@
 
 use chaos_tests::live::options::zmesh;
 use chaos_tests::live::sooner::yaml;
-use chaos_tests::tidy::root;
+use chaos_tests::root;
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -13,7 +13,7 @@ use chaos_tests::live::sooner::yaml;
 use chaos_tests::live::stored::StoredMesh;
 use chaos_tests::live::traffic::Traffic;
 use chaos_tests::live::{Mesh, Node, http, wait};
-use chaos_tests::tidy::root;
+use chaos_tests::root;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::process::Command;

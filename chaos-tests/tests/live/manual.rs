@@ -8,10 +8,10 @@ use chaos_tests::live::running::Program;
 use chaos_tests::live::socket::{publisher, receive_data, subscriber};
 use chaos_tests::live::wait::TIMEOUT;
 use chaos_tests::live::{Node, wait};
-use chaos_tests::tidy::{blocks, files, root};
 use std::fs;
 use std::process::Command;
 use tempfile::TempDir;
+use zmesh_tidy::{blocks, files, root};
 
 /// The client ports of the nodes of `zmesh dev`.
 const PORTS: [u16; 3] = [5555, 5565, 5575];

@@ -5,7 +5,7 @@
 use chaos_tests::live::options::{program, zmesh};
 use chaos_tests::live::running::Program;
 use chaos_tests::live::wait::TIMEOUT;
-use chaos_tests::tidy::root;
+use chaos_tests::root;
 use std::fs;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;

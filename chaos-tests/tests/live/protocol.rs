@@ -4,7 +4,8 @@ use std::fs;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chaos_tests::tidy::root;
+use chaos_tests::live::raw::frame;
+use chaos_tests::root;
 use zmesh_core::mesh::Instance;
 use zmesh_core::wire::pubsub::Message;
 use zmesh_core::wire::{self, Batch};
@@ -12,6 +13,29 @@ use zmesh_gossip::{
     Body, Config, Gossip, Header, Me, NodeId, Output, PROTOCOL_VERSION, Packet, decode, encode,
 };
 use zmesh_partition::Partition;
+
+#[test]
+fn documented_messages_match_their_bytes() {
+    let text = fs::read_to_string(root().join("docs/design/protocol.md")).unwrap();
+    let (_, below) = text.split_once("## Byte by byte").expect("its heading");
+    let (table, _) = below.split_once("\n#").expect("the next heading");
+    let rows = table
+        .lines()
+        .filter(|line| line.starts_with("| ") && line.contains("`["));
+    let rows: Vec<Vec<&str>> = rows.map(|row| row.split('`').collect()).collect();
+    assert!(!rows.is_empty());
+    for row in rows {
+        let [.., message, _, bytes, _] = &row[..] else {
+            panic!("a message and its bytes: {row:?}")
+        };
+        let frames: Vec<String> = serde_json::from_str(message).unwrap();
+        let last = frames.len() - 1;
+        let all = frames.iter().enumerate();
+        let all = all.flat_map(|(at, it)| frame(it.as_bytes(), at < last));
+        let right: Vec<String> = all.map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(*bytes, right.join(" "), "{message}");
+    }
+}
 
 #[test]
 fn the_deliver_in_the_document_is_the_one_on_the_wire() {

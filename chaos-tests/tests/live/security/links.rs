@@ -5,7 +5,7 @@ use std::process::Command;
 use chaos_tests::live::keys::write_secret;
 use chaos_tests::live::language::compile_c;
 use chaos_tests::live::{Mesh, wait};
-use chaos_tests::tidy::root;
+use chaos_tests::root;
 use zmesh_node::keys::{KeyPair, public_key};
 use zmesh_node::zmtp::handshake::{self, connect};
 

@@ -2,13 +2,12 @@
 //!
 //! Most rules have no exceptions. Where one needs an exception, this file lists it with its reason.
 
-use chaos_tests::live::raw::frame;
-use chaos_tests::tidy::{
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use zmesh_tidy::{
     Source, code, files, functions, gives_up, has_word, metric_names, own_dependencies, root,
     test_modules, used_modules,
 };
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 
 const MAX_FILE_LINES: usize = 500;
 const MAX_FUNCTION_LINES: usize = 70;
@@ -334,29 +333,6 @@ fn metrics_written_about() -> BTreeMap<String, String> {
 }
 
 #[test]
-fn documented_messages_match_their_bytes() {
-    let text = std::fs::read_to_string(root().join("docs/design/protocol.md")).unwrap();
-    let (_, below) = text.split_once("## Byte by byte").expect("its heading");
-    let (table, _) = below.split_once("\n#").expect("the next heading");
-    let rows = table
-        .lines()
-        .filter(|line| line.starts_with("| ") && line.contains("`["));
-    let rows: Vec<Vec<&str>> = rows.map(|row| row.split('`').collect()).collect();
-    assert!(!rows.is_empty());
-    for row in rows {
-        let [.., message, _, bytes, _] = &row[..] else {
-            panic!("a message and its bytes: {row:?}")
-        };
-        let frames: Vec<String> = serde_json::from_str(message).unwrap();
-        let last = frames.len() - 1;
-        let all = frames.iter().enumerate();
-        let all = all.flat_map(|(at, it)| frame(it.as_bytes(), at < last));
-        let right: Vec<String> = all.map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(*bytes, right.join(" "), "{message}");
-    }
-}
-
-#[test]
 fn every_planted_bug_applies() {
     let patches = files("chaos-tests/planted", ".patch");
     assert!(patches.len() >= 10, "the patches were not found");
@@ -371,29 +347,4 @@ fn every_planted_bug_applies() {
         "{}",
         String::from_utf8_lossy(&output.stderr)
     );
-}
-
-#[test]
-fn the_rules_are_generated_from_the_findings_and_each_has_its_alert_and_section() {
-    for (path, text) in chaos_tests::alerts::files(&root()).unwrap() {
-        let is_current = fs::read_to_string(root().join(&path)).unwrap() == text;
-        assert!(
-            is_current,
-            "{path}: run `cargo run -p chaos-tests -- alerts`"
-        );
-    }
-    let [rules, runbook] = ["dashboards/rules/alerts.yml", "docs/runbook.md"]
-        .map(|it| fs::read_to_string(root().join(it)).unwrap());
-    for kind in zmesh_node::findings::catalogue::KINDS {
-        let (name, alert) = (kind.name, kind.alert.name);
-        assert!(rules.contains(&format!("- alert: {alert}\n")), "{alert}");
-        let section = runbook
-            .split("\n## ")
-            .find(|it| it.lines().next() == Some(alert));
-        let is_named = section.is_some_and(|it| it.contains(&format!("`{name}`")));
-        assert!(
-            is_named,
-            "docs/runbook.md: the section {alert} must name `{name}`"
-        );
-    }
 }

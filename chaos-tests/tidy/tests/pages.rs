@@ -1,7 +1,7 @@
 //! Checks the text of the manual: its links, its length, and what it leaves to other pages.
 
-use chaos_tests::tidy::{Source, anchors, files, links, root};
 use std::fs;
+use zmesh_tidy::{Source, anchors, files, links, root};
 
 /// The first lines of these pages say how the code generates them.
 const GENERATED: [&str; 4] = ["configuration", "http-api", "limits", "metrics"];
@@ -113,9 +113,8 @@ fn every_loss_has_a_test_that_names_its_counter_or_finding() {
     let page = fs::read_to_string(root().join("docs/guarantees.md")).unwrap();
     let lines = page.lines().skip_while(|it| *it != "## What can be lost");
     let rows = lines.skip_while(|it| !it.starts_with("|--")).skip(1);
-    let mut listed = include_str!("losses.txt")
-        .lines()
-        .filter(|it| !it.starts_with('#'));
+    let listed = fs::read_to_string(root().join("chaos-tests/tests/losses.txt")).unwrap();
+    let mut listed = listed.lines().filter(|it| !it.starts_with('#'));
     let folders = [
         ("chaos-tests/clients", ".py"),
         ("chaos-tests/tests", ".rs"),
