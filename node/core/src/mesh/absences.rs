@@ -58,6 +58,8 @@ pub struct Absences {
     own: Own,
     processes: BTreeMap<Instance, Process>,
     roster: Roster,
+    /// The first processes that have sent their rosters to this node.
+    informants: BTreeSet<Instance>,
     /// The silent seeds of a node that has met nobody, and until when it waits for them.
     seeds: Option<(Vec<String>, Time)>,
     /// The members that the disk has named at the start, and that this node has not met since.

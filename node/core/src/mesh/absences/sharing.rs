@@ -80,10 +80,12 @@ impl Absences {
         self.compare_folders(from);
         self.review_retired(mesh, from);
         // A disk remembers names. If this process has met the sender's predecessor, and has none
-        // itself, that disk remembers this very process.
+        // itself, that disk remembers this very process. A predecessor that only gossip has
+        // named proves nothing, because its roster has not told who ran before this process.
         let sender = self.processes.get(&from).map(|it| it.record.name());
         let earlier = sender.and_then(|it| self.roster.first_process(it));
-        if earlier.is_some_and(|it| it != from) && !self.knows_predecessor(mesh) {
+        let was_met = earlier.is_some_and(|it| it != from && self.informants.contains(&it));
+        if was_met && !self.knows_predecessor(mesh) {
             self.claim_own_record();
         }
     }
@@ -161,6 +163,9 @@ impl Absences {
     }
 
     pub(crate) fn handle_news(&mut self, from: Instance, news: &History) {
+        if self.informants.len() < MAX_REMEMBERED {
+            self.informants.insert(from);
+        }
         for (name, process) in news.roster.iter().take(MAX_REMEMBERED) {
             self.roster.note(name, *process, Time::ZERO);
         }
@@ -177,6 +182,32 @@ impl Absences {
             if statement.version == 0 && mesh.knows_disks() && !mesh.state_of(*id).is_accepted() {
                 statement.stored = statement.stored.max(Stored::Intact);
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_node_that_has_met_the_senders_predecessor_takes_a_record_for_its_own() {
+        let [old_b, old_c, b, c] = [1, 2, 3, 4].map(Instance);
+        let record = |process, name: &str| {
+            let mut record = Record::unknown(process);
+            record.statement.name = name.into();
+            (record, 0)
+        };
+        for (has_met, successor) in [(false, None), (true, Some(Stored::Intact))] {
+            let mut absences = Absences::default();
+            absences.own.set_name("b".into());
+            absences.roster.note("c", Some(old_c), Time::ZERO);
+            if has_met {
+                absences.handle_news(old_c, &History::default());
+            }
+            let records = vec![record(c, "c"), record(old_b, "b")];
+            absences.handle_records(&Mesh::new(b), c, records, None, Time::ZERO);
+            assert_eq!(absences.processes[&old_b].record.fate.successor, successor);
         }
     }
 }
