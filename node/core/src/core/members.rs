@@ -12,7 +12,9 @@ impl Core {
             self.base.absences.is_outnumbered(self.mesh()),
             self.base.context.now,
         );
+        let has_met_all = self.base.absences.has_met_all(self.mesh());
         let Patterns { router, queues, .. } = &mut self.base.patterns;
+        router.count_unheard(is_cut_off, has_met_all);
         router.review_groups(|| queues.groups_with_jobs(now), is_cut_off, now);
         queues.note_durable_groups(|name| router.is_durable(name));
     }

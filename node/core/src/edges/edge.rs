@@ -262,6 +262,7 @@ impl Edge {
                 self.sessions.handle(number, step, context.now);
             }
             Notice::Waits(waits) => self.waits.handle_member(peer, waits, context.now),
+            Notice::LateGroups => messages::doubt_unstored(context),
             Notice::Flush(number) => self.flushes.handle_question(peer, number),
             Notice::Flushed(number, is_partial) => self.flushes.handle_answer(number, is_partial),
             Notice::Clock(readings) => self.clock.adopt(context, peer, &readings),

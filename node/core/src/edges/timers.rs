@@ -150,6 +150,10 @@ pub(super) const DEMAND_STORE_PAUSE: Time = Time::from_secs(1);
 /// messages that it did not store. Later groups count as new.
 pub(super) const DEMAND_PATIENCE: Time = Time::from_secs(30);
 
+/// If the news of a group takes longer than this from the hub to an edge, the edge counts its
+/// recent messages for that group as lost.
+pub(super) const GROUP_NEWS_DELAY: Time = Time::from_secs(1);
+
 /// The delay of a task that only stores state of the edge. The task never becomes due, so no
 /// finding reports a missing worker.
 pub(super) const RECORD_DELAY: Time = Time::from_secs(100 * 365 * 24 * 3600);

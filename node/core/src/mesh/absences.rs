@@ -140,6 +140,15 @@ impl Absences {
         is_alone || far > near + 1 || mesh.is_unreachable()
     }
 
+    /// Whether this node and all live peers have joined, and have caught up with each other.
+    pub(crate) fn has_met_all(&self, mesh: &Mesh) -> bool {
+        let is_met = |id| mesh.is_linked(id) && mesh.has_agreed(id) || !mesh.is_live(id);
+        (mesh.is_in_ring() || mesh.own_standby().is_some())
+            && self
+                .live()
+                .all(|it| it.is_member && is_met(it.record.process))
+    }
+
     /// Passes a view to the mesh, which forgets the processes that are replaced.
     pub(crate) fn handle_topology(&mut self, mesh: &mut Mesh, topology: &Topology, now: Time) {
         self.observe(mesh, now);

@@ -4,16 +4,21 @@
 use std::collections::BTreeSet;
 
 use crate::mesh::Time;
+use crate::names::Prefixes;
 use crate::pubsub::Router;
 
 /// In the row, this precedes the entry of an edge. No topic or group begins with it.
 const EDGE: &[u8] = b"$zmesh.announced edge ";
+
+/// In the row, this precedes a prefix of the messages that the node has acked while cut off.
+const CUT_OFF: &[u8] = b"$zmesh.announced cut-off ";
 
 /// Invariant: the names are those of the last batch, unless they are marked as changed.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     names: Vec<Vec<u8>>,
     edges: Vec<Vec<u8>>,
+    acked_while_cut_off: Prefixes,
     /// The whole mesh has restarted, and the hub has yet to take the edges.
     has_unread_edges: bool,
     is_changed: bool,
@@ -25,9 +30,14 @@ impl Groups {
     pub(super) fn new(mut names: Vec<Vec<u8>>) -> Self {
         let edges = names.extract_if(.., |it| it.starts_with(EDGE));
         let edges = edges.map(|it| it[EDGE.len()..].to_vec()).collect();
+        let acked = names.extract_if(.., |it| it.starts_with(CUT_OFF));
+        let acked_while_cut_off = acked
+            .map(|it| it[CUT_OFF.len()..].to_vec().into())
+            .collect();
         Self {
             names,
             edges,
+            acked_while_cut_off,
             ..Self::default()
         }
     }
@@ -36,6 +46,13 @@ impl Groups {
     pub(super) fn restore(&mut self, router: &mut Router, now: Time) {
         router.keep_groups(self.names.clone(), now);
         self.has_unread_edges = true;
+    }
+
+    /// Tells the router which messages the earlier process has acked while it was cut off.
+    pub(super) fn restore_unheard(&self, router: &mut Router) {
+        router
+            .unheard()
+            .restore(self.acked_while_cut_off.clone(), &self.names);
     }
 
     pub(super) fn take_unread_edges(&mut self) -> Option<Vec<Vec<u8>>> {
@@ -52,7 +69,10 @@ impl Groups {
     }
 
     /// Follows the groups in the mesh.
-    pub(super) fn update(&mut self, router: &Router, is_leaving: bool) {
+    pub(super) fn update(&mut self, router: &mut Router, is_leaving: bool) {
+        let acked = router.unheard().to_stored();
+        self.is_changed |= acked != self.acked_while_cut_off;
+        self.acked_while_cut_off = acked;
         let Some(mut names) = router.changed_groups(&mut self.version) else {
             return;
         };
@@ -68,7 +88,17 @@ impl Groups {
     /// The names for a batch, if the disk does not have them.
     pub(super) fn take_changed(&mut self) -> Option<Vec<Vec<u8>>> {
         let edges = self.edges.iter().map(|it| [EDGE, it].concat());
-        std::mem::take(&mut self.is_changed)
-            .then(|| self.names.iter().cloned().chain(edges).collect())
+        let acked = self
+            .acked_while_cut_off
+            .iter()
+            .map(|it| [CUT_OFF, it].concat());
+        std::mem::take(&mut self.is_changed).then(|| {
+            self.names
+                .iter()
+                .cloned()
+                .chain(edges)
+                .chain(acked)
+                .collect()
+        })
     }
 }

@@ -377,7 +377,7 @@ impl Storage {
         if self.members.note_disks(&context.mesh) || was_set(self.written, clocks) {
             self.header_at = context.now;
         }
-        self.groups.update(&patterns.router, self.is_leaving);
+        self.groups.update(&mut patterns.router, self.is_leaving);
     }
 
     /// Ends the wait for the members if it is over, and decides what time it is and what is stale.
@@ -404,6 +404,7 @@ impl Storage {
         let (tasks, topics) = (rows.tasks(), rows.topics());
         let Meeting { is_reboot, missing } = meeting;
         absences.note_remembered(&rows.members(), now);
+        self.groups.restore_unheard(&mut patterns.router);
         if is_reboot {
             absences.note_restart((&rows.members(), &rows.member_disks()), &missing, now);
             self.groups.restore(&mut patterns.router, now);

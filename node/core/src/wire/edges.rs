@@ -186,7 +186,7 @@ pub(crate) enum Frame {
     /// Stands for the message of a write, at its position among the values.
     Echo(OutboxId),
     Written(OutboxId, Result<(), Failure>),
-    /// The hub's clock, which is ahead of the stamps of the next values.
+    /// The hub's clock, which is ahead of the stamps of the next values, or dates new groups.
     Clock(u64),
     /// All services of the node, with their credits.
     Serve(#[serde(deserialize_with = "list")] Vec<(Bytes, u32)>),
@@ -392,6 +392,8 @@ pub(crate) enum Notice {
     /// The shortest prefixes of the sender's programs, as opposed to those of its edges.
     Subscribers(#[serde(deserialize_with = "list")] Vec<Bytes>),
     Custodies(Vec<KnownCustody>),
+    /// The next groups in the hub's demand were delayed on the uplink.
+    LateGroups,
 }
 
 /// The hub has published the stored messages of an edge's process above `after`, up to `last`.

@@ -14,13 +14,14 @@ use crate::edges::Broken;
 use crate::edges::context::{Context, fits};
 use crate::edges::stream::Stream;
 use crate::edges::terms::TOO_LARGE;
-use crate::edges::timers::{DEMAND_PATIENCE, DEMAND_STORE_PAUSE};
+use crate::edges::timers::{DEMAND_PATIENCE, DEMAND_STORE_PAUSE, GROUP_NEWS_DELAY};
 use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::names::{MESSAGES_OUTBOX, Prefixes, groups, is_reserved};
 use crate::pubsub::{no_credit_mark, plain};
 use crate::wire::edges::{
-    Fact, Frame, Kind, MAX_GROUPS, MAX_ITEMS, MESSAGE_WINDOW, OutboxId, Terms, cost_of, encode,
+    Fact, Frame, Kind, MAX_GROUPS, MAX_ITEMS, MESSAGE_WINDOW, Notice, OutboxId, Terms, cost_of,
+    encode,
 };
 
 const OUTBOX: Bytes = Bytes::from_static(MESSAGES_OUTBOX);
@@ -53,7 +54,9 @@ pub(super) struct Messages {
     is_full: bool,
     /// The last node of the hub takes nothing from the outbox, so nothing may enter it.
     is_hub_old: bool,
-    online_since: Option<Time>,
+    is_online: bool,
+    /// The value of `is_online` at the last review.
+    was_online: bool,
     slot: Slot,
     /// The position of the last message that was looked at.
     after: u64,
@@ -75,7 +78,7 @@ impl Messages {
 
     pub(super) fn follow_hub(&mut self, sessions: &Sessions) {
         self.is_hub_old = (sessions.terms()).map_or(self.is_hub_old, |it| it.protocol < 2);
-        self.online_since = sessions.terms().map(|_| sessions.since());
+        self.is_online = sessions.terms().is_some();
     }
 
     /// Shares the state of the outbox or adopts its owner's, and tells the publishers' side.
@@ -113,27 +116,32 @@ impl Messages {
         (storing.wanted, storing.local) = (prefixes.cloned().collect(), local.clone());
         storing.is_full = self.is_full;
         storing.refuses = context.common.settings.refuses_overflow;
-        storing.is_offline = self.online_since.is_none();
-        let unstored = storing.unstored.to_stored();
-        self.is_stored &= std::mem::replace(&mut self.unstored, unstored) == self.unstored;
-        if let Some(since) = self.online_since.filter(|_| !storing.unstored.is_empty()) {
-            self.count_unstored(context, since);
-        }
+        storing.is_edge = true;
+        self.review_unstored(context);
     }
 
-    fn count_unstored(&self, context: &mut Context<'_>, online_since: Time) {
-        let router = &mut context.base.patterns.router;
-        let Some(demand) = &self.demand else {
-            return;
-        };
-        let with_credit = demand
-            .iter()
-            .filter(|it| !demand.contains(&no_credit_mark(it)[..]));
-        let groups = with_credit.filter_map(|it| groups::parts(it));
-        router.count_unstored(&groups.map(|it| Bytes::copy_from_slice(it.1)).collect());
-        if online_since + DEMAND_PATIENCE <= context.now {
-            router.storing().unstored = Default::default();
+    /// Counts the acked messages that the hub's groups with a credit have missed.
+    fn review_unstored(&mut self, context: &mut Context<'_>) {
+        if !std::mem::replace(&mut self.was_online, self.is_online) || !self.is_online {
+            doubt_unstored(context);
         }
+        let router = &mut context.base.patterns.router;
+        if let Some(demand) = &self.demand
+            && self.is_online
+            && !router.storing().unstored.is_empty()
+        {
+            let with_credit = demand
+                .iter()
+                .filter(|it| !demand.contains(&no_credit_mark(it)[..]));
+            let groups = with_credit.filter_map(|it| groups::parts(it));
+            router.count_unstored(&groups.map(|it| Bytes::copy_from_slice(it.1)).collect());
+        }
+        // A period must outlast the time in which all nodes of the edge notice a break.
+        let unstored = &mut router.storing().unstored;
+        unstored.expire(2 * context.common.pings.silence(), context.now);
+        let prefixes = unstored.to_stored();
+        self.is_stored &= prefixes == self.unstored;
+        self.unstored = prefixes;
     }
 
     /// A retry can put messages before those that were sent.
@@ -257,6 +265,13 @@ impl Messages {
                     }
                     continue;
                 }
+                Frame::Clock(sent) => {
+                    if context.since(Some(sent)) > GROUP_NEWS_DELAY {
+                        context.broadcast(&Notice::LateGroups);
+                        doubt_unstored(context);
+                    }
+                    continue;
+                }
                 Frame::Pushed(ids) => (ids, None),
                 Frame::Written(id, Err((_, text))) => (vec![id], Some(text)),
                 _ => return Err(Broken),
@@ -299,6 +314,12 @@ impl Messages {
         }
         queues.end_in_outbox(&OUTBOX, &too_large, Some(TOO_LARGE), context.now);
     }
+}
+
+/// A break or stall of the uplink may have hidden groups from the recent messages of this node.
+pub(super) fn doubt_unstored(context: &mut Context<'_>) {
+    let storing = context.base.patterns.router.storing();
+    storing.unstored.doubt(context.now + DEMAND_PATIENCE);
 }
 
 /// Makes dead letters of the messages whose last group has ended. Otherwise, a consumer that is

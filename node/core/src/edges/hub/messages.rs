@@ -15,7 +15,7 @@ use crate::edges::stream::Stream;
 use crate::edges::terms::HubRules;
 use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
-use crate::names::{Prefixes, is_reserved};
+use crate::names::{Prefixes, groups, is_reserved};
 use crate::settings::Right;
 use crate::values::protection::REFUSAL;
 use crate::wire::edges::guard::GUARDED;
@@ -254,6 +254,13 @@ impl Messages {
         if stream.has_room()
             && let Some(news) = receivers.take_news()
         {
+            if let Frame::Subscribe { added, .. } = &news
+                && added.iter().any(|it| groups::parts(it).is_some())
+                && stream.speaks(3)
+            {
+                // The date shows the edge whether a stall has hidden these groups.
+                stream.send(&Frame::Clock(context.clock()));
+            }
             stream.send(&news);
         }
     }

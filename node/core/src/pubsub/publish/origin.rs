@@ -6,6 +6,8 @@ mod acked;
 mod backlog;
 mod guarded;
 mod storing;
+mod topic_counts;
+mod unheard;
 mod unstored;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -17,6 +19,7 @@ pub(crate) use self::acked::Acked;
 pub(crate) use self::backlog::Waiting;
 pub(crate) use self::guarded::Guarded;
 pub(crate) use self::storing::Storing;
+pub(crate) use self::unheard::Unheard;
 use super::accumulator::Accumulator;
 use super::buffered::{Buffered, Messages};
 use super::flight::Source;
@@ -58,6 +61,7 @@ pub(crate) struct Origin {
     stale_until: Time,
     pub(crate) in_flight: InFlight,
     pub(crate) storing: Storing,
+    pub(crate) unheard: Unheard,
     /// All nodes stop, so no ring names the owners of values any more.
     pub(crate) refuses_values: bool,
 }

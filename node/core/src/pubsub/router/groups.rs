@@ -8,9 +8,11 @@ use super::Router;
 use crate::mesh::Time;
 use crate::names::groups::{GROUP, is_nameless, parts};
 use crate::names::{MAX_PREFIX_BYTES, Prefixes};
+use crate::pubsub::DropReason;
 use crate::pubsub::interest::absent::{Departure, Orphan, has_credit, no_credit_mark};
 use crate::pubsub::interest::expired::{EXPIRED, announcement, name_in};
 use crate::pubsub::interest::groups::departure;
+use crate::pubsub::publish::origin::Unheard;
 use crate::pubsub::remote::members::Members;
 use crate::settings::WorkQueueRule;
 use crate::wire::edges::MAX_GROUPS;
@@ -113,6 +115,24 @@ impl Router {
         self.subscriptions.prolong_absences(busy);
         self.subscriptions
             .release_absent(self.context.at(now), is_cut_off);
+    }
+
+    /// Counts the messages that this node has acked while it was cut off from their groups.
+    pub(crate) fn count_unheard(&mut self, is_cut_off: bool, has_met_all: bool) {
+        let context = &mut self.context;
+        let missed = self
+            .origin
+            .unheard
+            .review(&context.nodes, is_cut_off, has_met_all);
+        context.stats.drop(
+            DropReason::InterestUnknown,
+            missed.messages,
+            missed.bytes as usize,
+        );
+    }
+
+    pub(crate) fn unheard(&mut self) -> &mut Unheard {
+        &mut self.origin.unheard
     }
 
     /// Stops waiting for the members of a queue, if it is that of a group. Returns whether this

@@ -116,7 +116,7 @@ impl Router {
     /// because the edge was offline and had not heard of them.
     pub(crate) fn count_unstored(&mut self, prefixes: &Prefixes) {
         let storing = &mut self.origin.storing;
-        let missed = storing.unstored.take(&prefixes.and(&storing.wanted));
+        let missed = storing.unstored.take_missed(&prefixes.and(&storing.wanted));
         let stats = &mut self.context.stats;
         stats.drop(
             DropReason::InterestUnknown,

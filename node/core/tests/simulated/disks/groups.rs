@@ -2,6 +2,7 @@
 
 use zmesh_core::core::{ClientKind, Input, START_WAIT};
 use zmesh_core::disk::Rows;
+use zmesh_core::pubsub::DropReason::InterestUnknown;
 
 use super::{CLIENT, Stored, Table, write};
 use crate::support::topology;
@@ -121,4 +122,25 @@ fn a_disk_brings_its_groups_to_a_node_that_has_started_empty() {
     let empty = stored.start(Table::new());
     stored.start(table);
     assert_eq!(stored.collects(empty), [true; 2]);
+}
+
+#[test]
+fn a_cut_off_node_counts_the_messages_for_an_unheard_group_after_both_sides_have_restarted() {
+    for (topic, missed) in [("new", 1), ("a", 0), ("other", 0)] {
+        let mut stored = Stored::with_groups(2);
+        let outdated = stored.kill(2);
+        stored.send(1, &["$zmesh.subscribe", "new", "shipping", "9"]);
+        let current = stored.kill(1);
+        let alone = stored.boot(outdated);
+        stored.pass(START_WAIT.as_secs() + 2);
+        stored.mesh.input(alone, Input::Joined);
+        stored.mesh.open(alone, CLIENT, ClientKind::Dealer);
+        stored.pass(3);
+        assert!(stored.send(alone, &["$zmesh.publish", "1", topic, "x"])[0].contains("published"));
+        let outdated = stored.kill(alone);
+        let [node, _] = [outdated, current].map(|it| stored.boot(it));
+        stored.pass(START_WAIT.as_secs() + 5);
+        let dropped = stored.mesh.nodes[&node].router().stats().dropped;
+        assert_eq!(dropped[InterestUnknown as usize], missed, "{topic}");
+    }
 }

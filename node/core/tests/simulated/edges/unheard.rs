@@ -91,3 +91,47 @@ fn an_edge_still_reports_them_after_a_restart_but_only_once() {
         );
     }
 }
+
+fn missed(world: &World, edge: u64) -> u64 {
+    world.core(edge).router().stats().dropped[InterestUnknown as usize]
+}
+
+#[test]
+fn an_edge_counts_them_even_if_it_notices_the_break_late_or_never() {
+    for end in ["stall", "break", "restart"] {
+        let mut world = World::new(&[1, if end == "restart" { 1 } else { 2 }]);
+        world.line(A).is_stalled = [true; 2];
+        join(&mut world, HUB);
+        for node in world.mesh(A).ids() {
+            world.ask(node, &format!("$zmesh.publish {node} sale x"));
+        }
+        match end {
+            "stall" => world.line(A).is_stalled = [false; 2],
+            "break" => {
+                world.cut(A);
+                world.pass(90);
+                world.connect(A, HUB);
+            }
+            _ => {
+                let edge = super::losses::restart(&mut world, A);
+                world.connect(edge, HUB);
+            }
+        }
+        world.pass(5);
+        for node in world.mesh(A).ids() {
+            assert_eq!(missed(&world, node), 1, "{end}");
+        }
+    }
+}
+
+#[test]
+fn a_message_from_before_its_group_is_no_loss_even_if_a_break_follows() {
+    let mut world = World::new(&[1, 1]);
+    world.ask(A, "$zmesh.publish 1 sale x");
+    join(&mut world, HUB);
+    world.cut(A);
+    world.pass(2);
+    world.connect(A, HUB);
+    world.pass(5);
+    assert_eq!(missed(&world, A), 0);
+}

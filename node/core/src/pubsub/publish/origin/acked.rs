@@ -72,6 +72,7 @@ impl Origin {
                 return context.outputs.push_back(refusal);
             }
         };
+        self.unheard.note(&topic, topic.len() + rest.len());
         let Segment { bytes, .. } = match is_stored {
             true => system::stored(key, &topic, &rest),
             false => system::acked(key, &topic, &rest),

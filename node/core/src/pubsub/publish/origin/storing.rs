@@ -19,8 +19,7 @@ pub(crate) struct Storing {
     pub(crate) refuses: bool,
     /// The messages that have met a full outbox.
     pub(crate) overflowed: u64,
-    /// While the edge is offline, the hub may want more than the edge knows.
-    pub(crate) is_offline: bool,
+    pub(crate) is_edge: bool,
     pub(crate) unstored: Unstored,
 }
 
@@ -40,7 +39,7 @@ impl Storing {
             return Ok(false);
         }
         if !self.wanted.covers(topic) {
-            if self.is_offline {
+            if self.is_edge {
                 self.unstored.note(topic, bytes);
             }
             return Ok(false);

@@ -1,5 +1,4 @@
-//! Counts the acked messages that an offline edge has not stored, by topic. Back online, the edge
-//! may learn of a group that should have got them.
+//! Counts acked messages by topic, in case this node later learns of a group that has missed them.
 
 use std::collections::BTreeMap;
 
@@ -10,19 +9,19 @@ use crate::stats::Amount;
 const MAX_TOPICS: usize = 1024;
 const MAX_TOPIC_BYTES: usize = 64;
 
-/// A disk stores so few prefixes that they soon stop changing.
+/// A disk stores at most this many prefixes, so that the list soon stops changing.
 const MAX_STORED: usize = 32;
 
 /// Invariant: a key of the greatest length stands for all topics that begin with it.
-#[derive(Debug, Default)]
-pub(crate) struct Unstored {
+#[derive(Clone, Debug, Default)]
+pub(crate) struct TopicCounts {
     topics: BTreeMap<Vec<u8>, Amount>,
     shortened_by: usize,
     /// The prefixes from the disk. Each counts as one message.
     earlier: Prefixes,
 }
 
-impl Unstored {
+impl TopicCounts {
     pub(crate) fn is_empty(&self) -> bool {
         self.topics.is_empty() && self.earlier.is_empty()
     }
@@ -37,12 +36,23 @@ impl Unstored {
     }
 
     pub(super) fn note(&mut self, topic: &[u8], bytes: usize) {
-        self.entry(topic).add(1, bytes);
-        while self.topics.len() > MAX_TOPICS {
-            self.shortened_by += 1;
+        self.add(topic, 1, bytes);
+        self.shorten(self.shortened_by);
+    }
+
+    pub(super) fn absorb(&mut self, other: &Self) {
+        for (topic, amount) in &other.topics {
+            self.add(topic, amount.messages, amount.bytes as usize);
+        }
+        self.shorten(other.shortened_by);
+    }
+
+    /// Cuts the keys until they are few enough, and by at least this many bytes.
+    fn shorten(&mut self, at_least: usize) {
+        while self.topics.len() > MAX_TOPICS || self.shortened_by < at_least {
+            self.shortened_by = at_least.max(self.shortened_by + 1);
             for (topic, amount) in std::mem::take(&mut self.topics) {
-                self.entry(&topic)
-                    .add(amount.messages, amount.bytes as usize);
+                self.add(&topic, amount.messages, amount.bytes as usize);
             }
         }
     }
@@ -68,9 +78,16 @@ impl Unstored {
         sum
     }
 
-    fn entry(&mut self, topic: &[u8]) -> &mut Amount {
+    fn add(&mut self, topic: &[u8], messages: u64, bytes: usize) {
         let key = &topic[..topic.len().min(self.longest())];
-        self.topics.entry(key.into()).or_default()
+        match self.topics.get_mut(key) {
+            Some(amount) => amount.add(messages, bytes),
+            None => self
+                .topics
+                .entry(key.into())
+                .or_default()
+                .add(messages, bytes),
+        }
     }
 
     fn longest(&self) -> usize {
@@ -84,11 +101,11 @@ mod tests {
 
     #[test]
     fn many_topics_take_little_room_and_none_is_forgotten() {
-        let mut unstored = Unstored::default();
-        (10_000..15_000).for_each(|it| unstored.note(format!("sale.{it}").as_bytes(), 1));
-        unstored.note(b"sale", 1);
-        assert!(unstored.topics.len() <= MAX_TOPICS);
-        let mut take = |prefix: &str| unstored.take(&Prefixes::of(&[prefix.into()])).messages;
+        let mut counts = TopicCounts::default();
+        (10_000..15_000).for_each(|it| counts.note(format!("sale.{it}").as_bytes(), 1));
+        counts.note(b"sale", 1);
+        assert!(counts.topics.len() <= MAX_TOPICS);
+        let mut take = |prefix: &str| counts.take(&Prefixes::of(&[prefix.into()])).messages;
         assert_eq!([take("sale.12345"), take("sale."), take("")], [10, 4990, 1]);
     }
 }
