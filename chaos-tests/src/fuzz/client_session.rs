@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use zmesh_core::core::Sessions;
 use zmesh_core::mesh::ClientId;
 use zmesh_core::names::is_reserved;
 use zmesh_core::output::Output;
@@ -49,6 +50,7 @@ struct Client {
 
 struct Run {
     router: Router,
+    sessions: Sessions,
     now: Duration,
     arena: Arena,
     clients: BTreeMap<ClientId, Client>,
@@ -69,6 +71,7 @@ pub fn run(bytes: &[u8]) {
         } else {
             small(script.pick(&policies))
         },
+        sessions: Sessions::new(usize::MAX),
         now: START,
         arena: Arena::default(),
         clients: BTreeMap::new(),
@@ -101,7 +104,7 @@ impl Run {
             230..=239 => self.close(client),
             240..=247 => {
                 self.now = (self.now + Duration::from_millis(250)).max(self.router.next_deadline());
-                self.router.handle_timeout(self.now);
+                self.router.handle_timeout(&mut self.sessions, self.now);
             }
             248..=255 => self.read(client, usize::MAX),
         }
@@ -162,7 +165,8 @@ impl Run {
         }
         if is_publisher(id) {
             self.expect(&chunk, &spans);
-            self.router.handle_publish(id, &chunk, &spans, self.now);
+            self.router
+                .handle_publish(&mut self.sessions, id, &chunk, &spans, self.now);
         }
         true
     }
@@ -273,7 +277,7 @@ impl Run {
             self.settle();
         }
         conserves(&self.router, self.slots.iter());
-        is_empty(&self.router);
+        is_empty(&self.router, &self.sessions);
     }
 }
 

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use zmesh_core::core::Sessions;
 use zmesh_core::mesh::{ClientId, Instance, LinkEvent, Mesh, Peer, Topology};
 use zmesh_core::output::Output;
 use zmesh_core::pubsub::Router;
@@ -48,6 +49,7 @@ struct Connection {
 
 struct Run {
     router: Router,
+    sessions: Sessions,
     mesh: Mesh,
     now: Duration,
     peers: BTreeMap<Instance, Connection>,
@@ -65,6 +67,7 @@ pub fn run(bytes: &[u8]) {
     let mut run = Run {
         router: small(script.pick(&policies)),
         mesh: Mesh::new(ME),
+        sessions: Sessions::new(usize::MAX),
         now: START,
         peers: PEERS.map(|peer| (peer, Connection::default())).into(),
         clients: [None; CLIENTS],
@@ -115,22 +118,22 @@ impl Run {
             0 | 1 if !link.dialed => {
                 link.dialed = true;
                 self.feed_mesh(|it, now| it.handle_link(peer, LinkEvent::Up, now));
-                self.router.handle_link_up(peer, now);
+                self.router.handle_link_up(&mut self.sessions, peer, now);
             }
             2 if link.dialed => self.hang_up(peer, false),
             3 | 4 if !link.accepted => {
                 link.accepted = true;
                 let (epoch, next) = (1, link.last_sent + 1);
                 self.feed_mesh(|it, now| it.handle_link(peer, LinkEvent::Accepted, now));
-                self.router.handle_accepted(peer, now);
+                self.router.handle_accepted(&mut self.sessions, peer, now);
                 self.receive(peer, true, Message::Begin { epoch, next });
             }
             5 if link.accepted => self.hang_up(peer, true),
             6 if script.flag() => {
                 self.feed_mesh(|it, now| it.handle_link(peer, LinkEvent::Refused, now));
-                self.router.handle_refused(peer, now);
+                self.router.handle_refused(&mut self.sessions, peer, now);
             }
-            6 => router.handle_link_alive(peer, now),
+            6 => router.handle_link_alive(&mut self.sessions, peer, now),
             _ => self.take_messages(peer, 255),
         }
     }
@@ -141,8 +144,8 @@ impl Run {
             return;
         };
         for _ in 0..most {
-            let again = self.router.take_resend(peer);
-            let message = again.or_else(|| self.router.take_message(peer));
+            let again = self.sessions.take_resend(peer, self.now);
+            let message = again.or_else(|| self.router.take_message(&mut self.sessions, peer));
             let Some(message) = message else { break };
             assert!(link.dialed, "there is no link to {peer:?}");
             let Carried::Core(message) = &*message else {
@@ -155,7 +158,7 @@ impl Run {
             };
         }
         for _ in 0..most {
-            let Some(reply) = self.router.take_reply(peer) else {
+            let Some(reply) = self.sessions.take_ack(peer, self.now) else {
                 break;
             };
             survives(&reply);
@@ -201,14 +204,30 @@ impl Run {
             return;
         };
         let (now, router) = (self.now, &mut self.router);
+        let (sessions, mesh) = (&mut self.sessions, &self.mesh);
         let is_numbered = !matches!(message, Message::Begin { .. });
         let handled = match dialer {
             true if link.accepted => {
-                let handled = router.handle_message(peer, Carried::Core(message), now);
                 link.last_sent += u64::from(is_numbered);
-                handled.map(drop)
+                let slot = router.handle_sign_of_life(sessions, peer, now);
+                slot.map_or(Ok(()), |slot| {
+                    let arrival = sessions.receive(
+                        slot,
+                        Carried::Core(message),
+                        mesh,
+                        router.outputs_mut(),
+                        now,
+                    )?;
+                    router.handle_arrival(sessions, peer, slot, arrival)
+                })
             }
-            false if link.dialed => router.handle_reply(peer, message, now),
+            false if link.dialed => sessions
+                .handle_ack(peer, &Carried::Core(message), mesh, now)
+                .map(|ack| {
+                    if let Some(ack) = ack {
+                        router.handle_ack(sessions, &ack, now);
+                    }
+                }),
             _ => Ok(()),
         };
         if handled.is_err() {
@@ -222,10 +241,11 @@ impl Run {
         };
         if dialer && std::mem::take(&mut link.accepted) {
             self.feed_mesh(|it, now| it.handle_link(peer, LinkEvent::Closed, now));
-            self.router.handle_accepted_closed(peer);
+            self.router.handle_accepted_closed(&mut self.sessions, peer);
         } else if !dialer && std::mem::take(&mut link.dialed) {
             self.feed_mesh(|it, now| it.handle_link(peer, LinkEvent::Down, now));
-            self.router.handle_link_down(peer, self.now);
+            self.router
+                .handle_link_down(&mut self.sessions, peer, self.now);
         }
     }
 
@@ -356,7 +376,8 @@ impl Run {
         }
         let spans = spans(&chunk);
         let chunk = Bytes::from(chunk);
-        self.router.handle_publish(client, &chunk, &spans, self.now);
+        self.router
+            .handle_publish(&mut self.sessions, client, &chunk, &spans, self.now);
     }
 
     fn take_segment(&mut self, slot: usize, breaks: bool) {
@@ -399,7 +420,8 @@ impl Run {
             ring: ring(owning.into()),
         };
         self.feed_mesh(|it, now| it.handle_topology(&topology, now));
-        self.router.handle_topology(topology, self.now);
+        self.router
+            .handle_topology(&mut self.sessions, topology, self.now);
     }
 
     /// Passes the time and an input to the mesh, and the mesh to the router, as a core does.
@@ -407,13 +429,14 @@ impl Run {
         let deadline = self.router.next_deadline();
         self.mesh.handle_deadline(deadline, self.now);
         input(&mut self.mesh, self.now);
-        self.router.handle_mesh(&self.mesh);
+        self.sessions.handle_mesh(&self.mesh);
+        self.router.handle_mesh(&mut self.sessions, &self.mesh);
     }
 
     fn pass(&mut self, time: Duration) {
         self.now = (self.now + time).max(self.router.next_deadline());
         self.feed_mesh(Mesh::handle_timeout);
-        self.router.handle_timeout(self.now);
+        self.router.handle_timeout(&mut self.sessions, self.now);
         assert!(
             self.router.next_deadline() > self.now,
             "its deadline is always due"
@@ -452,7 +475,7 @@ impl Run {
             self.pass(FOREVER);
             self.check();
         }
-        is_empty(&self.router);
+        is_empty(&self.router, &self.sessions);
     }
 }
 

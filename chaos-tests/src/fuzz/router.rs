@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use zmesh_core::core::Sessions;
 use zmesh_core::mesh::{ClientId, Instance, Ring};
 use zmesh_core::output::Output;
 use zmesh_core::pubsub::{DropReason, Limits, Router};
@@ -102,7 +103,7 @@ pub(crate) fn conserves<'a>(router: &Router, clients: impl Iterator<Item = &'a C
 }
 
 /// Checks that the core is empty after all nodes and clients have disconnected.
-pub(crate) fn is_empty(router: &Router) {
+pub(crate) fn is_empty(router: &Router, sessions: &Sessions) {
     let stats = router.stats();
     let left = [
         ("undone", stats.undone_bytes),
@@ -110,7 +111,7 @@ pub(crate) fn is_empty(router: &Router) {
         ("unacked", stats.unacked_bytes),
         ("moving", stats.moving_partitions),
         ("prefixes", stats.prefixes),
-        ("peers", router.peer_stats().count()),
+        ("peers", router.peer_stats(sessions).count()),
         ("origins", stats.origins.saturating_sub(1)),
     ];
     let left: Vec<_> = left.iter().filter(|(_, count)| *count > 0).collect();

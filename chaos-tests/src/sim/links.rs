@@ -111,7 +111,7 @@ impl Links {
     /// Keeps links to the members of a view.
     pub fn keep(&mut self, view: &View, core: &mut Core, now: Time, outside: &mut Outside<'_>) {
         let members = view.membership.members.iter().map(|it| &it.member);
-        let has_session = |peer| core.router().has_member(peer);
+        let has_session = |peer| core.sessions().has_member(peer);
         self.dialing.handle_members(members, has_session, now);
         self.dial(core, now, outside);
     }
@@ -192,7 +192,7 @@ impl Links {
         };
         if let Some(accepted) = self.accepted.get_mut(&end) {
             let carrying = &mut accepted.carrying;
-            let due = match core.router().reply_urgency(peer) {
+            let due = match core.sessions().reply_urgency(peer) {
                 Urgency::Now => Some(now),
                 Urgency::Soon => Some(now.max(carrying.replied_at + REPLY_DELAY)),
                 Urgency::Never => None,

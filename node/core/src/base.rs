@@ -15,6 +15,7 @@ use crate::endpoints::{Candidacies, Endpoints};
 use crate::mesh::{Absences, Instance, Mesh, Time};
 use crate::patterns::context::Context;
 use crate::patterns::{Limits, Patterns};
+use crate::peers::Sessions;
 use crate::pubsub::Router;
 use crate::queues::Queues;
 use crate::rules::MeshRules;
@@ -39,6 +40,7 @@ impl Base {
         Self {
             context: Context {
                 mesh: Mesh::new(me),
+                sessions: Sessions::new(limits.router.node_budget),
                 protection: Default::default(),
                 now,
                 outputs: VecDeque::new(),
@@ -58,6 +60,10 @@ impl Base {
 
     pub(crate) fn router(&self) -> &Router {
         &self.patterns.router
+    }
+
+    pub(crate) fn sessions(&self) -> &Sessions {
+        &self.context.sessions
     }
 
     pub(crate) fn services(&self) -> &Services {

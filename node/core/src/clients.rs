@@ -338,7 +338,9 @@ impl Clients {
                         .outputs
                         .push_back(Output::Dropped(client, REFUSAL.into()));
                 }
-                patterns.router.handle_publish(client, chunk, &spans, now);
+                patterns
+                    .router
+                    .handle_publish(&mut context.sessions, client, chunk, &spans, now);
             }
             Some(ClientKind::Pusher) => {
                 let spans = rights.permitted(context, client, Right::Push, chunk, spans);

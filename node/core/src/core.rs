@@ -41,7 +41,7 @@ pub use crate::endpoints::Endpoints;
 use crate::mesh::{ClientId, Coverage, Instance, Mesh, Time};
 use crate::patterns::Patterns;
 pub use crate::patterns::{Limits, Turn};
-pub use crate::peers::Urgency;
+pub use crate::peers::{Ack, Arrival, Sessions, Urgency};
 use crate::pubsub::{Router, SubscribeError};
 use crate::queues::{Operated, Operation, Queues, Retried};
 use crate::rules::MeshRules;
@@ -128,6 +128,7 @@ impl Core {
         }
         let (context, patterns) = (&mut self.base.context, &mut self.base.patterns);
         let (clients, router) = (&mut self.base.clients, &mut patterns.router);
+        let sessions = &mut context.sessions;
         match input {
             Input::Clock(wall) => patterns.kept.handle_clock(wall, now),
             Input::Topology(topology) => self.take_topology(topology),
@@ -150,17 +151,17 @@ impl Core {
             Input::Withdrawal => self.take_withdrawal(),
             Input::Timeout => self.take_timeout(),
             Input::LinkUp(peer) => {
-                router.handle_link_up(peer, now);
+                router.handle_link_up(sessions, peer, now);
                 self.base.disk.handle_session(context, patterns, peer);
             }
-            Input::LinkDown(peer) => router.handle_link_down(peer, now),
-            Input::LinkRefused(peer) => router.handle_refused(peer, now),
-            Input::LinkAccepted(peer) => router.handle_accepted(peer, now),
-            Input::LinkClosed(peer) => router.handle_accepted_closed(peer),
-            Input::LinkAlive(peer) => router.handle_link_alive(peer, now),
+            Input::LinkDown(peer) => router.handle_link_down(sessions, peer, now),
+            Input::LinkRefused(peer) => router.handle_refused(sessions, peer, now),
+            Input::LinkAccepted(peer) => router.handle_accepted(sessions, peer, now),
+            Input::LinkClosed(peer) => router.handle_accepted_closed(sessions, peer),
+            Input::LinkAlive(peer) => router.handle_link_alive(sessions, peer, now),
             Input::LinkHeard(_) | Input::LinkReceived(_) => {}
-            Input::LinkWritten(peer) => router.sessions().note_progress(peer, now),
-            Input::LinkTook(peer, others) => router.sessions().count_given(peer, others),
+            Input::LinkWritten(peer) => sessions.note_progress(peer, context.mesh.awake_time(now)),
+            Input::LinkTook(peer, others) => sessions.count_given(peer, others),
             Input::ClientOpened(client, kind) => self.base.open(client, kind),
             Input::ClientLossy(client) => router.handle_lossy(client),
             Input::ClientAcksLate(client) => router.handle_late_acks(client),
@@ -278,7 +279,8 @@ impl Core {
     pub fn delete_values(&mut self, topics: &[DeletedTopic], now: Time) -> Deletion {
         self.enter(now);
         let (router, me) = (&mut self.base.patterns.router, self.base.context.mesh.me());
-        self.deletions.start(router, me, topics, now)
+        self.deletions
+            .start(router, &mut self.base.context.sessions, me, topics, now)
     }
 
     /// How many topics of a deletion are not deleted yet; `None` if one has failed.
@@ -350,7 +352,7 @@ impl Core {
 
     /// About the memory of all tasks, last values and waiting messages.
     pub fn held_bytes(&self) -> usize {
-        self.base.patterns.held_bytes()
+        self.base.patterns.held_bytes() + self.base.context.sessions.pooled_bytes()
     }
 
     /// When [`Input::Timeout`] is due.
@@ -372,13 +374,18 @@ impl Core {
             self.is_restoring(),
         );
         if is_tick {
-            self.base.patterns.router.handle_timeout(now);
+            self.base
+                .patterns
+                .router
+                .handle_timeout(&mut self.base.context.sessions, now);
             self.review_groups();
             self.review_rules();
             self.tunnels(now).handle_tick();
             self.edges.handle_tick(&mut self.base);
         }
-        self.base.patterns.handle_timeout(now);
+        self.base
+            .patterns
+            .handle_timeout(&self.base.context.sessions, now);
         self.review_barriers();
         self.base.disk.handle_timeout(
             &mut self.base.context,

@@ -119,6 +119,8 @@ const _: () = assert!(size_of::<Output>() <= 96);
 pub enum Inner {
     /// A session to a process begins. Messages of earlier sessions no longer count.
     Began(Instance),
+    /// A publisher has used half of its budget, so the sessions must ask all peers for acks.
+    AskForAcks,
     /// An acked message is done: all interested nodes have it.
     Published {
         /// The client.

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use crate::mesh::{Instance, Time};
 use crate::output::Output;
 use crate::patterns::context::Context;
+use crate::peers::Sessions;
 use crate::pubsub::Router;
 use crate::queues::Queues;
 use crate::services::Services;
@@ -69,9 +70,16 @@ impl Patterns {
             .outputs
             .extend(mesh.due_barriers().map(Output::Link));
         self.services.handle_mesh(mesh, now);
-        self.router.handle_mesh(mesh);
         self.queues.handle_mesh(mesh, now);
         self.kept.handle_mesh(mesh, now);
+        self.share_links(context);
+    }
+
+    /// Passes the mesh only to the sessions and the router, which follow even brief changes of links.
+    pub(crate) fn share_links(&mut self, context: &mut Context) {
+        context.sessions.handle_mesh(&context.mesh);
+        self.router
+            .handle_mesh(&mut context.sessions, &context.mesh);
     }
 
     /// The router has begun a session to a live peer. Earlier messages may be lost.
@@ -106,10 +114,10 @@ impl Patterns {
     }
 
     /// Runs the timers that are due, except the router's.
-    pub(crate) fn handle_timeout(&mut self, now: Time) {
+    pub(crate) fn handle_timeout(&mut self, sessions: &Sessions, now: Time) {
         let is_due = |deadline: Option<Time>| deadline.is_some_and(|at| at <= now);
         if is_due(self.queues.next_deadline()) {
-            let unacked = self.router.in_transit();
+            let unacked = sessions.in_transit();
             self.queues
                 .note_in_transit(unacked.filter_map(|it| match it {
                     Carried::Queue(message) => Some(message),
@@ -141,7 +149,12 @@ impl Patterns {
     }
 
     /// The next new message for a peer, with its number in the session.
-    pub(crate) fn take_message(&mut self, peer: Instance, turn: &mut Turn) -> Option<Rc<Carried>> {
+    pub(crate) fn take_message(
+        &mut self,
+        context: &mut Context,
+        peer: Instance,
+        turn: &mut Turn,
+    ) -> Option<Rc<Carried>> {
         let Self {
             router,
             services,
@@ -153,17 +166,15 @@ impl Patterns {
         let mut kept = || kept.take_message(peer).map(Carried::Kept);
         let first = a_few(&mut turn.requests, &mut request);
         if let Some(first) = first.or_else(|| a_few(&mut turn.tasks, &mut task)) {
-            return router.sessions().number(peer, first);
+            return context.number(peer, first);
         }
         if let Some(kept) = a_few(&mut turn.values, &mut kept) {
-            return router.sessions().number(peer, kept);
+            return context.number(peer, kept);
         }
-        if let Some(published) = router.take_message(peer) {
+        if let Some(published) = router.take_message(&mut context.sessions, peer) {
             return Some(published);
         }
-        router
-            .sessions()
-            .number(peer, task().or_else(request).or_else(kept)?)
+        context.number(peer, task().or_else(request).or_else(kept)?)
     }
 
     /// Notes which messages wait for the link to a peer now.

@@ -12,20 +12,22 @@ mod liveness;
 mod parts;
 mod peer;
 mod session;
-mod sessions;
+mod status;
+mod transfer;
 
 use std::collections::HashMap;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use zmesh_zmtp::pool::Pool;
+use zmesh_zmtp::pool::{POOL_BYTES, Pool};
 
 pub use self::acks::Urgency;
 use self::incoming::Incoming;
 pub(crate) use self::liveness::{RETURN_AFTER, STALL};
 pub(crate) use self::parts::{WHOLE_BYTES, cut};
-pub(crate) use self::peer::Peer;
-pub(crate) use self::sessions::Sessions;
+use self::peer::Peer;
+pub(crate) use self::status::Status;
+pub use self::transfer::Ack;
 use crate::mesh::{Awake, Instance, Mesh, Time, mix};
 use crate::wire::pubsub::{KnownMember, Message};
 use crate::wire::{BadMessage, Carried};
@@ -33,14 +35,13 @@ use crate::wire::{BadMessage, Carried};
 /// Index of a node in the peer table; 0 is this node itself.
 pub(crate) type Slot = u32;
 
-/// All peers, by slot and by instance. The layer above stores a `T` with each peer, and an `A` with
-/// each unacked message.
+/// The sessions with all peers, by slot and by instance. The core owns them.
 ///
 /// Invariant: a process has at most one slot, and each session has a higher epoch than all before.
 #[derive(Debug)]
-pub(crate) struct Peers<T, A> {
-    /// Includes forgotten processes, see [`Peers::forget`].
-    slots: Vec<Option<Peer<T, A>>>,
+pub struct Sessions {
+    /// Includes forgotten processes, see [`Sessions::forget`].
+    slots: Vec<Option<Peer>>,
     by_instance: HashMap<Instance, Slot, FixedState>,
     /// These outlive the slots, so that a process which returns causes no duplicates.
     incoming: HashMap<Instance, Incoming, FixedState>,
@@ -57,7 +58,7 @@ pub(crate) struct Peers<T, A> {
     clippy::large_enum_variant,
     reason = "a box would cost each message an allocation"
 )]
-pub(crate) enum Arrival {
+pub enum Arrival {
     /// A new session begins. Messages of the last one may be lost.
     Began,
     /// The session continues over a new link.
@@ -70,28 +71,21 @@ pub(crate) enum Arrival {
     Whole(Carried),
 }
 
-impl<T: Default, A> Peers<T, A> {
-    /// Creates an empty table, whose slot 0 stays unused, because it stands for this node.
-    pub(crate) fn new(pool: Pool) -> Self {
+impl Sessions {
+    /// Creates an empty table. `node_budget` limits the spare buffers for joining large messages.
+    pub fn new(node_budget: usize) -> Self {
         Self {
             slots: vec![None],
             by_instance: HashMap::default(),
             incoming: HashMap::default(),
             own_record: Bytes::new(),
             epoch: 0,
-            pool,
+            pool: Pool::new(POOL_BYTES.min(node_budget / 8)),
         }
     }
 
-    /// Makes a slot for an unknown or forgotten instance. `renew` returns what stays of the `T` of
-    /// a forgotten one.
-    pub(crate) fn add(
-        &mut self,
-        instance: Instance,
-        renew: fn(T) -> T,
-        mesh: &Mesh,
-        now: Time,
-    ) -> Slot {
+    /// Makes a slot for an unknown or forgotten instance.
+    pub(crate) fn add(&mut self, instance: Instance, mesh: &Mesh, now: Time) -> Slot {
         let (mut others, now) = (self.slots[1..].iter(), mesh.awake_time(now));
         let free = others.clone().position(Option::is_none);
         let before = others.position(|it| it.as_ref().is_some_and(|it| it.instance() == instance));
@@ -100,8 +94,8 @@ impl<T: Default, A> Peers<T, A> {
             self.slots.push(None);
         }
         self.slots[slot] = Some(match self.slots[slot].take() {
-            Some(before) => before.renew(renew, now),
-            None => Peer::new(instance, T::default(), now),
+            Some(before) => before.renew(now),
+            None => Peer::new(instance, now),
         });
         let slot = slot as Slot;
         self.get_mut(slot).set_state(mesh.state_of(instance));
@@ -113,57 +107,42 @@ impl<T: Default, A> Peers<T, A> {
         self.by_instance.get(&instance).copied()
     }
 
-    pub(crate) fn get(&self, slot: Slot) -> Option<&Peer<T, A>> {
+    pub(crate) fn get(&self, slot: Slot) -> Option<&Peer> {
         self.slots.get(slot as usize)?.as_ref()
     }
 
-    /// A peer whose slot was just found: slots stay valid until [`Peers::forget`].
-    pub(crate) fn get_mut(&mut self, slot: Slot) -> &mut Peer<T, A> {
+    /// A peer whose slot was just found: slots stay valid until [`Sessions::forget`].
+    pub(crate) fn get_mut(&mut self, slot: Slot) -> &mut Peer {
         self.slots[slot as usize]
             .as_mut()
             .expect("a slot is in use until its peer is removed")
     }
 
-    pub(crate) fn by_instance(&self, instance: Instance) -> Option<&Peer<T, A>> {
+    pub(crate) fn by_instance(&self, instance: Instance) -> Option<&Peer> {
         self.get(self.find(instance)?)
     }
 
-    pub(crate) fn by_instance_mut(&mut self, instance: Instance) -> Option<&mut Peer<T, A>> {
+    pub(crate) fn by_instance_mut(&mut self, instance: Instance) -> Option<&mut Peer> {
         let slot = self.find(instance)?;
         self.slots[slot as usize].as_mut()
     }
 
-    pub(crate) fn slots(&self) -> Vec<Slot> {
-        let slots = self.slots.iter().enumerate();
-        let used = slots.filter(|(_, peer)| peer.is_some());
-        used.map(|(slot, _)| slot as Slot).collect()
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Peer<T, A>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Peer> {
         self.slots.iter().flatten()
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Peer<T, A>> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Peer> {
         self.slots.iter_mut().flatten()
     }
 
     /// Processes whose session has not ended.
-    pub(crate) fn members(&self) -> impl Iterator<Item = &Peer<T, A>> {
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Peer> {
         self.iter().filter(|peer| peer.is_member())
-    }
-
-    /// The members that operations wait for.
-    pub(crate) fn awaited(&self) -> impl Iterator<Item = &Peer<T, A>> {
-        self.members().filter(|peer| peer.state().is_awaited())
-    }
-
-    pub(crate) fn members_mut(&mut self) -> impl Iterator<Item = &mut Peer<T, A>> {
-        self.iter_mut().filter(|peer| peer.is_member())
     }
 
     /// Forgets a peer. If its process may still run, its own session can continue, and does not
     /// repeat what this node has acked: its subscriptions, and parts of a message. They stay
-    /// until [`Peers::expire`].
+    /// until [`Sessions::expire`].
     pub(crate) fn forget(&mut self, slot: Slot) {
         let peer = &mut self.slots[slot as usize];
         if let Some(forgotten) = peer {
@@ -181,13 +160,8 @@ impl<T: Default, A> Peers<T, A> {
         }
     }
 
-    /// Whether a process can get messages: it is linked, and has a session.
-    pub(crate) fn is_usable(&self, instance: Instance, mesh: &Mesh) -> bool {
-        mesh.is_linked(instance) && self.has_member(instance)
-    }
-
     /// The states of peers may have changed.
-    pub(crate) fn handle_mesh(&mut self, mesh: &Mesh) {
+    pub fn handle_mesh(&mut self, mesh: &Mesh) {
         for peer in self.iter_mut() {
             peer.set_state(mesh.state_of(peer.instance()));
         }
@@ -231,7 +205,7 @@ impl<T: Default, A> Peers<T, A> {
     }
 
     /// A message has arrived over the link that a peer dialed.
-    fn receive(&mut self, slot: Slot, message: Carried) -> Result<Arrival, BadMessage> {
+    fn accept(&mut self, slot: Slot, message: Carried) -> Result<Arrival, BadMessage> {
         let instance = self.get_mut(slot).instance();
         let incoming = self.incoming.entry(instance).or_default();
         if let Carried::Core(Message::Begin { epoch, next }) = message {
@@ -250,12 +224,8 @@ impl<T: Default, A> Peers<T, A> {
     }
 
     /// The epoch of a peer's session, and the number of its last message that was accepted.
-    pub(crate) fn accepted_from(&self, instance: Instance) -> (u64, u64) {
+    fn accepted_from(&self, instance: Instance) -> (u64, u64) {
         self.incoming.get(&instance).map_or((0, 0), Incoming::up_to)
-    }
-
-    pub(crate) fn pool(&mut self) -> &mut Pool {
-        &mut self.pool
     }
 
     pub(crate) fn pooled_bytes(&self) -> usize {
@@ -263,8 +233,27 @@ impl<T: Default, A> Peers<T, A> {
     }
 
     /// Whether there is a session to a process.
-    pub(crate) fn has_member(&self, instance: Instance) -> bool {
+    pub fn has_member(&self, instance: Instance) -> bool {
         self.by_instance(instance).is_some_and(Peer::is_member)
+    }
+
+    /// Whether there is a session to a peer, and a link for that session.
+    pub fn is_linked(&self, peer: Instance) -> bool {
+        self.by_instance(peer).is_some_and(Peer::is_linked)
+    }
+
+    /// The unacked messages on the links that are up, or down too briefly for the peer to doubt
+    /// what arrives next.
+    pub(crate) fn in_transit(&self) -> impl Iterator<Item = &Carried> {
+        let linked = self
+            .iter()
+            .filter(|it| it.state().is_up() || it.state().is_linked());
+        linked.flat_map(Peer::unacked)
+    }
+
+    /// The other nodes that get messages, including those that are reported dead and may return.
+    pub(crate) fn member_instances(&self) -> impl Iterator<Item = Instance> {
+        self.members().map(Peer::instance)
     }
 
     /// The epochs of the sessions to and from a member.

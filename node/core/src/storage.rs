@@ -267,10 +267,10 @@ impl Disk {
 
     /// Without disks and restored groups, nodes send none.
     fn send_status(&mut self, context: &mut Context, patterns: &Patterns, peer: Instance) {
-        let (mesh, router) = (&context.mesh, &patterns.router);
+        let (mesh, sessions) = (&context.mesh, &context.sessions);
         if mesh.knows_disks() || !patterns.queues.keeps_groups(context.now).is_zero() {
             self.peers
-                .retain(|it, _| mesh.is_live(*it) || router.has_member(*it));
+                .retain(|it, _| mesh.is_live(*it) || sessions.has_member(*it));
             self.peers.entry(peer).or_default().due = Due::News;
             context.outputs.push_back(Output::Link(peer));
         }

@@ -74,7 +74,9 @@ impl<'a> Tunnels<'a> {
     /// The node that serves a name now.
     pub fn server_of(&self, name: &str) -> Option<Instance> {
         let mesh = &self.context.mesh;
-        self.state.offers.server_of(self.router, mesh, name)
+        self.state
+            .offers
+            .server_of(self.router, &self.context.sessions, mesh, name)
     }
 
     /// A program has connected to this node. Returns `None` if no node serves the name.
@@ -191,9 +193,9 @@ impl<'a> Tunnels<'a> {
     /// A peer has acked messages of its session.
     pub(crate) fn handle_ack(&mut self, peer: Instance) {
         let outbox = self.state.outboxes.get_mut(&peer);
-        if outbox
-            .is_some_and(|it| it.handle_ack(self.router.peers().unacked_by(peer), self.context.now))
-        {
+        if outbox.is_some_and(|it| {
+            it.handle_ack(self.context.sessions.unacked_by(peer), self.context.now)
+        }) {
             self.context.outputs.push_back(Output::Link(peer));
         }
     }
@@ -234,7 +236,7 @@ impl<'a> Tunnels<'a> {
             return true;
         }
         let (epochs, outboxes) = (
-            self.router.peers().epochs_of(peer),
+            self.context.sessions.epochs_of(peer),
             &mut self.state.outboxes,
         );
         let has_ended = match epochs {

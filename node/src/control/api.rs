@@ -357,7 +357,11 @@ async fn owner(State(shared): Asked, Query(query): Query<OwnerQuery>) -> Respons
 
 async fn links(State(shared): Asked) -> Answer {
     let asked = shared.data.ask(|driver| {
-        let peers = driver.read(|core| core.router().peer_stats().collect::<Vec<_>>());
+        let peers = driver.read(|core| {
+            core.router()
+                .peer_stats(core.sessions())
+                .collect::<Vec<_>>()
+        });
         (peers, driver.link_rtts(), driver.relayed_links())
     });
     let (peers, rtts, relays) = asked.await.ok_or(Stopping)?;

@@ -78,7 +78,7 @@ impl Snapshot {
             tasks: core.queues().busiest(NAMED),
             usage: core.queues().fullest(NAMED),
             ages: core.queues().oldest(NAMED, driver.now()),
-            peers: core.router().peer_stats().collect(),
+            peers: core.router().peer_stats(core.sessions()).collect(),
             topics: core.router().topics(),
             connections,
             endpoints: driver.endpoint_reports(),

@@ -95,7 +95,7 @@ impl Clients {
                 };
                 let (id, parts) = (address.join(&id), (&topic[..], &rest[..]));
                 let router = &mut patterns.router;
-                router.handle_acked_publish(client, id, key, parts, now);
+                router.handle_acked_publish(&mut context.sessions, client, id, key, parts, now);
             }
             command => self.execute(context, patterns, client, command),
         }

@@ -45,9 +45,9 @@ impl Core {
 
     /// Answers again where this node agrees by now.
     pub(super) fn review_barriers(&mut self) {
-        let (mesh, router) = (&self.base.context.mesh, &self.base.patterns.router);
+        let (mesh, sessions) = (&self.base.context.mesh, &self.base.context.sessions);
         let all = &mut self.barriers.0;
-        all.retain(|it, _| mesh.state_of(*it).is_any_up() || router.has_member(*it));
+        all.retain(|it, _| mesh.state_of(*it).is_any_up() || sessions.has_member(*it));
         let open = all.iter().filter(|it| it.1.is_answered && !it.1.agrees);
         for peer in Vec::from_iter(open.map(|it| *it.0)) {
             self.answer_barrier(peer, false);

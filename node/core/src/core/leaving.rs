@@ -26,10 +26,7 @@ impl Core {
         notices.handle_leaving(&mut self.base.patterns.services);
         self.base.disk.handle_leaving();
         self.base.context.mesh.handle_leaving();
-        self.base
-            .patterns
-            .router
-            .handle_mesh(&self.base.context.mesh);
+        self.base.patterns.share_links(&mut self.base.context);
         self.base.patterns.share_mesh(&mut self.base.context);
         self.base.patterns.handle_leaving(self.base.context.now);
     }

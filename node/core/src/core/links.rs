@@ -4,18 +4,28 @@ use std::rc::Rc;
 
 use super::{Core, Turn};
 use crate::mesh::{Coverage, Instance, LinkEvent, Time};
-use crate::peers::Arrival;
+use crate::peers::{Arrival, Sessions};
 use crate::wire::pubsub::Message;
 use crate::wire::{BadMessage, Carried, values};
 
 impl Core {
+    /// The sessions with other nodes, read-only.
+    pub fn sessions(&self) -> &Sessions {
+        &self.base.context.sessions
+    }
+
     /// The next message for the link that this node dialed. After a break, unacked messages come
     /// first.
     pub fn take_message(&mut self, peer: Instance, turn: &mut Turn) -> Option<Rc<Carried>> {
-        if !self.base.patterns.router.is_linked(peer) {
+        if !self.base.context.sessions.is_linked(peer) {
             return None;
         }
-        if let Some(again) = self.base.patterns.router.sessions().take_resend(peer) {
+        if let Some(again) = self
+            .base
+            .context
+            .sessions
+            .take_resend(peer, self.base.context.now)
+        {
             return Some(again);
         }
         // The peer must know the rules before it gets anything that they apply to.
@@ -29,7 +39,7 @@ impl Core {
             )
         };
         if let Some(first) = rules.or_else(status) {
-            return self.base.patterns.router.sessions().number(peer, first);
+            return self.base.context.number(peer, first);
         }
         if let Some(reading) = self
             .base
@@ -37,26 +47,25 @@ impl Core {
             .kept
             .take_reading(peer, self.base.context.now)
         {
-            return self
-                .base
-                .patterns
-                .router
-                .sessions()
-                .number(peer, Carried::Kept(reading));
+            return self.base.context.number(peer, Carried::Kept(reading));
         }
         if let Some(next) = self
             .edges
             .next_notice(peer, self.base.context.now)
             .or_else(|| self.next_barrier(peer))
         {
-            return self.base.patterns.router.sessions().number(peer, next);
+            return self.base.context.number(peer, next);
         }
         let is_first = *turn
             .has_tunnels_first
             .get_or_insert_with(|| self.tunnels.begin_turn(peer));
         let first = is_first.then(|| self.next_of_tunnels(peer)).flatten();
         let next = first
-            .or_else(|| self.base.patterns.take_message(peer, turn))
+            .or_else(|| {
+                self.base
+                    .patterns
+                    .take_message(&mut self.base.context, peer, turn)
+            })
             .or_else(|| self.next_of_tunnels(peer))?;
         let is_awaited = match &*next {
             // Their window measures the delay of acks.
@@ -65,23 +74,22 @@ impl Core {
             _ => false,
         };
         if is_awaited {
-            self.base.patterns.router.sessions().ask_for_ack(peer);
+            self.base.context.sessions.ask_for_ack(peer);
         }
         Some(next)
     }
 
     fn next_of_tunnels(&mut self, peer: Instance) -> Option<Rc<Carried>> {
         let message = self.tunnels.take_message(&mut self.base.context, peer)?;
-        self.base.patterns.router.sessions().number(peer, message)
+        self.base.context.number(peer, message)
     }
 
     /// The next message for the link that the peer dialed. The router tells how urgent it is.
     pub fn take_reply(&mut self, peer: Instance) -> Option<Carried> {
         self.base
-            .patterns
-            .router
-            .sessions()
-            .take_ack(peer)
+            .context
+            .sessions
+            .take_ack(peer, self.base.context.now)
             .map(Carried::Core)
     }
 
@@ -95,12 +103,13 @@ impl Core {
         self.enter(now);
         self.take_link_event(peer, LinkEvent::Accepted);
         let router = &mut self.base.patterns.router;
-        let Some(slot) = router.handle_sign_of_life(peer, now) else {
+        let (sessions, mesh) = (&mut self.base.context.sessions, &self.base.context.mesh);
+        let Some(slot) = router.handle_sign_of_life(sessions, peer, now) else {
             return Ok(());
         };
-        match router.sessions().receive(slot, message)? {
+        match sessions.receive(slot, message, mesh, router.outputs_mut(), now)? {
             Arrival::Whole(other) if !other.is_pubsub() => self.dispatch(peer, other, now),
-            own => router.handle_arrival(peer, slot, own)?,
+            own => router.handle_arrival(sessions, peer, slot, own)?,
         }
         Ok(())
     }
@@ -167,10 +176,10 @@ impl Core {
         now: Time,
     ) -> Result<(), BadMessage> {
         self.enter(now);
-        let Carried::Core(message) = message else {
-            return Err(BadMessage::Direction);
-        };
-        self.base.patterns.router.handle_reply(peer, message, now)?;
+        let (sessions, mesh) = (&mut self.base.context.sessions, &self.base.context.mesh);
+        if let Some(ack) = sessions.handle_ack(peer, &message, mesh, now)? {
+            self.base.patterns.router.handle_ack(sessions, &ack, now);
+        }
         self.tunnels(now).handle_ack(peer);
         Ok(())
     }

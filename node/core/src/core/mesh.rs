@@ -31,10 +31,7 @@ impl Core {
             .mesh
             .change_link(peer, event, self.base.context.now)
         {
-            self.base
-                .patterns
-                .router
-                .handle_mesh(&self.base.context.mesh);
+            self.base.patterns.share_links(&mut self.base.context);
         }
         self.base.patterns.share_mesh(&mut self.base.context);
     }
@@ -64,21 +61,23 @@ impl Core {
         notices.handle_mesh(&mut patterns.services, &context.mesh);
         let live = context.mesh.live();
         let returned = live.difference(&before).copied();
-        let returned = returned.filter(|it| patterns.router.has_member(*it));
+        let returned = returned.filter(|it| context.sessions.has_member(*it));
         let mut returned: Vec<Instance> = returned.collect();
         returned.sort_unstable();
         // Other nodes get these requests and tasks instead. If the nodes are alive after all, they
         // must not get them late.
         for gone in before.difference(live) {
-            for message in patterns.router.peers().unacked_by(*gone) {
+            for message in context.sessions.unacked_by(*gone) {
                 if let Carried::Queue(message) = message {
                     patterns.queues.note_lost(*gone, message);
                 }
             }
-            patterns.router.sessions().forget_others(*gone);
+            context.sessions.forget_others(*gone);
         }
-        patterns.router.handle_mesh(&context.mesh);
-        patterns.router.handle_topology(topology, context.now);
+        patterns.share_links(context);
+        patterns
+            .router
+            .handle_topology(&mut context.sessions, topology, context.now);
         patterns.share_mesh(context);
         // They got no requests and tasks while they were considered dead.
         returned.into_iter().for_each(|it| self.begin_session(it));

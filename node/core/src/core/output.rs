@@ -92,6 +92,11 @@ impl Core {
             Inner::Unpublished { client, id, why } => {
                 notify_unpublished(services, client, &id, why)
             }
+            Inner::AskForAcks => self
+                .base
+                .context
+                .sessions
+                .ask_for_acks(&mut self.base.context.outputs),
             Inner::Joined(client, name, is_new) => self.confirm_join(client, &name, is_new),
             Inner::Missed(client, name) => self.report_gap(client, &name),
             Inner::Left(client, group) => router.handle_unsubscribe(client, &group),

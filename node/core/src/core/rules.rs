@@ -51,8 +51,8 @@ impl Core {
         members: Vec<MemberRules>,
         notes: RuleNotes,
     ) {
-        let (mesh, router) = (&self.base.context.mesh, &self.base.patterns.router);
-        let is_present = |it| mesh.is_live(it) || router.has_member(it);
+        let (mesh, sessions) = (&self.base.context.mesh, &self.base.context.sessions);
+        let is_present = |it| mesh.is_live(it) || sessions.has_member(it);
         let has_changed =
             self.base
                 .rules
@@ -68,9 +68,12 @@ impl Core {
 
     /// Members may have come or gone, or time has passed.
     pub(super) fn review_rules(&mut self) {
-        let (mesh, router) = (&self.base.context.mesh, &self.base.patterns.router);
-        let is_present = |it| mesh.is_live(it) || router.has_member(it);
-        self.base.context.protection.review(router, mesh);
+        let (mesh, sessions) = (&self.base.context.mesh, &self.base.context.sessions);
+        let is_present = |it| mesh.is_live(it) || sessions.has_member(it);
+        self.base
+            .context
+            .protection
+            .review(&self.base.patterns.router, mesh);
         let has_changed = self.base.rules.review(is_present, self.base.context.now);
         self.finish_rules(has_changed);
     }
@@ -87,12 +90,12 @@ impl Core {
     /// What this node's gossip record must carry: its rules while one of these members has no link
     /// and may lack them. At an edge, a rule alone would not bring the values to the hub.
     pub fn gossiped_rules(&self, members: impl Iterator<Item = Instance>) -> Vec<u8> {
-        let (mesh, router) = (&self.base.context.mesh, &self.base.patterns.router);
+        let (mesh, sessions) = (&self.base.context.mesh, &self.base.context.sessions);
         let is_rules = |it: &Carried| matches!(it, Carried::Core(Message::Rules(..)));
         let may_lack = |peer| {
-            !router.has_member(peer)
+            !sessions.has_member(peer)
                 || self.base.rules.is_due(peer)
-                || router.peers().unacked_by(peer).any(is_rules)
+                || sessions.unacked_by(peer).any(is_rules)
         };
         let mut unlinked = members.filter(|it| !mesh.is_linked(*it));
         // An unreachable node counts as dead, so its rules would end after an hour.

@@ -63,7 +63,7 @@ impl Members {
             notice,
             Notice::Gap(_) | Notice::Fact(_) | Notice::Carriers(_) | Notice::Subscribers(_)
         ) {
-            peers.extend(base.router().member_instances());
+            peers.extend(base.sessions().member_instances());
         }
         for peer in peers {
             self.send(base, peer, notice.clone());
@@ -77,7 +77,7 @@ impl Members {
     /// Forgets the members that have gone.
     pub(super) fn handle_tick(&mut self, base: &Base) {
         self.0.retain(|peer, waiting| {
-            !waiting.is_empty() && (base.mesh().is_live(*peer) || base.router().has_member(*peer))
+            !waiting.is_empty() && (base.mesh().is_live(*peer) || base.sessions().has_member(*peer))
         });
     }
 }

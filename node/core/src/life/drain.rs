@@ -179,7 +179,7 @@ impl Drain {
                 || connections.has_callers
                 || services.has_local_calls(),
             is_drained: core.is_drained(),
-            is_interest_known: core.router().is_withdrawn(),
+            is_interest_known: core.router().is_withdrawn(core.sessions()),
             sent_away: connections.are_flushed,
         }
     }

@@ -1,15 +1,15 @@
 //! One other process: its state, its signs of life, and the session to it.
 
-use std::collections::VecDeque;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use zmesh_zmtp::pool::Pool;
 
+use super::Status;
 use super::acks::{Owed, Urgency};
 use super::liveness::Liveness;
 use super::parts::Joined;
-use super::session::{Session, Unacked};
+use super::session::Session;
 use crate::mesh::{Awake, Instance, PeerState, Standing, Time};
 use crate::stats::Amount;
 use crate::wire::pubsub::KnownMember;
@@ -20,11 +20,11 @@ use crate::wire::{BadMessage, Carried};
 /// replaced it. Until then it counts as a member, and no subscription becomes ready.
 const UNKNOWN_MEMBER_TIMEOUT: Time = Time::from_secs(6);
 
-/// One peer. `A` says what to update when a message is acked or lost.
+/// One peer.
 ///
 /// Invariant: only a member has unacked messages, and only a member with a link gets new ones.
 #[derive(Debug)]
-pub(crate) struct Peer<T, A> {
+pub(crate) struct Peer {
     instance: Instance,
     /// Its gossip record, if that is known.
     record: Bytes,
@@ -43,15 +43,13 @@ pub(crate) struct Peer<T, A> {
     given: Amount,
     liveness: Liveness,
     is_member: bool,
-    session: Session<A>,
+    session: Session,
     /// The received parts of a large message.
     parts: Joined,
-    /// The state of the layer above, which this one never reads.
-    pub(crate) traffic: T,
 }
 
-impl<T, A> Peer<T, A> {
-    pub(super) fn new(instance: Instance, traffic: T, now: Awake) -> Self {
+impl Peer {
+    pub(super) fn new(instance: Instance, now: Awake) -> Self {
         Self {
             instance,
             record: Bytes::new(),
@@ -67,15 +65,14 @@ impl<T, A> Peer<T, A> {
             is_member: false,
             session: Session::new(0),
             parts: Joined::default(),
-            traffic,
         }
     }
 
     /// A forgotten process has returned. Its own session may continue in the middle of a message.
-    pub(super) fn renew(self, renew: fn(T) -> T, now: Awake) -> Self {
+    pub(super) fn renew(self, now: Awake) -> Self {
         Self {
             parts: self.parts,
-            ..Self::new(self.instance, renew(self.traffic), now)
+            ..Self::new(self.instance, now)
         }
     }
 
@@ -85,6 +82,19 @@ impl<T, A> Peer<T, A> {
 
     pub(crate) fn state(&self) -> PeerState {
         self.state
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        Status {
+            instance: self.instance,
+            state: self.state,
+            is_member: self.is_member,
+            epoch: self.epoch(),
+            is_stalled: self.liveness.is_stalled(),
+            received_at: self.liveness.received_at(),
+            returned_at: self.liveness.returned_at(),
+            taken_at: self.liveness.taken_at(),
+        }
     }
 
     /// How often the dialed link came up.
@@ -133,12 +143,6 @@ impl<T, A> Peer<T, A> {
     /// Whether a sign of life begins a new session.
     pub(crate) fn may_return(&self) -> bool {
         !self.is_member && !self.has_left
-    }
-
-    /// Whether its process has probably ended: there is no session, or no link and its address
-    /// refuses connections.
-    pub(crate) fn has_probably_ended(&self) -> bool {
-        !self.is_member || self.state.is_closed() && !self.state.is_any_up()
     }
 
     /// Whether its process has ended. A reported death may be wrong, so it only counts if the
@@ -220,7 +224,7 @@ impl<T, A> Peer<T, A> {
     }
 
     /// Ends the session. Returns the lost messages.
-    pub(crate) fn end_session(&mut self) -> VecDeque<Unacked<A>> {
+    pub(crate) fn end_session(&mut self) -> Vec<(u64, Rc<Carried>)> {
         self.is_member = false;
         self.liveness.end_stall();
         self.session.end()
@@ -236,12 +240,12 @@ impl<T, A> Peer<T, A> {
     pub(crate) fn number(
         &mut self,
         message: Carried,
-        on_ack: A,
+
         is_awaited: bool,
         now: Time,
     ) -> Option<Rc<Carried>> {
         self.is_linked()
-            .then(|| self.session.push(message, on_ack, is_awaited, now))
+            .then(|| self.session.push(message, is_awaited, now))
     }
 
     /// Asks for the ack of all sent messages. Returns whether the link must be woken.
@@ -256,7 +260,7 @@ impl<T, A> Peer<T, A> {
 
     /// It has acked everything up to this sequence number. Returns what to update, each with the
     /// time for which this node has put off its ack.
-    pub(crate) fn take_acked(&mut self, epoch: u64, number: u64, now: Awake) -> Vec<(A, Time)> {
+    pub(crate) fn take_acked(&mut self, epoch: u64, number: u64, now: Awake) -> (u64, Vec<Time>) {
         self.liveness.restart(now);
         self.liveness.end_stall();
         self.session.take_acked(epoch, number)
@@ -271,14 +275,9 @@ impl<T, A> Peer<T, A> {
         self.session.messages()
     }
 
-    /// What waits for acks, oldest first.
-    pub(crate) fn on_acks(&self) -> impl Iterator<Item = &A> {
-        self.session.on_acks()
-    }
-
-    /// All that the layer above has stored here.
-    pub(crate) fn stored_mut(&mut self) -> (&mut T, impl Iterator<Item = &mut A>) {
-        (&mut self.traffic, self.session.on_acks_mut())
+    /// The sequence number that the next new message gets.
+    pub(crate) fn next_number(&self) -> u64 {
+        self.session.next_number()
     }
 
     /// Copies unacked messages out of their buffers.

@@ -14,9 +14,8 @@ use crate::wire::pubsub::Message;
 
 /// A message that the peer has not acked.
 #[derive(Debug)]
-pub(crate) struct Unacked<OnAck> {
-    pub(crate) message: Rc<Carried>,
-    pub(crate) on_ack: OnAck,
+struct Unacked {
+    message: Rc<Carried>,
     /// Whether it was copied out of its buffer.
     compacted: bool,
     sent_at: Time,
@@ -24,20 +23,20 @@ pub(crate) struct Unacked<OnAck> {
     asked_at: Option<Time>,
 }
 
-/// The sending side of a session. `OnAck` says what to update when a message is acked or lost.
+/// The sending side of a session.
 #[derive(Debug)]
-pub(super) struct Session<OnAck> {
+pub(super) struct Session {
     epoch: u64,
     /// Sequence number of the first message in `unacked`.
     first: u64,
-    unacked: VecDeque<Unacked<OnAck>>,
+    unacked: VecDeque<Unacked>,
     /// How many of them were sent over the current link; `None` until the link has announced its
     /// first sequence number.
     sent: Option<usize>,
     asking: Asking,
 }
 
-impl<OnAck> Session<OnAck> {
+impl Session {
     pub(super) fn new(epoch: u64) -> Self {
         Self {
             epoch,
@@ -89,17 +88,10 @@ impl<OnAck> Session<OnAck> {
     }
 
     /// Adds a message that is sent now. With `is_awaited`, its ack is needed at once.
-    pub(super) fn push(
-        &mut self,
-        message: Carried,
-        on_ack: OnAck,
-        is_awaited: bool,
-        now: Time,
-    ) -> Rc<Carried> {
+    pub(super) fn push(&mut self, message: Carried, is_awaited: bool, now: Time) -> Rc<Carried> {
         let message = Rc::new(message);
         self.unacked.push_back(Unacked {
             message: Rc::clone(&message),
-            on_ack,
             compacted: false,
             sent_at: now,
             asked_at: None,
@@ -121,9 +113,10 @@ impl<OnAck> Session<OnAck> {
 
     /// The peer has acked everything up to this sequence number. Returns what to update, each with
     /// the time for which this node has put off its ack.
-    pub(super) fn take_acked(&mut self, epoch: u64, number: u64) -> Vec<(OnAck, Time)> {
+    pub(super) fn take_acked(&mut self, epoch: u64, number: u64) -> (u64, Vec<Time>) {
+        let first = self.first;
         if epoch != self.epoch {
-            return Vec::new();
+            return (first, Vec::new());
         }
         let count = (number + 1).saturating_sub(self.first) as usize;
         let count = count.min(self.unacked.len());
@@ -135,11 +128,11 @@ impl<OnAck> Session<OnAck> {
         let newest_first = self.unacked.drain(..count).rev().map(|it| {
             // Without a request, the last message has caused the ack.
             let until = *asked_at.insert(it.asked_at.or(asked_at).unwrap_or(it.sent_at));
-            (it.on_ack, until.saturating_sub(it.sent_at))
+            until.saturating_sub(it.sent_at)
         });
         let mut acked = Vec::from_iter(newest_first);
         acked.reverse();
-        acked
+        (first, acked)
     }
 
     /// Replaces unacked requests and tasks by empty messages, so that the peer does not get them.
@@ -162,13 +155,8 @@ impl<OnAck> Session<OnAck> {
         self.unacked.is_empty()
     }
 
-    /// What waits for the acks.
-    pub(super) fn on_acks(&self) -> impl Iterator<Item = &OnAck> {
-        self.unacked.iter().map(|it| &it.on_ack)
-    }
-
-    pub(super) fn on_acks_mut(&mut self) -> impl Iterator<Item = &mut OnAck> {
-        self.unacked.iter_mut().map(|it| &mut it.on_ack)
+    pub(super) fn next_number(&self) -> u64 {
+        self.first + self.unacked.len() as u64
     }
 
     /// Copies messages that have waited since the last call out of their buffers.
@@ -185,10 +173,11 @@ impl<OnAck> Session<OnAck> {
         }
     }
 
-    /// Ends the session. Returns the lost messages.
-    pub(super) fn end(&mut self) -> VecDeque<Unacked<OnAck>> {
+    /// Ends the session. Returns the lost messages with their sequence numbers.
+    pub(super) fn end(&mut self) -> Vec<(u64, Rc<Carried>)> {
         self.sent = None;
-        std::mem::take(&mut self.unacked)
+        let lost = std::mem::take(&mut self.unacked).into_iter();
+        (self.first..).zip(lost.map(|it| it.message)).collect()
     }
 }
 
@@ -196,14 +185,14 @@ impl<OnAck> Session<OnAck> {
 mod tests {
     use super::*;
 
-    fn push(session: &mut Session<u64>, version: u64) {
+    fn push(session: &mut Session, version: u64) {
         let changes = Vec::new();
         let message = Carried::Core(Message::Interest { version, changes });
-        session.push(message, version, false, Time::from_millis(version));
+        session.push(message, false, Time::from_millis(version));
     }
 
     /// Numbers of what goes over the link now.
-    fn again(session: &mut Session<u64>) -> Vec<u64> {
+    fn again(session: &mut Session) -> Vec<u64> {
         let all = std::iter::from_fn(|| session.take_resend(Time::from_millis(9)));
         let number = |message: Rc<Carried>| match &*message {
             Carried::Core(Message::Begin { next, .. }) => 100 + next,
@@ -219,10 +208,10 @@ mod tests {
         assert_eq!(again(&mut session), [101]);
         (1..=4).for_each(|version| push(&mut session, version));
         assert_eq!(again(&mut session), [0; 0]);
-        assert_eq!(session.take_acked(1, 2).len(), 2);
+        assert_eq!(session.take_acked(1, 2).1.len(), 2);
         session.link_up();
         assert_eq!(again(&mut session), [103, 3, 4, 105]);
-        assert_eq!(session.take_acked(1, 4).len(), 2);
+        assert_eq!(session.take_acked(1, 4).1.len(), 2);
         assert!(session.is_empty());
     }
 
@@ -234,7 +223,7 @@ mod tests {
         session.link_up();
         let mut resend = || session.take_resend(Time::ZERO).is_some();
         assert!(resend() && resend());
-        assert_eq!(session.take_acked(1, 3).len(), 3);
+        assert_eq!(session.take_acked(1, 3).1.len(), 3);
         assert_eq!(again(&mut session), [104, 4, 105]);
     }
 
@@ -246,11 +235,8 @@ mod tests {
         assert!(session.hurry() && !session.hurry());
         assert_eq!(again(&mut session), [103]);
         (11..=13).for_each(|version| push(&mut session, version));
-        let waits = session.take_acked(1, 4).into_iter();
-        assert_eq!(
-            Vec::from_iter(waits.map(|it| it.1.as_millis())),
-            [8, 7, 1, 0]
-        );
+        let waits = session.take_acked(1, 4).1.into_iter();
+        assert_eq!(Vec::from_iter(waits.map(|it| it.as_millis())), [8, 7, 1, 0]);
     }
 
     #[test]
@@ -258,7 +244,7 @@ mod tests {
         let mut session = Session::new(2);
         again(&mut session);
         push(&mut session, 1);
-        assert!(session.take_acked(1, 9).is_empty());
-        assert_eq!(session.take_acked(2, 9).len(), 1);
+        assert!(session.take_acked(1, 9).1.is_empty());
+        assert_eq!(session.take_acked(2, 9).1.len(), 1);
     }
 }

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use zmesh_partition::Partition;
-use zmesh_zmtp::pool::{POOL_BYTES, Pool};
 
 use super::catch_up::catching_up::CatchingUp;
 use super::catch_up::refresh::Refresh;
@@ -23,7 +22,7 @@ use super::publish::partitions::Partitions;
 use super::remote::batches::Addition;
 use super::remote::slow_links::SlowLinks;
 use super::remote::unknown_interest::UnknownInterest;
-use super::remote::{Peer, Peers};
+use super::remote::{Remote, Remotes};
 use super::subscribers::client::Asked;
 use super::subscribers::clients::Clients;
 use super::subscribers::gates::Gates;
@@ -32,7 +31,7 @@ use super::subscribers::queue::Segment;
 use super::system::subject;
 use super::{DropReason, Stats};
 use crate::mesh::{Awake, ClientId, Instance, Mesh, Ring, Time};
-use crate::output::Output;
+use crate::output::{Inner, Output};
 use crate::peers::Slot;
 use crate::wire::values::KEPT;
 
@@ -61,7 +60,7 @@ pub(super) struct Context {
     /// It has joined without a greeting, although members were alive, and has got none since.
     pub(super) lacks_rules: bool,
     pub(super) ring: Arc<Ring>,
-    pub(super) peers: Peers,
+    pub(super) peers: Remotes,
     /// Matches topics with nodes, including this one.
     pub(super) nodes: PrefixIndex,
     pub(super) clients: Clients,
@@ -102,7 +101,7 @@ impl Context {
             has_joined: false,
             lacks_rules: false,
             ring: Arc::clone(mesh.ring()),
-            peers: Peers::new(Pool::new(POOL_BYTES.min(limits.node_budget / 8))),
+            peers: Remotes::default(),
             nodes: PrefixIndex::default(),
             clients: Clients::new(limits.queue),
             gates: Gates::default(),
@@ -164,7 +163,7 @@ impl Context {
     ) {
         let header = addition.header;
         let bytes = header.length as usize;
-        let is_stalled = self.peers.get_mut(slot).liveness().is_stalled();
+        let is_stalled = self.peers.get_mut(slot).status().is_stalled;
         let may_park = is_stalled && bytes <= self.parkable_bytes(slot);
         let peer = self.peers.get_mut(slot);
         if !peer.is_member() {
@@ -182,12 +181,10 @@ impl Context {
         peer.add(addition, chunk, ranges, may_park);
     }
 
-    /// Asks all peers to ack what they have got.
+    /// Makes the core ask all peers to ack the messages that they have received.
     pub(super) fn ask_for_acks(&mut self) {
-        for peer in self.peers.members_mut() {
-            if peer.hurry() {
-                self.outputs.push_back(Output::Link(peer.instance()));
-            }
+        if !matches!(self.outputs.back(), Some(Output::Inner(Inner::AskForAcks))) {
+            self.outputs.push_back(Output::Inner(Inner::AskForAcks));
         }
     }
 
@@ -203,7 +200,7 @@ impl Context {
     /// budgets.
     fn parkable_bytes(&self, slot: Slot) -> usize {
         let budget = self.limits.node_budget;
-        let parked = |peer: &Peer| peer.traffic.parked_bytes();
+        let parked = |peer: &Remote| peer.traffic.parked_bytes();
         let all: usize = self.peers.iter().map(parked).sum();
         let own = self.peers.get(slot).map_or(0, parked);
         let own = (budget / PARKED).saturating_sub(own);

@@ -11,9 +11,10 @@ pub(super) mod members;
 pub(super) mod outgoing;
 mod pace;
 pub(super) mod slow_links;
+mod table;
 pub(super) mod unknown_interest;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -27,17 +28,22 @@ use self::joining::Answers;
 use self::outgoing::{OnAck, Outgoing};
 use self::pace::Told;
 use self::slow_links::Speed;
+pub(crate) use self::table::Remotes;
 use super::publish::flight::{Flight, Tally};
 use super::publish::hand_off::Questions;
 use super::{DropReason, PeerStats};
-use crate::mesh::{ClientId, Standing, Time};
-use crate::peers;
+use crate::mesh::{ClientId, Instance, PeerState, Standing, Time};
+use crate::peers::{Ack, Sessions, Status};
 use crate::stats::Amount;
 use crate::wire::Carried;
 use crate::wire::pubsub::Message;
 
-pub(crate) type Peers = peers::Peers<Traffic, OnAck>;
-pub(crate) type Peer = peers::Peer<Traffic, OnAck>;
+/// A peer as publish/subscribe sees it.
+#[derive(Debug)]
+pub(crate) struct Remote {
+    status: Status,
+    pub(crate) traffic: Traffic,
+}
 
 /// The parts of publish/subscribe for one peer.
 ///
@@ -57,6 +63,10 @@ pub(crate) struct Traffic {
     published_before: Amount,
     parked_bytes: usize,
     speed: Speed,
+    /// The updates that wait for the peer's acks, each with the sequence number of its message.
+    on_acks: VecDeque<(u64, OnAck)>,
+    /// The total of the published messages that were queued for the peer.
+    given: Amount,
 }
 
 impl Traffic {
@@ -85,6 +95,20 @@ impl Traffic {
         matches!(self.speed, Speed::Slow(_) | Speed::Certain)
     }
 
+    /// Remembers what to update when the peer acks the message with this sequence number.
+    pub(crate) fn await_ack(&mut self, number: u64, on_ack: OnAck) {
+        if !matches!(on_ack, OnAck::Other) {
+            self.on_acks.push_back((number, on_ack));
+        }
+    }
+
+    /// Removes the next update that an ack has made due. Also returns how long this node waited
+    /// before it asked for the ack.
+    pub(crate) fn take_acked(&mut self, ack: &Ack) -> Option<(OnAck, Time)> {
+        let put_off = ack.put_off(self.on_acks.front()?.0)?;
+        Some((self.on_acks.pop_front()?.1, put_off))
+    }
+
     /// The peer has acked a batch. Returns whether the backlog has more for the link.
     pub(crate) fn handle_acked(&mut self, tally: &Tally, now: Time) -> bool {
         if tally.parked && !tally.is_droppable {
@@ -94,15 +118,44 @@ impl Traffic {
     }
 }
 
-/// A published message waits first in the peer's traffic, and then in its session.
-impl Peer {
-    /// Ends the session. Returns the published messages that the peer's clients do not get.
-    fn end(&mut self) -> Vec<(Vec<Bytes>, Tally)> {
-        let mut lost = Vec::new();
-        for unacked in self.end_session() {
-            if let OnAck::Published(tally) = unacked.on_ack {
-                let body = match &*unacked.message {
-                    Carried::Core(Message::Deliver(batch, _)) => batch.body.clone(),
+impl Remote {
+    pub(crate) fn status(&self) -> &Status {
+        &self.status
+    }
+
+    pub(crate) fn instance(&self) -> Instance {
+        self.status.instance
+    }
+
+    pub(crate) fn state(&self) -> PeerState {
+        self.status.state
+    }
+
+    /// Whether this node has a session to the peer.
+    pub(crate) fn is_member(&self) -> bool {
+        self.status.is_member
+    }
+
+    /// Whether there is a session to the peer, and a link for that session.
+    pub(crate) fn is_linked(&self) -> bool {
+        self.state().is_up() && self.is_member()
+    }
+
+    /// Whether the peer's process has probably ended: it has no session, or it has no link and its
+    /// address refuses connections.
+    pub(crate) fn has_probably_ended(&self) -> bool {
+        !self.is_member() || self.state().is_closed() && !self.state().is_any_up()
+    }
+
+    /// The session has ended with these unacked messages. Returns all published messages, sent or
+    /// not, that the peer's clients do not get.
+    fn end(&mut self, unacked: Vec<(u64, Rc<Carried>)>) -> Vec<(Vec<Bytes>, Tally)> {
+        let (mut lost, mut unacked) = (Vec::new(), unacked.into_iter());
+        for (number, on_ack) in std::mem::take(&mut self.traffic.on_acks) {
+            if let OnAck::Published(tally) = on_ack {
+                let message = unacked.find(|it| it.0 == number).map(|it| it.1);
+                let body = match message.as_deref() {
+                    Some(Carried::Core(Message::Deliver(batch, _))) => batch.body.clone(),
                     _ => Vec::new(),
                 };
                 lost.push((body, tally));
@@ -118,8 +171,9 @@ impl Peer {
 
     /// Whether it has this version of the subscriptions, and its messages for earlier ones have
     /// arrived and are acked.
-    pub(crate) fn is_flushed(&self, version: u64) -> bool {
-        self.traffic.barrier.is_confirmed(version) && self.owed_ack().is_none()
+    pub(crate) fn is_flushed(&self, sessions: &Sessions, version: u64) -> bool {
+        let peer = sessions.by_instance(self.instance());
+        self.traffic.barrier.is_confirmed(version) && peer.is_none_or(|it| it.owed_ack().is_none())
     }
 
     /// The reason for dropped messages when there is no session.
@@ -139,7 +193,9 @@ impl Peer {
         may_park: bool,
     ) {
         let (header, is_droppable) = (addition.header, addition.policy.is_some());
-        self.count_given(header.messages.into(), header.length.into());
+        self.traffic
+            .given
+            .add(header.messages.into(), header.length as usize);
         let parked = may_park && addition.flight.is_some() && !is_droppable;
         addition.tally = Tally {
             parked: parked || is_droppable,
@@ -155,7 +211,7 @@ impl Peer {
 
     /// Published messages that it has not acked.
     fn tallies(&self) -> impl Iterator<Item = &Tally> {
-        let sent = self.on_acks().filter_map(|it| match it {
+        let sent = self.traffic.on_acks.iter().filter_map(|(_, it)| match it {
             OnAck::Published(tally) => Some(tally),
             _ => None,
         });
@@ -164,8 +220,8 @@ impl Peer {
 
     /// Mutable access to the unacked published messages, oldest first.
     fn tallies_mut(&mut self) -> impl Iterator<Item = &mut Tally> {
-        let (traffic, on_acks) = self.stored_mut();
-        let sent = on_acks.filter_map(|it| match it {
+        let traffic = &mut self.traffic;
+        let sent = traffic.on_acks.iter_mut().filter_map(|(_, it)| match it {
             OnAck::Published(tally) => Some(tally),
             _ => None,
         });
@@ -200,16 +256,17 @@ impl Peer {
         !is_full
     }
 
-    pub(crate) fn stats(&self) -> PeerStats {
-        PeerStats {
+    pub(crate) fn stats(&self, sessions: &Sessions) -> Option<PeerStats> {
+        let peer = sessions.by_instance(self.instance())?;
+        peer.is_listed().then(|| PeerStats {
             instance: self.instance(),
             up: self.state().is_up(),
-            messages: self.given().messages,
-            bytes: self.given().bytes,
+            messages: self.traffic.given.messages + peer.given().messages,
+            bytes: self.traffic.given.bytes + peer.given().bytes,
             pending_bytes: self.traffic.outgoing.bytes(),
             prefixes: self.traffic.interest.prefixes().len(),
-            sessions: self.times_up(),
-        }
+            sessions: peer.times_up(),
+        })
     }
 
     /// The sum of the published messages that it has not acked.

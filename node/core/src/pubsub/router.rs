@@ -10,9 +10,9 @@ mod links;
 mod moves;
 mod publishers;
 mod queries;
-mod standalone;
 mod uplinks;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 pub use self::explain::Explained;
@@ -31,9 +31,11 @@ use super::subscribers::queue::Segment;
 use super::subscribers::receiver::Receiver;
 use super::system::EVENT_TOPIC;
 use super::{DropReason, SubscribeError, system};
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Mesh, Time, Topology};
 use crate::names;
 use crate::output::Output;
+use crate::peers::Sessions;
 use crate::settings::{QueueConfig, QueueRule, TopicRule};
 
 /// Publish/subscribe at one node, with all its roles.
@@ -97,8 +99,14 @@ impl Router {
         self.context.outputs.pop_front()
     }
 
+    /// The queue of outputs. The sessions add their outputs here, so that all wake-ups of links
+    /// keep the order of their causes.
+    pub fn outputs_mut(&mut self) -> &mut VecDeque<Output> {
+        &mut self.context.outputs
+    }
+
     /// Checks everything that depends on time.
-    pub fn handle_timeout(&mut self, now: Time) {
+    pub fn handle_timeout(&mut self, sessions: &mut Sessions, now: Time) {
         let Self {
             context,
             members,
@@ -109,6 +117,9 @@ impl Router {
             named,
         } = self;
         let in_flight = &mut origin.in_flight;
+        invariant("the router knows the status of each session", || {
+            context.peers.agrees_with(sessions)
+        });
         let late = now.saturating_sub(context.next_tick);
         let was_paused = context.at(now).has_stood_still();
         let ran_until = if was_paused { context.next_tick } else { now };
@@ -124,7 +135,7 @@ impl Router {
         let changes = slow.map(|(client, change)| Output::Slow(client, change));
         context.outputs.extend(changes);
         in_flight.acked.give_up_late(context);
-        members.check_sessions(context, in_flight);
+        members.check_sessions(sessions, context, in_flight);
         slow_links::handle_tick(context, in_flight);
         if was_paused {
             members.joining.greet_again(context, subscriptions);
@@ -138,19 +149,15 @@ impl Router {
         in_flight.revise_all(context);
         in_flight.compact();
         for peer in context.peers.iter_mut() {
-            peer.compact();
             peer.traffic.outgoing.compact();
-            if peer.hurry_if_late(now) {
-                context.outputs.push_back(Output::Link(peer.instance()));
-            }
         }
-        context.peers.pool().expire(now);
+        sessions.handle_tick(&mut context.outputs, now);
         context.clients.compact();
         let (budget, stats) = (context.limits.queue_budget, &mut context.stats);
         for client in context.clients.close_stalled(budget, stats, now) {
             context.outputs.push_back(Output::CloseClient(client));
         }
-        receiver.expire(context);
+        receiver.expire(sessions, context);
         named.handle_tick(context.me, was_paused, now);
         self.propagate();
     }
@@ -194,21 +201,22 @@ impl Router {
         }
     }
 
-    /// The knowledge of the other nodes has changed.
-    pub fn handle_mesh(&mut self, mesh: &Mesh) {
+    /// The knowledge of the other nodes has changed. The sessions must have got `mesh` before.
+    pub fn handle_mesh(&mut self, sessions: &mut Sessions, mesh: &Mesh) {
         self.context.mesh.clone_from(mesh);
-        self.context.peers.handle_mesh(mesh);
+        self.context.peers.update_all(sessions);
         self.members.joining.handle_mesh(mesh);
         if mesh.is_draining() {
-            self.context.ask_for_acks();
+            sessions.ask_for_acks(&mut self.context.outputs);
         }
     }
 
     /// Membership has changed.
-    pub fn handle_topology(&mut self, topology: Topology, now: Time) {
+    pub fn handle_topology(&mut self, sessions: &mut Sessions, topology: Topology, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         let before = Arc::clone(&context.ring);
-        self.members.handle_topology(context, in_flight, topology);
+        self.members
+            .handle_topology(sessions, context, in_flight, topology);
         self.named.touch();
         if !Arc::ptr_eq(&before, &context.ring) {
             context.refresh.handle_ring(&before, &context.ring);

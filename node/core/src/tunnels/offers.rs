@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use crate::mesh::{Instance, Mesh};
+use crate::peers::Sessions;
 use crate::pubsub::Router;
 
 /// The offers of this node, by group.
@@ -55,11 +56,17 @@ impl Offers {
         }
     }
 
-    pub(super) fn server_of(&self, router: &Router, mesh: &Mesh, name: &str) -> Option<Instance> {
+    pub(super) fn server_of(
+        &self,
+        router: &Router,
+        sessions: &Sessions,
+        mesh: &Mesh,
+        name: &str,
+    ) -> Option<Instance> {
         let group = group_of(name);
         let own = self.0.get(group).map(|it| (it.rank, mesh.me()));
         let others = ranks(router, group)
-            .filter(|(_, node)| mesh.is_live(*node) && router.has_member(*node));
+            .filter(|(_, node)| mesh.is_live(*node) && sessions.has_member(*node));
         others.chain(own).min().map(|(_, node)| node)
     }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::last_frame;
 
 use crate::mesh::{Instance, Time};
+use crate::peers::Sessions;
 use crate::pubsub::{NOBODY, Router, message_key};
 
 /// How many deletions are remembered. The oldest one then counts as failed.
@@ -36,6 +37,7 @@ impl Deletions {
     pub(crate) fn start(
         &mut self,
         router: &mut Router,
+        sessions: &mut Sessions,
         me: Instance,
         topics: &[DeletedTopic],
         now: Time,
@@ -54,7 +56,7 @@ impl Deletions {
                 false => (topic.name.clone(), last_frame(b"")),
             };
             let key = message_key(&publisher, &id);
-            router.handle_acked_publish(NOBODY, id, key, (&first, &rest), now);
+            router.handle_acked_publish(sessions, NOBODY, id, key, (&first, &rest), now);
         }
         Deletion(number)
     }

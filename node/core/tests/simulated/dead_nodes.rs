@@ -304,7 +304,7 @@ fn a_node_that_only_dials_out_gets_no_new_session() {
         world.fail(fault);
         world.pass(20_000);
         world.subscribe(BAD, "P.");
-        assert!(!world.mesh.nodes[&1].router().has_member(Instance(BAD)));
+        assert!(!world.mesh.nodes[&1].sessions().has_member(Instance(BAD)));
         world.publish(1, "P.", 1, 0);
     }
 }
@@ -459,7 +459,7 @@ fn nobody_waits_for_a_dead_process_that_gossip_has_replaced() {
         world.mesh.input(node, Input::Topology(view));
     }
     world.pass(500);
-    assert!(!world.mesh.nodes[&3].router().has_member(Instance(BAD)));
+    assert!(!world.mesh.nodes[&3].sessions().has_member(Instance(BAD)));
     assert_eq!(world.subscribe(1, "P."), (true, 0));
 }
 

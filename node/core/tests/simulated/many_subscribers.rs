@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use zmesh_core::core::Sessions;
 use zmesh_core::core::{ClientKind, Core, Input};
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::output::Output;
@@ -20,6 +21,7 @@ const PUBLISHER: ClientId = ClientId(1000);
 /// A single node with subscribers. Their ids begin at the first one.
 struct Node {
     router: Router,
+    sessions: Sessions,
     now: Time,
     closed: Vec<ClientId>,
 }
@@ -46,6 +48,7 @@ impl Node {
         }
         Self {
             router,
+            sessions: Sessions::new(limits.node_budget),
             now,
             closed: Vec::new(),
         }
@@ -54,14 +57,19 @@ impl Node {
     /// Publishes a message after a short time. The buffer contains its topic.
     fn publish(&mut self, message: &Bytes) {
         self.now += Duration::from_millis(1);
-        self.router
-            .handle_publish(PUBLISHER, message, &[span(message)], self.now);
+        self.router.handle_publish(
+            &mut self.sessions,
+            PUBLISHER,
+            message,
+            &[span(message)],
+            self.now,
+        );
         self.take_outputs();
     }
 
     fn wait(&mut self, time: Duration) {
         self.now += time;
-        self.router.handle_timeout(self.now);
+        self.router.handle_timeout(&mut self.sessions, self.now);
         self.take_outputs();
     }
 

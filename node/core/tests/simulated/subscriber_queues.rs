@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use zmesh_core::core::Sessions;
 use zmesh_core::mesh::{ClientId, Instance, Time};
 use zmesh_core::output::Output;
 use zmesh_core::pubsub::{DropReason, Limits, Router};
@@ -23,6 +24,7 @@ const TOPICS: [&str; 4] = ["other", "stock", "stock.fx", "zebra"];
 /// A single node with a publisher, and a subscriber to all topics.
 struct Node {
     router: Router,
+    sessions: Sessions,
     now: Time,
     rules: Vec<QueueRule>,
     /// The prefix of the rule that applied to each message.
@@ -64,6 +66,7 @@ impl Node {
         router.handle_client_opened(READER);
         let mut node = Self {
             router,
+            sessions: Sessions::new(limits.node_budget),
             now: Time::ZERO,
             rules: Vec::new(),
             published: Vec::new(),
@@ -121,7 +124,7 @@ impl Node {
         let chunk = Bytes::from(bytes);
         let spans = spans(&chunk);
         self.router
-            .handle_publish(PUBLISHER, &chunk, &spans, self.now);
+            .handle_publish(&mut self.sessions, PUBLISHER, &chunk, &spans, self.now);
         while let Some(output) = self.router.poll_output() {
             self.closed |= output == Output::CloseClient(READER);
         }

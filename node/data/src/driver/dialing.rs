@@ -27,7 +27,7 @@ impl Driver {
     /// Keeps links to the members of a view.
     pub(crate) fn dial_members(&self, view: &View) {
         let members = view.membership.members.iter().map(|it| &it.member);
-        let has_session = |peer| self.read(|core| core.router().has_member(peer));
+        let has_session = |peer| self.read(|core| core.sessions().has_member(peer));
         self.dial(|it, now| it.handle_members(members, has_session, now));
     }
 

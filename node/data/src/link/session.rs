@@ -251,7 +251,7 @@ impl<'a> Link<'a> {
         if side == Side::Dialed || self.unreplied >= REPLY_BYTES {
             return Urgency::Now;
         }
-        match self.driver.read(|core| core.router().reply_urgency(peer)) {
+        match self.driver.read(|core| core.sessions().reply_urgency(peer)) {
             Urgency::Soon if self.replied_at.elapsed() >= REPLY_DELAY => Urgency::Now,
             urgency => urgency,
         }

@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use zmesh_core::mesh::Instance;
-use zmesh_core::pubsub::{PeerStats, Router, Stats, TopicStats};
+use zmesh_core::pubsub::{PeerStats, Stats, TopicStats};
 use zmesh_core::{text, values};
 
 use super::connections::slow_connections;
@@ -104,8 +104,8 @@ struct Snapshot {
 
 impl Snapshot {
     fn at(driver: &Driver) -> Self {
-        let of_router = |it: &Router| (Vec::from_iter(it.peer_stats()), it.topics());
-        let (peers, topics) = driver.read(|core| of_router(core.router()));
+        let peers: Vec<_> = driver.read(|core| core.router().peer_stats(core.sessions()).collect());
+        let topics = driver.read(|core| core.router().topics());
         Self {
             stats: driver.stats(),
             connections: driver.clients.borrow().len(),

@@ -48,7 +48,7 @@ impl Facts {
     pub(super) fn handle_tick(&mut self, base: &Base) -> bool {
         let known = self.nodes.len();
         self.nodes
-            .retain(|it, _| base.mesh().is_live(*it) || base.router().has_member(*it));
+            .retain(|it, _| base.mesh().is_live(*it) || base.sessions().has_member(*it));
         let since = self.differing_since.unwrap_or(base.context.now);
         self.differing_since = (!self.agree(base.mesh())).then_some(since);
         let live = base.mesh().live().iter().copied().collect();

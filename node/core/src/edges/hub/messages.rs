@@ -308,7 +308,14 @@ impl Messages {
             let router = &mut base.patterns.router;
             router.set_sibling(client, Some(*subscriber));
             let name = Address::NONE.join(&name);
-            router.handle_acked_publish(client, name, key, (topic, rest), context.now);
+            router.handle_acked_publish(
+                &mut base.context.sessions,
+                client,
+                name,
+                key,
+                (topic, rest),
+                context.now,
+            );
         }
         self.unanswered.push_back(Unanswered {
             message,

@@ -72,7 +72,7 @@ impl Presence {
             uplinks.retain(|(node, _), it| {
                 it.is_live = base.mesh().is_live(Instance(*node));
                 base.context.now < it.until
-                    && (it.is_live || base.router().has_member(Instance(*node)))
+                    && (it.is_live || base.sessions().has_member(Instance(*node)))
             });
             !uplinks.is_empty()
         });

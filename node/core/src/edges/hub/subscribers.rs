@@ -57,7 +57,7 @@ impl Subscribers {
     /// Forgets the members that have gone.
     pub(super) fn handle_tick(&mut self, base: &Base) {
         self.members
-            .retain(|it, _| base.mesh().is_live(*it) || base.router().has_member(*it));
+            .retain(|it, _| base.mesh().is_live(*it) || base.sessions().has_member(*it));
     }
 
     /// Tells the members if this node's list has changed.

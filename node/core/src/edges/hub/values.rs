@@ -189,6 +189,7 @@ impl HubValues {
                     None => rights.message_key(self.publisher, b"", &id),
                 };
                 context.base.patterns.router.handle_acked_publish(
+                    &mut context.base.context.sessions,
                     self.publisher,
                     id,
                     stamped_key(key, stamp),

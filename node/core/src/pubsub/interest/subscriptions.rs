@@ -19,7 +19,7 @@ use crate::output::{Inner, Output};
 use crate::pubsub::catch_up::{catching_up, refresh, snapshots};
 use crate::pubsub::context::{Context, SELF};
 use crate::pubsub::limits::Limits;
-use crate::pubsub::remote::Peer;
+use crate::pubsub::remote::Remote;
 use crate::wire::PartitionSet;
 
 /// Limits for the bytes of all prefixes of one client, and of all clients of a node, because every
@@ -218,8 +218,8 @@ impl Subscriptions {
         }
         let mut level = self.interest.version();
         let is_skipped =
-            |it: &Peer| it.liveness().is_stalled() && context.mesh.is_flapping(it.instance());
-        let counts = |it: &&Peer| it.state().is_awaited() && !is_skipped(it);
+            |it: &Remote| it.status().is_stalled && context.mesh.is_flapping(it.instance());
+        let counts = |it: &&Remote| it.state().is_awaited() && !is_skipped(it);
         for peer in context.peers.members().filter(counts) {
             match peer.traffic.answers.acked() {
                 Some(acked) => level = level.min(acked),

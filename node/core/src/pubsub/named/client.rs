@@ -8,7 +8,7 @@ use crate::mesh::{Awake, ClientId, Instance, Time};
 use crate::output::Output;
 use crate::pubsub::catch_up::catching_up;
 use crate::pubsub::context::Context;
-use crate::pubsub::remote::Peer;
+use crate::pubsub::remote::Remote;
 use crate::pubsub::subscribers::client::Client;
 use crate::wire::pubsub::{Claim, ClientState};
 use crate::wire::values::is_kept;
@@ -186,10 +186,10 @@ impl NamedClient {
     /// Finds the other nodes that have announced the client.
     pub(super) fn find_others(&mut self, context: &mut Context, name: &[u8]) {
         let was_alone = self.others.is_empty();
-        let here = |peer: &&Peer| peer.traffic.interest.prefixes().contains(name);
+        let here = |peer: &&Remote| peer.traffic.interest.prefixes().contains(name);
         let mut others = BTreeMap::new();
         for peer in context.peers.members().filter(here) {
-            let epoch = peer.epoch();
+            let epoch = peer.status().epoch;
             let known = self.others.remove(&peer.instance());
             let known = known.filter(|it| it.epoch == epoch);
             let other = known.unwrap_or(Other {
@@ -200,7 +200,7 @@ impl NamedClient {
                 asks: true,
                 answers: false,
                 has_answered: false,
-                returned_at: peer.liveness().returned_at(),
+                returned_at: peer.status().returned_at,
             });
             others.insert(peer.instance(), other);
         }
@@ -282,7 +282,7 @@ impl NamedClient {
             other.returned_at = context
                 .peers
                 .by_instance(*node)
-                .map_or(Awake::default(), |it| it.liveness().returned_at());
+                .map_or(Awake::default(), |it| it.status().returned_at);
         }
     }
 
@@ -328,9 +328,9 @@ impl NamedClient {
         for (node, other) in &mut self.others {
             if let Some(peer) = context.peers.by_instance(*node) {
                 let is_cut_off = is_stuck
-                    && context.awake_time().since(peer.liveness().received_at()) >= RECHECK_AFTER;
-                must_recheck |= is_cut_off || peer.liveness().returned_at() > other.returned_at;
-                other.returned_at = peer.liveness().returned_at();
+                    && context.awake_time().since(peer.status().received_at) >= RECHECK_AFTER;
+                must_recheck |= is_cut_off || peer.status().returned_at > other.returned_at;
+                other.returned_at = peer.status().returned_at;
             }
         }
         if must_recheck {
@@ -446,9 +446,9 @@ impl NamedClient {
 
 /// Whether a node has ended, or counts as dead and can only send. Then it gets nothing to deliver.
 /// One that has just returned gets the time for its second link.
-fn is_out(peer: &Peer) -> bool {
-    let (state, liveness) = (peer.state(), peer.liveness());
-    let keeps_sending = liveness.received_at() >= liveness.returned_at() + SILENCE;
+fn is_out(peer: &Remote) -> bool {
+    let (state, status) = (peer.state(), peer.status());
+    let keeps_sending = status.received_at >= status.returned_at + SILENCE;
     let is_one_way = state.is_answering() && !state.is_up() && keeps_sending;
     peer.has_probably_ended() || !state.is_awaited() && is_one_way
 }
@@ -456,6 +456,6 @@ fn is_out(peer: &Peer) -> bool {
 /// Whether a node can take part in a decision.
 fn is_reachable(context: &Context, node: Instance) -> bool {
     context.peers.by_instance(node).is_some_and(|peer| {
-        !is_out(peer) && context.awake_time().since(peer.liveness().received_at()) < SILENCE
+        !is_out(peer) && context.awake_time().since(peer.status().received_at) < SILENCE
     })
 }

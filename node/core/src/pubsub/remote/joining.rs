@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use zmesh_gossip::Standby;
 
-use super::Peer;
+use super::Remote;
 use crate::mesh::{ClientId, Mesh, Time};
 use crate::output::Output;
 use crate::pubsub::context::Context;
@@ -75,7 +75,7 @@ impl Joining {
     /// Checks whether all members have answered.
     pub(crate) fn check_answers(&mut self, context: &Context) {
         let version = Some(self.version);
-        let has_answered = |peer: &Peer| {
+        let has_answered = |peer: &Remote| {
             let answers = &peer.traffic.answers;
             answers.answered >= version || answers.is_missing
         };

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
-use super::Peer;
+use super::Remote;
 use crate::mesh::{ClientId, Instance, Standing, Time};
 use crate::output::Output;
 use crate::peers::Slot;
@@ -151,7 +151,7 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
         .sum();
     own.shared_at.retain(|_, at| now < *at + SHARED_FOR);
     // An owner reports a record as done only when its backlog has sent or dropped it.
-    let has_slow_link = |it: &&Peer| it.traffic.told.has_slow_link();
+    let has_slow_link = |it: &&Remote| it.traffic.told.has_slow_link();
     let owners = peers
         .members()
         .filter(has_slow_link)
@@ -194,7 +194,7 @@ fn speed_of(context: &Context, slot: Slot) -> Speed {
     match peer.traffic.speed {
         Speed::Slow(since)
             if has_unacked(budget / 8)
-                && peer.liveness().taken_at() >= context.mesh.awake_time(since) + CERTAIN_AFTER =>
+                && peer.status().taken_at >= context.mesh.awake_time(since) + CERTAIN_AFTER =>
         {
             Speed::Certain
         }
@@ -308,7 +308,7 @@ fn limit_of(context: &Context, slot: Slot, header: &Header) -> usize {
 }
 
 /// The peer's policy for these messages, if it is the same for all of them.
-fn common_policy(peer: &Peer, chunk: &Bytes, ranges: &[Range<usize>]) -> Option<Rc<Policy>> {
+fn common_policy(peer: &Remote, chunk: &Bytes, ranges: &[Range<usize>]) -> Option<Rc<Policy>> {
     let (mut first, mut is_common) = (None, true);
     for range in ranges {
         let read = for_each_message(chunk, range.clone(), zmesh_zmtp::frames::WIDEST, |span| {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Peers;
+use super::Remotes;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::pubsub::{DropReason, Stats};
 use crate::stats::Amount;
@@ -51,7 +51,7 @@ impl UnknownInterest {
     }
 
     /// Notes the processes that may be running, and forgets those that cannot return.
-    pub(super) fn handle_topology(&mut self, mesh: &Mesh, peers: &Peers) {
+    pub(super) fn handle_topology(&mut self, mesh: &Mesh, peers: &Remotes) {
         let is_current = |it: &Instance| mesh.state_of(*it).standing().is_current();
         self.unmatched.retain(|it, _| is_current(it));
         self.unaware
@@ -77,7 +77,7 @@ impl UnknownInterest {
     }
 
     /// The subscriptions up to this version are ready, although some processes may not have them.
-    pub(crate) fn note_ready(&mut self, peers: &Peers, version: u64, now: Time) {
+    pub(crate) fn note_ready(&mut self, peers: &Remotes, version: u64, now: Time) {
         for (node, lack) in &mut self.unaware {
             let peer = peers.by_instance(*node);
             if peer.and_then(|it| it.traffic.answers.acked()) < Some(version) {

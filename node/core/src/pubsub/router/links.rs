@@ -5,96 +5,79 @@ use std::rc::Rc;
 use super::Router;
 use crate::mesh::{Instance, Standing, Time};
 use crate::output::Output;
-use crate::peers::{Arrival, Sessions, Slot, Urgency};
+use crate::peers::{Ack, Arrival, Sessions, Slot};
 use crate::pubsub::publish::origin::Waiting;
 use crate::pubsub::remote::members::Members;
 use crate::pubsub::remote::outgoing::OnAck;
-use crate::pubsub::remote::{Peers, Traffic};
 use crate::pubsub::subscribers::receiver::Receiver;
 use crate::wire::pubsub::Message;
 use crate::wire::{BadMessage, Batch, Carried};
 
 impl Router {
-    /// The sessions, which all patterns use. Their table is stored here, because a session ends
-    /// when its unacked messages exceed the publishers' budgets.
-    pub(crate) fn sessions(&mut self) -> Sessions<'_, Traffic, OnAck> {
-        let context = &mut self.context;
-        Sessions {
-            peers: &mut context.peers,
-            mesh: &context.mesh,
-            outputs: &mut context.outputs,
-            now: context.now,
-        }
-    }
-
-    /// The same table, for queries.
-    pub(crate) fn peers(&self) -> &Peers {
-        &self.context.peers
-    }
-
     /// The link that this node dialed is up.
-    pub fn handle_link_up(&mut self, peer: Instance, now: Time) {
+    pub fn handle_link_up(&mut self, sessions: &mut Sessions, peer: Instance, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
-        let slot = self.members.meet(context, in_flight, peer);
+        let slot = self.members.meet(sessions, context, in_flight, peer);
         let awake = context.awake_time();
-        context.peers.get_mut(slot).handle_link_up(awake);
-        self.members.revive(context, in_flight, slot);
+        sessions.get_mut(slot).handle_link_up(awake);
+        context.peers.update(sessions, slot);
+        self.members.revive(sessions, context, in_flight, slot);
         context.outputs.push_back(Output::Link(peer));
         in_flight.revise_all(context);
         self.propagate();
     }
 
     /// The link that this node dialed is down.
-    pub fn handle_link_down(&mut self, peer: Instance, now: Time) {
+    pub fn handle_link_down(&mut self, sessions: &mut Sessions, peer: Instance, now: Time) {
         let context = self.context.at(now);
         if let Some(slot) = context.peers.find(peer) {
-            self.members.forget_if_unused(context, slot);
+            self.members.forget_if_unused(sessions, context, slot);
         }
     }
 
     /// The address of a peer refuses connections: its process has probably ended.
-    pub fn handle_refused(&mut self, peer: Instance, now: Time) {
+    pub fn handle_refused(&mut self, sessions: &mut Sessions, peer: Instance, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         if let Some(slot) = context.peers.find(peer) {
             self.named.touch();
-            self.members.review(context, in_flight, slot);
+            self.members.review(sessions, context, in_flight, slot);
             self.propagate();
         }
     }
 
     /// A peer's link to this node is up.
-    pub fn handle_accepted(&mut self, peer: Instance, now: Time) {
+    pub fn handle_accepted(&mut self, sessions: &mut Sessions, peer: Instance, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
-        let slot = self.members.meet(context, in_flight, peer);
+        let slot = self.members.meet(sessions, context, in_flight, peer);
         if context.peers.get_mut(slot).state().standing() != Standing::Unreachable {
-            self.members.revive(context, in_flight, slot);
+            self.members.revive(sessions, context, in_flight, slot);
         }
-        context.peers.handle_accepted(slot);
+        sessions.handle_accepted(slot);
         self.receiver.remember(peer);
         self.propagate();
     }
 
     /// A peer's link to this node is down.
-    pub fn handle_accepted_closed(&mut self, peer: Instance) {
+    pub fn handle_accepted_closed(&mut self, sessions: &mut Sessions, peer: Instance) {
         let context = &mut self.context;
         if let Some(slot) = context.peers.find(peer) {
-            self.members.forget_if_unused(context, slot);
+            self.members.forget_if_unused(sessions, context, slot);
         }
     }
 
     /// A peer has answered a ping: it reads the link.
-    pub fn handle_link_alive(&mut self, peer: Instance, now: Time) {
+    pub fn handle_link_alive(&mut self, sessions: &mut Sessions, peer: Instance, now: Time) {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         if let Some(slot) = context.peers.find(peer) {
             let awake = context.awake_time();
-            context.peers.get_mut(slot).note_progress(awake);
-            self.members.revive(context, in_flight, slot);
+            sessions.get_mut(slot).note_progress(awake);
+            self.members.revive(sessions, context, in_flight, slot);
             self.propagate();
         }
     }
 
     /// The next message of this core for the link to a peer.
-    pub fn take_message(&mut self, peer: Instance) -> Option<Rc<Carried>> {
+    pub fn take_message(&mut self, sessions: &mut Sessions, peer: Instance) -> Option<Rc<Carried>> {
         let slot = self.context.peers.find(peer)?;
         let state = self.context.peers.get_mut(slot);
         if !state.is_linked() {
@@ -102,7 +85,7 @@ impl Router {
         }
         let (own, blocked) = (&mut self.subscriptions, &self.receiver.blocked);
         let context = &mut self.context;
-        let next = Members::next_due(context, own, blocked, slot);
+        let next = Members::next_due(sessions, context, own, blocked, slot);
         let hand_off = self.origin.in_flight.hand_off();
         let next = next.or_else(|| Some((hand_off.next_due(context, slot)?, OnAck::Other)));
         let mut clients = || self.named.next_due(context, peer);
@@ -116,7 +99,9 @@ impl Router {
             Some((state.traffic.barrier.take_request(version)?, OnAck::Other))
         })?;
         let is_awaited = on_ack.is_awaited() || self.context.mesh.is_draining();
-        state.number(Carried::Core(message), on_ack, is_awaited, now)
+        let session = sessions.get_mut(slot);
+        state.traffic.await_ack(session.next_number(), on_ack);
+        session.number(Carried::Core(message), is_awaited, now)
     }
 
     /// Notes which messages wait for the link to a peer now.
@@ -134,42 +119,22 @@ impl Router {
         })
     }
 
-    /// How soon to call [`Router::take_reply`]. [`Output::Accepted`] follows when this rises.
-    pub fn reply_urgency(&self, peer: Instance) -> Urgency {
-        let peer = self.context.peers.by_instance(peer);
-        peer.and_then(|it| it.owed_ack()).unwrap_or_default()
-    }
-
-    /// A peer has acked a part of this node's session.
-    pub fn handle_reply(
-        &mut self,
-        from: Instance,
-        reply: Message,
-        now: Time,
-    ) -> Result<(), BadMessage> {
-        let Message::Ack { epoch, number } = reply else {
-            return Err(BadMessage::Direction);
-        };
-        let context = self.context.at(now);
-        let awake = context.awake_time();
-        let Some(peer) = context.peers.by_instance_mut(from) else {
-            return Ok(());
-        };
-        if peer.note_received(awake) {
+    /// A peer has acked messages. Releases the publishers and subscriptions that waited for them.
+    pub fn handle_ack(&mut self, sessions: &Sessions, ack: &Ack, now: Time) {
+        let (context, slot) = (self.context.at(now), ack.slot);
+        context.peers.update(sessions, slot);
+        if ack.has_returned {
             self.named.touch();
         }
-        for (on_ack, put_off) in peer.take_acked(epoch, number, awake) {
+        while let Some((on_ack, put_off)) = context.peers.get_mut(slot).traffic.take_acked(ack) {
+            let peer = context.peers.get_mut(slot);
+            let from = peer.instance();
             match on_ack {
                 OnAck::Other => {}
                 OnAck::Interest(version) => {
-                    if let Some(peer) = context.peers.by_instance_mut(from) {
-                        peer.traffic.answers.handle_acked(version);
-                    }
-                    if context
-                        .unknown_interest
-                        .aware_again(from, Some(version))
-                        .is_some()
-                    {
+                    peer.traffic.answers.handle_acked(version);
+                    let missed_since = context.unknown_interest.aware_again(from, Some(version));
+                    if missed_since.is_some() {
                         context.outputs.push_back(Output::Link(from));
                     }
                     self.subscriptions.check_ready(context);
@@ -179,9 +144,7 @@ impl Router {
                     context.stats.acked_messages += tally.messages;
                     context.stats.unacked_messages -= tally.messages;
                     context.stats.unacked_bytes -= tally.bytes;
-                    if let Some(peer) = context.peers.by_instance_mut(from)
-                        && peer.traffic.handle_acked(&tally, now)
-                    {
+                    if peer.traffic.handle_acked(&tally, now) {
                         context.outputs.push_back(Output::Link(from));
                     }
                     self.origin.in_flight.release_batch(context, tally);
@@ -189,27 +152,33 @@ impl Router {
             }
         }
         self.propagate();
-        Ok(())
     }
 
     /// A message of any pattern is arriving from a peer. Returns its slot, if it is known.
-    pub(crate) fn handle_sign_of_life(&mut self, from: Instance, now: Time) -> Option<Slot> {
+    pub fn handle_sign_of_life(
+        &mut self,
+        sessions: &mut Sessions,
+        from: Instance,
+        now: Time,
+    ) -> Option<Slot> {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         let slot = context.peers.find(from)?;
         // A peer that can only dial out would get one session after the other, and ack none.
         if context.peers.get_mut(slot).state().is_up() {
-            self.members.revive(context, in_flight, slot);
+            self.members.revive(sessions, context, in_flight, slot);
         }
         let awake = context.awake_time();
-        if context.peers.get_mut(slot).note_received(awake) {
+        if sessions.get_mut(slot).note_received(awake) {
             self.named.touch();
         }
+        context.peers.update(sessions, slot);
         Some(slot)
     }
 
     /// A peer's session has begun or resumed, or has brought a message of this pattern.
-    pub(crate) fn handle_arrival(
+    pub fn handle_arrival(
         &mut self,
+        sessions: &mut Sessions,
         from: Instance,
         slot: Slot,
         arrival: Arrival,
@@ -222,19 +191,27 @@ impl Router {
                 return handled;
             }
             Arrival::Began => self.handle_new_session(from, slot),
-            Arrival::Whole(Carried::Core(message)) => handled = self.dispatch(from, slot, message),
+            Arrival::Whole(Carried::Core(message)) => {
+                handled = self.dispatch(sessions, from, slot, message)
+            }
             Arrival::Part | Arrival::Whole(_) => {}
         }
         self.propagate();
         handled
     }
 
-    fn dispatch(&mut self, from: Instance, slot: Slot, message: Message) -> Result<(), BadMessage> {
+    fn dispatch(
+        &mut self,
+        sessions: &mut Sessions,
+        from: Instance,
+        slot: Slot,
+        message: Message,
+    ) -> Result<(), BadMessage> {
         let (context, in_flight) = (&mut self.context, &mut self.origin.in_flight);
         match message {
             Message::Publish(batch, stamps) => {
                 let now = context.now;
-                return self.handle_given_batch(batch.with_origin(from), stamps.0, now);
+                return self.handle_given_batch(sessions, batch.with_origin(from), stamps.0, now);
             }
             Message::Deliver(batch, stamps) => {
                 return self.receiver.handle_batch(context, &batch, &stamps);
@@ -265,7 +242,9 @@ impl Router {
             Message::Clients(states) => self.named.handle_message(context, from, states),
             other => {
                 self.named.handle_interest(&other);
-                return self.members.handle_message(context, in_flight, slot, other);
+                return self
+                    .members
+                    .handle_message(sessions, context, in_flight, slot, other);
             }
         }
         Ok(())
@@ -286,12 +265,13 @@ impl Router {
     /// An origin has sent messages to this node, as the owner of their topics.
     fn handle_given_batch(
         &mut self,
+        sessions: &mut Sessions,
         batch: Batch,
         stamps: Vec<u64>,
         now: Time,
     ) -> Result<(), BadMessage> {
         if self.context.has_stood_still() {
-            self.handle_timeout(now);
+            self.handle_timeout(sessions, now);
         }
         if self.members.joining.is_paused() {
             self.origin.hold(Waiting::Given(batch, stamps));

@@ -6,14 +6,22 @@ use zmesh_zmtp::frames::Span;
 use super::Router;
 use crate::mesh::{ClientId, Time};
 use crate::output::{PublishError, Receipt};
+use crate::peers::Sessions;
 use crate::pubsub::DropReason;
 use crate::pubsub::publish::origin::{Acked, Waiting};
 
 impl Router {
     /// A client has published messages. `spans` are their positions in the buffer.
-    pub fn handle_publish(&mut self, client: ClientId, chunk: &Bytes, spans: &[Span], now: Time) {
+    pub fn handle_publish(
+        &mut self,
+        sessions: &mut Sessions,
+        client: ClientId,
+        chunk: &Bytes,
+        spans: &[Span],
+        now: Time,
+    ) {
         if self.context.at(now).has_stood_still() {
-            self.handle_timeout(now);
+            self.handle_timeout(sessions, now);
         }
         if self.members.joining.holds(client) {
             let waiting = Waiting::Published(client, chunk.clone(), spans.to_vec());
@@ -29,6 +37,7 @@ impl Router {
     /// their headers.
     pub fn handle_acked_publish(
         &mut self,
+        sessions: &mut Sessions,
         client: ClientId,
         id: Bytes,
         key: u128,
@@ -36,7 +45,7 @@ impl Router {
         now: Time,
     ) {
         if self.context.at(now).has_stood_still() {
-            self.handle_timeout(now);
+            self.handle_timeout(sessions, now);
         }
         let acked = Acked {
             id,

@@ -7,10 +7,10 @@ use super::announcements::ANNOUNCED;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::groups::GROUP;
 use crate::names::{SYSTEM, is_reserved};
+use crate::peers::Sessions;
 use crate::pubsub::system::EVENT_TOPIC;
 use crate::pubsub::{ClientStats, PeerStats, Stats, TopicStats};
 use crate::stats::Amount;
-use crate::wire::Carried;
 
 /// Messages that this node still has to hand over.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,9 +85,7 @@ impl Router {
     /// About the memory of the messages that wait for nodes and subscribers.
     pub(crate) fn held_bytes(&self) -> usize {
         let context = &self.context;
-        context.publishers.undone()
-            + context.clients.memory().bytes()
-            + context.peers.pooled_bytes()
+        context.publishers.undone() + context.clients.memory().bytes()
     }
 
     /// The busiest topics that this node owns, the busiest first; at most 20.
@@ -142,19 +140,12 @@ impl Router {
         self.context.publishers.of(client).undone == 0 && !acked.is_awaited_by(client)
     }
 
-    /// Counters and sizes of every peer.
-    pub fn peer_stats(&self) -> impl Iterator<Item = PeerStats> {
-        let peers = &self.context.peers;
-        let is_known = |instance| peers.find(instance).is_some();
-        let known = peers
+    /// Counters and sizes of every peer that is alive, or may be.
+    pub fn peer_stats(&self, sessions: &Sessions) -> impl Iterator<Item = PeerStats> {
+        self.context
+            .peers
             .iter()
-            .filter(move |peer| peer.is_listed() && is_known(peer.instance()));
-        known.map(|peer| peer.stats())
-    }
-
-    /// Whether a process has a session, and so needs a link even if gossip considers it dead.
-    pub fn has_member(&self, instance: Instance) -> bool {
-        self.context.peers.has_member(instance)
+            .filter_map(|it| it.stats(sessions))
     }
 
     /// Whether a message of this size may be read. A publisher with nothing in flight is within its
@@ -167,20 +158,6 @@ impl Router {
     /// How many bytes the budgets allow for one read of a publisher's backlog.
     pub fn wide_read(&self) -> usize {
         self.context.publishers.wide_read()
-    }
-
-    /// The unacked messages on the links that are up, or down too briefly for the peer to doubt
-    /// what arrives next.
-    pub(crate) fn in_transit(&self) -> impl Iterator<Item = &Carried> {
-        let peers = self.context.peers.iter();
-        let linked = peers.filter(|it| it.state().is_up() || it.state().is_linked());
-        linked.flat_map(|it| it.unacked())
-    }
-
-    /// Whether there is a link to a peer, and a session.
-    pub fn is_linked(&self, peer: Instance) -> bool {
-        let peer = self.context.peers.by_instance(peer);
-        peer.is_some_and(|peer| peer.is_linked())
     }
 
     /// This node's subscriptions: each prefix, the number of connections that subscribe to it, and
@@ -211,15 +188,10 @@ impl Router {
 
     /// Whether this node has removed its subscriptions, and has received and acked the last
     /// messages for them from every living, linked member.
-    pub fn is_withdrawn(&self) -> bool {
+    pub fn is_withdrawn(&self, sessions: &Sessions) -> bool {
         let (context, version) = (&self.context, self.subscriptions.interest().version());
         let mut linked = context.peers.awaited().filter(|it| it.is_linked());
-        context.clients.is_withdrawn() && linked.all(|it| it.is_flushed(version))
-    }
-
-    /// The epoch of a peer's session, and the number of its last message that was accepted.
-    pub fn accepted_from(&self, peer: Instance) -> (u64, u64) {
-        self.context.peers.accepted_from(peer)
+        context.clients.is_withdrawn() && linked.all(|it| it.is_flushed(sessions, version))
     }
 
     /// Whether this node knows a peer's subscriptions.

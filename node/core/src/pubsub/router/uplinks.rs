@@ -92,11 +92,6 @@ impl Router {
             .release_withheld(self.context.at(now), client, prefix);
     }
 
-    /// The other nodes that get messages, also those that are reported dead and may return.
-    pub(crate) fn member_instances(&self) -> impl Iterator<Item = Instance> {
-        self.context.peers.members().map(|it| it.instance())
-    }
-
     /// This client sends the topics of an edge to its hub.
     pub(crate) fn set_uplink(&mut self, client: ClientId) {
         self.receiver.uplink = Some(client.0);

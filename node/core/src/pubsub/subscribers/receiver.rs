@@ -17,6 +17,7 @@ use super::received::Received;
 use crate::memory::extract;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Hop, Output};
+use crate::peers::Sessions;
 use crate::pubsub::catch_up::catching_up;
 use crate::pubsub::catch_up::catching_up::that_have_read;
 use crate::pubsub::catch_up::digest::for_each_topic;
@@ -336,7 +337,7 @@ impl Receiver {
     }
 
     /// Forgets the sequence numbers of processes that have gone.
-    pub(crate) fn expire(&mut self, context: &mut Context) {
+    pub(crate) fn expire(&mut self, sessions: &mut Sessions, context: &mut Context) {
         if context.now >= self.next_expiry {
             self.next_expiry = context.now + EXPIRY;
             let (me, peers) = (context.me, &context.peers);
@@ -345,7 +346,8 @@ impl Receiver {
             context.clients.forget_old(is_here);
             context.gates.expire(context.now);
             refresh::narrow(context);
-            context.peers.expire(|it| self.received.remembers(it));
+            sessions.expire(|it| self.received.remembers(it));
+            context.peers.update_all(sessions);
         }
     }
 

@@ -7,7 +7,9 @@ use zmesh_core::pubsub::{DropReason, Left};
 use super::{BAD, FAULTS, KINDS, TOPICS, WRITER, World};
 
 fn is_withdrawn(world: &mut World) -> bool {
-    world.mesh.at(1, |it, _| it.router().is_withdrawn())
+    world
+        .mesh
+        .at(1, |it, _| it.router().is_withdrawn(it.sessions()))
 }
 
 #[test]

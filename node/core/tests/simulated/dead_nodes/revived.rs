@@ -6,7 +6,7 @@ use zmesh_core::pubsub::DropReason::{InterestUnknown, PassedOver, Unreachable};
 use super::{ALL, BAD, Fault, LIVING, TOPICS, World};
 
 fn has_session(world: &World) -> bool {
-    world.mesh.nodes[&1].router().has_member(Instance(BAD))
+    world.mesh.nodes[&1].sessions().has_member(Instance(BAD))
 }
 
 /// A mesh whose node has been cut off for this long.

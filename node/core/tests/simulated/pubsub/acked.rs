@@ -123,7 +123,7 @@ fn name(world: &mut World, instance: Instance, silent_ms: u32) {
     let answer = Carried::Core(answer);
     let take = |it: &mut Core, now| it.handle_message(Instance(C), answer, now);
     world.mesh.at(A, take).unwrap();
-    assert!(world.router(A).has_member(instance));
+    assert!(world.mesh.nodes[&A].sessions().has_member(instance));
 }
 
 /// While the process counts as a member, no subscription can become ready.
@@ -132,7 +132,7 @@ fn a_process_unknown_to_the_membership_counts_only_for_seconds() {
     let (mut world, replaced) = (World::new(&Plan::ordered()), Instance(99));
     name(&mut world, replaced, 0);
     world.seconds_later(8);
-    assert!(!world.router(A).has_member(replaced));
+    assert!(!world.mesh.nodes[&A].sessions().has_member(replaced));
 }
 
 /// Otherwise, nodes that start one after another would report this process to each other for ever.
@@ -141,5 +141,5 @@ fn a_process_counts_no_longer_for_a_node_that_joins_than_for_the_others() {
     let (mut world, silent) = (World::new(&Plan::ordered()), Instance(99));
     name(&mut world, silent, 18_000);
     world.seconds_later(3);
-    assert!(!world.router(A).has_member(silent));
+    assert!(!world.mesh.nodes[&A].sessions().has_member(silent));
 }

@@ -5,16 +5,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use zmesh_core::mesh::{ClientId, LinkEvent, Time, Topology};
-use zmesh_core::pubsub::{DropReason, Router};
+use zmesh_core::pubsub::DropReason;
 use zmesh_core::settings::{QueueConfig, QueuePolicy, TopicOrder, TopicRule};
 use zmesh_core::wire::pubsub::{Message, Part};
 use zmesh_core::wire::{self, Batch, Carried, DIRECT, Header};
 
-use super::linked::{CLIENT, PEER, linked, topology};
+use super::linked::{CLIENT, Node, PEER, linked, topology};
 use crate::support::{message, spans};
 
 /// Passes the greeting of the peer, with a subscription to all topics.
-fn greet(router: &mut Router, now: Time) {
+fn greet(node: &mut Node, now: Time) {
     let greeting = Message::Greeting {
         record: Vec::new(),
         version: 1,
@@ -22,18 +22,13 @@ fn greet(router: &mut Router, now: Time) {
         prefixes: Rc::new(vec![Vec::new()]),
         digest: Default::default(),
     };
-    take(
-        router,
-        [Message::Begin { epoch: 1, next: 1 }, greeting],
-        now,
-    );
+    take(node, [Message::Begin { epoch: 1, next: 1 }, greeting], now);
 }
 
 /// Passes messages of the peer.
-fn take<const COUNT: usize>(router: &mut Router, messages: [Message; COUNT], now: Time) {
+fn take<const COUNT: usize>(node: &mut Node, messages: [Message; COUNT], now: Time) {
     for message in messages {
-        let taken = router.handle_message(PEER, Carried::Core(message), now);
-        assert_eq!(taken, Ok(None));
+        node.receive(Carried::Core(message), now);
     }
 }
 
@@ -46,19 +41,20 @@ fn without_peer() -> Topology {
     }
 }
 
-fn publish(router: &mut Router, now: Time) {
-    publish_on(router, b"a", now);
+fn publish(node: &mut Node, now: Time) {
+    publish_on(node, b"a", now);
 }
 
-fn publish_on(router: &mut Router, topic: &[u8], now: Time) {
+fn publish_on(node: &mut Node, topic: &[u8], now: Time) {
     let message = message(&[topic]);
-    router.handle_publish(CLIENT, &message, &spans(&message), now);
+    node.router
+        .handle_publish(&mut node.sessions, CLIENT, &message, &spans(&message), now);
 }
 
 /// Whether the link has to send a published message.
-fn carries_messages(router: &mut Router) -> bool {
-    let again: Vec<_> = std::iter::from_fn(|| router.take_resend(PEER)).collect();
-    let new = std::iter::from_fn(|| router.take_message(PEER));
+fn carries_messages(node: &mut Node) -> bool {
+    let again: Vec<_> = std::iter::from_fn(|| node.take_resend()).collect();
+    let new = std::iter::from_fn(|| node.take_message());
     let mut all = again.into_iter().chain(new);
     all.any(|message| matches!(*message, Carried::Core(Message::Deliver(..))))
 }
@@ -66,69 +62,69 @@ fn carries_messages(router: &mut Router) -> bool {
 /// A paused process keeps its connections. When it continues, it may have nothing to send.
 #[test]
 fn a_member_whose_session_ended_gets_messages_again_when_it_answers_a_ping() {
-    let mut router = linked();
-    greet(&mut router, Time::ZERO);
-    router.handle_joined(Time::ZERO);
+    let mut node = linked();
+    greet(&mut node, Time::ZERO);
+    node.router.handle_joined(Time::ZERO);
     let mut now = Time::ZERO;
-    while router.is_linked(PEER) {
+    while node.sessions.is_linked(PEER) {
         assert!(now < Duration::from_secs(30), "its session ends after 20 s");
-        now = router.next_deadline();
-        router.tick(now);
+        now = node.router.next_deadline();
+        node.tick(now);
     }
-    router.handle_link_alive(PEER, now);
-    publish(&mut router, now);
-    assert!(carries_messages(&mut router));
+    node.router.handle_link_alive(&mut node.sessions, PEER, now);
+    publish(&mut node, now);
+    assert!(carries_messages(&mut node));
 }
 
 #[test]
 fn messages_for_a_member_that_did_not_greet_in_time_are_counted() {
-    let unknown = |router: &Router| router.stats().dropped[DropReason::InterestUnknown as usize];
-    let mut router = linked();
+    let unknown = |node: &Node| node.router.stats().dropped[DropReason::InterestUnknown as usize];
+    let mut node = linked();
     // The node joins without waiting any longer.
-    router.handle_joined(Time::ZERO);
-    publish(&mut router, Time::ZERO);
-    assert_eq!(unknown(&router), 1);
-    greet(&mut router, Time::ZERO);
-    publish(&mut router, Time::ZERO);
-    assert_eq!(unknown(&router), 1);
-    assert!(carries_messages(&mut router));
+    node.router.handle_joined(Time::ZERO);
+    publish(&mut node, Time::ZERO);
+    assert_eq!(unknown(&node), 1);
+    greet(&mut node, Time::ZERO);
+    publish(&mut node, Time::ZERO);
+    assert_eq!(unknown(&node), 1);
+    assert!(carries_messages(&mut node));
 }
 
 /// The same input makes the node the owner of a topic, and ends a pause of its publishers.
 #[test]
 fn messages_of_a_pause_follow_those_that_a_dead_owner_had() {
     const SUBSCRIBER: ClientId = ClientId(2);
-    let mut router = linked();
-    router.handle_topic_rules(&[TopicRule {
+    let mut node = linked();
+    node.router.handle_topic_rules(&[TopicRule {
         order: TopicOrder::Topic,
         ..TopicRule::new("")
     }]);
-    router.handle_client_opened(SUBSCRIBER);
-    router
+    node.router.handle_client_opened(SUBSCRIBER);
+    node.router
         .handle_subscribe(SUBSCRIBER, b"", Time::ZERO)
         .unwrap();
-    greet(&mut router, Time::ZERO);
-    router.handle_joined(Time::ZERO);
+    greet(&mut node, Time::ZERO);
+    node.router.handle_joined(Time::ZERO);
     let mut topics = (b'a'..=b'z').map(|letter| [letter]);
-    let owned = topics.find(|it| router.explain(it, Time::ZERO).sends_to == PEER);
+    let owned = topics.find(|it| node.router.explain(it, Time::ZERO).sends_to == PEER);
     let topic = owned.expect("the peer owns half of the topics");
-    publish_on(&mut router, &topic, Time::ZERO);
-    let now = router.next_deadline() + Duration::from_secs(2);
+    publish_on(&mut node, &topic, Time::ZERO);
+    let now = node.router.next_deadline() + Duration::from_secs(2);
     // The mesh notices the pause.
-    router.feed(now, |_| {});
-    publish_on(&mut router, &topic, now);
-    assert!(!router.may_read(CLIENT), "the peer has yet to answer");
-    router.note_link(LinkEvent::Refused, now);
-    router.handle_refused(PEER, now);
-    router.set_topology(without_peer(), now);
-    let segments = std::iter::from_fn(|| router.take_segment(SUBSCRIBER, now));
+    node.feed(now, |_| {});
+    publish_on(&mut node, &topic, now);
+    assert!(!node.router.may_read(CLIENT), "the peer has yet to answer");
+    node.note_link(LinkEvent::Refused, now);
+    node.router.handle_refused(&mut node.sessions, PEER, now);
+    node.set_topology(without_peer(), now);
+    let segments = std::iter::from_fn(|| node.router.take_segment(SUBSCRIBER, now));
     assert_eq!(segments.map(|it| it.messages).sum::<u32>(), 2);
 }
 
 /// The peer does not repeat what this node has acked.
 #[test]
 fn a_forgotten_member_can_continue_its_session() {
-    let mut router = linked();
+    let mut node = linked();
     let none = Message::Greeting {
         record: Vec::new(),
         version: 1,
@@ -148,44 +144,42 @@ fn a_forgotten_member_can_continue_its_session() {
         Message::Part(Part { last, body })
     });
     take(
-        &mut router,
+        &mut node,
         [Message::Begin { epoch: 1, next: 1 }, none, first],
         Time::ZERO,
     );
-    router.handle_joined(Time::ZERO);
-    router.link_down(Time::ZERO);
-    router.note_link(LinkEvent::Closed, Time::ZERO);
-    router.handle_accepted_closed(PEER);
-    router.set_topology(without_peer(), Time::ZERO);
+    node.router.handle_joined(Time::ZERO);
+    node.link_down(Time::ZERO);
+    node.note_link(LinkEvent::Closed, Time::ZERO);
+    node.router.handle_accepted_closed(&mut node.sessions, PEER);
+    node.set_topology(without_peer(), Time::ZERO);
     let mut now = Time::ZERO;
     while now < Duration::from_secs(60) {
-        now = router.next_deadline();
-        router.tick(now);
+        now = node.router.next_deadline();
+        node.tick(now);
     }
-    assert!(!router.has_member(PEER));
-    router.note_link(LinkEvent::Accepted, now);
-    router.handle_accepted(PEER, now);
-    take(
-        &mut router,
-        [Message::Begin { epoch: 1, next: 3 }, last],
-        now,
-    );
-    router.link_up(now);
-    publish(&mut router, now);
-    assert!(carries_messages(&mut router));
+    assert!(!node.sessions.has_member(PEER));
+    node.note_link(LinkEvent::Accepted, now);
+    node.router.handle_accepted(&mut node.sessions, PEER, now);
+    take(&mut node, [Message::Begin { epoch: 1, next: 3 }, last], now);
+    node.link_up(now);
+    publish(&mut node, now);
+    assert!(carries_messages(&mut node));
 }
 
 /// The peer has ended its session to this node, and resumed its publishers.
 #[test]
 fn a_new_session_announces_the_paused_publishers_again() {
-    let mut router = linked();
+    let mut node = linked();
     let block = QueueConfig {
         bytes: 1,
         policy: QueuePolicy::Block,
     };
-    router.handle_queue_rules(block, &[], Time::ZERO);
-    router.handle_subscribe(CLIENT, b"a", Time::ZERO).unwrap();
-    greet(&mut router, Time::ZERO);
+    node.router.handle_queue_rules(block, &[], Time::ZERO);
+    node.router
+        .handle_subscribe(CLIENT, b"a", Time::ZERO)
+        .unwrap();
+    greet(&mut node, Time::ZERO);
     let body = message(&[b"a"]);
     let delivery = |first: u64| {
         let header = Header {
@@ -201,20 +195,20 @@ fn a_new_session_announces_the_paused_publishers_again() {
             Default::default(),
         )
     };
-    take(&mut router, [delivery(1), delivery(2)], Time::ZERO);
-    assert_eq!(paused(&mut router), [vec![7]]);
+    take(&mut node, [delivery(1), delivery(2)], Time::ZERO);
+    assert_eq!(paused(&mut node), [vec![7]]);
     take(
-        &mut router,
+        &mut node,
         [Message::Begin { epoch: 2, next: 1 }],
         Time::ZERO,
     );
-    assert_eq!(paused(&mut router), [vec![7]]);
+    assert_eq!(paused(&mut node), [vec![7]]);
 }
 
 /// The lists of waiting publishers that the link has to send, without empty ones.
-fn paused(router: &mut Router) -> Vec<Vec<u32>> {
-    while router.take_resend(PEER).is_some() {}
-    let new = std::iter::from_fn(|| router.take_message(PEER));
+fn paused(node: &mut Node) -> Vec<Vec<u32>> {
+    while node.take_resend().is_some() {}
+    let new = std::iter::from_fn(|| node.take_message());
     let paused = new.filter_map(|message| match &*message {
         Carried::Core(Message::Pause { publishers, .. }) => Some(publishers.clone()),
         _ => None,
@@ -224,19 +218,19 @@ fn paused(router: &mut Router) -> Vec<Vec<u32>> {
 
 #[test]
 fn no_publisher_waits_for_a_member_that_has_left() {
-    let mut router = linked();
-    greet(&mut router, Time::ZERO);
-    router.handle_joined(Time::ZERO);
+    let mut node = linked();
+    greet(&mut node, Time::ZERO);
+    node.router.handle_joined(Time::ZERO);
     let left = Topology {
         peers: Vec::new(),
         left: HashSet::from([PEER]),
         ..topology()
     };
-    router.set_topology(left, Time::ZERO);
+    node.set_topology(left, Time::ZERO);
     let pause = Message::Pause {
         publishers: vec![CLIENT.0],
         is_full: true,
     };
-    take(&mut router, [pause], Time::ZERO);
-    assert!(router.may_read(CLIENT));
+    take(&mut node, [pause], Time::ZERO);
+    assert!(node.router.may_read(CLIENT));
 }

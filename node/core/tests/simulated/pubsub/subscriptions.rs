@@ -2,17 +2,16 @@
 
 use zmesh_core::mesh::{ClientId, Time};
 use zmesh_core::names::groups::name;
-use zmesh_core::pubsub::Router;
 use zmesh_core::wire::Carried;
 use zmesh_core::wire::pubsub::Message;
 
-use super::linked::{CLIENT, PEER, linked};
+use super::linked::{CLIENT, Node, linked};
 
 /// The announcements that the link sends now: the number of prefixes in each message, and the
 /// resulting version.
-fn carried(router: &mut Router) -> Vec<(usize, u64)> {
-    while router.take_resend(PEER).is_some() {}
-    let messages = std::iter::from_fn(|| router.take_message(PEER));
+fn carried(node: &mut Node) -> Vec<(usize, u64)> {
+    while node.take_resend().is_some() {}
+    let messages = std::iter::from_fn(|| node.take_message());
     let prefixes = messages.filter_map(|message| match &*message {
         Carried::Core(Message::Greeting {
             prefixes, version, ..
@@ -25,16 +24,18 @@ fn carried(router: &mut Router) -> Vec<(usize, u64)> {
 
 #[test]
 fn each_subscription_is_announced_once() {
-    let mut router = linked();
-    assert_eq!(carried(&mut router), [(0, 0)]);
+    let mut node = linked();
+    assert_eq!(carried(&mut node), [(0, 0)]);
     let mut announced = 0;
     for round in 1..=5 {
         for number in 0..11_000 {
             let prefix = format!("{round}.{number}");
-            let taken = router.handle_subscribe(CLIENT, prefix.as_bytes(), Time::ZERO);
+            let taken = node
+                .router
+                .handle_subscribe(CLIENT, prefix.as_bytes(), Time::ZERO);
             taken.expect("there is room");
         }
-        for (prefixes, version) in carried(&mut router) {
+        for (prefixes, version) in carried(&mut node) {
             announced += prefixes;
             assert_eq!(version, announced as u64, "each prefix is a version");
         }
@@ -44,19 +45,21 @@ fn each_subscription_is_announced_once() {
 
 #[test]
 fn a_group_stays_while_its_members_node_drains() {
-    let mut router = linked();
-    router.handle_joined(Time::ZERO);
+    let mut node = linked();
+    node.router.handle_joined(Time::ZERO);
     for member in [ClientId(2), ClientId(3)] {
-        router.handle_client_opened(member);
-        let joined = router.handle_group_joined(member, &name(b"bills", b"a"), false, Time::ZERO);
+        node.router.handle_client_opened(member);
+        let joined =
+            node.router
+                .handle_group_joined(member, &name(b"bills", b"a"), false, Time::ZERO);
         joined.expect("there is room");
     }
     // One member is disconnected for a moment when the node starts to drain.
-    router.handle_client_closed(ClientId(2), Time::ZERO);
-    carried(&mut router);
-    router.handle_withdrawal();
-    router.handle_client_closed(ClientId(3), Time::ZERO);
-    let sent = Vec::from_iter(std::iter::from_fn(|| router.take_message(PEER)));
+    node.router.handle_client_closed(ClientId(2), Time::ZERO);
+    carried(&mut node);
+    node.router.handle_withdrawal();
+    node.router.handle_client_closed(ClientId(3), Time::ZERO);
+    let sent = Vec::from_iter(std::iter::from_fn(|| node.take_message()));
     let removes = |it: &Carried| match it {
         Carried::Core(Message::Interest { changes, .. }) => changes.iter().any(|it| !it.0),
         _ => false,
@@ -69,12 +72,12 @@ fn a_group_stays_while_its_members_node_drains() {
 
 #[test]
 fn repeated_changes_need_no_more_memory_than_the_subscriptions() {
-    let mut router = linked();
-    carried(&mut router);
+    let mut node = linked();
+    carried(&mut node);
     for _ in 0..10_000 {
-        let taken = router.handle_subscribe(CLIENT, b"a", Time::ZERO);
+        let taken = node.router.handle_subscribe(CLIENT, b"a", Time::ZERO);
         taken.expect("there is room");
-        router.handle_unsubscribe(CLIENT, b"a");
+        node.router.handle_unsubscribe(CLIENT, b"a");
     }
-    assert_eq!(carried(&mut router), [(0, 20_000)]);
+    assert_eq!(carried(&mut node), [(0, 20_000)]);
 }

@@ -26,7 +26,7 @@ fn carry(mesh: &mut Mesh<Core>) -> usize {
                 });
                 count += 1;
             }
-            if mesh.nodes[&to].router().reply_urgency(sender) > Urgency::Never {
+            if mesh.nodes[&to].sessions().reply_urgency(sender) > Urgency::Never {
                 let ack = mesh.at(to, |it, _| it.take_ack(sender)).unwrap();
                 mesh.at(from, |it, now| it.handle_ack(receiver, ack, now));
                 count += 1;

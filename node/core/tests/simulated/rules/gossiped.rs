@@ -67,7 +67,7 @@ fn rules_that_a_link_has_lost_are_gossiped() {
     world.mesh.move_links();
     world.cut_off("a", Time::MAX);
     assert_eq!(world.keeping("S."), [true, false]);
-    assert!(world.core("a").router().has_member(Instance(2)));
+    assert!(world.core("a").sessions().has_member(Instance(2)));
     assert_eq!(world.gossip(), ["a"]);
 }
 

@@ -1,0 +1,22 @@
+//! The facts about a peer and its session that publish/subscribe routes by.
+
+use crate::mesh::{Awake, Instance, PeerState};
+
+/// A copy of a peer's state, so that routing a message needs no access to the sessions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Status {
+    pub(crate) instance: Instance,
+    pub(crate) state: PeerState,
+    /// Whether this node has a session to the peer.
+    pub(crate) is_member: bool,
+    /// The epoch of the latest session to the peer.
+    pub(crate) epoch: u64,
+    /// Whether the last tick found the link to the peer down, or the peer's acks overdue.
+    pub(crate) is_stalled: bool,
+    /// When the peer last sent anything.
+    pub(crate) received_at: Awake,
+    /// When the peer last sent something after a silence.
+    pub(crate) returned_at: Awake,
+    /// When the peer last acked a message, or had no message to ack.
+    pub(crate) taken_at: Awake,
+}
