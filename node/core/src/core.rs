@@ -64,7 +64,7 @@ pub struct Core {
     tunnels: tunnels::State,
     barriers: Barriers,
     course: Option<moves::Course>,
-    /// Their last change for which the links were woken.
+    /// The value of `Absences::changes` when the links were last woken to send the absence records.
     announced: u64,
 }
 
@@ -102,7 +102,7 @@ impl Core {
         &self.base.patterns.queues
     }
 
-    /// The kept messages, read-only.
+    /// The last values, read-only.
     pub fn kept(&self) -> &LastValues {
         &self.base.patterns.kept
     }
@@ -219,7 +219,8 @@ impl Core {
         self.base.subscribe(client, prefix)
     }
 
-    /// Gives the next dead letters of a queue at this node to workers again, from `after` 0 on.
+    /// Gives a batch of a queue's dead letters at this node to workers again. `after` is the
+    /// position at which the previous batch has ended, or 0.
     pub fn retry_dead(&mut self, queue: &Bytes, after: u64, now: Time) -> Retried {
         self.enter(now);
         self.base.patterns.queues.handle_retry(queue, after, now)
@@ -235,9 +236,9 @@ impl Core {
         operated
     }
 
-    /// The kept messages of the topics with a prefix that this node owns, by name: those after a
-    /// name, and at most `limit` or some MiB. If there are more, also returns the last name that
-    /// was read.
+    /// Reads a page of the last values that this node owns under a prefix, sorted by topic. The
+    /// page begins behind the topic `after`, and has at most `limit` topics or some MiB. If more
+    /// topics follow, also returns the `after` for the next page.
     pub fn read_values(
         &mut self,
         prefix: &[u8],
@@ -265,7 +266,7 @@ impl Core {
             .read_undeleted(prefix, after, limit, now)
     }
 
-    /// Whether some topics with this prefix can have kept messages.
+    /// Whether a `keep` rule applies to any topic with this prefix.
     pub fn may_keep(&self, prefix: &[u8]) -> bool {
         self.base.patterns.router.may_keep(prefix)
     }
@@ -283,7 +284,8 @@ impl Core {
             .start(router, &mut self.base.context.sessions, me, topics, now)
     }
 
-    /// How many topics of a deletion are not deleted yet; `None` if one has failed.
+    /// How many topics of a deletion are not deleted yet, or `None` if deleting any topic has
+    /// failed.
     pub fn undeleted(&self, deletion: Deletion) -> Option<usize> {
         self.deletions.unacked(deletion)
     }
@@ -313,8 +315,8 @@ impl Core {
         (is_settled && !is_merging).then(|| queues.owned_tasks() + kept.owned_topics())
     }
 
-    /// The page of a backup at a cursor. That of the first page is empty. Its rows are dated by
-    /// `wall`, or else by this node's wall clock.
+    /// Reads the page of a backup at a cursor, which is empty for the first page. The rows are
+    /// dated by `wall`, or else by this node's wall clock.
     pub fn read_backup(
         &mut self,
         cursor: &[u8],
@@ -327,8 +329,8 @@ impl Core {
         Ok(page)
     }
 
-    /// Adds what this node owns of a part of a backup. With `again`, finished tasks and values
-    /// return under new ids.
+    /// Restores the queues and topics in a part of a backup that this node owns. With `again`,
+    /// finished tasks and values return under new ids.
     pub fn add_backup(&mut self, mut part: Rows, again: bool, now: Time) -> Added {
         self.enter(now);
         let (router, groups) = (&mut self.base.patterns.router, part.groups.take());
@@ -337,7 +339,7 @@ impl Core {
         let has_groups = part.has_group_messages();
         let added = Added::restore(queues, kept, part, again, now);
         if has_groups {
-            // Their next owner must wait for the members, too.
+            // The next owner of the restored group messages must wait for the group's members, too.
             self.base
                 .disk
                 .announce(&mut self.base.context, &self.base.patterns);
@@ -350,7 +352,7 @@ impl Core {
         added.is_committed(self.queues(), self.kept())
     }
 
-    /// About the memory of all tasks, last values and waiting messages.
+    /// The approximate memory of all tasks, last values and waiting messages.
     pub fn held_bytes(&self) -> usize {
         self.base.patterns.held_bytes() + self.base.context.sessions.pooled_bytes()
     }

@@ -31,16 +31,16 @@ use crate::wire::Hello;
 /// The optional field of a dialer's hello that makes it larger than an Ethernet packet.
 const PADDING_FIELD: u16 = 2;
 
-/// The length of this padding, and of that in a ping.
+/// The length of the padding in a hello or a ping, which fills an Ethernet packet.
 pub const PADDING_BYTES: usize = 1500;
 
 /// A process to keep a link to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Target {
-    /// The name of its node.
+    /// The name of the peer's node.
     pub name: String,
-    /// `host:port` of its link port.
+    /// `host:port` of the peer's link port.
     pub address: String,
     /// `host:port` for clients and HTTP.
     pub client: String,
@@ -91,7 +91,8 @@ impl Dialing {
     ) {
         let own = members.clone().find(|it| it.id == self.me);
         if let Some(own) = own.filter(|it| it.link != self.address) {
-            // Connections from the old address get no more answers.
+            // This node has a new address, and connections from the old address get no more
+            // answers.
             self.address.clone_from(&own.link);
             let new = SelfTest::new(Instance(own.nonce), Target::of(own));
             if let Some(mut old) = self.test.replace(new) {
@@ -118,7 +119,8 @@ impl Dialing {
         self.dials.retain(|peer, dial| {
             match (listed.contains(peer), has_session(*peer)) {
                 (true, _) => {}
-                // Gossip knows a newer process. The link shows whether this one is gone.
+                // Gossip lists a newer process of the peer. The link shows whether the old process
+                // is gone.
                 (false, true) => dial.set_state(State::Dead, now),
                 (false, false) => {
                     dial.close(&mut self.outputs);
@@ -159,13 +161,13 @@ impl Dialing {
         }
     }
 
-    /// The `unlinked` processes of the last review.
+    /// The processes whose gossip arrived at the last review, although their links were broken.
     pub fn unlinked(&self) -> &BTreeSet<u64> {
         &self.unlinked
     }
 
-    /// Whether dialed links must carry a full packet with each ping. If one path drops these, idle
-    /// links may share the fault, and gossip would take them for a way around it.
+    /// Whether dialed links must carry a full packet with each ping. If one path drops full
+    /// packets, idle links may share the fault, and gossip would take them for a way around it.
     pub fn doubts_links(&self) -> bool {
         self.test.as_ref().is_some_and(SelfTest::is_running)
     }
@@ -190,7 +192,7 @@ impl Dialing {
         });
         match attempt.route() {
             Route::Through(relay) => self.proven = Some(relay),
-            // This peer may reach those that no other relay does.
+            // The newly linked peer may be a relay to peers that no other member reaches.
             Route::Direct => {
                 for dial in self.dials.values_mut() {
                     dial.hurry(now);
@@ -230,7 +232,7 @@ impl Dialing {
         }
     }
 
-    /// Does what is due.
+    /// Starts the attempts and the searches for relays that are due.
     pub fn handle_timeout(&mut self, now: Time) {
         if now < self.due_at {
             return;
@@ -255,7 +257,7 @@ impl Dialing {
             .find(|it| !matches!(it, Output::Gone(peer) if mesh.is_answering(*peer)))
     }
 
-    /// A peer that is dialed, or this process itself.
+    /// The name and addresses of a dialed peer, or those of this process for the self-test.
     pub fn target(&self, peer: Instance) -> Option<&Target> {
         let own = || Some(&self.test.as_ref().filter(|it| it.me == peer)?.target);
         self.dials.get(&peer).map(Dial::target).or_else(own)

@@ -42,27 +42,29 @@ use crate::wire::edges::clocks::nanos;
 use crate::wire::edges::{Notice, Packet, encode};
 use crate::wire::{Body, Carried};
 
-/// The limits of a ZMTP message on an uplink. The largest one has the hub's rules.
+/// The limits of a ZMTP message on an uplink. The largest message has the hub's rules.
 pub const UPLINK_LIMITS: FrameLimits = FrameLimits {
     message_bytes: 4 << 20,
     frames: 1,
 };
 
-/// What the nodes of an edge compete for. No endpoint has this address.
+/// The name under which the nodes of an edge elect the holder of the uplink. It shares the election
+/// of endpoints, but no endpoint has this address.
 pub const UPLINK_ELECTION: &str = "uplink";
 
-/// An edge tells its hub at most so many other names.
+/// An edge reports at most this many aliases: the other names that its nodes are configured with.
 const MAX_ALIASES: usize = 16;
 
-/// An edge is not read while it leaves so many bytes unread.
+/// A hub stops reading from an uplink while this many bytes wait to be written to that uplink.
 const MAX_UNWRITTEN: usize = 16 << 20;
 
 /// The settings of a node as a part of a hub or an edge.
 #[derive(Clone, Debug)]
 pub struct EdgeSettings {
-    /// Set at an edge: the names that stay there. It does not change while the node runs.
+    /// At an edge, the prefixes of the topics, queues and services that never cross the uplink.
+    /// `None` at a hub. It does not change while the node runs.
     pub local: Option<Prefixes>,
-    /// The name that the other side shows.
+    /// The name under which the other end of an uplink shows this edge or this node of a hub.
     pub name: String,
     /// The version of the program.
     pub version: String,
@@ -70,13 +72,14 @@ pub struct EdgeSettings {
     pub limits: FrameLimits,
     /// The memory for the data of all sessions at a hub.
     pub budget: usize,
-    /// Whether to compress. If unset, this depends on the line.
+    /// Whether to compress data on uplinks. If unset, only data on slow lines is compressed.
     pub compresses: Option<bool>,
     /// Whether an edge refuses acked messages while its outbox is full.
     pub refuses_overflow: bool,
 }
 
-/// The other side has broken the protocol, or a session cannot keep its guarantees. It ends.
+/// The error that ends a session or an uplink: the other side has broken the protocol, or the
+/// session cannot keep its guarantees.
 #[derive(Clone, Copy, Debug)]
 struct Broken;
 
@@ -200,7 +203,8 @@ impl Edges {
         call(role, &mut Context { base, common, now })
     }
 
-    /// Sees each input before the patterns. Returns whether they must not get it.
+    /// Sees each input first. Returns `true` if the input is consumed, so the patterns must not get
+    /// it.
     pub(crate) fn intercept(&mut self, base: &mut Base, input: &Input<'_>) -> bool {
         self.with_role(base, |role, context| role.intercept(context, input))
     }
@@ -236,7 +240,7 @@ impl Edges {
         }
     }
 
-    /// Does what is due, once all outputs are drained. Returns whether anything was.
+    /// Does the pending work, once all outputs are drained. Returns whether there was any.
     pub(crate) fn advance(&mut self, base: &mut Base) -> bool {
         self.with_role(base, |role, context| match role {
             Role::Hub(hub) => {
@@ -272,7 +276,7 @@ impl Edges {
         });
     }
 
-    /// A durable subscriber joins or leaves a group. Returns whether that is the hub's.
+    /// A durable subscriber joins or leaves a group. Returns whether the group is at the hub.
     pub(crate) fn set_member_at_hub(
         &mut self,
         base: &mut Base,
@@ -305,7 +309,7 @@ impl Edges {
         unwritten >= Some(MAX_UNWRITTEN) && self.edge().is_none()
     }
 
-    /// Whether a client waits for the other end of an uplink, or that for the client.
+    /// Whether a client has unfinished work across an uplink, or is an uplink with unfinished work.
     pub(crate) fn is_busy_with(&self, client: ClientId) -> bool {
         self.0.as_ref().is_some_and(|it| match &it.role {
             Role::Hub(hub) => hub.is_finishing(client),
@@ -407,7 +411,7 @@ impl Role {
     }
 }
 
-/// When the subscriptions are next compared with those across the uplinks.
+/// Schedules the next comparison of this mesh's subscriptions with those across the uplinks.
 ///
 /// Invariant: the pause after a review grows with its work, so reviews take a small part of the
 /// time.

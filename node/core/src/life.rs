@@ -22,7 +22,7 @@ use self::timers::{FITNESS_CHECK_EVERY, PROGRESS_CHECK_EVERY};
 use crate::core::{Core, Input};
 use crate::mesh::{Awake, Instance, Time, Topology};
 
-/// What the driver must do or report.
+/// An event that the driver must act on or report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
@@ -48,11 +48,11 @@ pub enum Event {
 
 #[derive(Debug)]
 enum Phase {
-    /// It waits for gossip and for its disk.
+    /// The node waits for gossip and for its disk.
     Starting,
-    /// It has waited for the members' subscriptions since then.
+    /// The node has waited since this time for the members to send their subscriptions.
     Greeting(Awake),
-    /// It waits for the ring that follows from its role.
+    /// The node waits for the ring that follows from its role.
     Joined,
     Running,
     Draining(Drain),
@@ -64,7 +64,7 @@ enum Phase {
 #[derive(Debug)]
 pub struct Life {
     phase: Phase,
-    /// `None` until gossip has joined.
+    /// The members' gossip records, or `None` until gossip has joined.
     members: Option<Members>,
     fitness: Fitness,
     /// The last role that was announced.
@@ -75,7 +75,8 @@ pub struct Life {
 }
 
 impl Life {
-    /// The life of a node that has just started. A weightless one owns only as a last resort.
+    /// The life of a node that has just started. A weightless node owns partitions only as a last
+    /// resort.
     pub fn new(is_weightless: bool) -> Self {
         Self {
             phase: Phase::Starting,
@@ -174,7 +175,7 @@ impl Life {
         }
     }
 
-    /// Whether its drain waits for that of another node.
+    /// Whether this node's drain waits for the hand-off of another draining node.
     pub fn awaits(&self, other: Instance) -> bool {
         matches!(&self.phase, Phase::Draining(drain) if drain.awaits(other))
     }
@@ -183,7 +184,8 @@ impl Life {
         let mut new = self.fitness.judge(core, self.members.as_ref()?, now);
         new.owns &= matches!(self.phase, Phase::Joined | Phase::Running);
         if matches!(self.phase, Phase::Starting | Phase::Greeting(_)) {
-            // With a milder reason, others would count on it as a reserve.
+            // A joining node announces no other reason for standby, or the members would count on
+            // it as a reserve owner.
             new.reason = new.reason.filter(|it| *it == Standby::Unreachable);
         }
         let old = std::mem::replace(&mut self.role, new);

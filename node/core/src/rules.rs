@@ -36,7 +36,8 @@ const MOST_ABSENT: usize = 64;
 /// all did, the messages would grow with the square of the members.
 const RELAYING: usize = 3;
 
-/// A message takes no further member beyond this size. The rules of one can take about as much.
+/// A message with rules gets no further member's rules once it has this size. The rules of one
+/// member can be about as large.
 const MESSAGE_BYTES: usize = 1 << 20;
 
 /// The id of a member, which stays the same after restarts.
@@ -58,9 +59,9 @@ pub struct MeshRules {
     /// The merge of all topic rules.
     merged: Vec<TopicRule>,
     former: Former,
-    /// The merge, and the `keep` rules that it has lost lately.
+    /// The merged rules, plus the `keep` rules that were removed lately.
     applied: Vec<TopicRule>,
-    /// Rises with each change that can affect the differences.
+    /// Rises whenever the settings that differ between members may have changed.
     changes: u64,
 }
 
@@ -69,11 +70,11 @@ pub struct MeshRules {
 struct Known {
     rules: MemberRules,
     flags: Flags,
-    /// Until when they count, if the member is absent.
+    /// Until when the member's rules count, if the member is absent.
     until: Option<Time>,
 }
 
-/// What a peer still has to get.
+/// The rules that have yet to be sent to a peer.
 #[derive(Debug, Default)]
 struct Due {
     own: bool,
@@ -101,17 +102,18 @@ impl MeshRules {
         &self.merged
     }
 
-    /// The same, and the `keep` rules that were removed lately.
+    /// The merged topic rules, plus the `keep` rules that were removed lately.
     pub(crate) fn applied(&self) -> &[TopicRule] {
         &self.applied
     }
 
-    /// The prefixes of the latter, each with the time left.
+    /// The prefixes whose `keep` rule was removed lately, each with the time until its values are
+    /// erased.
     pub(crate) fn removed(&self, now: Time) -> Vec<(String, Time)> {
         self.former.removed(now)
     }
 
-    /// The same, if a warning is due.
+    /// Like [`Self::removed`], but empty unless a warning is due.
     pub(crate) fn take_warnings(&mut self, now: Time) -> Vec<(String, Time)> {
         self.former.take_warnings(now)
     }
@@ -133,7 +135,7 @@ impl MeshRules {
         self.changes
     }
 
-    /// The peers that have to get something.
+    /// The peers to which rules have yet to be sent.
     pub(crate) fn waiting_peers(&self) -> impl Iterator<Item = Instance> {
         let due = self.due.iter();
         due.filter_map(|(peer, due)| (due.own || !due.others.is_empty()).then_some(*peer))
@@ -162,7 +164,8 @@ impl MeshRules {
 
     /// Gives this node's rules a new version, which all peers get.
     fn announce(&mut self) {
-        // The odd revisions belong to what others derive from gossip.
+        // Odd revisions are reserved for the rules that other nodes derive from this node's gossip
+        // record.
         self.own.version.revision += 2;
         self.changes += 1;
         for peer in self.due.keys().copied().collect::<Vec<_>>() {
@@ -172,8 +175,8 @@ impl MeshRules {
 
     /// A session to a peer begins. Earlier messages may be lost.
     pub(crate) fn handle_session(&mut self, peer: Instance) {
-        // Present members tell their rules themselves, but maybe later than this node sends
-        // values. So the peer also gets those that this node's own rules do not stand for.
+        // Present members tell their rules themselves, but maybe later than this node sends values.
+        // So the peer also gets all rules that differ from this node's own.
         let matters = |it: &&Known| it.until.is_some() || it.differs_from(&self.own);
         let others = self.others.values().filter(matters);
         let others = others.map(|it| it.rules.id).collect();
@@ -198,7 +201,8 @@ impl MeshRules {
                 notes.positions.push(known.positions());
             }
         }
-        // This goes last: if this node has dropped a rule, the peer knows first who still has it.
+        // This node's own rules go last: if this node has dropped a rule, the peer knows first who
+        // still has it.
         if due.others.is_empty() && std::mem::take(&mut due.own) {
             members.push(self.own.clone());
             let own = self.own_flags.positions(&self.own.settings.topics);
@@ -292,7 +296,8 @@ impl MeshRules {
                 self.changes += 1;
             }
         }
-        // A node that has just joined may not have heard from them.
+        // Relay the rules of members that have gone, because a node that has just joined may lack
+        // them.
         gone.retain(|id| self.is_among_oldest() || self.others[id].differs_from(&self.own));
         gone.into_iter().for_each(|id| self.relay(id));
         let count = self.others.len();
@@ -336,7 +341,7 @@ impl MeshRules {
         }
     }
 
-    /// Merges the topic rules again, after a change. Returns whether the result is another one.
+    /// Merges the topic rules again, after a change. Returns whether the result has changed.
     fn merge(&mut self, now: Time) -> bool {
         self.changes += 1;
         for due in self.due.values_mut() {
@@ -375,7 +380,7 @@ impl Known {
         self.flags.positions(&self.rules.settings.topics)
     }
 
-    /// Whether the member has other topic rules than this one.
+    /// Whether this member's topic rules differ from those in `other`.
     fn differs_from(&self, other: &MemberRules) -> bool {
         self.rules.settings.topics != other.settings.topics
     }

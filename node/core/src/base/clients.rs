@@ -1,4 +1,4 @@
-//! What the driver's clients and the internal clients of hubs and edges can both do.
+//! The operations that the driver's clients share with the internal clients of hubs and edges.
 
 use std::sync::Arc;
 

@@ -22,16 +22,16 @@ pub enum Input<'a> {
     Rules(Rules<'a>),
     /// An event, for clients that subscribe to it.
     Event {
-        /// Its name.
+        /// The name of the event.
         name: &'a str,
-        /// The whole event.
+        /// The whole event, as JSON.
         json: &'a [u8],
     },
     /// Sends a trace message, which every node on its way reports.
     Trace {
-        /// Its id.
+        /// The id by which the nodes report this trace.
         id: u64,
-        /// The topic that it is forwarded like.
+        /// The trace takes the same route as a message with this topic.
         topic: &'a [u8],
     },
     /// The node begins to drain.
@@ -83,9 +83,9 @@ pub enum Input<'a> {
     ClientSilent(ClientId),
     /// These messages were taken from the core, but not written before their client disconnected.
     Unwritten {
-        /// Messages.
+        /// The number of unwritten messages.
         messages: u64,
-        /// Their bytes.
+        /// The size of the unwritten messages.
         bytes: usize,
     },
 
@@ -110,7 +110,7 @@ pub enum Input<'a> {
 }
 
 impl Input<'_> {
-    /// What it says about the links to a peer.
+    /// The peer and the event, if this input is about a link.
     pub(crate) fn link_event(&self) -> Option<(Instance, LinkEvent)> {
         match *self {
             Self::LinkUp(peer) => Some((peer, LinkEvent::Up)),
@@ -136,7 +136,7 @@ pub struct Rules<'a> {
     pub queue_rules: &'a [QueueRule],
     /// Rules for topics.
     pub topics: &'a [TopicRule],
-    /// The memory that kept messages may take, in bytes.
+    /// The memory that last values may take, in bytes.
     pub kept_size: usize,
     /// Rules for services.
     pub services: &'a [ServiceRule],

@@ -28,7 +28,7 @@ impl Core {
         names
     }
 
-    /// Judges the copies of a process that is dead or unreachable.
+    /// Judges whether other nodes have copies of the data of a dead or unreachable process.
     pub fn copies_of(&self, node: Instance) -> Copies {
         self.base.absences.copies_of(self.mesh(), node)
     }
@@ -81,13 +81,15 @@ impl Core {
         self.review_absences();
     }
 
-    /// Whether this node has its first queue or value, and has yet to state that.
+    /// Whether this node has got its first queue or value, while its statement to the other members
+    /// still says that it has never had data.
     pub(super) fn is_newly_used(&self) -> bool {
         self.base.absences.is_unused()
             && (self.queues().sizes().next().is_some() || self.kept().stats().topics > 0)
     }
 
-    /// Renews this node's statement, and judges the coverage. The patterns must know the mesh.
+    /// Renews this node's statement of who has its copies, and judges whether data may be missing.
+    /// The patterns must already have the current mesh.
     pub(super) fn review_absences(&mut self) {
         if self.is_newly_used() {
             self.base.absences.note_use();

@@ -14,8 +14,8 @@ impl Core {
             .handle_stalled(client, is_stalled, now);
     }
 
-    /// Whether a leaving node should disconnect this client as soon as it is idle. It is a worker
-    /// that gets no more work here, and has no other way to learn that.
+    /// Whether a leaving node should disconnect this client as soon as it is idle. That applies to
+    /// a worker that gets no more work here, and has no other way to learn that.
     pub fn must_reconnect(&self, client: ClientId) -> bool {
         let queues = self.queues();
         let acks = queues.works(client) && !queues.is_silent(client) || self.works_for_hub(client);
@@ -27,7 +27,7 @@ impl Core {
         self.base.clients.notices().has_asked(client)
     }
 
-    /// Acts as if a client had asked for notices. Its connection has asked under another id.
+    /// Sends notices to a client whose connection has asked for them under another client id.
     pub fn continue_notices(&mut self, client: ClientId) {
         self.base
             .clients

@@ -1,4 +1,4 @@
-//! What the driver and the disk tell each other.
+//! The calls with which the driver opens the disk, takes batches, and reports their outcome.
 
 use super::{Batch, Core};
 use crate::disk::Rows;
@@ -41,9 +41,9 @@ impl Core {
             .take_batch(&self.base.context, &mut self.base.patterns)
     }
 
-    /// The last batch does not fit into the space that this node can use in all, and
-    /// [its erasures](Batch::take_erasures) are written. Returns the changes since then, which it
-    /// must [absorb](Batch::absorb) before the next attempt.
+    /// The last batch does not fit on the disk, where this node can use `room_bytes` in all. The
+    /// driver has written only [its erasures](Batch::take_erasures). Returns the newer changes,
+    /// which the batch must [absorb](Batch::absorb) before the next attempt.
     pub fn handle_full(&mut self, room_bytes: u64, now: Time) -> Option<Batch> {
         self.enter(now);
         self.base
@@ -51,13 +51,13 @@ impl Core {
             .handle_full(&mut self.base.context, &mut self.base.patterns, room_bytes)
     }
 
-    /// The disk has done a part of the work that the last batch waits for, so it does not hang.
+    /// The disk has made progress with the last batch, so the disk does not count as hanging.
     pub fn handle_disk_progress(&mut self, now: Time) {
         self.enter(now);
         self.base.disk.handle_progress(now);
     }
 
-    /// The space that this node can use in all. Pass it before [`Core::handle_synced`].
+    /// Sets the total disk space that this node can use. Call it before [`Core::handle_synced`].
     pub fn handle_room(&mut self, room_bytes: u64) {
         self.base.disk.handle_room(room_bytes);
     }
@@ -70,7 +70,7 @@ impl Core {
             .handle_synced(&mut self.base.context, &mut self.base.patterns);
     }
 
-    /// Whether the disk has lost what it had synced. A drain does not rely on it then.
+    /// Sets whether the disk has lost synced data. If so, a drain does not rely on the disk.
     pub fn handle_disk_loss(&mut self, is_lost: bool, now: Time) {
         self.enter(now);
         self.base.context.mesh.handle_disk_loss(is_lost);

@@ -24,12 +24,14 @@ impl Core {
         self.edges.edge().map(|it| it.status(&self.base))
     }
 
-    /// Whether an edge knows which acked messages to store. Its disks may tell that late.
+    /// Whether an edge knows which acked messages it must store for its hub. After a start, the
+    /// edge may first have to read that from its disks.
     pub fn knows_demand(&self) -> bool {
         self.edges.edge().is_none_or(Edge::knows_demand)
     }
 
-    /// Whether the hub's node leaves, so that the driver should open a further uplink to another.
+    /// Whether the connected node of the hub drains, so that the driver should open a second uplink
+    /// to another node.
     pub fn seeks_uplink(&self) -> bool {
         self.edges.edge().is_some_and(Edge::seeks_uplink)
     }
@@ -39,21 +41,23 @@ impl Core {
         self.edges.edge().is_some_and(Edge::is_last_uplink_up)
     }
 
-    /// Whether a client gets tasks of the hub.
+    /// Whether a client of this edge works for a queue or group at the hub.
     pub fn has_proxy(&self, client: ClientId) -> bool {
         self.edges
             .edge()
             .is_some_and(|it| it.proxies().has_worker(client))
     }
 
-    /// Whether it reports on them, and has too few to overlook a PING.
+    /// Whether a client of this edge acks tasks of the hub, and has so little credit that its
+    /// unread tasks cannot hold up a PING.
     pub fn works_for_hub(&self, client: ClientId) -> bool {
         self.edges
             .edge()
             .is_some_and(|it| it.proxies().works(client))
     }
 
-    /// No other node has accepted an uplink, so the leaving one need not wait.
+    /// Tells the hub's draining node not to wait for this edge, because no other node has accepted
+    /// an uplink.
     pub fn stay_at_hub_node(&mut self, now: Time) {
         self.enter(now);
         self.edges.stay_at_hub_node(&mut self.base);
@@ -78,7 +82,7 @@ impl Core {
         hub.map_or_else(Vec::new, |it| it.roster().shared_names())
     }
 
-    /// What waits for the uplink of one of these edges. The oldest comes first.
+    /// The data that waits for the uplink of an edge of this hub, oldest first.
     pub fn waits_of(&self, edge: &KnownEdge) -> Vec<Wait> {
         let hub = self.edges.hub();
         hub.map_or_else(Vec::new, |it| it.waits().of(edge, self.base.context.now))

@@ -39,7 +39,8 @@ impl Core {
         self.review_absences();
     }
 
-    /// Whether other nodes have taken over, although clients may still be sending.
+    /// Whether other nodes have taken over this node's tasks, values, ordered topics and edges,
+    /// although clients may still be sending.
     pub(crate) fn has_moved(&self) -> bool {
         self.queues().has_moved_copies()
             && self.kept().is_drained()
@@ -69,12 +70,12 @@ impl Core {
         self.base.patterns.queues.mark_pushed();
     }
 
-    /// Whether other nodes have all of these.
+    /// Whether other nodes have all messages and tasks that [`Core::mark_sent`] has marked.
     pub(crate) fn has_forwarded_marked(&self) -> bool {
         !self.router().has_marked() && !self.queues().has_marked()
     }
 
-    /// The end of what waits in a subscriber's queue now.
+    /// The position behind the last message that now waits in a subscriber's queue.
     pub fn backlog_end(&self, client: ClientId) -> u64 {
         self.router().client_positions(client).end
     }

@@ -75,8 +75,9 @@ impl Core {
         }
     }
 
-    /// A hub answers the commands that its edge sends for a durable subscriber. The program would
-    /// take the answers for messages.
+    /// The next messages for a client, also from across an uplink. A durable subscriber does not
+    /// get the hub's answers to the commands that its edge has sent for it, because the program
+    /// would take them for published messages.
     pub(super) fn take_wanted_segment(&mut self, client: ClientId) -> Option<Segment> {
         let is_member = self.base.clients.members_mut().contains(client);
         std::iter::from_fn(|| self.edges.take_segment(&mut self.base, client))

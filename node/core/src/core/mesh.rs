@@ -6,7 +6,7 @@ use crate::wire::Carried;
 use crate::wire::rules::RuleNotes;
 
 impl Core {
-    /// Sets the time of an input. After a pause, the parts learn of it before anything else.
+    /// Sets the time of an input. If this node was paused, all parts learn of the pause first.
     pub(crate) fn enter(&mut self, now: Time) {
         self.base.share_clock(now);
         let before = std::mem::replace(&mut self.base.context.now, now);
@@ -64,8 +64,8 @@ impl Core {
         let returned = returned.filter(|it| context.sessions.has_member(*it));
         let mut returned: Vec<Instance> = returned.collect();
         returned.sort_unstable();
-        // Other nodes get these requests and tasks instead. If the nodes are alive after all, they
-        // must not get them late.
+        // The requests and tasks for a dead peer go to other nodes now. If the peer is alive after
+        // all, it must not get them late.
         for gone in before.difference(live) {
             for message in context.sessions.unacked_by(*gone) {
                 if let Carried::Queue(message) = message {
@@ -79,7 +79,7 @@ impl Core {
             .router
             .handle_topology(&mut context.sessions, topology, context.now);
         patterns.share_mesh(context);
-        // They got no requests and tasks while they were considered dead.
+        // The returned peers got no requests and tasks while they were considered dead.
         returned.into_iter().for_each(|it| self.begin_session(it));
         self.review_absences();
         self.review_barriers();

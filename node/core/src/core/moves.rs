@@ -5,11 +5,12 @@ use serde::{Deserialize, Serialize};
 use super::Core;
 use crate::mesh::{Awake, Time};
 
-/// A node whose copies grow by this much is receiving, even if it has no less to pass on.
+/// A move counts as progressing when the node's copies have grown by this much, even if the node
+/// has no less to send.
 const RECEIVED_BYTES: usize = 1 << 20;
 
-/// The data of a node that its owner or its replica has yet to confirm. The amounts can be 0 while
-/// the nodes find out what must move.
+/// The data that a node is still handing off or replicating. The amounts can be 0 while the nodes
+/// find out what must move.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Move {
@@ -17,25 +18,26 @@ pub struct Move {
     pub tasks: u64,
     /// Topics with last values.
     pub topics: u64,
-    /// The memory that both count as.
+    /// The memory of the tasks and topics that have yet to move.
     pub bytes: u64,
-    /// For how long it has made no progress.
+    /// For how long the move has made no progress.
     pub stalled_seconds: u64,
 }
 
-/// The course of a move.
+/// The progress of a move at its last review, by which the next review detects a stall.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Course {
-    /// What was left at the last review, and the receivers' reports of progress until then.
+    /// The bytes that had yet to move at the last review.
     left_bytes: usize,
     reports: u64,
-    /// When it last made progress, and the size of all copies then.
+    /// When the move last made progress.
     advanced_at: Awake,
     held_bytes: usize,
 }
 
 impl Core {
-    /// The move that is under way. Progress shows between calls, so call it every few seconds.
+    /// The state of this node's hand-offs and new replicas, if any are under way. Call it every few
+    /// seconds, because it measures progress between calls.
     pub fn review_move(&mut self, now: Time) -> Option<Move> {
         self.enter(now);
         let earlier = self.course.take();

@@ -69,7 +69,8 @@ impl Core {
             Inner::Unpublished { client, id, .. } if client == NOBODY => {
                 self.deletions.handle_answer(&id, false);
             }
-            // While a whole mesh stops, each node commits alone. This one cannot keep that promise.
+            // While a whole mesh stops, each node commits alone. A node that cannot preserve the
+            // data answers with a timeout instead of an ack.
             Inner::Pushed(client, id, None) | Inner::Identified(client, id, _)
                 if mesh.withholds_acks() =>
             {

@@ -39,7 +39,8 @@ impl Core {
         removed
     }
 
-    /// Until then, a rule that seems removed may only be on its way.
+    /// Whether the rules of all members and of the hub have arrived. Until then, a rule that seems
+    /// removed may only be late.
     fn knows_all_rules(&self) -> bool {
         self.base.patterns.kept.has_joined() && !self.edges.awaits_hub_rules()
     }
@@ -60,13 +61,13 @@ impl Core {
         self.finish_rules(has_changed);
     }
 
-    /// This node's disk has rules of members.
+    /// Adds the rules of other members that this node's disk has stored.
     pub(super) fn restore_rules(&mut self, stored: &[u8]) {
         let has_changed = self.base.rules.restore(stored, self.base.context.now);
         self.finish_rules(has_changed);
     }
 
-    /// Members may have come or gone, or time has passed.
+    /// Updates the merged rules after members have come or gone, or time has passed.
     pub(super) fn review_rules(&mut self) {
         let (mesh, sessions) = (&self.base.context.mesh, &self.base.context.sessions);
         let is_present = |it| mesh.is_live(it) || sessions.has_member(it);
@@ -87,8 +88,9 @@ impl Core {
         Some(Carried::Core(Message::Rules(members, notes)))
     }
 
-    /// What this node's gossip record must carry: its rules while one of these members has no link
-    /// and may lack them. At an edge, a rule alone would not bring the values to the hub.
+    /// The rules for this node's gossip record. They are empty unless one of `members` has no link
+    /// and may lack them. An edge gossips no rules, because a rule alone would not bring values to
+    /// the hub.
     pub fn gossiped_rules(&self, members: impl Iterator<Item = Instance>) -> Vec<u8> {
         let (mesh, sessions) = (&self.base.context.mesh, &self.base.context.sessions);
         let is_rules = |it: &Carried| matches!(it, Carried::Core(Message::Rules(..)));

@@ -11,7 +11,7 @@ const RELAY_FIELD: u16 = 1;
 /// The way to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Route {
-    /// To its link address.
+    /// Straight to the peer's link address.
     Direct,
     /// Through this member, which copies the bytes.
     Through(Instance),
@@ -52,12 +52,12 @@ pub struct Attempt {
 }
 
 impl Attempt {
-    /// The process that it is meant for.
+    /// The process that this attempt dials.
     pub fn peer(self) -> Instance {
         self.peer
     }
 
-    /// Its way there.
+    /// Whether this attempt goes straight to the peer, or through a relay.
     pub fn route(self) -> Route {
         self.route
     }
@@ -78,7 +78,7 @@ pub enum Failure {
     Other,
 }
 
-/// What the driver is to do. It limits the time of each step, and reports its outcome.
+/// An order to the driver, which limits the time of each step and reports the outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Connect, and wait for the peer's first bytes.

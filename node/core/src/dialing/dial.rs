@@ -11,7 +11,8 @@ use super::timers::{FIRST_REDIAL_PAUSE, LINK_OVERDUE_AFTER, MAX_REDIAL_PAUSE, US
 use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 
-/// After this many failed handshakes, with and without a key, the route is suspected instead.
+/// After this many failed handshakes on the direct route, with and without a key, relays are
+/// preferred.
 const MOST_FAILED_HANDSHAKES: u8 = 2;
 
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +32,8 @@ enum Phase {
     Opening(Attempt),
 }
 
+/// The link to one peer, and the attempts to open or replace it.
+///
 /// Invariant: one attempt is opened at a time, and a link is only given up for an opened one.
 #[derive(Debug)]
 pub(super) struct Dial {
@@ -41,11 +44,12 @@ pub(super) struct Dial {
     phase: Phase,
     /// The attempts that have not reached the peer yet.
     racing: Vec<Attempt>,
-    /// The end of the pause after a failure, and the length of the next one.
+    /// When the direct route may be tried again after a failure.
     retry_at: Time,
     pause: Time,
     tries_plain: bool,
-    /// Those on the direct route, since a relay last had its turn or a link was opened.
+    /// The failed handshakes on the direct route, since a relay last had its turn or a link was
+    /// opened.
     failed_handshakes: u8,
     /// The last relay between the two nodes, in either direction.
     preferred: Option<Instance>,
@@ -101,7 +105,8 @@ impl Dial {
         }
     }
 
-    /// The link's route works. Returns whether that makes a search needless.
+    /// An answer has arrived on the link's route. Returns whether a search for a relay is running,
+    /// which is now needless.
     pub(super) fn note_answer(&mut self, now: Time) -> bool {
         let Some(link) = &mut self.link else {
             return false;
@@ -214,8 +219,8 @@ impl Dial {
         }
     }
 
-    /// A route can carry the first bytes and nothing larger. It would win every race, so relays are
-    /// asked during its pause.
+    /// A faulty route can carry the first bytes but no handshake. Such a route would win every
+    /// race, so after repeated failures relays are asked while it pauses.
     fn note_failed_handshake(&mut self, route: Route, failure: Failure, now: Time) {
         (self.phase, self.tries_plain) = (Phase::Resting, !self.tries_plain);
         self.back_off(now);
@@ -232,7 +237,8 @@ impl Dial {
         self.link.is_none() && self.failed_handshakes >= MOST_FAILED_HANDSHAKES
     }
 
-    /// Gossip learns of a failure at once, because it asks other members before it judges.
+    /// Reports a failure of the direct route to gossip at once. That is safe, because gossip asks
+    /// other members before it declares the peer dead.
     fn report(&mut self, route: Route, failure: Failure, outputs: &mut Outputs) {
         self.refusal.note_failure(route, failure);
         let address = || self.target.address.clone();
@@ -245,7 +251,7 @@ impl Dial {
         }
     }
 
-    /// Does what is due.
+    /// Starts or continues the search for a route, and opens the winning attempt.
     pub(super) fn advance(&mut self, relays: Relays<'_>, outputs: &mut Outputs, now: Time) {
         invariant("no attempt races while another is opened", || {
             !matches!(self.phase, Phase::Opening(_)) || self.racing.is_empty()
@@ -290,8 +296,9 @@ impl Dial {
         }
     }
 
-    /// One round is enough if gossip doubts the peer, too. Otherwise all members must have failed.
-    /// Before the first link, theirs may just not be up yet.
+    /// Whether no member can relay to the peer. One failed round is enough if gossip suspects the
+    /// peer, too. Otherwise all members must have failed, and the peer must have had a link before:
+    /// the links to a new peer may just not be up yet.
     fn has_no_relay(&self, usable: &[Instance]) -> bool {
         let Phase::Searching(search) = &self.phase else {
             return false;

@@ -3,6 +3,8 @@
 use super::timers::{MAX_PROBATION, MIN_PROBATION, PROBATION_RESET_AFTER};
 use crate::mesh::Time;
 
+/// The time for which the direct route must answer before a relayed link returns to it.
+///
 /// Invariant: a probation passes only after its whole length without a failure.
 #[derive(Debug, Default)]
 pub(super) struct Probation {
@@ -26,7 +28,7 @@ impl Probation {
         self.ended_at = Some(now);
     }
 
-    /// The direct route has answered. Returns whether the link should take it.
+    /// The direct route has answered. Returns whether the link should return to that route.
     pub(super) fn note_answer(&mut self, now: Time) -> bool {
         now >= *self.answers_since.get_or_insert(now) + self.length
     }

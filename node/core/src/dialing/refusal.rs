@@ -2,17 +2,18 @@
 
 use super::attempts::{Failure, Route};
 
-/// What is known since the last link was opened.
+/// The evidence that a peer's process has ended, collected since the last link was opened.
 ///
 /// Invariant: only a refusal on the direct route ever counts.
 #[derive(Debug, Default)]
 pub(super) struct Refusal {
     had_link: bool,
-    /// The direct route has failed while the process ran, so it proves nothing by itself.
+    /// The last link was relayed. So the direct route has failed while the peer ran, and a refusal
+    /// alone proves nothing.
     was_relayed: bool,
-    /// The last link was closed. That to a paused process falls silent instead.
+    /// The last link was closed or reset. A link to a paused process would fall silent instead.
     has_broken: bool,
-    /// A relay has said that it has no link, either.
+    /// A relay has said that it has no link to the peer either.
     has_witness: bool,
     is_unreported: bool,
 }
@@ -46,7 +47,8 @@ impl Refusal {
         }
     }
 
-    /// Whether there is a new refusal that counts, unless a relay gets through.
+    /// Whether an unreported refusal shows that the peer has ended, provided that no relay reaches
+    /// the peer.
     pub(super) fn counts(&self) -> bool {
         self.is_unreported && (!self.was_relayed || self.has_broken && self.has_witness)
     }

@@ -12,18 +12,21 @@ const ROUND: usize = 3;
 /// any member that could be its relay.
 const ROUNDS_IF_DEAD: u32 = 2;
 
-/// The members to choose from.
+/// The members that could relay a link.
 #[derive(Clone, Copy)]
 pub(super) struct Relays<'a> {
-    /// Lists those that can be asked.
+    /// Lists the members to which this node has a working direct link.
     pub(super) usable: &'a dyn Fn() -> Vec<Instance>,
-    /// One that has worked before. Every round asks it.
+    /// A relay that has worked before, and is therefore asked in every round.
     pub(super) proven: Option<Instance>,
     /// Where to begin in the list, so that different pairs use different relays.
     pub(super) offset: usize,
 }
 
-/// Invariant: the members are asked in turn, so a single one that gets through is found.
+/// The rounds in which members are asked to relay a link.
+///
+/// Invariant: the members are asked in turn, so a relay is found even if only one member reaches
+/// the peer.
 #[derive(Debug)]
 pub(super) struct Search {
     next_at: Time,
@@ -50,7 +53,8 @@ impl Search {
         self.asked >= usable.len()
     }
 
-    /// The link has ended, so earlier answers are outdated. The turn continues where it was.
+    /// Restarts the count of rounds, because the link has ended and earlier answers are outdated.
+    /// The next round continues with the next members.
     pub(super) fn renew(&mut self, now: Time) {
         self.rounds = 0;
         self.hurry(now);
@@ -62,7 +66,7 @@ impl Search {
         }
     }
 
-    /// Something has changed that may let a relay through.
+    /// Brings the next round forward, because a relay may get through now.
     pub(super) fn hurry(&mut self, now: Time) {
         (self.next_at, self.pause) = (self.next_at.min(now + FIRST_RELAY_PAUSE), FIRST_RELAY_PAUSE);
     }
@@ -85,7 +89,8 @@ impl Search {
             return Vec::new();
         }
         let usable = (relays.usable)();
-        // Somebody reaches a peer that nobody suspects, so rounds grow until all were asked.
+        // If gossip does not suspect the peer, some member reaches it. So rounds grow until all
+        // members were asked.
         let size = match peer == State::Alive && self.asked < usable.len() {
             true => ROUND.max(self.asked),
             false => ROUND,

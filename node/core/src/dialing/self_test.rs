@@ -11,6 +11,8 @@ use crate::mesh::{Instance, Time, mix};
 /// How many members a round asks first. One success is enough.
 const FIRST: usize = 3;
 
+/// This node's attempts to connect to itself through other members.
+///
 /// Invariant: the test fails only without any direct link, or when the attempts through all members
 /// have failed. So a slow route passes it.
 #[derive(Debug)]
@@ -50,7 +52,7 @@ impl SelfTest {
         self.since.filter(|_| self.has_failed)
     }
 
-    /// A link is missing, and this node has direct ones to these members.
+    /// Continues the test while a link is missing. `relays` are the members with a direct link.
     pub(super) fn run(&mut self, mut relays: Vec<Instance>, outputs: &mut Outputs, now: Time) {
         self.since.get_or_insert(now);
         self.has_failed |= relays.is_empty();
@@ -76,7 +78,7 @@ impl SelfTest {
         }
     }
 
-    /// No link is missing.
+    /// Ends the test, and forgets its result.
     pub(super) fn stop(&mut self, outputs: &mut Outputs) {
         outputs.close(self.racing.drain(..));
         self.asked.clear();

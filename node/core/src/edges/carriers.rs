@@ -1,4 +1,4 @@
-//! Fences the topics of a session once its edge has opened the next one.
+//! Drops the late messages of a session for topics once its edge has opened the next session.
 //!
 //! The messages of the former session can still wait on a line, in a paused node or on a link. They
 //! would follow newer ones, or return to their edge. So both ends announce the internal client of
@@ -12,10 +12,11 @@ use super::timers::{CARRIER_LIFETIME, CARRIER_RENEW_EVERY};
 use crate::mesh::{ClientId, Instance, Time, mix};
 use crate::wire::edges::{Carrier, Epoch, Notice};
 
-/// Further sessions are not fenced.
+/// A node remembers at most this many carriers. Late messages of further sessions are not dropped.
 const MAX_CARRIERS: usize = 200_000;
 
-/// The carriers at all members, each with the time at which it is forgotten.
+/// The carriers at all members, each with its expiry. A *carrier* is the internal client of a
+/// session for topics. Once it is *fenced*, all receivers drop its messages.
 ///
 /// Invariant: a carrier is fenced if one with the same rule and edge has a higher number. Equal
 /// numbers coexist, so that both sides of a split edge stay online.
@@ -26,14 +27,16 @@ pub(super) struct Carriers {
 }
 
 impl Carriers {
-    /// The epoch of an edge's next session.
+    /// The epoch of an edge's next session for topics: the edge's id, and a number above all known
+    /// ones.
     pub(super) fn next_epoch(&self, context: &Context<'_>) -> Epoch {
         let last = self
             .all
             .keys()
             .map(|it| it.epoch)
             .max_by_key(|it| it.number);
-        // The hub may remember an earlier series of this node.
+        // A new edge id includes the time, because the hub may remember epochs under an earlier id
+        // of this node.
         let new = || mix(context.base.mesh().me().0) ^ context.now.as_nanos() as u64;
         Epoch {
             edge: last.map_or_else(new, |it| it.edge),
@@ -41,7 +44,8 @@ impl Carriers {
         }
     }
 
-    /// A session of this node begins. Returns the clients of this node that are fenced now.
+    /// Tells all members about the carrier of a new session. Returns this node's older carriers,
+    /// whose sessions must end.
     pub(super) fn announce(
         &mut self,
         context: &mut Context<'_>,
@@ -60,7 +64,8 @@ impl Carriers {
         self.merge(context, carriers)
     }
 
-    /// Returns the clients of this node that are fenced now.
+    /// Adds announced carriers, and fences the older carriers of the same edges. Returns the newly
+    /// fenced clients of this node.
     pub(super) fn merge(&mut self, context: &mut Context<'_>, new: Vec<Carrier>) -> Vec<ClientId> {
         let mut own = Vec::new();
         for carrier in new {
@@ -92,7 +97,7 @@ impl Carriers {
             if node == context.base.mesh().me() {
                 own.push(client);
             } else {
-                // That session must end, even if its node has missed the announcement.
+                // The fenced session must end, even if its node has missed the announcement.
                 let notice = Notice::Carriers(vec![newest.clone()]);
                 context.common.members.send(context.base, node, notice);
             }

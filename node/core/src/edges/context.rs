@@ -1,5 +1,5 @@
-//! What all parts of hubs and edges work with: the base, their internal clients at it, the
-//! connections, and the other members.
+//! The state that all parts of hubs and edges work with: the base, the internal clients, the
+//! uplinks and the other members.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -26,7 +26,9 @@ use crate::wire::edges::{Failure, Notice, Packet, encode_into, encoded_bytes};
 /// A node of an edge, and the number of its session.
 pub(super) type SessionId = (u64, u64);
 
-/// Invariant: exactly the open internal clients have an owner.
+/// The state that a node needs both as a hub and as an edge.
+///
+/// Invariant: `owners` lists exactly the open internal clients.
 #[derive(Debug)]
 pub(super) struct Common {
     pub(super) settings: EdgeSettings,
@@ -42,7 +44,7 @@ pub(super) struct Common {
     /// The bytes that were buffered since a hub has last checked its budget.
     pub(super) grown: usize,
     pub(super) is_leaving: bool,
-    /// Silent workers get no more tasks either.
+    /// The drain has reached the step in which even workers that do not ack get no more tasks.
     pub(super) is_retiring: bool,
 }
 
@@ -122,7 +124,8 @@ impl Context<'_> {
         }
     }
 
-    /// The time since the other side has read [`Self::hub_time`]. A step of that clock is no time.
+    /// The time since the other side took this `reading` of [`Self::hub_time`]. A step of the hub's
+    /// clock does not count as elapsed time.
     pub(super) fn since(&self, reading: Option<u64>) -> Time {
         let both = self.hub_time().zip(reading);
         let passed = Time::from_nanos(both.map_or(0, |(now, then)| now.saturating_sub(then)));
@@ -208,7 +211,8 @@ impl Context<'_> {
         );
     }
 
-    /// It sends these frames, and then those of a body.
+    /// Sends one message as an internal client: the frames in `head`, then the encoded frames in
+    /// `body`.
     pub(super) fn command(&mut self, client: ClientId, head: &[&[u8]], body: &[u8]) {
         let mut message = Vec::with_capacity(body.len() + 128);
         for (index, frame) in head.iter().enumerate() {
@@ -250,7 +254,8 @@ pub(super) fn fits(body: &[u8], limits: FrameLimits) -> bool {
     for_each_message(body, 0..body.len(), limits, |_| count += 1).is_ok() && count <= 1
 }
 
-/// The id in the answer to a command, and the frames after it or the error.
+/// Parses the answer to a command into the command's id, and either the remaining frames or the
+/// error.
 pub(super) fn answer_in(message: &Parts<'_>) -> (Bytes, Result<Bytes, Failure>) {
     let frame = |index| message.get(index).unwrap_or_default();
     let text = |index| String::from_utf8_lossy(&frame(index)).into_owned();

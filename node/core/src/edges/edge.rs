@@ -65,12 +65,14 @@ use crate::output::Grouped;
 use crate::settings::Right;
 use crate::wire::edges::{Backlog, Fact, Notice, Packet, Terms};
 
-/// An edge asks for at most so many prefixes, of topics and of values.
+/// An edge asks for at most this many prefixes, of topics and of values.
 const MAX_PREFIXES: usize = 4096;
 
 const MEMBERS_DIFFER: &str = "a member of this mesh has no uplink, or another local: give all \
     nodes of an edge the same settings, and keep them out of the hub's mesh (see `zmesh members`)";
 
+/// One node of an edge.
+///
 /// Invariant: the sessions use the uplink of the holder that the `facts` name.
 #[derive(Debug, Default)]
 pub(crate) struct Edge {
@@ -79,7 +81,8 @@ pub(crate) struct Edge {
     facts: Facts,
     uplink: Uplink,
     moving: Moving,
-    /// A new connection is not used until the members agree.
+    /// A new connection to the hub, which stays unused until all nodes of the edge have the same
+    /// settings.
     unused: Option<ClientId>,
     clock: HubClock,
     sessions: Sessions,
@@ -87,7 +90,7 @@ pub(crate) struct Edge {
     keeper: Keeper,
     flushes: Flushes,
     requests: Requests,
-    /// They finish their open requests at nodes that leave.
+    /// The sessions that finish their open requests at draining nodes of the hub.
     former_requests: Vec<Requests>,
     outboxes: Outboxes,
     messages: Messages,
@@ -95,7 +98,7 @@ pub(crate) struct Edge {
     waits: Waits,
     /// The subscriptions that are not ready until the hub knows them, or until this time.
     withheld: BTreeMap<(ClientId, Bytes), Time>,
-    /// The prefixes that operators read, and until when their values are kept.
+    /// The prefixes that operators read, and until when their values are fetched from the hub.
     fetched: BTreeMap<Bytes, Time>,
     lingering: Lingering,
     review: Review,
@@ -163,7 +166,8 @@ impl Edge {
         }
         let is_session = matches!(packet, Packet::Session(..));
         self.is_founder |= matches!(packet, Packet::Welcome(_)) && self.is_blank(context.base);
-        // Sessions follow the report, so their answers confirm it.
+        // Sessions open after the custody report, so a session's packet proves that the hub has the
+        // report.
         self.is_founder &= !is_session;
         let uplink = self.moving.find(client).unwrap_or(&mut self.uplink);
         if let Some((number, step)) = uplink.handle(context, client, packet, &mut self.clock)? {
@@ -192,7 +196,8 @@ impl Edge {
         }
     }
 
-    /// Chooses the holder. The way through the `renewed` node may have lost something.
+    /// Routes this node's sessions through the node that holds the uplink. If that is the `renewed`
+    /// node, data may have been lost on the way, so the sessions are resumed.
     fn follow_holder(&mut self, context: &mut Context<'_>, renewed: Option<Instance>) {
         let holder = self.facts.holder(context.base.mesh());
         let node = holder.map(|it| it.0);
@@ -326,7 +331,7 @@ impl Edge {
         self.wake();
     }
 
-    /// Returns whether anything was due.
+    /// Lets all sessions send and receive. Returns whether any work was due.
     pub(super) fn advance(&mut self, context: &mut Context<'_>) -> bool {
         self.report_custody(context);
         if self.review.is_due(context.now) {
@@ -358,7 +363,8 @@ impl Edge {
         true
     }
 
-    /// Shares what this node's programs want and offer, and asks the hub for that of all nodes.
+    /// Tells the other nodes about this node's subscriptions and services, and asks the hub for the
+    /// topics that any node wants.
     fn review_now(&mut self, context: &mut Context<'_>) {
         let (local, mut count) = (self.rules.local(), 0);
         let own = context
@@ -399,8 +405,9 @@ impl Edge {
     }
 }
 
-/// What the edge asks for to get these topics. Old and new prefixes overlap during a change, so it
-/// uses less than half of the hub's limit.
+/// The prefixes that the edge subscribes to at the hub to get the `wanted` topics, within its
+/// rights. They use less than half of the hub's limit, because old and new prefixes overlap during
+/// a change.
 fn permitted(wanted: &Prefixes, terms: &Terms) -> Rc<Prefixes> {
     let allowed = terms.allowed(Right::Subscribe);
     let limited = wanted

@@ -43,7 +43,8 @@ use crate::wire::edges::{Kind, Notice, Packet, Step};
 /// The sessions of one edge: five for a node, and one for each worker and each open get.
 const MAX_SESSIONS: usize = 4096;
 
-/// The internal clients of all edges. Beyond half of them, each edge gets only a few.
+/// The most internal clients for all edges together. When half are in use, each edge gets only
+/// [`FEW_CLIENTS`].
 const MAX_CLIENTS: usize = 200_000;
 const FEW_CLIENTS: usize = 32;
 
@@ -53,6 +54,8 @@ const MAX_NAME_BYTES: usize = 160;
 const OWN_MEMBER: &str = "this node is a member of its own hub: remove its uplink, or remove its \
                           seeds and give it another cluster";
 
+/// One node of a hub, with the uplinks and sessions of its edges.
+///
 /// Invariant: a connection lists exactly the sessions that are attached to it, and they have its
 /// rule.
 #[derive(Debug, Default)]
@@ -142,7 +145,7 @@ impl Hub {
         match input {
             Input::Unsubscribe(..) | Input::ClientClosed(_) => self.note_change(),
             Input::Leaving => self.tell_leaving(context),
-            // The edge returns with its new rights.
+            // Close the uplink, so that the edge reconnects with its new rights.
             Input::ClientAllowed(client, _) if self.connections.contains_key(client) => {
                 for id in self.connections[client].sessions.clone() {
                     self.end(context, id);
@@ -225,7 +228,7 @@ impl Hub {
                     self.end(context, id);
                 }
             }
-            // Its messages would circle for ever.
+            // The edge's node is a member of this hub, so its messages would circle for ever.
             (Packet::Session(node, ..), Some(_)) if context.base.mesh().is_live(Instance(node)) => {
                 context.write(client, &Packet::Refused(OWN_MEMBER.into()));
             }
@@ -242,8 +245,9 @@ impl Hub {
         Ok(())
     }
 
-    /// The edges of these carriers have moved on. Their former connections may be dead without a
-    /// sign, so the workers there get nothing until an edge resumes them.
+    /// Ends the sessions of these internal clients, whose edges have opened newer sessions for
+    /// topics. The old connections may be dead without a sign, so their workers get nothing until
+    /// an edge resumes their sessions.
     fn end_fenced(&mut self, context: &mut Context<'_>, carriers: Vec<ClientId>) {
         for carrier in carriers {
             let Some(id) = context.common.owner_of(carrier) else {
@@ -275,7 +279,8 @@ impl Hub {
             self.connections.get_mut(&client).ok_or(Broken)?,
             owner.session,
         );
-        // The members resend what this node has missed, and the edge may have got that elsewhere.
+        // After a pause, the members resend the messages that this node has missed. The edge may
+        // already have got them through another node.
         let is_behind = context.base.mesh().was_paused();
         let epoch = match kind {
             Kind::Topics(_) if is_behind || context.now < connection.next_topics => {
@@ -309,7 +314,8 @@ impl Hub {
         Ok(())
     }
 
-    /// Fails if the connection does not get this session.
+    /// Handles a step of a session. Fails if the session is unknown, exceeds a limit, or belongs to
+    /// another client rule.
     fn take_step(
         &mut self,
         context: &mut Context<'_>,
@@ -372,7 +378,8 @@ impl Hub {
         }
     }
 
-    /// Takes an output about an internal client. Operators see those about its edge's connection.
+    /// Takes an output about an internal client. Denials and slowness are returned as outputs about
+    /// the edge's connection, which operators know.
     pub(super) fn handle_output(
         &mut self,
         context: &mut Context<'_>,
@@ -465,7 +472,8 @@ impl Hub {
 
     fn follow_rules(&mut self, context: &mut Context<'_>) {
         let rules = (!self.connections.is_empty()).then(|| HubRules::of(context.base));
-        // Terms also make an edge measure the clock, by which its deadlines count.
+        // After a step of the hub's clock, new terms make each edge measure the clock again. The
+        // deadlines of requests depend on that.
         let since = context.common.steady.since();
         let has_stepped =
             since <= context.now && std::mem::replace(&mut self.steady_since, since) != since;
@@ -479,7 +487,7 @@ impl Hub {
     }
 }
 
-/// Whether an edge with so many internal clients gets another one.
+/// Whether an edge with this many internal clients gets another one.
 fn has_room(context: &Context<'_>, clients: usize) -> bool {
     context.common.internal_clients()
         < if clients < FEW_CLIENTS {

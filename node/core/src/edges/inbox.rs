@@ -15,9 +15,12 @@ const HEADER_BYTES: usize = 4;
 /// The memory of a frame, without its bytes.
 const FRAME_BYTES: usize = 64;
 
-/// About as much as one read of a client's connection.
+/// A long run of messages is taken in parts of this size, which is about one read of a client's
+/// connection.
 const READ_BYTES: usize = 512 << 10;
 
+/// The received frames of a session that are not taken yet.
+///
 /// Invariant: each frame has a buffer of its own, so its messages keep no others in memory. An
 /// empty inbox has no memory, because most sessions are idle.
 #[derive(Debug, Default)]
@@ -34,7 +37,8 @@ impl Inbox {
         !self.whole.is_empty() || !self.rest.is_empty()
     }
 
-    /// The bytes that wait for the reader. A partial frame on its own waits for the sender.
+    /// The received bytes that are not acked until the reader takes them. An incomplete frame alone
+    /// does not count, or a frame larger than the window could never arrive.
     pub(super) fn waiting(&self) -> usize {
         match self.has_frame() {
             true => self.rest.len() + self.whole_bytes + self.partial.len(),
@@ -87,7 +91,8 @@ impl Inbox {
         frame.map(Some).map_err(|_| Broken)
     }
 
-    /// The same, but it divides a long run of messages, so that a client's limits apply in between.
+    /// Like [`Self::take`], but divides a long run of messages, so that a client's limits apply in
+    /// between.
     pub(super) fn take_part(&mut self) -> Result<Option<Frame>, Broken> {
         let mut frame = self.take()?;
         if let Some(Frame::Messages(chunk)) = &mut frame

@@ -38,7 +38,8 @@ impl Interest {
         self.is_waiting
     }
 
-    /// Whether a change can be asked for. It is cheap if `wanted` is the same object as before.
+    /// Whether `wanted` differs from the requested prefixes, and no change is unanswered. The check
+    /// is cheap if `wanted` is the same `Rc` as before.
     pub(super) fn is_behind(&mut self, wanted: &Rc<Prefixes>) -> bool {
         if !self.is_waiting && !Rc::ptr_eq(&self.asked, wanted) && self.asked == *wanted {
             self.asked = Rc::clone(wanted);
@@ -46,7 +47,7 @@ impl Interest {
         !self.is_waiting && !Rc::ptr_eq(&self.asked, wanted)
     }
 
-    /// Asks for what has changed.
+    /// Asks the other side for the `wanted` prefixes, if they have changed.
     pub(super) fn update(&mut self, wanted: &Rc<Prefixes>, stream: &mut Stream) {
         if self.is_behind(wanted) {
             self.ask(wanted, stream);
@@ -81,10 +82,11 @@ impl Interest {
 #[derive(Debug)]
 pub(super) struct Subscriber {
     client: ClientId,
-    /// These prefixes stay until the new ones are ready, which may replace them.
+    /// The prefixes to unsubscribe from once the new subscriptions are ready, so that a replacement
+    /// leaves no gap.
     removed: Option<Vec<Bytes>>,
     unplaced: Vec<Frame>,
-    /// Answers, each after so many messages.
+    /// The answers to send, each with the number of messages that must be taken before it.
     placed: VecDeque<(u64, Frame)>,
     taken: u64,
 }
@@ -93,7 +95,7 @@ impl Subscriber {
     pub(super) fn open(context: &mut Context<'_>, owner: &Owner) -> Self {
         let client = context.open(ClientKind::Publisher, owner);
         for topic in [&b"$zmesh.ready"[..], b"$zmesh.dropped"] {
-            // Without room for these, its other subscriptions fail, too.
+            // An error can be ignored: at the limit, the client's later subscriptions fail, too.
             let _ = context
                 .base
                 .patterns
@@ -137,7 +139,7 @@ impl Subscriber {
         self.unplaced.push(frame);
     }
 
-    /// The next answer or gap, or about so many bytes of messages.
+    /// The next frame for the other side: an answer, a gap, or messages of about `bytes` in all.
     pub(super) fn take(&mut self, context: &mut Context<'_>, bytes: usize) -> Option<Frame> {
         self.place_answers(context);
         let (mut parts, mut length) = (Vec::new(), 0);

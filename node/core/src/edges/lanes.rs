@@ -10,7 +10,8 @@ use super::Broken;
 use crate::invariants::invariant;
 use crate::wire::edges::{Frame, MAX_ITEMS, encode, encode_into, encoded_bytes};
 
-/// The bytes in all lanes, beside their longest frame. This also limits the receiver's parts.
+/// The most bytes in all lanes, not counting the longest frame. This also limits the receiver's
+/// memory for incomplete frames.
 const MAX_BYTES: usize = 16 << 20;
 
 /// The memory of an incomplete frame, without its bytes.
@@ -70,7 +71,7 @@ impl Lanes {
         lane.frames.push_back(encoded.into());
     }
 
-    /// Appends turns of about this length to a stream, until that has as much.
+    /// Lets the lanes append about `turn` bytes each, until `stream` has at least `turn` bytes.
     pub(super) fn fill(&mut self, stream: &mut BytesMut, turn: usize) {
         while stream.len() < turn
             && let Some(name) = self.turns.pop_front()
@@ -134,7 +135,7 @@ pub(super) fn append(stream: &mut BytesMut, frame: &Frame) {
 /// that are announced.
 #[derive(Debug, Default)]
 pub(super) struct Parts {
-    /// Each with the length that it will have.
+    /// The bytes so far of each lane's incomplete frame, and the frame's full length.
     frames: BTreeMap<u64, (Vec<u8>, usize)>,
     memory: usize,
 }

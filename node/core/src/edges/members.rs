@@ -11,15 +11,17 @@ use crate::names::Prefixes;
 use crate::output::Output;
 use crate::wire::edges::Notice;
 
-/// Beyond so many notices, a link gets only those that nobody repeats. They have limits of their
-/// own.
+/// When this many notices wait for a member, further periodic notices are dropped. Notices that
+/// nobody would repeat are still queued, and have limits of their own.
 const MAX_WAITING: usize = 1024;
 
-/// The carriers in one notice.
+/// Announcements of carriers are joined into one notice up to this number.
 const MAX_CARRIERS: usize = 256;
 
+/// The notices about edges that wait for the link to each member.
+///
 /// Invariant: at most one fact of each kind waits for a member. Like published messages, notices
-/// reach it as long as its session lasts, also if it is reported dead meanwhile.
+/// reach it as long as its session lasts, even if it is reported dead meanwhile.
 #[derive(Debug, Default)]
 pub(super) struct Members(BTreeMap<Instance, VecDeque<Notice>>);
 

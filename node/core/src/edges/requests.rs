@@ -35,7 +35,7 @@ pub(super) struct Request {
 #[derive(Debug)]
 pub(super) struct Asked<T> {
     open: BTreeMap<Bytes, Open<T>>,
-    /// By service, each with the time of its arrival.
+    /// The unsent requests by service, each with the time of its arrival.
     waiting: BTreeMap<Bytes, VecDeque<(Request, Time)>>,
     waiting_bytes: usize,
     /// When the last frame or ping of the other side has arrived.
@@ -46,7 +46,7 @@ pub(super) struct Asked<T> {
 struct Open<T> {
     asker: T,
     until: Option<Time>,
-    /// Its end in the stream, once it is sent.
+    /// The stream offset behind the request, once the request is sent.
     end: Option<u64>,
 }
 
@@ -74,14 +74,15 @@ impl<T> Asked<T> {
         self.waiting.contains_key(service)
     }
 
-    /// The number of those that are not sent, and the age of the oldest.
+    /// The number of unsent requests, and the age of the oldest.
     pub(super) fn waiting(&self, now: Time) -> (u64, Option<Time>) {
         let count: usize = self.waiting.values().map(VecDeque::len).sum();
         let oldest = self.waiting.values().map(|it| it[0].1).min();
         (count as u64, oldest.map(|it| now.saturating_sub(it)))
     }
 
-    /// Ignores a request that is open, because the question for a worker is repeated under one id.
+    /// Queues a request for the uplink, unless its id is already open. The question whether a
+    /// service has a worker is repeated under one id.
     pub(super) fn add(&mut self, request: Request, asker: T, until: Option<Time>, now: Time) {
         if !self.open.contains_key(&request.id) {
             let end = None;
@@ -93,7 +94,8 @@ impl<T> Asked<T> {
         }
     }
 
-    /// Sends what a stream has room for. Returns the requests that have expired instead.
+    /// Sends as many waiting requests as the stream has room for. Removes and returns the expired
+    /// requests.
     pub(super) fn send(
         &mut self,
         context: &Context<'_>,
@@ -140,7 +142,8 @@ impl<T> Asked<T> {
         self.heard_at = now;
     }
 
-    /// Takes the other side's next frame. A request comes apart from its deadline.
+    /// Notes that the other side was heard, and splits a timed request into a plain request and its
+    /// deadline. Other frames pass unchanged.
     pub(super) fn receive(&mut self, frame: Frame, now: Time) -> (Frame, Option<Deadline>) {
         self.heard_at = now;
         match frame {
@@ -151,7 +154,7 @@ impl<T> Asked<T> {
         }
     }
 
-    /// A request that was sent has its reply.
+    /// Closes a sent request whose reply has arrived, and returns who gets the reply.
     pub(super) fn answer(&mut self, id: &[u8]) -> Option<T> {
         self.open.get(id)?.end?;
         self.open.remove(id).map(|it| it.asker)
@@ -180,19 +183,20 @@ impl<T> Asked<T> {
         }
     }
 
-    /// Removes all requests.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = T> + use<T> {
         std::mem::take(self).open.into_values().map(|it| it.asker)
     }
 
-    /// Whether a session would resend an expired request to a peer that cannot tell.
+    /// Whether a session would resend an expired request to a peer with uplink version 1, which
+    /// knows no deadlines.
     pub(super) fn would_resend_expired(&self, stream: &Stream, now: Time) -> bool {
         let is_stale =
             |it: &Open<T>| it.end > Some(stream.acked()) && it.until.is_some_and(|at| at <= now);
         !stream.speaks(2) && self.open.values().any(is_stale)
     }
 
-    /// Whether such a peer may resend some, and no request of this side needs the session.
+    /// Whether a peer with uplink version 1 has been silent for so long that it may resend expired
+    /// requests, while no request of this side still needs the session.
     pub(super) fn may_get_expired(&self, stream: &Stream, now: Time) -> bool {
         let is_alive = |it: &Open<T>| it.end.is_some() && it.until.is_none_or(|at| now < at);
         !stream.speaks(2)
@@ -216,7 +220,7 @@ impl Request {
         Frame::TimedRequest(id, service, deadline, body)
     }
 
-    /// Makes a request of the other side at this one, unless it has expired.
+    /// Passes a request from across the uplink to the services of this mesh, unless it has expired.
     pub(super) fn submit(
         self,
         context: &mut Context<'_>,
@@ -228,7 +232,7 @@ impl Request {
         let (usual, most) = context.base.services().deadlines(&service);
         let left = deadline
             .map(|it| Time::from_millis(it.left_ms.into()).saturating_sub(context.since(it.sent)));
-        // Version 1 tells no deadline, but this node knows for how long it has not read.
+        // Uplink version 1 carries no deadline, but this node knows for how long it was paused.
         let pause = context.base.mesh().pause().filter(|_| !stream.speaks(2));
         let is_outdated = pause.is_some_and(|it| {
             it.length >= usual && context.now < it.resumed_at + V1_REQUESTS_REFUSED_FOR

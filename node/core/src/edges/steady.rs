@@ -4,6 +4,8 @@ use super::timers::{CLOCK_JITTER_NANOS, ERA_GRID_NANOS};
 use crate::base::Base;
 use crate::mesh::Time;
 
+/// Tracks since when the clock of a hub's node has run without a step.
+///
 /// Invariant: the values that the node has restored have stamps from before `since`.
 #[derive(Debug, Default)]
 pub(super) struct Steady {

@@ -15,7 +15,8 @@ use crate::wire::edges::{Frame, Step, UPLINK_PROTOCOL, encoded_bytes};
 /// Sessions take turns in pieces of at most this size, so that a large message delays no other.
 pub(super) const PIECE_BYTES: usize = 32 << 10;
 
-/// A small window has smaller pieces. Otherwise, the time to transmit one would look like queueing.
+/// A window is divided into at least this many pieces. Otherwise, the time to transmit one piece
+/// would look like queueing.
 const MIN_PIECES: usize = 8;
 
 /// The most unacked bytes: enough for 200 Mbit/s over 150 ms.
@@ -24,9 +25,11 @@ const MAX_WINDOW: usize = 4 << 20;
 /// A line whose full window moves this many bytes a second is too fast to gain from compression.
 const FAST_RATE: f64 = 20e6;
 
-/// Shorter pieces hardly shrink.
+/// Shorter pieces are not compressed, because they would hardly shrink.
 const MIN_PACKED_BYTES: usize = 200;
 
+/// The reliable byte stream of one session, in both directions.
+///
 /// Invariant: each byte stays until it is acked, and a whole frame is only acked when it is taken.
 /// So the window and the limit of the lanes bound the memory at both ends.
 #[derive(Debug, Default)]
@@ -35,11 +38,11 @@ pub(super) struct Stream {
     unsent: BytesMut,
     /// Each piece with its offset, and when it was sent.
     unacked: VecDeque<(u64, Bytes, Time)>,
-    /// How many of them were sent since the last break.
+    /// How many of the unacked pieces were sent since the last break.
     in_flight: usize,
     sent: u64,
     acked: u64,
-    /// The window without its first piece.
+    /// How many bytes may be unacked, in addition to [`PIECE_BYTES`].
     window: usize,
     fastest: Option<Time>,
     delay: Time,
@@ -48,7 +51,7 @@ pub(super) struct Stream {
     received: u64,
     reported: u64,
     must_report: bool,
-    /// The version that both ends speak, if that is not the first.
+    /// The uplink version that both ends speak. `None` means version 1.
     version: Option<u16>,
     is_moving: bool,
 }
@@ -74,7 +77,7 @@ impl Stream {
         self.is_moving
     }
 
-    /// Sends that frame once, after all others. Call it until the stream is moving.
+    /// Sends [`Frame::Move`] once, after all other frames. Call it until the stream is moving.
     pub(super) fn send_move(&mut self) {
         if self.has_empty_lanes() && !std::mem::replace(&mut self.is_moving, true) {
             self.send(&Frame::Move);
@@ -95,7 +98,7 @@ impl Stream {
         }
     }
 
-    /// Sends a frame whose order does not matter. Those of a similar length share a lane, because
+    /// Sends a frame whose order does not matter. Frames of a similar length share a lane, because
     /// all of them would be late if they took turns.
     pub(super) fn send_by_length(&mut self, frame: &Frame) {
         let class = encoded_bytes(frame).max(PIECE_BYTES).ilog2() / 2;
@@ -124,17 +127,17 @@ impl Stream {
     pub(super) fn has_room(&self) -> bool {
         match self.has_empty_lanes() {
             true => self.backlog() < PIECE_BYTES + self.window,
-            // They keep the window full.
+            // Waiting lanes keep the window full, so only their own limit counts.
             false => self.lanes.has_room_for(0),
         }
     }
 
-    /// Whether a lane has less than a window, and all lanes have room for so many more bytes.
+    /// Whether a lane has less than a window, and all lanes have room for this many more bytes.
     pub(super) fn has_room_in(&self, lane: &[u8], bytes: usize) -> bool {
         self.lanes.bytes_in(lane) < PIECE_BYTES + self.window && self.lanes.has_room_for(bytes)
     }
 
-    /// Whether a frame of [`Self::send`] would overtake none.
+    /// Whether no frame waits in a lane, so that [`Self::send`] would overtake nothing.
     pub(super) fn has_empty_lanes(&self) -> bool {
         self.lanes.bytes() == 0
     }
@@ -143,12 +146,13 @@ impl Stream {
         PIECE_BYTES.min((PIECE_BYTES + self.window) / MIN_PIECES)
     }
 
-    /// The line has changed, and may have lost data and acks.
+    /// Resends all unacked data and the last ack, because the connection has changed.
     pub(super) fn rewind(&mut self) {
         (self.in_flight, self.fastest, self.must_report) = (0, None, true);
     }
 
-    /// The next step to send. Without a setting, it `compresses` on a slow line.
+    /// The next ack or piece of data to send. If `compresses` is `None`, only a slow line gets
+    /// compressed data.
     pub(super) fn poll(&mut self, compresses: Option<bool>, now: Time) -> Option<Step> {
         let taken = self
             .reported
@@ -192,7 +196,7 @@ impl Stream {
     pub(super) fn handle(&mut self, step: Step, now: Time) -> Result<(), Broken> {
         match step {
             Step::Ack(offset) if offset <= self.sent => self.take_ack(offset, now),
-            // It is a resend, or follows a loss and will be resent.
+            // The piece is a duplicate, or follows a lost piece and will be resent.
             Step::Data { offset, .. } if offset != self.received => {}
             Step::Data {
                 unpacked, bytes, ..

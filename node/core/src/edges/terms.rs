@@ -29,7 +29,8 @@ impl Terms {
     }
 }
 
-/// The names that a right includes.
+/// The prefixes of the names for which a client rule grants a right. Without a rule, these are all
+/// names.
 pub(super) fn allowed(rule: Option<&ClientRule>, right: Right) -> Prefixes {
     Prefixes::of(
         rule.and_then(|it| it.prefixes(right))
@@ -78,7 +79,7 @@ impl HubRules {
         &self.keeping
     }
 
-    /// How many messages of a topic are kept.
+    /// The `keep` of the hub's longest rule that matches a topic, or 0.
     pub(super) fn keep_of(&self, topic: &[u8]) -> usize {
         let matching = self
             .all
@@ -98,7 +99,8 @@ impl HubRules {
         self.keep_of(prefix) > 0 && within.all(|it| it.keep > 0)
     }
 
-    /// The rules of an edge. Its own apply to `local` topics, and where the hub has none.
+    /// Combines the hub's rules with an edge's `own` rules, which apply to `local` topics and where
+    /// the hub has no rule.
     pub(super) fn with(&self, own: &[TopicRule], local: &Prefixes) -> Vec<TopicRule> {
         let count = |rule: &HubRule| self.all.iter().filter(|it| *it == rule).count();
         let mut seen = BTreeSet::new();

@@ -25,7 +25,7 @@ use crate::wire::edges::Frame;
 pub(super) struct Filter<'a> {
     pub(super) rules: &'a HubRules,
     pub(super) local: &'a Prefixes,
-    /// The hub's limits apply to what an edge sends.
+    /// The limits of the messages that this side receives. Only a hub restricts them.
     pub(super) incoming: FrameLimits,
     pub(super) outgoing: FrameLimits,
 }
@@ -35,7 +35,8 @@ impl Filter<'_> {
         self.rules.keeping().is_empty() && self.local.is_empty()
     }
 
-    /// Tells whether a topic crosses. Neighbouring messages often have the same one.
+    /// Returns a test of whether a topic crosses the uplink. The test caches its last result,
+    /// because consecutive messages often share a topic.
     fn matcher<'a>(self) -> impl FnMut(&'a [u8]) -> bool {
         let (passes_all, mut last) = (self.passes_all(), (None, true));
         move |topic| {
@@ -57,7 +58,7 @@ impl Filter<'_> {
         }
         let (mut passes, mut has_dropped) = (self.matcher(), false);
         let (mut selected, mut start) = (Vec::new(), 0);
-        // A subscriber's queue has only whole messages.
+        // Parsing cannot fail, because a subscriber's queue has only whole messages.
         let _ = for_each_message(&chunk, 0..chunk.len(), WIDEST, |span| {
             let (range, crosses) = (span.range(), passes(span.topic(&chunk)));
             let fits = range.len() <= limits.message_bytes && span.frames as usize <= limits.frames;
@@ -74,6 +75,8 @@ impl Filter<'_> {
     }
 }
 
+/// One end of a session for topics.
+///
 /// Invariant: one internal client publishes and subscribes, so no message goes back. The
 /// subscribers of this side learn of a gap when the first messages can arrive, because no node
 /// knows what was lost before.
@@ -82,13 +85,13 @@ pub(super) struct Topics {
     subscriber: Subscriber,
     interest: Interest,
     is_new: bool,
-    /// The gaps for this side's subscribers, and for the other side.
+    /// The losses to report to this side's subscribers.
     incoming: Gaps,
     outgoing: Gaps,
     moving: Moving,
 }
 
-/// Joins the gaps that follow each other within the [`GAP_REPORT_PAUSE`].
+/// Joins the gaps that follow each other within [`GAP_REPORT_PAUSE`] into one report.
 #[derive(Debug, Default)]
 struct Gaps {
     is_pending: bool,
@@ -96,7 +99,7 @@ struct Gaps {
 }
 
 impl Gaps {
-    /// Returns whether one is to be reported now.
+    /// Returns whether a gap is to be reported now.
     fn take(&mut self, now: Time) -> bool {
         let is_due = self.is_pending && self.not_before <= now;
         if is_due {
@@ -159,7 +162,8 @@ impl Topics {
                     }
                     context.send(client, &chunk, &all);
                 }
-                // The next node asks again.
+                // During a move, the draining node's subscriptions are ignored. The hub's next node
+                // sends its own.
                 Frame::Subscribe { .. } if self.moving.is_paused => {}
                 Frame::Subscribe { added, mut removed } => {
                     self.moving
@@ -181,7 +185,8 @@ impl Topics {
         Ok(self.send(context, stream, filter) || has_changed)
     }
 
-    /// Returns whether it has confirmed subscriptions.
+    /// Sends waiting messages, gaps and answers. Returns whether it has confirmed subscriptions of
+    /// the other side.
     fn send(&mut self, context: &mut Context<'_>, stream: &mut Stream, filter: Filter<'_>) -> bool {
         let mut has_confirmed = false;
         while stream.has_room()

@@ -8,7 +8,7 @@ use super::timers::{WAIT_REPORT_PAUSE, WAIT_REPORTED_AFTER};
 use crate::mesh::Time;
 use crate::wire::edges::waits::Wait;
 
-/// Ages are exact to this fraction. So a week of waiting takes a few hundred marks.
+/// Ages are exact to one part in this many. So a week of waiting needs only a few hundred samples.
 const PRECISION: u32 = 32;
 
 /// Joins the waits that differ only in count and age. The oldest comes first.
@@ -32,7 +32,8 @@ pub(super) fn notable(waits: impl IntoIterator<Item = Wait>) -> Vec<Wait> {
     all
 }
 
-/// The waits of one moment. Their ages go on, so a wait that only gets longer needs no report.
+/// The waits at one moment. A reader adds the time since then to their ages, so a wait that only
+/// gets longer needs no new report.
 #[derive(Debug, Default)]
 pub(super) struct Report {
     waits: Vec<Wait>,
@@ -58,7 +59,7 @@ impl Report {
         })
     }
 
-    /// Returns the waits if the reader of the last report should get them.
+    /// Replaces the report if the waits have changed notably, and then returns the waits to send.
     pub(super) fn update(&mut self, waits: Vec<Wait>, now: Time) -> Option<Vec<Wait>> {
         let waits = notable(waits);
         let is_known = |new: &Wait| {
@@ -76,8 +77,8 @@ impl Report {
     }
 }
 
-/// Follows what passes through a queue and then through a stream. It takes samples, so that
-/// messages need no stamps.
+/// Measures how long data waits in a queue and then in a stream. It takes samples, so that messages
+/// need no stamps.
 #[derive(Debug, Default)]
 pub(super) struct Lag {
     queue: Marks,
@@ -96,9 +97,9 @@ impl Lag {
     }
 }
 
-/// Since when the positions before each end have been waiting.
+/// Samples of a queue: an end position, and since when the items before that position have waited.
 ///
-/// Invariant: the ends rise.
+/// Invariant: the positions rise.
 #[derive(Debug, Default)]
 struct Marks(VecDeque<(u64, Time)>);
 
@@ -107,7 +108,8 @@ impl Marks {
         self.0.front().map(|it| it.1)
     }
 
-    /// These positions wait now, and the new ones among them have done so `since` then.
+    /// Records which positions are `waiting` now. The positions that are new have waited from
+    /// `since` on.
     fn note(&mut self, waiting: Range<u64>, since: Time, now: Time) {
         if waiting.is_empty() {
             return *self = Self::default();

@@ -14,14 +14,14 @@ use crate::mesh::{Instance, Time};
 use crate::queues::LastTasks;
 use crate::services::Pause;
 
-/// What only the driver knows about the clients of a draining node.
+/// The facts about a draining node's clients that only the driver knows.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Connections {
     /// A client lacks messages that waited for it when the drain began.
     pub are_behind: bool,
     /// A publisher or pusher is not being read.
     pub has_throttled_senders: bool,
-    /// One that was stopped by [`Act::StopSenders`] is still connected.
+    /// A sender that was stopped by [`Act::StopSenders`] is still connected.
     pub has_stopped_senders: bool,
     /// Connections through tunnels are open.
     pub has_tunnels: bool,
@@ -33,12 +33,14 @@ pub struct Connections {
     pub are_flushed: bool,
 }
 
-/// Invariant: it waits only for work and drains that began before the wait did. Otherwise, busy
-/// clients or overlapping drains could prolong it for ever.
+/// The state of a draining node.
+///
+/// Invariant: a drain waits only for work and drains that began before the wait did. Otherwise,
+/// busy clients or overlapping drains could prolong it for ever.
 #[derive(Debug)]
 pub(super) struct Drain {
     steps: Steps,
-    /// It waits for the requests that were made until then.
+    /// The drain waits for the requests that were made until this time.
     requests_until: Time,
     pause: Option<Pause>,
     senders: Senders,
@@ -46,12 +48,14 @@ pub(super) struct Drain {
     has_announced: bool,
 }
 
-/// What a drain knows about the publishers and pushers.
+/// The state of the publishers and pushers during a drain.
 #[derive(Debug, Default)]
 struct Senders {
-    /// When their messages were last marked, unless those have been judged.
+    /// When the senders' messages were marked, to check later whether they are stuck. `None` after
+    /// that check.
     marked_at: Option<Time>,
-    /// Some were being disconnected at the last check, so more of their messages can have come.
+    /// Some senders were being disconnected at the last check, so more of their messages can have
+    /// come.
     were_closing: bool,
     are_all_closing: bool,
     are_pushers_stopped: bool,
@@ -59,7 +63,8 @@ struct Senders {
 }
 
 impl Senders {
-    /// Stops those whose messages a long wait would only pile up.
+    /// Decides whether to disconnect senders early, because their messages would be lost or pile up
+    /// during a long wait.
     fn review(&mut self, core: &mut Core, is_waiting: bool, now: Time) -> Option<Act> {
         if core.would_lose_tasks() && !std::mem::replace(&mut self.are_pushers_stopped, true) {
             return Some(Act::StopPushers);
@@ -74,7 +79,8 @@ impl Senders {
         (!core.has_forwarded_marked()).then_some(Act::StopSenders)
     }
 
-    /// Marks the last messages of those that have gone.
+    /// Once the stopped senders have disconnected, marks their last messages, so that the drain
+    /// waits for them.
     fn follow(&mut self, core: &mut Core, connections: Connections, now: Time) {
         let is_any_left = self.are_all_closing && connections.has_publishers;
         let are_closing = connections.has_stopped_senders || is_any_left;

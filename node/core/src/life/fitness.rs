@@ -15,13 +15,14 @@ use super::timers::{
 use crate::core::Core;
 use crate::mesh::{Instance, Mesh, Standing, Time};
 
-/// The announcement of a node that hears no gossip. Only links bring it to other such nodes.
+/// A node that hears no gossip announces this name over its links, which also reach the other deaf
+/// nodes.
 pub(super) const DEAF: &str = "deaf";
 
 /// A node counts at most this many returns, which limits its wait after flapping.
 const MOST_RETURNS: u8 = 4;
 
-/// What [`Dialing`](crate::dialing::Dialing) has found out about this node's connections.
+/// The evidence from [`Dialing`](crate::dialing::Dialing) about this node's connections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reach {
     /// The processes whose gossip arrives although their links are broken. They may count as dead.
@@ -30,24 +31,28 @@ pub struct Reach {
     pub failing_since: Option<Time>,
 }
 
-/// Invariant: each failure counts as one return at most.
+/// A node's record of its own failures, from which it judges whether to own data.
+///
+/// Invariant: each failure adds at most 1 to `returns`.
 #[derive(Debug, Default)]
 pub(super) struct Fitness {
     is_weightless: bool,
     pub(super) reach: Reach,
-    /// Since when some member is alive, and so has had the time to dial.
+    /// Since when another member has been alive, and so could have dialed this node.
     in_company_since: Option<Time>,
     /// Since when two members accept links. With only one, either end could be at fault.
     has_targets_since: Option<Time>,
     /// When this node was first and last seen absent, until that absence is counted.
     absence: Option<(Time, Time)>,
-    /// It has withdrawn because of its links or its disk.
+    /// This node's links or its disk were failing at the last check.
     has_failed: bool,
-    /// It has done so at any time of the absence. Its new record then needs no refutation.
+    /// This node's links or disk have failed during the current absence. The absence then counts
+    /// even if no member has suspected the node.
     had_failed: bool,
     returns: u8,
     working_since: Time,
-    /// Whether the wait for its last return is still running. An absence then restarts it.
+    /// Whether this node still waits to own data again after flapping. Another absence restarts the
+    /// wait.
     is_waiting: bool,
 }
 
@@ -59,7 +64,8 @@ impl Fitness {
         }
     }
 
-    /// Continues the count of the last process with this name.
+    /// Takes over the number of returns from this node's previous process, so that a crash loop
+    /// counts as flapping.
     pub(super) fn inherit(&mut self, returns: u8, now: Time) {
         (self.returns, self.working_since) = (returns.min(MOST_RETURNS), now);
         self.is_waiting = true;
@@ -76,7 +82,8 @@ impl Fitness {
         let mut fitter = fitter.map(|(node, _)| node);
         let yields = match reason {
             _ if members.is_deaf() => has_hearing_peer(core),
-            // A single node would ack without a replica, and nodes without disks what no disk has.
+            // Yield only to two nodes or more, one of them with a disk. Otherwise, acked data would
+            // have no replica, or be on no disk.
             Some(Standby::DiskFailing) if !self.is_weightless => {
                 let disks = Vec::from_iter(fitter.map(|it| mesh.has_disk(it)));
                 disks.len() >= 2 && disks.contains(&true)
@@ -96,7 +103,8 @@ impl Fitness {
         let company = self.in_company_since.unwrap_or(now);
         let linkable = members.linkable(&self.reach.unlinked);
         let is_any_heard = members.is_any_alive() || !self.reach.unlinked.is_empty();
-        // A member that is unreachable itself begins no failure here.
+        // A missing link to a member that reports itself unreachable does not count against this
+        // node.
         let has_company = linkable > 0 || self.has_failed && is_any_heard;
         self.in_company_since = has_company.then_some(company);
         let targets = self.has_targets_since.unwrap_or(now);
@@ -130,7 +138,8 @@ impl Fitness {
         }
     }
 
-    /// A return ends a failure, or an absence during which another member has suspected this node.
+    /// Counts how often this node has returned: from a failure, or from an absence during which a
+    /// member has suspected it.
     fn count_returns(&mut self, mesh: &Mesh, has_failed: bool, now: Time) {
         self.has_failed = has_failed;
         self.had_failed |= has_failed;
@@ -151,8 +160,8 @@ impl Fitness {
         }
     }
 
-    /// Whether it has flapped, and two steadier members can be owner and replica meanwhile. If the
-    /// whole network flaps, no member is steadier.
+    /// Whether this node has flapped, and two steadier members can be owner and replica meanwhile.
+    /// If the whole network flaps, no member is steadier.
     fn must_wait(&mut self, members: &Members, now: Time) -> bool {
         let repeats = self.returns.saturating_sub(1);
         let is_steadier = |role: &Role| role.reason.is_none() && role.returns < repeats;

@@ -6,7 +6,7 @@ use zmesh_gossip::{Member, Role, Standby, State};
 
 use crate::mesh::{Instance, Topology};
 
-/// The records of one topology.
+/// The gossip records of the live members in one topology.
 #[derive(Debug)]
 pub(super) struct Members {
     own_role: Role,
@@ -39,7 +39,7 @@ impl Members {
         self.others.iter().map(|(instance, _)| *instance)
     }
 
-    /// Whether gossip has no doubt about some other member.
+    /// Whether any other member is alive and not suspected.
     pub(super) fn is_any_alive(&self) -> bool {
         self.others.iter().any(|(_, it)| it.state == State::Alive)
     }

@@ -11,7 +11,7 @@ use crate::mesh::Time;
 pub struct Facts {
     /// Others may still consider this node as an owner of partitions.
     pub is_in_view: bool,
-    /// Other nodes have its tasks and values, and its edges.
+    /// Other nodes have taken over this node's tasks, values and edges.
     pub has_moved: bool,
     /// The jobs that were running when the drain began have ended.
     pub has_finished_jobs: bool,
@@ -21,9 +21,9 @@ pub struct Facts {
     pub has_forwarded: bool,
     /// A sender is not being read, so more of its messages wait in its socket.
     pub has_throttled_senders: bool,
-    /// The nodes that were stopping when this one had handed its messages over have done so, too.
+    /// The other draining nodes that this node waits for have handed their messages over.
     pub others_have_handed_on: bool,
-    /// A request was open when this step began, or is at a worker that is known to be slow.
+    /// A request is still open that was made before this step began, or is at a slow worker.
     pub has_long_requests: bool,
     /// Connections through tunnels are open.
     pub has_tunnels: bool,
@@ -33,7 +33,7 @@ pub struct Facts {
     pub has_busy_workers: bool,
     /// Clients that can publish or push are still connected.
     pub has_publishers: bool,
-    /// Nothing is undone or unacked.
+    /// The core has no unfinished work and no unacked messages.
     pub is_drained: bool,
     /// Every linked node knows that this one has no subscriptions, and has sent its last messages.
     pub is_interest_known: bool,
@@ -104,14 +104,15 @@ enum Step {
 
 /// The progress of a drain.
 ///
-/// Invariant: only facts let it withdraw and leave. The time limits end earlier waits.
+/// Invariant: no time limit lets a node withdraw or leave before it is drained. Time limits end
+/// only the other waits.
 #[derive(Clone, Copy, Debug)]
 pub struct Steps {
     step: Step,
     since: Time,
-    /// When it gives up on what it can stop without.
+    /// When the drain stops waiting for jobs, slow readers and other draining nodes.
     patience_ends: Time,
-    /// When it disconnects its clients, although it must go on waiting.
+    /// When the drain disconnects the clients, even if data has yet to move.
     service_ends: Time,
 }
 
@@ -196,7 +197,7 @@ impl Steps {
         }
     }
 
-    /// Whether its copies have moved, and it waits for its own jobs and readers.
+    /// Whether the node's copies have moved, and the drain waits for its own jobs and readers.
     pub(super) fn awaits_clients(&self) -> bool {
         matches!(self.step, Step::Jobs | Step::Readers)
     }
@@ -245,7 +246,8 @@ mod tests {
         sent_away: true,
     };
 
-    /// The second of a drain of 30 s in which each of these happens, if one fact never changes.
+    /// Checks in which second of a 30 s drain each action happens, if `change` leaves one condition
+    /// unmet for ever.
     fn check<const N: usize>(change: fn(&mut Facts), expected: [(Act, Option<u64>); N]) {
         let mut steps = Steps::begin(Time::ZERO).within(Time::from_secs(30));
         let (mut facts, mut acts) = (ALL_DONE, Vec::new());

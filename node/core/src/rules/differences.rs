@@ -17,7 +17,7 @@ use crate::wire::rules::{Queue, Settings, Topic};
 /// file.
 const MOST_LISTED: usize = 32;
 
-/// How many nodes with one value a text names.
+/// The description of a difference names at most this many nodes for each value.
 const MOST_NODES: usize = 5;
 
 /// A member whose settings are compared.
@@ -25,7 +25,7 @@ struct Compared<'a> {
     name: &'a str,
     settings: &'a Settings,
     min_copies: Option<u8>,
-    /// For how long its rules still count, if it is absent.
+    /// For how long the member's rules still count, if the member is absent.
     left: Option<Time>,
 }
 
@@ -41,7 +41,7 @@ enum Subject<'a> {
 }
 
 impl MeshRules {
-    /// Notes the setting of a process, which can be this one.
+    /// Notes the `min-copies` of a peer or of this node.
     pub(crate) fn handle_min_copies(&mut self, node: Instance, copies: u8) {
         self.changes += u64::from(self.min_copies.insert(node, copies) != Some(copies));
     }
@@ -225,7 +225,7 @@ fn order(rule: Option<&Topic>) -> Value {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Difference {
-    /// Its name in the configuration file, such as `keep` or `kept-size`.
+    /// The setting's name in the configuration file, such as `keep` or `kept-size`.
     pub setting: String,
     /// The prefix of the topics, for a setting of `[[topic]]`.
     pub prefix: Option<String>,
@@ -236,7 +236,7 @@ pub struct Difference {
     /// The value that all nodes apply, for a setting of `[[topic]]`. Otherwise, each node applies
     /// its own.
     pub applies: Option<String>,
-    /// When that value ends, if only absent members have it.
+    /// The time until the applied value expires, if only absent members have that value.
     pub ends_in_seconds: Option<u64>,
     /// A sentence for people, without a full stop.
     pub text: String,
@@ -248,8 +248,8 @@ pub struct Difference {
 pub struct SettingValue {
     /// The value as in the configuration file; `none` if it is not set.
     pub value: String,
-    /// The names of the members that have it, sorted.
+    /// The names of the members that have this value, sorted.
     pub nodes: Vec<String>,
-    /// Whether these members are dead or have left.
+    /// Whether all members with this value are dead or have left.
     pub absent: bool,
 }

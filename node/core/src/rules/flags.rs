@@ -1,20 +1,21 @@
-//! The keys of topic rules that travel beside them, as a list of positions.
+//! The settings `when-full` and `notify-expiry` of topic rules. They travel beside the rules, as a
+//! list of the positions of the rules that have them.
 
 use std::collections::BTreeSet;
 
 use crate::settings::{MAX_RULES, TopicRule};
 use crate::wire::rules::{Positions, Topic};
 
-/// Added to the position of a rule with `notify-expiry`. Nodes that do not know this key find no
-/// rule there.
+/// A member sends its flags as the positions of the rules that have them. This offset marks a
+/// position as `notify-expiry`. Older nodes find no rule at such a position, and ignore it.
 const NOTIFYING: u32 = 1 << 16;
 
-/// The prefixes of one member's rules that have these keys.
+/// The prefixes of one member's rules that have `when-full = refuse` or `notify-expiry`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Flags {
-    /// `when-full = refuse`.
+    /// The prefixes of the rules with `when-full = refuse`.
     pub(super) protected: BTreeSet<String>,
-    /// `notify-expiry`.
+    /// The prefixes of the rules with `notify-expiry`.
     notifying: BTreeSet<String>,
 }
 

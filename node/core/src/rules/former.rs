@@ -12,24 +12,28 @@ use crate::mesh::Time;
 use crate::settings::TopicRule;
 use crate::wire::rules::{FormerRules, Topic, make_valid};
 
-/// After more removals within an hour, the earliest one ends.
+/// The most removals of `keep` rules that a node remembers. Beyond that, the earliest removal
+/// becomes final.
 const MOST_LISTS: usize = 16;
 
-/// The lists that do not fit into these bytes are not sent to other nodes.
+/// The most bytes of former rules that a node sends or stores. Older lists are left out.
 const MESSAGE_BYTES: usize = 64 << 10;
 
-/// Invariant: after [`Former::apply`], each list keeps some topic that the current rules do not.
+/// The topic rules that applied before a `keep` rule was removed.
+///
+/// Invariant: after [`Former::apply`], each list has `keep` for some topic for which the current
+/// rules do not.
 #[derive(Debug, Default)]
 pub(super) struct Former {
     /// Earlier merges of all topic rules, each with the time until which it counts.
     lists: BTreeMap<Vec<Topic>, Time>,
-    /// The prefixes that only these keep, and until when.
+    /// The prefixes that have `keep` only in former rules, and until when those rules count.
     removed: BTreeMap<String, Time>,
     warn_at: Time,
 }
 
 impl Former {
-    /// These rules have applied until a while ago.
+    /// Remembers rules that stopped applying `rules.age_ms` ago.
     pub(super) fn note(&mut self, mut rules: FormerRules, now: Time) {
         make_valid(&mut rules.topics);
         let until =
@@ -61,7 +65,7 @@ impl Former {
         all
     }
 
-    /// The current rules, and the removed ones where these keep nothing.
+    /// The current rules, plus the removed `keep` rules for the prefixes that have no `keep` now.
     pub(super) fn apply(&mut self, current: &[TopicRule], now: Time) -> Vec<TopicRule> {
         let topics = Vec::from_iter(current.iter().map(Topic::of));
         self.lists
@@ -116,7 +120,7 @@ fn keeps(rule: Option<&Topic>) -> bool {
     rule.is_some_and(|it| it.keep > 0)
 }
 
-/// Whether a list keeps a topic that the current one does not.
+/// Whether `list` has `keep` for a topic for which `current` does not.
 fn keeps_more(list: &[Topic], current: &[Topic]) -> bool {
     let mut keeps_more = false;
     for_each_prefix(&[list, current], |_, rules| {

@@ -13,11 +13,11 @@ use super::{Flags, Known, MeshRules, RELAYING};
 use crate::mesh::{Instance, Topology};
 use crate::wire::rules::{MemberRules, Positions, Settings, Topic, Version};
 
-/// The revision and the rules. The record says whose they are.
+/// The rules in a member's gossip record: their revision, the topic rules and their flags.
 type Field = (u64, Vec<Topic>, Positions);
 
 impl MeshRules {
-    /// Whether this node has a rule that is worth gossiping.
+    /// Whether this node has a `keep` rule. No other rule is worth gossiping.
     pub(crate) fn keeps(&self) -> bool {
         self.own.settings.topics.iter().any(|it| it.keep > 0)
     }
@@ -43,7 +43,8 @@ impl MeshRules {
         })
     }
 
-    /// The rules that follow from a view. Their members count as present until the next one.
+    /// Reads the rules in the members' gossip records. Members with such rules count as present
+    /// until the next topology.
     pub(crate) fn read_gossiped(&mut self, topology: &Topology) -> Vec<(MemberRules, Positions)> {
         let all = Vec::from_iter(topology.peers.iter().filter_map(|it| self.read(&it.record)));
         self.gossiping = all.iter().map(|it| it.0.version.instance).collect();

@@ -43,7 +43,8 @@ pub(super) fn for_each_prefix<'a>(
     }
 }
 
-/// The rule that does all that any of these does.
+/// Merges rules into the strongest: the highest `keep`, the longest `keep-for`, and one order if
+/// any rule has it.
 pub(super) fn strongest(prefix: &str, rules: &[Option<&Topic>]) -> TopicRule {
     let rules = rules.iter().flatten();
     let keeping = rules.clone().filter(|it| it.keep > 0);

@@ -8,20 +8,22 @@ use super::{Known, MeshRules};
 use crate::mesh::{Instance, Time};
 use crate::wire::rules::{FormerRules, MemberRules, Positions, RuleNotes, Topic};
 
-/// They are written with every batch, so further members are left out.
+/// The most bytes of rules on the disk. Further rules are left out, because every batch writes all
+/// of them.
 const MAX_BYTES: usize = 64 << 10;
 
 /// Merged rules are stored like those of a member with this instance, which no process has.
 const MERGED: Instance = Instance(0);
 
-/// The limit counts memory, which exceeds the encoded size.
+/// The encoding of stored and gossiped rules. Its limit counts decoded memory, which exceeds the
+/// encoded size.
 pub(super) fn encoding() -> impl Config {
     standard().with_limit::<{ 64 * MAX_BYTES }>()
 }
 
 impl MeshRules {
-    /// The members that keep values and have other topic rules than this node, and the merged rules
-    /// of the last hour.
+    /// Encodes the rules for the disk: those of members that have `keep` and differ from this node,
+    /// and the merged rules of the last hour.
     pub(crate) fn to_stored(&self, now: Time) -> Vec<u8> {
         let matters = |it: &&Known| it.differs_from(&self.own) || it.flags != self.own_flags;
         let members = self.others.values().filter(matters);
@@ -45,7 +47,8 @@ impl MeshRules {
         all
     }
 
-    /// Adds them as absent members and former rules. Returns whether the result has changed.
+    /// Adds the rules from the disk, as those of absent members and as former rules. Returns
+    /// whether the applied rules have changed.
     pub(crate) fn restore(&mut self, mut stored: &[u8], now: Time) -> bool {
         let (mut members, mut notes) = (Vec::new(), RuleNotes::default());
         while let Ok((member, length)) = bincode::decode_from_slice(stored, encoding()) {

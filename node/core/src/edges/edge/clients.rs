@@ -18,7 +18,8 @@ use crate::wire::edges::{Fact, Kind};
 use crate::wire::queues::TaskId;
 
 impl Edge {
-    /// Returns whether the patterns must not get the input.
+    /// Handles the inputs that concern the hub. Returns `true` if the patterns must not get the
+    /// input.
     pub(in crate::edges) fn intercept(
         &mut self,
         context: &mut Context<'_>,
@@ -34,7 +35,8 @@ impl Edge {
             Input::ClientOpened(client, ClientKind::Puller(queue))
                 if !self.rules.local().covers(queue) =>
             {
-                // To the patterns, it is a client that gets nothing.
+                // The worker's tasks come from the hub, so the local patterns see only a subscriber
+                // without subscriptions.
                 context.enter().open(*client, ClientKind::Subscriber);
                 self.proxies.worker(*client, Kind::Puller(queue.clone()));
             }
@@ -92,7 +94,7 @@ impl Edge {
         let (chunk, mut spans) = (messages.chunk, messages.spans.to_vec());
         spans.retain(|span| match span.topic(chunk) {
             first if is_publish(first) => true,
-            // A join in the same read must see it.
+            // Note the request at once, because a group join in the same read depends on it.
             b"$zmesh.notices" => {
                 context.base.clients.note_notices_at_edge(client);
                 true
@@ -120,7 +122,8 @@ impl Edge {
         true
     }
 
-    /// Returns whether this is a get for the hub.
+    /// Forwards a get to the hub if the edge may lack its values. Returns whether it has taken the
+    /// message.
     fn take_get(
         &mut self,
         context: &mut Context<'_>,
@@ -200,8 +203,9 @@ impl Edge {
             | Command::Failed { id, .. }
             | Command::Retry { id, .. }
             | Command::Reject { id, .. } => {
-                // After a reconnect, only the owner knows a task. The hub cannot check a local
-                // rule.
+                // After a worker reconnects, only a queue's owner knows its task, so an unknown
+                // report may go to both sides. The report of a restricted client without a proxy
+                // stays here, because the hub cannot check the edge's client rules.
                 let is_restricted = base.clients.rights_mut().scope_of(client).is_some();
                 let is_known =
                     base.queues().queue_of(client, id).is_some() || TaskId::parse(id).is_none();
@@ -315,7 +319,8 @@ impl Edge {
         }
     }
 
-    /// Lets those subscriptions become ready whose topics and values come from the hub.
+    /// Makes the waiting subscriptions ready once the hub has confirmed their topics and values, or
+    /// the wait has ended.
     pub(super) fn release_subscriptions(&mut self, context: &mut Context<'_>) {
         if self.withheld.is_empty() && !context.base.router().has_waiting_watchers() {
             return;

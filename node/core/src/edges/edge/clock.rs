@@ -15,30 +15,31 @@ use crate::mesh::{Instance, Time};
 use crate::wire::edges::Notice;
 use crate::wire::edges::clocks::{Era, Nanos, Readings, nanos, stamp_of};
 
-/// Invariant: it changes only if a reading contradicts it, so jitter reorders no writes. Of the
-/// measurements of all nodes, the latest counts.
+/// An edge's estimate of the hub's clock. The latest measurement by any node of the edge counts.
+///
+/// Invariant: the estimate changes only if a reading contradicts it, so jitter reorders no writes.
 #[derive(Debug, Default)]
 pub(super) struct HubClock {
-    /// With the uptime at which its node has measured it.
+    /// The latest measurement of the hub's clock, and the measuring node's uptime at that moment.
     measured: Option<(Era, Nanos)>,
     uptimes: Uptimes,
     last_write: Nanos,
     next_share: Time,
-    /// Counts the changes.
+    /// Rises whenever the estimate may have changed.
     version: u64,
 }
 
-/// What round trips say about the hub's clock at this node's uptime zero.
+/// The bounds that round trips of pings give for the hub's clock at this node's uptime zero.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Probe {
     least: Nanos,
     most: Nanos,
-    /// The trips that count, and the uptime when the last of them ended.
+    /// The number of round trips. Answers that arrive in a burst count once.
     trips: u32,
     counted_at: Nanos,
-    /// The uptime when the last one began.
+    /// This node's uptime when the last ping was sent.
     sent: Nanos,
-    /// See [`Era::since`].
+    /// The hub's time at the last step of its clock.
     since: Nanos,
 }
 
@@ -88,18 +89,19 @@ impl HubClock {
         Some(self.own(context)?.1)
     }
 
-    /// Its reading at this node's uptime zero.
+    /// The hub's time at this node's uptime zero.
     pub(super) fn start(&self, context: &Context<'_>) -> Option<Nanos> {
         Some(self.own(context)?.0.start)
     }
 
-    /// How far it is ahead of the edge's clock.
+    /// How many nanoseconds the hub's clock is ahead of the edge's clock.
     pub(super) fn offset(&self, context: &Context<'_>) -> Option<i64> {
         let start = Saturating(context.base.kept().clock_start().into());
         Some((self.own(context)?.0.start - start).0 as i64)
     }
 
-    /// The current era, for each known process.
+    /// The current era of the hub's clock, relative to the uptime of each known process of the
+    /// edge.
     pub(super) fn eras(&self, context: &Context<'_>) -> Vec<Era> {
         let Some((own, _)) = self.own(context) else {
             return Vec::new();
@@ -112,7 +114,7 @@ impl HubClock {
         others.chain([own]).collect()
     }
 
-    /// The moment of a new write. No two are equal.
+    /// Reads the clocks for a new write. No two writes of this node get the same uptime.
     pub(super) fn next_moment(&mut self, context: &Context<'_>, stored_offset: i64) -> Moment {
         self.last_write = nanos(context.now).max(self.last_write + Saturating(1));
         let (uptime, own) = (self.last_write, self.own(context));
@@ -151,7 +153,8 @@ impl HubClock {
         self.version += 1;
     }
 
-    /// Whether the clock is known after this probe. A single late packet must not date writes.
+    /// Whether a probe is precise enough, or confirms the estimate. A single late packet must not
+    /// determine the stamps of writes.
     pub(super) fn is_settled_by(&self, context: &Context<'_>, probe: &Probe) -> bool {
         let holds = |(era, at): (Era, Nanos)| {
             (probe.least..=probe.most).contains(&era.start) && probe.since <= probe.least + at
@@ -171,7 +174,8 @@ impl HubClock {
         self.set(context, start, since, at);
     }
 
-    /// The hub has read its clock before now. So a write that follows a value beats it.
+    /// Advances the estimate to at least a `reading` that came with the hub's values. So a write
+    /// that follows one of these values gets a later stamp.
     pub(super) fn observe(&mut self, context: &mut Context<'_>, reading: u64) {
         let (reading, now) = (Saturating(reading.into()), nanos(context.now));
         if let Some((era, at)) = self.own(context)
@@ -211,7 +215,8 @@ impl HubClock {
 mod tests {
     use super::*;
 
-    /// The number of answers that date writes, if a ping is sent and read each second.
+    /// How many answers it takes until the hub's clock is known, with one ping a second. `arrival`
+    /// maps the second of a ping to the second of its answer.
     fn answers_needed(arrival: fn(u64) -> u64) -> Option<usize> {
         let mut probe: Option<Probe> = None;
         let found = (0..12).position(|second| {

@@ -9,14 +9,18 @@ use crate::edges::stream::Stream;
 use crate::wire::edges::comparison::{Compare, Digest, Key, MAX_VALUES, Salt, bucket_of, sums};
 use crate::wire::edges::{Frame, MAX_ITEMS};
 
-/// Up to so many values are listed at once. Sums would save less than their round trip costs.
+/// With at most this many values, the edge lists each value's digest at once. Comparing checksums
+/// first would save less than its round trip costs.
 const FEW_VALUES: usize = 32;
 
-/// The values of a bucket. With more, each change costs more, and with fewer, each return.
+/// The average number of values under one checksum. Larger buckets cost more for each changed
+/// value, and smaller buckets more for each reconnect.
 const BUCKET_VALUES: usize = 16;
 
-/// Invariant: it has each value as the hub was told, until the hub has said whether that is
-/// unchanged. An unchanged one then counts as a message of the hub.
+/// The edge's side of a comparison of its values with the hub's.
+///
+/// Invariant: each value stays as it was described to the hub, until the hub has said whether it is
+/// unchanged. An unchanged value is then treated as if the hub had sent it.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
     salt: Salt,
@@ -60,7 +64,8 @@ impl Comparison {
         self.buckets > 0
     }
 
-    /// Returns a value that the hub has left out.
+    /// Takes the hub's next step. Returns the edge's copy of a value that the hub reports as
+    /// unchanged.
     pub(super) fn handle(
         &mut self,
         step: Compare,
@@ -79,7 +84,8 @@ impl Comparison {
         Ok(None)
     }
 
-    /// The hub has answered the subscriptions. Returns the other values that it has left out.
+    /// Ends the comparison. Returns the remaining values, which the hub has not sent because they
+    /// are unchanged.
     pub(super) fn finish(&mut self) -> impl Iterator<Item = Bytes> + use<> {
         std::mem::take(self).values.into_values().map(|it| it.1)
     }

@@ -20,7 +20,8 @@ impl Edge {
             && (is_whole || !base.absences.has_restored_disk())
     }
 
-    /// With a disk, the custody stays open: the edge may restart offline and ack more.
+    /// Tells the hub whether this edge may hold acked data that the hub lacks. With a disk, that is
+    /// always so: the edge may restart offline and ack more.
     pub(super) fn report_custody(&mut self, context: &mut Context<'_>) {
         let base = &*context.base;
         let ends_empty = context.common.is_leaving

@@ -9,9 +9,12 @@ use crate::names::deletes;
 use crate::pubsub::Guarded;
 use crate::wire::edges::guard::Guard;
 
-/// The most bytes under one guard, unless a single message has more.
+/// The most bytes that are published as one conditional write, unless a single message has more.
 const RECORD_BYTES: u32 = 8 << 10;
 
+/// The hub's values that wait to be published at the edge. A guarded message replaces only the
+/// value that its guard expects.
+///
 /// Invariant: the messages of a topic are all plain or all guarded, so they keep their order.
 #[derive(Debug, Default)]
 pub(super) struct Due {

@@ -12,13 +12,16 @@ use crate::mesh::{Instance, Mesh, Time};
 use crate::names::Prefixes;
 use crate::wire::edges::{Backlog, Fact, Notice, Terms};
 
-/// Invariant: a node has at most one fact of each kind. Only a live node holds or offers anything.
+/// The state that each node of the edge has announced, such as its settings and subscriptions.
+///
+/// Invariant: a node has at most one fact of each kind. Only a live node can hold the uplink or
+/// offer services.
 #[derive(Debug, Default)]
 pub(super) struct Facts {
     nodes: BTreeMap<Instance, Vec<Fact>>,
     /// The live nodes at the last tick.
     live: BTreeSet<Instance>,
-    /// Since when they have not agreed.
+    /// Since when the nodes of the edge have had different settings.
     differing_since: Option<Time>,
 }
 
@@ -33,7 +36,8 @@ impl Facts {
         facts.push(fact);
     }
 
-    /// Sets a fact of this node. Returns whether it is new.
+    /// Sets a fact of this node, and sends it to the other nodes if it is new. Returns whether it
+    /// is new.
     pub(super) fn share(&mut self, context: &mut Context<'_>, fact: Fact) -> bool {
         let me = context.base.mesh().me();
         let is_new = self.of(me).all(|it| *it != fact);
@@ -44,7 +48,7 @@ impl Facts {
         is_new
     }
 
-    /// Returns whether the nodes have changed.
+    /// Forgets the nodes that have gone. Returns whether the set of nodes has changed.
     pub(super) fn handle_tick(&mut self, base: &Base) -> bool {
         let known = self.nodes.len();
         self.nodes
@@ -55,15 +59,15 @@ impl Facts {
         std::mem::replace(&mut self.live, live) != self.live || self.nodes.len() < known
     }
 
-    /// Whether all members have an uplink, and the same `local`. The writes at another member would
-    /// miss the outbox, and the hub's values would replace them.
+    /// Whether all members have an uplink, and the same `local`. The writes at a member with other
+    /// settings would miss the outbox, and the hub's values would replace them.
     pub(super) fn agree(&self, mesh: &Mesh) -> bool {
         let local = |node| self.settings_of(node).map(|it| it.1);
         let mut linked = mesh.live().iter().filter(|it| mesh.is_linked(**it));
         linked.all(|it| local(*it) == local(mesh.me()))
     }
 
-    /// Whether they have not agreed for longer than a join explains.
+    /// Whether the nodes' settings have differed for longer than a join explains.
     pub(super) fn differ(&self, now: Time) -> bool {
         self.differing_since
             .is_some_and(|it| it + SETTINGS_MISMATCH_TIMEOUT <= now)
@@ -95,8 +99,8 @@ impl Facts {
         })
     }
 
-    /// This includes the nodes that are reported dead, because they get their messages if they
-    /// return.
+    /// The prefixes that programs subscribe to at any node of the edge. Nodes that are reported
+    /// dead count, because they get their messages if they return.
     pub(super) fn wanted(&self) -> Prefixes {
         self.nodes
             .values()
@@ -107,7 +111,8 @@ impl Facts {
             })
     }
 
-    /// What the hub wants, as any node knows it.
+    /// The prefixes, groups and subscribers for which the hub wants acked messages, if any node
+    /// knows them.
     pub(super) fn any_demand(&self) -> Option<&BTreeSet<Bytes>> {
         self.nodes.values().flatten().find_map(|fact| match fact {
             Fact::Demand(demand) => Some(demand),
@@ -115,7 +120,7 @@ impl Facts {
         })
     }
 
-    /// The topics and the values that come from the hub.
+    /// The prefixes that the hub has confirmed: first for ordinary topics, then for last values.
     pub(super) fn confirmed(&self, mesh: &Mesh) -> (Prefixes, Prefixes) {
         let (mut topics, mut values) = <(Prefixes, Prefixes)>::default();
         for (_, fact) in self.all(mesh) {

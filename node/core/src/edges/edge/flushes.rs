@@ -10,14 +10,16 @@ use crate::mesh::Instance;
 use crate::names::VALUES_OUTBOX;
 use crate::wire::edges::Notice;
 
-/// Each node numbers its gets, and asks the keeper about its last one.
+/// Each node numbers its gets. It asks the keeper, which owns the outbox of values, to answer when
+/// the writes before its latest get have reached the hub.
 ///
-/// Invariant: the keeper has at most one question of a node, so new writes postpone no answer.
+/// Invariant: the keeper has at most one question of each node, so new writes postpone no answer.
 #[derive(Debug, Default)]
 pub(super) struct Flushes {
     flushed: Flushed,
     is_asked: bool,
-    /// At the keeper: the number of each node, and the end of the outbox when it asked.
+    /// At the outbox's owner: the get that each node has asked about, and the end of the outbox at
+    /// that time.
     questions: BTreeMap<Instance, (u64, Option<u64>)>,
 }
 
@@ -25,7 +27,8 @@ pub(super) struct Flushes {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Flushed {
     pub(super) up_to: u64,
-    /// Those up to this number overtake deferred writes, so they must not succeed.
+    /// The gets up to this number overtake writes that the hub has deferred, so they must not
+    /// succeed.
     pub(super) partial_up_to: u64,
 }
 
@@ -42,12 +45,13 @@ impl Flushes {
         }
     }
 
-    /// The keeper may have changed.
+    /// Lets this node ask again, because the outbox of values may have a new owner.
     pub(super) fn handle_tick(&mut self) {
         self.is_asked = false;
     }
 
-    /// Only the keeper has `writes`.
+    /// Asks about this node's gets, and returns which of them may go to the hub. The outbox's owner
+    /// passes its `writes`, and also answers the questions of all nodes.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,

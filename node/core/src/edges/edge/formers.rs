@@ -11,16 +11,20 @@ use crate::command::MAX_CREDIT;
 use crate::wire::edges::Frame;
 use crate::wire::queues::TaskId;
 
-/// A worker can invent reports. Beyond so many, their tasks use credit until the session ends.
+/// The most reports that are remembered during a move, because a worker can invent reports. The
+/// tasks of further reports use credit until the old session ends.
 const MAX_REPORTED: usize = MAX_CREDIT as usize;
 
+/// A worker's sessions at draining nodes of the hub.
+///
 /// Invariant: a report goes to the session that has brought its task, and such a task uses up the
 /// worker's credit at the next node. Each session stays until the hub ends it.
 #[derive(Debug, Default)]
 pub(super) struct Formers {
     /// Each session, and the queue of each of its tasks.
     all: Vec<(Slot, BTreeMap<TaskId, Bytes>)>,
-    /// The tasks that were reported since the current session was asked for its list.
+    /// The tasks that the worker has finished since the draining node was asked to list the
+    /// worker's tasks.
     reported: Option<BTreeSet<TaskId>>,
 }
 
@@ -58,7 +62,8 @@ impl Formers {
         ended.filter(|it| !it.1.is_empty()).count() > 0
     }
 
-    /// The session and the queue of a reported task, if it is one of these.
+    /// The session and the queue of a reported task, if a draining node of the hub has delivered
+    /// the task.
     pub(super) fn find(&mut self, id: &[u8], is_final: bool) -> Option<(Slot, Bytes)> {
         if self.all.is_empty() && self.reported.is_none() {
             return None;
@@ -81,7 +86,8 @@ impl Formers {
         found
     }
 
-    /// A registration with the credit that is left for the next node, if any is.
+    /// Rewrites a worker's registration for the hub's next node: the tasks from draining nodes are
+    /// subtracted from its credit. Returns `None` if no credit is left.
     pub(super) fn limit(
         &self,
         queue: &[u8],

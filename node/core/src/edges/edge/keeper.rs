@@ -21,6 +21,9 @@ use crate::names::{Prefixes, VALUES_OUTBOX, stem};
 use crate::settings::Right;
 use crate::wire::edges::{Fact, Kind, Profile, Terms};
 
+/// The exchange of last values with the hub, and the *profile*: the hub's rules, clock and prefixes
+/// that the edge remembers for outages.
+///
 /// Invariant: only the owner of the outbox has `values`, and stores the profile. Each session has
 /// new `values`, so it begins with a comparison of both sides.
 #[derive(Debug, Default)]
@@ -29,11 +32,11 @@ pub(super) struct Keeper {
     slot: Slot,
     values: Option<EdgeValues>,
     wanted: Rc<Prefixes>,
-    /// What the current session has confirmed.
+    /// The prefixes whose values the hub has sent completely in the current session.
     confirmed: Prefixes,
     /// Whether a newer profile has arrived since `values` was opened. A new session must check it.
     has_new_profile: bool,
-    /// The version of the clock whose eras the profile has.
+    /// The version of the `HubClock` that was last copied into the profile.
     noted_clock: Option<u64>,
 }
 
@@ -64,7 +67,8 @@ impl Keeper {
         profile.map(|it| it.kept.clone()).unwrap_or_default()
     }
 
-    /// Whether the edge has all values with this prefix, or has written it and cannot ask the hub.
+    /// Whether the edge can answer a get itself: it has all values with this prefix, or has written
+    /// the topic and cannot ask the hub.
     pub(super) fn keeps(&self, prefix: &[u8], sessions: &Sessions) -> bool {
         let may_ask = sessions
             .terms()
@@ -79,7 +83,8 @@ impl Keeper {
             .profile
             .iter()
             .flat_map(|it| it.written.iter().cloned());
-        // A prefix that reaches into the value would miss the message that replaces it.
+        // In a message of one frame, a prefix can reach past the topic into the value. It is cut
+        // back, or it would miss the topic's next value.
         let all = Prefixes::from_iter(
             subscribed
                 .iter()
@@ -90,7 +95,8 @@ impl Keeper {
         self.confirmed = self.confirmed.and(&self.wanted);
     }
 
-    /// The newer profile wins, and among equals the keeper's. Returns whether this one is newer.
+    /// Adopts a node's profile if it is newer, or equally new and from the outbox's owner. Returns
+    /// whether it is newer.
     pub(super) fn handle_profile(
         &mut self,
         context: &mut Context<'_>,
@@ -134,7 +140,8 @@ impl Keeper {
         }
     }
 
-    /// Returns whether the profile has changed.
+    /// Retries writes, and restarts an outdated exchange. Returns whether the profile or the
+    /// confirmed prefixes may have changed.
     pub(super) fn handle_tick(
         &mut self,
         context: &mut Context<'_>,
@@ -199,7 +206,8 @@ impl Keeper {
         has_changed
     }
 
-    /// Returns whether the profile has changed.
+    /// Copies the estimate of the hub's clock into the profile. Returns whether the profile has
+    /// changed.
     fn note_clock(&mut self, context: &mut Context<'_>, clock: &HubClock) -> bool {
         let (Some(profile), Some(offset)) = (&mut self.profile, clock.offset(context)) else {
             return false;
@@ -277,7 +285,7 @@ impl Keeper {
         has_changed
     }
 
-    /// Returns whether it was running.
+    /// Ends the exchange of values with the hub. Returns whether the exchange was running.
     fn stop(&mut self, context: &mut Context<'_>, sessions: &mut Sessions) -> bool {
         sessions.close(self.slot);
         self.confirmed = Prefixes::default();

@@ -12,7 +12,10 @@ use crate::edges::timers::VALUES_LINGER_FOR;
 use crate::mesh::Time;
 use crate::names::Prefixes;
 
-/// Invariant: a prefix ends only in this node's run time, so a restart renews all that are kept.
+/// The prefixes whose values the edge still follows, although their last subscriber has gone.
+///
+/// Invariant: only this node's run time counts, so a restart renews the time of all stored
+/// prefixes.
 #[derive(Debug, Default)]
 pub(super) struct Lingering {
     subscribed: Prefixes,
@@ -21,7 +24,8 @@ pub(super) struct Lingering {
 }
 
 impl Lingering {
-    /// Returns the prefixes that linger. The edge has the values of those that are `kept`.
+    /// Returns the prefixes that have lately lost their last subscriber, among those whose values
+    /// the edge has.
     pub(super) fn review(&mut self, subscribed: Prefixes, kept: &Prefixes, now: Time) -> Prefixes {
         if !self.knows_kept && !kept.is_empty() {
             (self.subscribed, self.knows_kept) = (kept.clone(), true);
@@ -37,7 +41,7 @@ impl Lingering {
         self.until.keys().cloned().collect()
     }
 
-    /// Returns whether a prefix has ended.
+    /// Forgets the prefixes that have lingered for long enough. Returns whether there were any.
     pub(super) fn handle_tick(&mut self, now: Time) -> bool {
         let before = self.until.len();
         self.until.retain(|_, until| now < *until);

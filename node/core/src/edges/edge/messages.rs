@@ -26,43 +26,47 @@ use crate::wire::edges::{
 
 const OUTBOX: Bytes = Bytes::from_static(MESSAGES_OUTBOX);
 
-/// The queue that stores the demand. It has the same owner as the outbox.
+/// The queue that stores which messages the hub wants. It has the same owner as the outbox.
 const DEMAND: Bytes = Bytes::from_static(b"$zmesh.uplink demand");
 
 /// In the stored demand, this precedes a prefix of messages that the edge has acked and not stored.
 const UNSTORED: &[u8] = b"$zmesh.unstored ";
 
-/// The outbox is full from this usage on, until it falls below the next. The rest is room for the
-/// messages that are on their way, so that their publishers never wait for the line.
+/// The outbox counts as full from this share of its limit on, until it falls below [`HAS_ROOM`].
+/// The rest is room for the messages in transit, so that their publishers never wait for the line.
 const FULL: f64 = 0.9;
 const HAS_ROOM: f64 = 0.8;
 
+/// The edge's outbox of acked messages, and the session that sends them to the hub.
+///
 /// Invariant: a message stays in the outbox until the hub's subscribers and groups have it. Each
 /// session sends the outbox in order, from its first message on.
 #[derive(Debug, Default)]
 pub(super) struct Messages {
     /// The prefixes that the hub was last known to want, and its groups and subscribers for them.
     demand: Option<BTreeSet<Bytes>>,
-    /// Whether that includes what the disks have, which may reach a new owner late.
+    /// Whether `demand` includes the stored demand, which may reach a new owner of the outbox late.
     is_loaded: bool,
     is_stored: bool,
     next_store: Time,
-    /// See [`UNSTORED`].
+    /// The prefixes of the messages that the edge has acked without storing them.
     unstored: Prefixes,
     /// Whether it is known which messages enter the outbox.
     is_settled: bool,
     is_full: bool,
-    /// The last node of the hub takes nothing from the outbox, so nothing may enter it.
+    /// The hub's node at the last contact has uplink version 1. It takes no stored messages, so
+    /// none may enter the outbox.
     is_hub_old: bool,
     is_online: bool,
     /// The value of `is_online` at the last review.
     was_online: bool,
     slot: Slot,
-    /// The position of the last message that was looked at.
+    /// The position in the outbox after which sending continues.
     after: u64,
-    /// The moves in the outbox at that time.
+    /// How often the outbox had been reordered at the last read. After a change, reading starts
+    /// again.
     moves: u64,
-    /// The cost of each message without an answer, and their sum.
+    /// The bytes of the window that each unanswered message uses.
     sent: BTreeMap<OutboxId, usize>,
     sent_bytes: usize,
 }
@@ -81,7 +85,8 @@ impl Messages {
         self.is_online = sessions.terms().is_some();
     }
 
-    /// Shares the state of the outbox or adopts its owner's, and tells the publishers' side.
+    /// Shares the state of the outbox, or adopts it from the outbox's owner. Then tells the router
+    /// which acked messages to store.
     pub(super) fn review(
         &mut self,
         context: &mut Context<'_>,
@@ -103,7 +108,7 @@ impl Messages {
         }
         self.is_loaded &= is_owner;
         self.is_stored &= is_owner;
-        // Each node tells it, so that a new one has it before it takes clients.
+        // Every node shares the demand, so that a new node has it before it takes clients.
         if let Some(demand) = &self.demand {
             facts.share(context, Fact::Demand(demand.clone()));
         }
@@ -144,7 +149,8 @@ impl Messages {
         self.unstored = prefixes;
     }
 
-    /// A retry can put messages before those that were sent.
+    /// Rereads the outbox from its start, because retried dead letters can enter before the sent
+    /// messages.
     pub(super) fn handle_tick(&mut self) {
         invariant("the window counts exactly the unanswered messages", || {
             self.sent.values().sum::<usize>() == self.sent_bytes
@@ -152,7 +158,8 @@ impl Messages {
         self.after = 0;
     }
 
-    /// Returns whether a review is due.
+    /// Exchanges messages with the hub, if this node owns the outbox. Returns whether the demand or
+    /// the outbox's fullness has changed.
     pub(super) fn advance(&mut self, context: &mut Context<'_>, sessions: &mut Sessions) -> bool {
         let base = &*context.base;
         let owner = base.mesh().owner_of(Partition::of_topic(MESSAGES_OUTBOX));
@@ -163,7 +170,8 @@ impl Messages {
         let is_full = self.lacks_room(base);
         let mut has_changed = std::mem::replace(&mut self.is_full, is_full) != is_full;
         if !self.is_loaded && self.load(context.base) {
-            // The hub must await these receivers, too.
+            // The next session tells the hub about the receivers from the disk, which it must
+            // await, too.
             sessions.close(self.slot);
             has_changed = true;
         }
@@ -232,7 +240,8 @@ impl Messages {
         }
     }
 
-    /// Returns whether the demand has changed.
+    /// Reads the hub's answers, and sends the next messages. Returns whether the hub's demand has
+    /// changed.
     fn exchange(
         &mut self,
         context: &mut Context<'_>,
@@ -327,7 +336,7 @@ pub(super) fn doubt_unstored(context: &mut Context<'_>) {
 fn set_aside(context: &mut Context<'_>, gone: &[(&[u8], &[u8])], demand: &BTreeSet<Bytes>) {
     let staying = Vec::from_iter(demand.iter().filter_map(|it| groups::parts(it)));
     if staying.len() >= MAX_GROUPS {
-        // One may only be missing from the list.
+        // The list is full, so a missing group may still exist.
         return;
     }
     let queues = &mut context.base.patterns.queues;

@@ -4,8 +4,9 @@
 //! A value that the hub lacks may be deleted or lost. Only its owner there can tell, so the edge
 //! *offers* it the values of the topics that it has written.
 //!
-//! Other nodes take writes that this one learns of only later. So the hub's values get a *guard*,
-//! and count as published once they are seen.
+//! This node learns of writes at the edge's other nodes only later. So a value of the hub is
+//! published with a *guard*, which lets it replace only the expected value. It counts as published
+//! once this node has seen it arrive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +23,8 @@ use crate::wire::edges::guard::Guard;
 /// The memory of a topic, without its messages.
 const TOPIC_BYTES: usize = 256;
 
+/// The last value of each topic at the edge and at the hub.
+///
 /// Invariant: a topic whose two values may differ is `unsettled`. `bytes` is the cost of all
 /// topics.
 #[derive(Debug, Default)]
@@ -31,26 +34,30 @@ pub(super) struct Mirror {
     bytes: usize,
     uses_guards: bool,
     due: Due,
-    /// The topics and values to offer.
+    /// The topics and values to send back to the hub, which may have lost them.
     offers: Vec<(Bytes, Bytes)>,
 }
 
 #[derive(Debug, Default)]
 struct Topic {
     here: Option<Bytes>,
-    /// Unset until the hub has sent the topic. Within a confirmed prefix, it then has no value.
+    /// The hub's value, or `None` until the hub has sent the topic. Within a confirmed prefix,
+    /// `None` means that the hub has no value.
     there: Option<Option<Bytes>>,
-    /// When `here` has last changed, after the first read.
+    /// When the edge's value last changed. `None` if it has not changed since the first read.
     changed_at: Option<Time>,
-    /// The value that the hub's next one follows at the edge, unless a program writes first.
+    /// The value that the hub's next value should replace at the edge, unless a program writes
+    /// first.
     expected: Option<Bytes>,
-    /// When a value was last published with a guard.
+    /// When the hub's value was last published conditionally, which fails if a program has written
+    /// first.
     tried_at: Option<Time>,
     is_offered: bool,
 }
 
 impl Topic {
-    /// Whether the outbox has got `here`, if a program has written it.
+    /// Whether the edge's value is so old that a program's write of it must have reached the
+    /// outbox. A write reaches the outbox and this mirror on different ways.
     fn is_quiet(&self, now: Time) -> bool {
         self.changed_at.is_none_or(|at| at + TRANSIT <= now)
     }
@@ -131,7 +138,7 @@ impl Mirror {
     ) {
         let (name, last) = (name_of(&run[0], chunk), &run[run.len() - 1]);
         let topic = self.topics.get(name);
-        // Subscribers of the hub get a deletion for a lost value, too.
+        // The hub also sends a deletion for a value that it has lost, so the edge offers its copy.
         if run.len() == 1
             && deletes(last, chunk)
             && !is_written
@@ -140,17 +147,18 @@ impl Mirror {
             self.offers.push((Bytes::copy_from_slice(name), value));
         }
         let first = match topic.filter(|it| it.there.is_none()) {
-            // The edge's own write is probably the later one. Only a history needs both.
+            // The edge's pending write is probably later than the hub's value. Only `keep` above 1
+            // needs both.
             _ if is_written && keep == 1 => run.len(),
             Some(_) if is_written => run.len(),
-            // These are the kept messages, of which the edge has some.
+            // The hub first sends the topic's history. Skip the part that the edge has.
             Some(topic) => run
                 .iter()
                 .rposition(|it| topic.here.as_deref() == Some(&chunk[it.range()]))
                 .map_or(0, |at| at + 1),
             None => 0,
         };
-        // A history must not lose a message.
+        // A guard can reject a message, so topics with `keep` above 1 get no guard.
         let guard = (self.uses_guards && keep == 1)
             .then(|| topic.map_or(Guard::new([None; 2]), |it| it.guard(now)));
         if let Some(first) = run.get(first) {
@@ -176,7 +184,7 @@ impl Mirror {
         if topic.there.as_ref() != Some(&topic.here) {
             self.unsettled.insert(name.clone());
         } else if topic.here.is_some() {
-            // All share one buffer.
+            // The three equal values share one buffer.
             (topic.there, topic.expected) = (Some(topic.here.clone()), topic.here.clone());
         } else {
             return;
@@ -248,7 +256,8 @@ impl Mirror {
         }
     }
 
-    /// Forgets the older half if it exceeds a limit. The edge has evicted those values by then.
+    /// Forgets the older half of the topics if the mirror exceeds `bytes`. The edge has evicted
+    /// those values by then.
     pub(super) fn limit(&mut self, bytes: usize) {
         if self.bytes > bytes {
             let mut all = Vec::from_iter(std::mem::take(&mut self.topics));

@@ -10,7 +10,8 @@ use crate::mesh::{ClientId, Instance};
 use crate::output::Output;
 use crate::wire::edges::{Backlog, Notice, Packet};
 
-/// A node drains for as long as its jobs take, and the next one may leave meanwhile.
+/// The most connections to draining nodes of the hub. A drain lasts as long as its jobs, and the
+/// next node may begin to drain meanwhile.
 const MAX_FORMERS: usize = 8;
 
 /// The connections beside the current uplink.
@@ -18,7 +19,7 @@ const MAX_FORMERS: usize = 8;
 /// Invariant: the sessions of a former connection have lower numbers than those of any later one.
 #[derive(Debug, Default)]
 pub(super) struct Moving {
-    /// It replaces the current one as soon as the hub has accepted it.
+    /// The connection that replaces the current uplink as soon as the hub has accepted it.
     next: Option<Uplink>,
     formers: Vec<Uplink>,
 }
@@ -38,7 +39,7 @@ impl Moving {
             .any(|it| it.connection() == Some(client))
     }
 
-    /// The connection of a session, if that is a former one.
+    /// The connection to a draining node of the hub that carries this session, if there is one.
     pub(super) fn former_of(&mut self, node: Instance, number: u64) -> Option<&mut Uplink> {
         let mut formers = self.formers.iter_mut();
         formers.find(|it| it.nodes().get(&node) >= Some(&number))

@@ -16,11 +16,13 @@ use crate::names::{MESSAGES_OUTBOX, Prefixes, VALUES_OUTBOX, is_reserved};
 use crate::settings::Right;
 use crate::wire::edges::{Backlog, Frame, Kind, OutboxId, OutboxTask, Terms};
 
-/// The bytes of one queue that the hub may have yet to commit. This is a part of what it takes from
-/// a pusher, so that a full queue does not stop the others.
+/// The most bytes of one queue that are sent but not yet committed by the hub. The hub accepts more
+/// than this from one pusher, so a full queue does not stop the other queues.
 const WINDOW_BYTES: usize = 512 << 10;
 const TASK_BYTES: usize = 128;
 
+/// The session that sends the tasks of this node's queues to the hub.
+///
 /// Invariant: a task stays in its queue until the hub has committed it. Each session sends a
 /// queue's tasks in order, from the first one on.
 #[derive(Debug, Default)]
@@ -29,7 +31,7 @@ pub(super) struct Outboxes {
     /// The queue and the cost of each task that was sent.
     sent: BTreeMap<OutboxId, (Bytes, usize)>,
     windows: BTreeMap<Bytes, Window>,
-    /// The queues that may have more, in the order of their turns.
+    /// The queues that may have unsent tasks, in the order of their turns.
     turns: VecDeque<Bytes>,
     due: BTreeSet<Bytes>,
 }
@@ -37,16 +39,17 @@ pub(super) struct Outboxes {
 #[derive(Debug, Default)]
 struct Window {
     bytes: usize,
-    /// The position of the last task that was looked at.
+    /// The position in the queue after which sending continues.
     after: u64,
-    /// The moves in the queue at that time.
+    /// How often the queue had been reordered at the last read. After a change, reading starts
+    /// again.
     moves: u64,
 }
 
-/// What has become of a queue's turn.
+/// The outcome of a queue's turn to send.
 enum Turn {
     Used,
-    /// The stream has no room for its next task. It goes first when there is.
+    /// The stream has no room for the queue's next task. The queue goes first when there is room.
     Blocked,
     Over,
 }
@@ -56,7 +59,8 @@ impl Outboxes {
         self.slot
     }
 
-    /// A retry can put tasks before those that were sent.
+    /// Rereads each queue from its start, because retried dead letters can enter before the sent
+    /// tasks.
     pub(super) fn handle_tick(&mut self) {
         invariant("each due outbox has one turn", || {
             self.due.len() == self.turns.len()
@@ -75,7 +79,8 @@ impl Outboxes {
         sessions: &mut Sessions,
         local: &Prefixes,
     ) {
-        // The owner lists each queue with tasks again at its next check.
+        // Dropping this list while offline is safe: the owner lists each queue with tasks again at
+        // its next check.
         let advanced = context.base.patterns.queues.take_advanced();
         if sessions.open(&mut self.slot, &Kind::Outboxes, context.now) {
             *self = Self {
@@ -212,7 +217,7 @@ pub(super) fn is_outbox(queue: &[u8], local: &Prefixes) -> bool {
     !is_reserved(queue) && !local.covers(queue)
 }
 
-/// What waits in the outboxes that this node owns.
+/// Counts the tasks and values in the outboxes that this node owns.
 pub(super) fn backlog(base: &Base, local: &Prefixes, terms: Option<&Terms>) -> Backlog {
     let mut backlog = Backlog::default();
     for (queue, waiting, dead) in base.queues().sizes() {

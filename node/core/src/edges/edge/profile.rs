@@ -1,5 +1,5 @@
-//! The profile on an edge's disks: the last task of a queue with the same owner as the outbox of
-//! values.
+//! The *profile* is what an edge remembers of its hub: rules, clock and prefixes. It is stored as
+//! the last task of a queue that has the same owner as the outbox of values.
 
 use bytes::Bytes;
 
@@ -13,19 +13,22 @@ use crate::wire::edges::{Profile, encode};
 
 pub(super) const QUEUE: Bytes = Bytes::from_static(b"$zmesh.uplink rules");
 
-/// The topics that an edge has written are followed by at most so many prefixes.
+/// An edge subscribes to the topics that it has written with at most this many prefixes.
 const MAX_WRITTEN: usize = 256;
 
-/// The bytes of the names that can be read offline although the hub has never sent them.
+/// The most bytes of topic names that an edge remembers as written but not confirmed by the hub. A
+/// get finds these topics even while the edge is offline.
 const MAX_UNCONFIRMED: usize = 32 << 10;
 
-/// Enough for several steps of the hub's clock, for each process that a node remembers.
+/// The most eras that a profile stores. That covers several steps of the hub's clock for each
+/// process that a node remembers.
 const MAX_ERAS: usize = 256;
 
 impl Profile {
-    /// A node may have begun a new one before the older one has reached it.
+    /// The newest stored profile. There can be several, if a node has begun a profile before the
+    /// older profile reached it.
     pub(super) fn load(base: &Base) -> Option<Self> {
-        // A profile that ends before its eras has none.
+        // Older profiles lack the list of eras. The added zero decodes as an empty list.
         record::all(base, &QUEUE)
             .map(|it| [it, vec![0]].concat())
             .filter_map(|it| postcard::from_bytes::<Self>(&it).ok())
@@ -37,7 +40,8 @@ impl Profile {
         (self.has_contributed, self.kept_at)
     }
 
-    /// Goes on following and dating what was written under an older profile.
+    /// Takes over the written prefixes and the eras of an older profile, so that its writes are
+    /// still followed and get the right stamps.
     pub(super) fn inherit(&mut self, older: &Self) {
         self.written = self.written.or(&older.written).limited(MAX_WRITTEN);
         let missing = older
@@ -49,8 +53,8 @@ impl Profile {
         self.note_eras(Vec::new());
     }
 
-    /// Returns whether it has changed. It ignores small corrections, so that a resent write keeps
-    /// its stamp.
+    /// Adds eras of the hub's clock, and returns whether the profile has changed. Small corrections
+    /// are ignored, so that a resent write keeps its stamp.
     pub(super) fn note_eras(&mut self, eras: Vec<Era>) -> bool {
         let mut has_changed = false;
         for era in eras {
@@ -74,7 +78,7 @@ impl Profile {
         record::store(context, &QUEUE, &encode(self));
     }
 
-    /// Returns whether it has changed.
+    /// Notes how far the hub's clock is ahead. Returns whether the profile has changed.
     pub(super) fn note_offset(&mut self, offset: i64) -> bool {
         let is_new = self
             .offset
@@ -85,7 +89,7 @@ impl Profile {
         is_new
     }
 
-    /// Returns whether it may have changed.
+    /// Notes topics that programs have written. Returns whether the profile may have changed.
     pub(super) fn note_written(&mut self, mut names: Vec<Bytes>) -> bool {
         let is_known = |it: &[u8]| self.kept.covers(it) || self.unconfirmed.covers(it);
         names.retain(|it| !self.written.covers(it) || !is_known(it));

@@ -15,12 +15,15 @@ use crate::edges::timers::{GET_FLUSH_TIMEOUT, REGISTRATION_REPEAT_EVERY};
 use crate::mesh::{ClientId, Time};
 use crate::wire::edges::{Frame, Kind};
 
-/// With so many proxies, gets fail, and the reports of a client end with its connection.
+/// With this many workers and gets for the hub, further gets fail. While the edge is offline, it
+/// then also drops the unsent reports of a worker that disconnects.
 const MAX_PROXIES: usize = 2000;
 
-/// A client, and 0 or the number of one of its gets.
+/// Identifies a proxy: its client, and the number of its get or 0 for a worker.
 type Key = (ClientId, u64);
 
+/// The proxies of this node. Each represents a worker or a get at the hub.
+///
 /// Invariant: `by_session` names the sessions of each proxy, and some that have ended since the
 /// last tick.
 #[derive(Debug, Default)]
@@ -29,12 +32,12 @@ pub(crate) struct Proxies {
     by_session: BTreeMap<u64, Key>,
     due: BTreeSet<Key>,
     last_get: u64,
-    /// The gets up to this number wait for no write.
+    /// The gets up to this number may go to the hub, because the hub has all earlier writes.
     flushed: u64,
     /// The bytes of tasks that the driver has yet to write, each with its session unless it is
     /// local.
     writing: BTreeMap<ClientId, VecDeque<(usize, Option<Slot>)>>,
-    /// The workers that have had tasks since their last registration, and when they got the last.
+    /// When each worker last got a task of the hub.
     given_at: BTreeMap<ClientId, Time>,
 }
 
@@ -128,7 +131,7 @@ impl Proxies {
         true
     }
 
-    /// Returns `false` if there are too many.
+    /// Queues a get for the hub. Returns `false` if this node has too many proxies.
     pub(super) fn add_get(
         &mut self,
         client: ClientId,

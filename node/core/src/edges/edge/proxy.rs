@@ -16,18 +16,20 @@ use crate::mesh::{ClientId, Time};
 use crate::output::Output;
 use crate::wire::edges::{Frame, HAS_NOTICES, Kind};
 
-/// With up to so many tasks, a worker's queue has room for a PING.
+/// With at most this many unread tasks, a worker's socket still has room to receive a PING.
 const MAX_UNREAD: u32 = 500;
 
-/// As many as a client of the hub can have.
+/// The most queues that one worker can register for. A client of the hub has the same limit.
 const MAX_QUEUES: usize = 1000;
 
-/// Beyond so many bytes of reports, the oldest are dropped. Their tasks are then done again.
+/// Beyond this many bytes of reports, the oldest are dropped. Their tasks are then done again.
 const MAX_REPORT_BYTES: usize = MAX_CREDIT as usize * 128;
 
 pub(super) const OFFLINE: &str = "the uplink is down, and this edge may lack values with this \
     prefix: ask again later, and stay subscribed to keep them for the next outage";
 
+/// Represents one worker or one get of this node at the hub.
+///
 /// Invariant: each session begins with the registrations, and with the reports that the hub may
 /// lack. A get has only one session.
 #[derive(Debug)]
@@ -35,25 +37,26 @@ pub(super) struct Proxy {
     kind: Kind,
     slot: Slot,
     formers: Formers,
-    /// The command for each queue, and its credit.
+    /// The worker's registration command for each queue, and its credit.
     registrations: BTreeMap<Bytes, (Bytes, Option<u32>)>,
-    /// Each with its end in the stream.
+    /// The worker's final reports that the hub may lack, each with the stream offset that must be
+    /// acked.
     reports: VecDeque<(Bytes, u64)>,
     report_bytes: usize,
-    /// The command, and until when it waits for earlier writes.
+    /// The command of a get, and until when the get waits for earlier writes.
     get: Option<(Bytes, Time)>,
     phase: Phase,
-    /// Whether its client is a member of a group, and has notices.
+    /// Whether the client is a member of a group, and has asked for notices.
     has_notices: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Working,
-    /// It waits until the hub finds it idle.
+    /// The client gets no new tasks, and the proxy waits until the hub reports it idle.
     Retiring,
     Idle,
-    /// Its client has gone. It stays until the hub has its reports.
+    /// The client has disconnected. The proxy stays until the hub has the client's reports.
     Closed,
 }
 
@@ -76,7 +79,7 @@ impl Proxy {
         self.slot
     }
 
-    /// Its session, and those at nodes that leave.
+    /// The proxy's current session, and its sessions at draining nodes of the hub.
     pub(super) fn slots(&self) -> impl Iterator<Item = Slot> {
         self.formers.slots().chain([self.slot])
     }
@@ -114,7 +117,7 @@ impl Proxy {
         self.phase = Phase::Closed;
     }
 
-    /// Sends a command that is worthless later.
+    /// Sends a command if a session is open. The command is not repeated in a later session.
     pub(super) fn send(&self, sessions: &mut Sessions, message: Bytes) {
         send(sessions, self.slot, message);
     }
@@ -171,7 +174,8 @@ impl Proxy {
         }
     }
 
-    /// Sends a report to the node that has given its task. A final one is repeated after a break.
+    /// Sends a report to the node that has given its task. A final report is repeated after a
+    /// break.
     pub(super) fn pass_report(
         &mut self,
         sessions: &mut Sessions,
@@ -225,7 +229,8 @@ impl Proxy {
             .for_each(|it| it.send(&Frame::Retire(queues.clone())));
     }
 
-    /// Returns whether it is still needed.
+    /// Opens, retires or fails the proxy's session as needed. Returns whether the proxy is still
+    /// needed.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -283,7 +288,8 @@ impl Proxy {
         self.phase != Phase::Closed || stream.backlog() > 0 || is_finishing
     }
 
-    /// Returns whether a node that leaves lacks reports.
+    /// Serves the sessions at draining nodes of the hub. Returns whether any of them still has
+    /// unacked reports.
     fn finish_formers(
         &mut self,
         context: &mut Context<'_>,

@@ -17,17 +17,20 @@ use crate::services::Forwarding;
 use crate::wire::edges::{Fact, Frame, Kind, MAX_ITEMS, Terms, encode};
 use crate::wire::services::{Code, RequestId};
 
-/// Requests fail while so many bytes of them wait for the line.
+/// Requests fail while this many bytes of them wait for the line.
 const MAX_BACKLOG: usize = 16 << 20;
 
+/// The edge's end of a session for requests.
+///
 /// Invariant: a request is sent in at most one session, and fails when that ends.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     slot: Slot,
-    /// Sends the hub's requests. It ends with the session.
+    /// The internal client that passes the hub's requests to the edge's workers. It ends with the
+    /// session.
     requester: Option<ClientId>,
     asked: Asked<RequestId>,
-    /// The services of this node's workers, and those that the hub knows.
+    /// The services of this node's workers, each with its credit.
     offers: Vec<(Bytes, u32)>,
     has_offered: bool,
 }
@@ -41,12 +44,12 @@ impl Requests {
         self.asked.note_heard(now);
     }
 
-    /// Its session, and see [`Asked::waiting`].
+    /// The session for requests, the number of unsent requests, and the age of the oldest.
     pub(super) fn waiting(&self, now: Time) -> (Slot, (u64, Option<Time>)) {
         (self.slot, self.asked.waiting(now))
     }
 
-    /// Workers or the uplink may have come or gone.
+    /// Updates which services this node offers to the hub, and which requests it forwards there.
     pub(super) fn review(
         &mut self,
         context: &mut Context<'_>,
@@ -100,7 +103,8 @@ impl Requests {
         }
     }
 
-    /// Takes the sent requests out, if the hub's node leaves. All others go to the next.
+    /// If the hub's node drains, splits off its session with the sent requests. The unsent requests
+    /// stay for the next node.
     pub(super) fn take_former(&mut self, sessions: &Sessions) -> Option<Self> {
         if !sessions.is_former(self.slot) {
             return None;
@@ -116,7 +120,8 @@ impl Requests {
         ))
     }
 
-    /// Carries what remains of a former session, until the hub ends it. Returns whether it goes on.
+    /// Finishes the requests of a session at a draining node of the hub. Returns whether the
+    /// session is still open.
     pub(super) fn finish(
         &mut self,
         context: &mut Context<'_>,
@@ -151,7 +156,8 @@ impl Requests {
         }
     }
 
-    /// Whether resuming the session could run expired requests. A hub of version 1 cannot tell.
+    /// Whether resuming the session could run expired requests. Uplink version 1 carries no
+    /// deadlines.
     fn is_stale(&self, context: &Context<'_>, sessions: &Sessions) -> bool {
         let (now, is_offline) = (context.now, sessions.terms().is_none());
         let is_serving = || {
@@ -167,7 +173,8 @@ impl Requests {
         })
     }
 
-    /// New requests fail. Earlier ones wait while their session can be resumed.
+    /// While the uplink is down, new requests fail. Earlier requests wait as long as their session
+    /// can be resumed.
     fn wait_for_uplink(&mut self, context: &mut Context<'_>, has_session: bool) {
         let mut failed = Vec::new();
         match has_session {
@@ -207,7 +214,7 @@ impl Requests {
                 self.asked.add(request, new.id, new.until, context.now);
             }
         }
-        // The requesters of those that have expired have their errors already.
+        // Expired requests need no answer here, because their requesters already have a timeout.
         self.asked.send(context, is_flowing.then_some(&mut *stream));
         self.send_replies(context, stream, terms);
     }

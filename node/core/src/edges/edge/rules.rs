@@ -7,8 +7,10 @@ use crate::names::{Prefixes, groups};
 use crate::settings::{TopicRule, WorkQueueRule};
 use crate::wire::edges::HubRule;
 
-/// Invariant: the node announces a group without a name for each prefix that the hub keeps. So a
-/// written value enters an outbox, and its ack waits for that. No client can join such a group.
+/// The topic rules of this node and of the hub.
+///
+/// Invariant: the node announces a nameless group for each of the hub's prefixes with `keep`. So a
+/// written value enters an outbox before it is acked. No client can join a nameless group.
 #[derive(Debug, Default)]
 pub(super) struct EdgeRules {
     local: Prefixes,

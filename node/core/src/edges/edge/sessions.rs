@@ -12,28 +12,30 @@ use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::{Kind, Notice, Step, Terms};
 
-/// Invariant: no number is used twice. After a change of the route, a session sends nothing until
-/// the hub has resumed it. The hub's node on the route has no other sessions of this node, because
-/// their workers would attract requests and tasks.
+/// This node's sessions with the hub.
+///
+/// Invariant: no session number is used twice. After a change of the route, a session sends nothing
+/// until the hub has resumed it. The hub's node on the route has no other sessions of this node,
+/// because their workers would attract requests and tasks.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
-    /// The holder, and the terms of its connection.
+    /// The node that holds the uplink, and the hub's rules and limits for that uplink.
     route: Option<(Instance, Rc<Terms>)>,
-    /// Since when there has been a route, or none.
+    /// Since when the edge has been online, or offline.
     since: Time,
     streams: BTreeMap<u64, Stream>,
     resuming: BTreeSet<u64>,
-    /// Those that lose nothing by ending, because their data waits in queues.
+    /// The sessions that lose nothing by ending, because their data waits in queues.
     restartable: BTreeSet<u64>,
-    /// The sessions up to this number are at a node that leaves.
+    /// The sessions up to this number are at a draining node of the hub.
     former: u64,
-    /// Those that may have something to send, and other steps.
+    /// The sessions that may have something to send.
     touched: BTreeSet<u64>,
     steps: Vec<(u64, Step)>,
     last: u64,
 }
 
-/// A user's session, which may have ended.
+/// A handle to a session, which may have ended.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Slot {
     number: u64,
@@ -51,7 +53,7 @@ impl Sessions {
         self.route.as_ref().map(|it| it.0)
     }
 
-    /// There are terms exactly while the edge is online.
+    /// The hub's rules and limits, or `None` while the edge is offline.
     pub(super) fn terms(&self) -> Option<&Rc<Terms>> {
         self.route.as_ref().map(|it| &it.1)
     }
@@ -95,7 +97,8 @@ impl Sessions {
         }
     }
 
-    /// The next sessions begin at another node.
+    /// The sessions up to `highest` are at a draining node of the hub. Ends those that lose nothing
+    /// by a restart, or cannot move.
     pub(super) fn handle_former(&mut self, highest: u64) {
         self.former = self.former.max(highest);
         let former = self.streams.range(..=highest);
@@ -105,7 +108,7 @@ impl Sessions {
         }
     }
 
-    /// Whether its user must move to a new session.
+    /// Whether a session is at a draining node of the hub, and so needs a successor.
     pub(super) fn is_former(&self, slot: Slot) -> bool {
         slot.number <= self.former && self.is_open(slot)
     }
@@ -119,7 +122,8 @@ impl Sessions {
         self.is_open(slot) && !self.resuming.contains(&slot.number)
     }
 
-    /// Opens a session, if the slot has none and the edge is online. Returns whether it has.
+    /// Opens a session, if the slot has none and the edge is online. Returns whether a session was
+    /// opened.
     pub(super) fn open(&mut self, slot: &mut Slot, kind: &Kind, now: Time) -> bool {
         let opens = self.route.is_some() && !self.is_open(*slot) && slot.not_before <= now;
         if opens {
@@ -159,7 +163,8 @@ impl Sessions {
         self.streams.remove(&number);
         self.restartable.remove(&number);
         if self.resuming.remove(&number) {
-            // Otherwise, the hub would act on what it still has of this session.
+            // Do not resume the session first, or the hub would act on the data that it has
+            // buffered.
             self.steps.retain(|it| *it != (number, Step::Resume));
         }
         self.steps.push((number, Step::Close));
@@ -169,7 +174,8 @@ impl Sessions {
         self.touched.insert(number);
         match (step, self.streams.get_mut(&number)) {
             (Step::Close, None) => {}
-            // It may come from a former route, so the current one must learn of it.
+            // The close may come from a former node of the hub, so the current node must be told,
+            // too.
             (Step::Close, Some(_)) => self.end(number),
             (Step::Resume, Some(stream)) => {
                 stream.rewind();

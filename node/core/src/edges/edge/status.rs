@@ -25,15 +25,15 @@ pub struct UplinkStatus {
     pub name: String,
     /// While the edge is online: the node that holds the uplink, and the name of the hub's node.
     pub route: Option<(Instance, String)>,
-    /// Since when it is online or offline.
+    /// Since when the edge has been online or offline.
     pub since: Time,
-    /// That of the last ping, at the holder.
+    /// The round trip of the last ping. Only the node that holds the uplink knows it.
     pub round_trip: Option<Time>,
-    /// That of all nodes.
+    /// The tasks and values that wait for the hub at all nodes of the edge.
     pub backlog: Backlog,
     /// The messages that wait at all nodes, acked or not.
     pub messages: u64,
-    /// What has waited for some seconds, here or at the hub. The oldest comes first.
+    /// The data that has waited some seconds for the uplink, here or at the hub, oldest first.
     pub waits: Vec<Wait>,
     /// Some queues, topics and services that the hub does not permit.
     pub denied: Vec<(Right, Bytes)>,
@@ -125,7 +125,7 @@ impl Edge {
         self.sessions.terms().is_some()
     }
 
-    /// What waits in the outboxes that this node owns.
+    /// Counts the tasks and values in the outboxes that this node owns.
     pub(super) fn own_backlog(&self, base: &Base) -> Backlog {
         let all = backlog(
             base,

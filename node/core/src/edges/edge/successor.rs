@@ -10,6 +10,8 @@ use crate::mesh::Time;
 use crate::names::Prefixes;
 use crate::wire::edges::{Epoch, Frame, Kind};
 
+/// The session for topics that will replace the session at a draining node of the hub.
+///
 /// Invariant: both sessions ask for the same prefixes, and have the same epoch, so that neither
 /// fences the other.
 #[derive(Debug)]
@@ -22,7 +24,7 @@ pub(super) struct Successor {
 }
 
 impl Successor {
-    /// Fails if the next node is too old.
+    /// Opens a session for topics at the hub's next node. Fails if that node has uplink version 1.
     pub(super) fn open(
         sessions: &mut Sessions,
         topics: &Topics,
@@ -73,7 +75,8 @@ impl Successor {
         Ok(())
     }
 
-    /// Takes the topics over, if the `former` session has ended its part. Returns whether it has.
+    /// Replaces the `former` session once the draining node has sent its last messages. Returns
+    /// whether the session was replaced.
     pub(super) fn succeed(
         &mut self,
         sessions: &mut Sessions,

@@ -16,6 +16,8 @@ use crate::mesh::ClientId;
 use crate::names::Prefixes;
 use crate::wire::edges::{Carrier, Epoch, Kind};
 
+/// The session that carries the topics without last values, if this node holds the uplink.
+///
 /// Invariant: each session has a higher epoch than all that this node knows of. The subscribers at
 /// the edge learn of its end, unless the next one follows at once.
 #[derive(Debug, Default)]
@@ -27,7 +29,8 @@ pub(super) struct HeldTopics {
     carriers: Carriers,
     wanted: Rc<Prefixes>,
     is_open: bool,
-    /// After a pause, another node may have carried the messages that wait here.
+    /// This node was paused, and does not know yet whether it still holds the uplink. Another node
+    /// may have carried the messages that wait here.
     is_in_doubt: bool,
 }
 
@@ -130,8 +133,8 @@ impl HeldTopics {
             || has_changed
     }
 
-    /// Carries the topics while the hub's node leaves. Returns whether the confirmed ones may have
-    /// changed.
+    /// Moves the topics from a draining node of the hub to the next node. Returns whether the
+    /// confirmed prefixes may have changed.
     fn move_on(
         &mut self,
         context: &mut Context<'_>,

@@ -12,23 +12,25 @@ use crate::output::Output;
 use crate::wire::edges::custody::Custody;
 use crate::wire::edges::{Backlog, Notice, Packet, Step, Terms, UPLINK_PROTOCOL};
 
-/// Invariant: the terms count only once the hub's clock is known.
+/// One connection to a node of the hub.
+///
+/// Invariant: the uplink counts as up only once the hub has sent its terms and its clock is known.
 #[derive(Debug, Default)]
 pub(super) struct Uplink {
     connection: Option<ClientId>,
     terms: Option<Terms>,
     round_trip: Option<Time>,
-    /// The round trips so far, while they do not tell the clock.
+    /// The result of the round trips so far, while it is too imprecise to tell the hub's clock.
     probe: Option<Probe>,
     heard_at: Time,
     pings: Pings,
-    /// Unset if a ping is due at once.
+    /// When the last ping was sent, or `None` if a ping is due at once.
     pinged_at: Option<Time>,
     reported: Backlog,
     aliases: Vec<String>,
     /// The last reported [`Custody::is_open`] and [`Custody::is_outbox_full`].
     custody: Option<(bool, bool)>,
-    /// The nodes that have sessions on it, each with its highest number.
+    /// The edge's nodes that have sessions on this uplink, each with its highest session number.
     nodes: BTreeMap<Instance, u64>,
     /// The hub's node has said that it drains.
     is_leaving: bool,
@@ -115,7 +117,8 @@ impl Uplink {
         }
     }
 
-    /// Returns a step for a session of this node.
+    /// Handles a packet of the hub. Returns its session number and step, if the session belongs to
+    /// this node.
     pub(super) fn handle(
         &mut self,
         context: &mut Context<'_>,
@@ -163,7 +166,8 @@ impl Uplink {
         Ok(None)
     }
 
-    /// A hub of version 1 has a fixed limit of silence.
+    /// Sets the ping interval, and tells the hub. A hub with uplink version 1 has a fixed timeout,
+    /// so it gets at least the default rate.
     fn choose_pings(&mut self, context: &mut Context<'_>, client: ClientId, hub: u16) {
         let wanted = context.common.pings;
         if hub < 2 {

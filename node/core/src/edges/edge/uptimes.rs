@@ -1,4 +1,4 @@
-//! The monotonic clocks of an edge's other processes, also of those that have ended.
+//! The monotonic clocks of an edge's other processes, including those that have ended.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,7 +10,7 @@ use crate::wire::edges::clocks::{Nanos, Readings, nanos};
 /// How many ended processes a node remembers.
 const MAX_ENDED: usize = 32;
 
-/// The readings of so many seconds count, because clocks drift.
+/// A node remembers the readings of only this many seconds for each process, because clocks drift.
 const SECONDS: usize = 8;
 
 /// The *lead* of each process: by how much its uptime exceeds that of this one.
@@ -32,7 +32,8 @@ impl Uptimes {
         self.0.iter().filter_map(|it| Some((*it.0, highest(it.1)?)))
     }
 
-    /// Takes the readings of a member. The `needed` processes are not forgotten.
+    /// Takes a member's readings of its own and other uptimes. The `needed` processes are not
+    /// forgotten.
     pub(super) fn learn(
         &mut self,
         context: &Context<'_>,
@@ -51,7 +52,7 @@ impl Uptimes {
         }
         let is_needed = |node| mesh.is_live(Instance(node)) || needed.contains(&Some(node));
         let mut ended = Vec::from_iter(self.leads().filter(|it| !is_needed(it.0)));
-        // All nodes forget the same ones, so they do not learn them from each other again.
+        // All nodes forget the same processes, so they do not learn them from each other again.
         ended.sort_by_key(|it| it.1);
         for (node, _) in ended.iter().skip(MAX_ENDED) {
             self.0.remove(node);

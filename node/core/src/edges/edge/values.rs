@@ -24,8 +24,10 @@ use crate::wire::edges::clocks::{Era, Nanos, nanos};
 use crate::wire::edges::comparison::Salt;
 use crate::wire::edges::{Frame, Terms};
 
-/// Invariant: it takes nothing from the hub before it has read the edge's values and outbox. What
-/// it publishes for the hub does not enter the outbox.
+/// The edge's side of the exchange of last values.
+///
+/// Invariant: nothing is taken from the hub before the edge's values and outbox are read. Values
+/// from the hub do not enter the outbox.
 #[derive(Debug)]
 pub(super) struct EdgeValues {
     /// Sees all values of the edge, also those of the `publisher`.
@@ -39,7 +41,8 @@ pub(super) struct EdgeValues {
     comparison: Comparison,
     /// The prefixes to ask for once the hub knows which of their values the edge has.
     compared: Option<Rc<Prefixes>>,
-    /// By then, the hub's clock had made its last step.
+    /// This node's uptime by which the hub's clock had made its last step. Writes wait for a later
+    /// measurement.
     stepped_by: Option<Nanos>,
     next_retry: Time,
 }
@@ -47,7 +50,7 @@ pub(super) struct EdgeValues {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Reading,
-    /// It has not asked the hub for anything.
+    /// The edge's own values are read, but the hub has not been asked for any yet.
     Read,
     Running,
     /// New subscriptions are confirmed once the edge has stored their values.
@@ -62,7 +65,8 @@ impl EdgeValues {
             .keeping()
             .clone()
             .limited(context.base.router().limits().subscriptions / 3);
-        // Without room for them, it misses deletions, and can use no guards.
+        // If these subscriptions exceed a limit, the watcher misses deletions, so the mirror cannot
+        // use guards.
         let subscribed = watcher.change(
             context,
             &Vec::from_iter(prefixes.iter().cloned()),
@@ -107,7 +111,8 @@ impl EdgeValues {
         self.writes.is_reordered() || base.queues().waiting_in(VALUES_OUTBOX) != self.writes.len()
     }
 
-    /// Reads what is new at the edge. Returns the topics that programs have begun to write.
+    /// Reads the edge's new values and writes. Returns the topics that programs have begun to
+    /// write.
     pub(super) fn watch(
         &mut self,
         context: &mut Context<'_>,
@@ -134,8 +139,8 @@ impl EdgeValues {
         self.writes.read(context, rules, clock, is_online)
     }
 
-    /// Sends the hub the values from before the first contact, as older than all of its own.
-    /// Returns `false` if it has yet to read them.
+    /// Queues the values from before the first contact for the hub, stamped as older than all of
+    /// the hub's values. Returns `false` if the edge's values are not read yet.
     pub(super) fn contribute(&self, context: &mut Context<'_>) -> bool {
         if self.phase != Phase::Reading {
             let values = self.mirror.values().filter(|it| !self.writes.has(it.0));
@@ -212,7 +217,8 @@ impl EdgeValues {
             Phase::Running if self.interest.is_behind(wanted) => self.ask(context, stream, wanted),
             Phase::Running | Phase::Storing => {}
         }
-        // Writes follow the subscriptions, so that their answers follow the values.
+        // Writes are sent after the subscriptions, so that the hub's values arrive before its
+        // answers to the writes.
         if self.knows_time(context, clock) && self.compared.is_none() {
             self.writes.send(context, stream, terms, clock, eras);
         }
@@ -242,7 +248,8 @@ impl EdgeValues {
                 Frame::Clock(reading) if self.knows_time(context, clock) => {
                     clock.observe(context, reading)
                 }
-                // The next measurement must find the whole step.
+                // Ignore readings after a step of the hub's clock, so that the next ping measures
+                // the whole step.
                 Frame::Clock(_) => {}
                 Frame::Messages(chunk) => self.take_values(&chunk, rules, context.now)?,
                 Frame::Compare(step) => {

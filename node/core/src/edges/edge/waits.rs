@@ -1,4 +1,4 @@
-//! What waits for the uplink, at all nodes of an edge and at its hub.
+//! Measures the data that waits for the uplink, at all nodes of an edge and at its hub.
 
 use std::collections::BTreeMap;
 
@@ -16,17 +16,19 @@ use crate::settings::Right;
 use crate::wire::edges::waits::{Item, Reason, Wait};
 use crate::wire::edges::{Notice, Packet};
 
+/// The data that waits for the uplink, as this node, the other nodes and the hub have measured it.
+///
 /// Invariant: `from_hub` and `told_hub` belong to this node's `connection`.
 #[derive(Debug, Default)]
 pub(super) struct Waits {
-    /// The last sample of this node, and what the other members know of it.
+    /// The waits in this node's last sample.
     own: Vec<Wait>,
     shared: Report,
     members: BTreeMap<Instance, Report>,
     connection: Option<ClientId>,
     from_hub: Report,
     told_hub: Report,
-    /// Each with the number of its session.
+    /// For each kind of data, the number of its session and the measurement of its delay.
     lags: BTreeMap<Item, (u64, Lag)>,
 }
 
@@ -57,7 +59,8 @@ impl Waits {
 }
 
 impl Edge {
-    /// Takes a sample, and tells the members and the hub what has changed.
+    /// Measures how long data has waited for the uplink, and tells the members and the hub what has
+    /// changed.
     pub(super) fn watch_waits(&mut self, context: &mut Context<'_>) {
         let (base, now) = (&*context.base, context.now);
         let queues = base.queues().longest_waits(now);
@@ -126,7 +129,8 @@ impl Edge {
         Some(self.wait(item, Reason::Line, count, age))
     }
 
-    /// The `reason` counts only while the edge is online.
+    /// Describes data that waits to go to the hub. While the edge is offline, that overrides
+    /// `reason`.
     fn wait(&self, item: Item, reason: Reason, count: u64, age: Time) -> Wait {
         Wait {
             is_to_edge: false,

@@ -29,11 +29,12 @@ const OLDEST: u64 = IF_LOST + 1;
 /// When a value was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Stamp {
-    /// Only on older disks: in the hub's time.
+    /// The time of the write by the hub's clock. Only disks of earlier versions have this variant.
     Measured(u64),
-    /// Only on older disks: the edge's clock, and its last known offset.
+    /// The time of the write by the edge's clock, and the last known offset to the hub's clock.
+    /// Only disks of earlier versions have this variant.
     Estimated(u64, i64),
-    /// Before the first contact.
+    /// The value was written before the edge's first contact with its hub.
     Oldest,
     /// The hub has had this value, and may have lost it.
     IfLost,
@@ -46,18 +47,21 @@ pub(super) struct Moment {
     pub(super) uptime: u64,
     pub(super) at_edge: u64,
     pub(super) at_hub: u64,
-    /// The age of the measurement behind `at_hub`. Without one, that relies on the wall clock.
+    /// How long ago the hub's clock was measured. If it never was, `at_hub` is a guess from the
+    /// wall clock.
     pub(super) measured_ago: Option<u64>,
 }
 
 impl Moment {
-    /// What the hub's clock has shown, given the eras of this process.
+    /// The hub's time at this moment, corrected by the writing process's `eras`: the periods
+    /// between steps of the hub's clock.
     fn time(&self, mut eras: Vec<&Era>) -> u64 {
         eras.sort_by_key(|it| it.since - it.start);
         let uptime = Saturating(i128::from(self.uptime));
         let mut time = Saturating(self.at_hub.into());
         if let (None, Some(first)) = (self.measured_ago, eras.first()) {
-            // If the hub has restarted, too, either side may have lost time.
+            // The hub's clock was not measured before this write. If the hub has restarted, too,
+            // either side may have lost time, so the later estimate counts.
             let shown = first.start + uptime;
             time = if shown < first.since {
                 time.max(shown)
@@ -74,8 +78,8 @@ impl Moment {
             if since <= shown {
                 time = shown;
             } else if since < time {
-                // It precedes the values of this era. A square root moves such writes close to the
-                // era's start, and keeps their order.
+                // The write precedes the values of this era. A square root moves such writes close
+                // to the era's start, and keeps their order.
                 time = since + Saturating((time - since).0.isqrt());
             }
         }
@@ -113,7 +117,7 @@ pub(super) fn redirect(
     });
 }
 
-/// Adds a value that the edge has stored before.
+/// Adds a value that the edge already has to the outbox for the hub.
 pub(super) fn append(context: &mut Context<'_>, message: &Bytes, stamp: impl Serialize) {
     let (queues, body) = (&mut context.base.patterns.queues, task(message, stamp).body);
     queues.append_to_outbox(&OUTBOX, body, Time::ZERO, context.now);
@@ -153,7 +157,7 @@ pub(super) struct Write {
     pub(super) position: u64,
     pub(super) id: OutboxId,
     pub(super) stamp: Stamp,
-    /// For an offer: when its value was written, in the hub's time.
+    /// For a value that the hub may have lost: when it was first written, in the hub's time.
     pub(super) first_written: Option<u64>,
     pub(super) name: Bytes,
     pub(super) message: Bytes,
@@ -176,7 +180,8 @@ impl Write {
         })
     }
 
-    /// Its stamp in the hub's time. That depends only on what is stored, so a resend has the same.
+    /// The write's stamp in the hub's time. It depends only on stored data, so a resend has the
+    /// same stamp.
     pub(super) fn time(&self, eras: &[Era]) -> u64 {
         match self.stamp {
             Stamp::At(at) => at.time(eras.iter().filter(|it| it.node == self.id.0).collect()),
@@ -187,13 +192,13 @@ impl Write {
         }
     }
 
-    /// Whether it only fills a gap at the hub.
+    /// Whether this write counts only if the hub has no value for the topic.
     pub(super) fn is_filler(&self) -> bool {
         matches!(self.stamp, Stamp::Oldest | Stamp::IfLost)
     }
 
-    /// Whether it was written after another. Positions do not tell that after a merge, and the
-    /// hub's time does not after a step.
+    /// Whether this write was made after `other`. Positions in the outbox do not tell that after a
+    /// merge, and neither does the hub's time after a step of its clock.
     pub(super) fn follows(&self, other: &Self, context: &Context<'_>, clock: &HubClock) -> bool {
         let uptime = |node, at: Moment| {
             Some(Saturating(i128::from(at.uptime)) - clock.uptimes().lead_of(context, node)?)

@@ -22,7 +22,8 @@ const WINDOW: usize = 2048;
 /// How many deferred writes are retried at a time while the hub keeps deferring them.
 const PROBES: usize = 64;
 
-/// Offline, or behind so many others, a write replaces those that its topic no longer keeps.
+/// With this many unsent writes, the outbox is compacted as if offline: only the last `keep` writes
+/// of each topic stay.
 const LONG_BACKLOG: usize = 10_000;
 
 const OVERTAKEN: &str = "the hub was busy, and has taken a later message of this topic since";
@@ -33,43 +34,47 @@ const OVERTAKEN: &str = "the hub was busy, and has taken a later message of this
 /// replace it. The writes of a topic get rising stamps, and none is resent after a later one.
 #[derive(Debug, Default)]
 pub(super) struct Writes {
-    /// The positions of the last task that was read, and of the last one that was committed.
+    /// The position of the last task that was read from the outbox.
     after: u64,
     committed: u64,
     /// The topic of each unsent write, by its position.
     unsent: BTreeMap<u64, Bytes>,
     /// The unsent writes before this position are *held*: the hub lacks a right or rule for them.
     next: u64,
-    /// Each with its stamp at the hub.
+    /// The writes that await the hub's answer, each with its stamp in the hub's time.
     sent: BTreeMap<OutboxId, (u64, Write)>,
-    /// Those that the hub could not take now.
+    /// The writes to retry because the hub was busy or timed out, each with its stamp.
     postponed: Vec<(u64, Write)>,
-    /// Those that wait while the hub's data may be missing. They delay no other write, and no get.
+    /// The writes that wait while the hub's data may be missing. They delay no other write, and no
+    /// get.
     deferred: VecDeque<(u64, Write)>,
-    /// Whether the hub has deferred one since the last retry.
+    /// Whether the hub has deferred a write since the last retry.
     is_deferring: bool,
     topics: BTreeMap<Bytes, Topic>,
-    /// All writes in this index. A merge can move them, so the cursor can meet one again.
+    /// The ids of all writes in this index. A merge can move writes within the outbox, so a write
+    /// can be read twice.
     ids: BTreeSet<OutboxId>,
-    /// Whether that has happened. Positions then no longer tell what is committed.
+    /// Whether a merge has moved writes within the outbox. Positions then no longer tell which
+    /// writes are committed.
     is_reordered: bool,
 }
 
 #[derive(Debug, Default)]
 struct Topic {
     keep: usize,
-    /// In the order of writing.
+    /// The topic's unsent writes, oldest first.
     unsent: VecDeque<Write>,
     sent: usize,
-    /// Includes the deferred writes.
+    /// The number of the topic's postponed and deferred writes.
     postponed: usize,
-    /// Whether the hub has sent a message of it since its last write was sent.
+    /// Whether the hub has sent a message of this topic since the topic's last write was sent.
     is_known: bool,
     /// The latest write that was sent, with its stamp at the hub.
     latest: Option<(u64, Write)>,
     /// The highest stamp that the hub has taken.
     taken: u64,
-    /// Whether it has had more than offers.
+    /// Whether the topic has a real write, and not only values that are offered in case the hub has
+    /// lost them.
     is_written: bool,
     is_held: bool,
 }
@@ -126,7 +131,7 @@ impl Writes {
         self.sent.get(&id).map(|it| &it.1)
     }
 
-    /// Reads the new tasks. Returns the topics that had none.
+    /// Reads the new writes in the outbox. Returns the topics that had no pending write before.
     pub(super) fn read(
         &mut self,
         context: &mut Context<'_>,
@@ -178,7 +183,7 @@ impl Writes {
         names
     }
 
-    /// Removes what the committed writes of a topic replace, if they have to wait.
+    /// If a topic's writes have to wait, removes all before its last `keep` committed writes.
     fn compact(&mut self, name: &Bytes, is_online: bool, replaced: &mut Vec<OutboxId>) {
         let topic = self.topics.get_mut(name).expect("it has a write");
         let waits = !is_online || topic.is_held || self.unsent.len() >= LONG_BACKLOG;
@@ -214,7 +219,8 @@ impl Writes {
                 self.next = position + 1;
                 continue;
             }
-            // A merge can bring the writes of a member before its clock.
+            // A merge can bring a member's writes before the reading of its uptime, which their
+            // stamps need.
             let is_known = clock.uptimes().lead_of(context, id.0).is_some();
             if !is_known && context.base.mesh().is_live(Instance(id.0)) {
                 return;
@@ -287,7 +293,8 @@ impl Writes {
     fn transmit(&mut self, context: &Context<'_>, stream: &mut Stream, time: u64, write: Write) {
         let can_wait = context.base.mesh().has_intact_disk() && !context.common.is_leaving;
         let topic = self.topics.get_mut(&write.name).expect("it has a write");
-        // A history is never deferred, and the hub recognises its resends by their stamps.
+        // The hub never defers a topic with `keep` above 1, and recognises its resends by their
+        // stamps. So its stamps get no flag.
         let is_urgent = !can_wait && topic.keep == 1;
         let stamp = |time: u64| time.min(URGENT - 1) | if is_urgent { URGENT } else { 0 };
         let (id, message) = (write.id, write.message.clone());
@@ -328,7 +335,8 @@ impl Writes {
         }
     }
 
-    /// A refusal makes it a dead letter, unless it was only an offer.
+    /// Removes a write from the outbox. A refused write becomes a dead letter, unless it only
+    /// offered a value that the hub may have lost.
     fn end(&mut self, context: &mut Context<'_>, write: &Write, refusal: Option<&str>) {
         self.ids.remove(&write.id);
         let topic = &self.topics[&write.name];

@@ -8,7 +8,7 @@ use crate::invariants::invariant;
 use crate::mesh::ClientId;
 use crate::output::Output;
 
-/// The budget is checked whenever this fraction of it has been buffered.
+/// The budget is checked whenever the buffers have grown by the budget divided by this number.
 const CHECKS: usize = 8;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,7 +24,7 @@ struct Usage<T> {
     parts: T,
 }
 
-/// The sessions without a connection count as one.
+/// The buffers of each connection. All detached sessions are under `None`.
 type Connections = BTreeMap<Option<ClientId>, Usage<BinaryHeap<(usize, Buffer)>>>;
 
 impl Hub {
@@ -50,7 +50,8 @@ impl Hub {
         }
     }
 
-    /// Each is the largest buffer of the largest connection of the largest rule.
+    /// The buffers to drop so that the rest fits the budget. Each is the largest buffer of the
+    /// largest connection of the client rule that uses the most memory.
     fn excess(&self, context: &Context<'_>) -> Vec<Buffer> {
         let sessions = self.sessions.iter().map(|(id, it)| {
             (

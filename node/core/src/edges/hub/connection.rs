@@ -19,11 +19,12 @@ use crate::wire::edges::{KnownEdge, Packet, Terms, UPLINK_PROTOCOL};
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) rule: Option<Arc<ClientRule>>,
-    /// Set by its hello.
+    /// The edge's name and state, or `None` until its hello arrives.
     pub(super) edge: Option<KnownEdge>,
-    /// The id in its last epoch, which tells edges with the same name apart.
+    /// The edge's id from its last session for topics. It tells edges with the same name apart.
     pub(super) edge_id: Option<u64>,
-    /// The version in its hello. It applies to packets, and each session has its own for frames.
+    /// The uplink version in the edge's hello. It applies to packets, and each session has its own
+    /// for frames.
     pub(super) protocol: u16,
     pub(super) custody: Option<Custody>,
     /// Until then, groups that only the edge knows count as lost. Zero if the hub knew the edge.
@@ -31,7 +32,7 @@ pub(super) struct Connection {
     pub(super) departure: Departure,
     pub(super) heard_at: Time,
     pub(super) pings: Pings,
-    /// When it may open its next session for topics.
+    /// When the edge may open its next session for topics.
     pub(super) next_topics: Time,
     pub(super) sessions: BTreeSet<SessionId>,
 }
@@ -62,7 +63,8 @@ impl Connection {
         version: String,
     ) {
         self.protocol = protocol;
-        // An older edge would not report its orderly end.
+        // An edge before uplink version 3 cannot report an orderly end, so it counts as holding no
+        // data.
         self.custody = (protocol < 3).then(Custody::default);
         let client: String = self.rule.iter().map(|it| &*it.name).collect();
         if !roster.has(&(name.clone(), client.clone())) {

@@ -13,11 +13,14 @@ use crate::output::Output;
 use crate::wire::edges::Notice;
 use crate::wire::edges::custody::{Custody, KnownCustody};
 
-/// Invariant: of two entries for an edge, all members keep that with the higher version.
+/// For each edge, whether it may hold acked data that the hub lacks, and whether it has lost that
+/// data.
+///
+/// Invariant: of two entries for an edge, all members keep the entry with the higher version.
 #[derive(Debug, Default)]
 pub(super) struct Custodies {
     edges: BTreeMap<Key, Entry>,
-    /// Those that the other members have yet to learn.
+    /// The edges whose entries have yet to be sent to the other members.
     changed: BTreeSet<Key>,
     /// Rises with each change of an entry.
     revision: u64,
@@ -54,7 +57,8 @@ impl Hub {
 }
 
 impl Custodies {
-    /// An edge has reported its custody or its aliases. It may have had any of these names.
+    /// Reports a loss if an edge has started without data, although it may have held acked data
+    /// before, under its name or an alias.
     pub(super) fn judge(&mut self, context: &mut Context<'_>, connection: &Connection) {
         let (Some(edge), Some(new)) = (&connection.edge, connection.custody) else {
             return;
@@ -74,7 +78,8 @@ impl Custodies {
             });
         }
         self.confirm(connection, context.now);
-        // An edge can restart and reach another member before the next tick.
+        // Tell the members of an orderly end at once: the edge can restart and reach another member
+        // before the next tick.
         let key = (edge.name.clone(), edge.client.clone());
         if !new.is_open
             && let Some(notice) = self.notice(self.changed.get(&key).into_iter(), context.now)
@@ -83,7 +88,8 @@ impl Custodies {
         }
     }
 
-    /// The current uplink corrects what a former one has reported late.
+    /// Applies the custody that the current uplink has reported, which corrects a late report of a
+    /// former uplink.
     pub(super) fn confirm(&mut self, connection: &Connection, now: Time) {
         if let (Some(edge), Some(new)) = (&connection.edge, connection.custody) {
             let key = (edge.name.clone(), edge.client.clone());
@@ -136,7 +142,7 @@ impl Custodies {
     pub(super) fn handle_tick(&mut self, context: &mut Context<'_>, roster: &Roster) {
         let now = context.now;
         self.overflowed.retain(|_, until| now < *until);
-        // The earlier edge still runs, and the new one has only taken its name.
+        // If two edges share a name, nothing is lost: the earlier edge still runs.
         for key in self
             .named(now)
             .into_iter()

@@ -14,7 +14,7 @@ use crate::pubsub::Router;
 use crate::settings::{ClientRule, Right};
 use crate::wire::edges::MAX_GROUPS;
 
-/// An edge learns at most so many prefixes. Otherwise, each edge would learn those of all others.
+/// An edge learns at most this many prefixes. Otherwise, each edge would learn those of all others.
 pub(super) const MAX_PREFIXES: usize = 256;
 
 impl Hub {
@@ -57,15 +57,18 @@ struct Demand<'a> {
     prefixes: BTreeMap<Bytes, bool>,
     /// The prefix and the name of each group.
     groups: BTreeSet<(&'a [u8], &'a [u8])>,
-    /// The marks of the groups without a credit.
+    /// For each group without a credit, the name that tells the edges so.
     marks: BTreeMap<&'a [u8], Bytes>,
     /// The prefixes of the hub's programs.
     subscribers: BTreeSet<&'a [u8]>,
-    /// The names of these for each set of wanted prefixes. Many edges have the same set.
+    /// A cache of the subscribers' names for each set of wanted prefixes. Many edges have the same
+    /// set.
     names: BTreeMap<Vec<Bytes>, Vec<Bytes>>,
-    /// What all edges with one rule get, if that has too many prefixes.
+    /// A cache of the shortened prefixes for each client rule whose edges would otherwise get too
+    /// many.
     shortened: BTreeMap<Option<String>, Rc<Prefixes>>,
-    /// About how many prefixes were looked at.
+    /// Roughly how many prefixes this review has read. The pause until the next review grows with
+    /// this.
     work: usize,
 }
 
@@ -136,7 +139,8 @@ impl<'a> Demand<'a> {
         })
     }
 
-    /// What others than this client subscribe to, as far as the rule lets its edge publish it.
+    /// The prefixes that an edge must send: the subscriptions of all but its own internal `client`,
+    /// as far as `rule` lets the edge publish.
     fn for_edge(&mut self, client: ClientId, rule: Option<&ClientRule>) -> Rc<Prefixes> {
         let name = rule.map(|it| it.name.clone());
         self.work += 10;

@@ -1,4 +1,5 @@
-//! How a session for topics begins as the successor of another one, or ends for its own.
+//! The phases in which a session for topics takes over from a draining node of the hub, or hands
+//! over to the next node.
 
 use std::rc::Rc;
 
@@ -9,16 +10,21 @@ use crate::edges::topics::{Filter, Topics, send_passed};
 use crate::names::Prefixes;
 use crate::wire::edges::Passed;
 
-/// Invariant: the phases only advance. A session that cannot keep them ends, and the next one
-/// reports the gap.
+/// The phase of a session for topics while an edge moves between nodes of the hub.
+///
+/// Invariant: the phases only advance. A session that cannot complete a phase ends, and the next
+/// session reports the gap.
 #[derive(Debug)]
 pub(super) enum Handover {
-    /// It waits for what the former node has passed.
+    /// The new session holds its messages back until it learns which messages the draining node has
+    /// delivered.
     Holding,
     Running,
-    /// It waits for the edge's messages to reach all members, and for theirs up to this barrier.
+    /// The draining node waits until the edge's messages have reached all members, and the members
+    /// have answered the flush with this number.
     Flushing(u64),
-    /// It sends the messages that wait.
+    /// The draining node sends its last queued messages, and then this list of what it has
+    /// delivered.
     Sending(Vec<Passed>),
     Over,
 }
@@ -68,7 +74,7 @@ impl Handover {
         {
             *self = Self::Sending(router.shut_gate(client).ok_or(Broken)?);
         }
-        // While the stream has room, the queue is empty.
+        // If the stream still has room, the subscriber's queue must be empty.
         if let Self::Sending(passed) = self
             && stream.has_room()
             && !topics.has_gap()

@@ -23,11 +23,13 @@ use crate::wire::edges::{Frame, MAX_ITEMS};
 /// The memory of a value in the list.
 const VALUE_BYTES: usize = 24;
 
-/// No line paces what is left out. So the node serves others after so many bytes, which include
-/// these for each message.
+/// A comparison yields to other work after reading this many bytes, because no line slows down
+/// values that are not sent. Each message counts [`MESSAGE_BYTES`] extra.
 const TURN_BYTES: usize = 8 << 20;
 const MESSAGE_BYTES: usize = 256;
 
+/// The digests of the values that an edge already has, so that the hub need not send them.
+///
 /// Invariant: only a topic's first messages are left out, and the edge learns of that before any
 /// later message of the topic.
 #[derive(Debug, Default)]
@@ -35,7 +37,7 @@ pub(super) struct Known {
     salt: Salt,
     values: BTreeMap<Key, (Digest, State)>,
     survey: Option<Survey>,
-    /// When the last turn was, and its bytes.
+    /// The time of the last read, and the bytes that were read at that time.
     turn: (Time, usize),
 }
 
@@ -50,7 +52,8 @@ enum State {
 struct Survey {
     subscriber: Subscriber,
     sums: Vec<Digest>,
-    /// With more values than this, hardly any bucket is equal.
+    /// The survey stops at this many values. The hub then has so much more than the edge that
+    /// hardly any checksum would match.
     most: usize,
 }
 
@@ -112,7 +115,8 @@ impl Known {
         }
     }
 
-    /// Goes on with the survey, and answers it in the end.
+    /// Reads more of the hub's values. After the last value, tells the edge which of its checksums
+    /// differ.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -155,7 +159,7 @@ impl Known {
         stream.send(&Frame::Compare(Compare::Differing(differing)));
     }
 
-    /// The messages of the subscription that must cross.
+    /// Removes the values that the edge already has from a chunk of messages.
     pub(super) fn filter(
         &mut self,
         chunk: &Bytes,
@@ -176,12 +180,14 @@ impl Known {
                         *state = State::LeftOut;
                         continue;
                     }
-                    // By the message that it has, the edge sees where a history goes on.
+                    // Include the last message that the edge has, so that it sees where the topic's
+                    // history continues.
                     (*state, first) = (State::Sent, known.unwrap_or(0));
                 }
                 Some((_, State::LeftOut)) => {
                     self.values.remove(&key);
-                    // The chunk may have had it, too. Only the order within a topic matters.
+                    // This frame can overtake other topics of the chunk. Only the order within a
+                    // topic matters.
                     stream.send(&Frame::Compare(Compare::Unchanged(key)));
                 }
                 Some((_, State::Sent)) | None => {}
@@ -192,7 +198,8 @@ impl Known {
         Ok(crossing.into())
     }
 
-    /// The subscription has read all values.
+    /// Ends the comparison, and tells the edge which of its values are changed or missing at the
+    /// hub.
     pub(super) fn finish(&mut self, stream: &mut Stream) {
         let all = std::mem::take(&mut self.values).into_iter();
         let changed = all.filter(|(_, it)| it.1 != State::LeftOut);

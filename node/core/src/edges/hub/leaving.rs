@@ -7,19 +7,19 @@ use crate::edges::timers::{EDGE_MOVE_CHECK_EVERY, EDGE_MOVE_TIMEOUT};
 use crate::mesh::{ClientId, Time};
 use crate::wire::edges::Packet;
 
-/// What a leaving node knows about the edge of a connection.
+/// How far an edge has got with moving away from this draining node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Departure {
     #[default]
     Untold,
     Told,
-    /// It has another node, which lists it from now on.
+    /// The edge has connected to another node, which reports it from now on.
     Moved,
-    /// It has found no other node.
+    /// The edge has found no other node.
     Stays,
 }
 
-/// The times of a drain.
+/// Until when a draining node waits for its edges, and when it next checks them.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leaving {
     until: Time,
@@ -27,7 +27,7 @@ pub(super) struct Leaving {
 }
 
 impl Hub {
-    /// Tells the edges that do not know yet, if they have another node to go to.
+    /// Tells each edge once that this node drains, if the hub has another node.
     pub(super) fn tell_leaving(&mut self, context: &mut Context<'_>) {
         if !context.common.is_leaving || context.base.mesh().live().is_empty() {
             return;
@@ -48,7 +48,7 @@ impl Hub {
         if let Some(leaving) = self.leaving.as_mut().filter(|it| it.check_at <= now) {
             let moving = self.sessions.iter().filter(|it| it.1.is_moving());
             self.due.extend(moving.map(|it| *it.0));
-            // Later, the ticks do this.
+            // After the timeout, only the ticks check the moving sessions.
             leaving.check_at = match now < leaving.until {
                 true => now + EDGE_MOVE_CHECK_EVERY,
                 false => Time::MAX,

@@ -26,6 +26,8 @@ use crate::wire::edges::{
 const NO_RECEIVER: &str =
     "nobody at the hub subscribes to it any more: start the subscriber, and retry";
 
+/// The hub's end of the session for an edge's stored messages.
+///
 /// Invariant: messages are published and answered in the order of the outbox. None is published
 /// after one that has failed, because that ends the session.
 #[derive(Debug)]
@@ -37,14 +39,16 @@ pub(super) struct Messages {
     /// The internal client that carries the topics of this connection, and what the hub wants.
     demand: Option<(ClientId, BTreeSet<Bytes>)>,
     is_demand_new: bool,
-    /// They are known once the edge has said whom it has stored for.
+    /// The receivers that messages wait for. `None` until the edge has named the receivers that it
+    /// has stored messages for.
     receivers: Option<Receivers>,
     /// If only the edge knows a group for these topics, the hub has lost it rather than deleted it.
     doubtful: Prefixes,
-    /// They are read ahead, so that the edge sees that they do not wait for the line.
+    /// The messages that are not published yet. They are read ahead, so that the edge does not
+    /// blame the line for their wait.
     waiting: VecDeque<Waiting>,
     unanswered: VecDeque<Unanswered>,
-    /// The cost of both.
+    /// The bytes of the window that the waiting and the unanswered messages use.
     bytes: usize,
     has_failed: bool,
 }
@@ -61,7 +65,7 @@ struct Waiting {
 #[derive(Debug)]
 struct Unanswered {
     message: Waiting,
-    /// A last value needs no receiver.
+    /// Whether the topic has `keep`, so that the message needs no receiver.
     is_value: bool,
     outcome: Option<Outcome>,
 }
@@ -93,7 +97,8 @@ impl Messages {
         self.doubtful = topics;
     }
 
-    /// Returns whether the session is due.
+    /// Sets which messages the hub wants from this edge. Returns whether the session has work to
+    /// do.
     pub(super) fn set_demand(&mut self, demand: Option<(ClientId, BTreeSet<Bytes>)>) -> bool {
         let has_changed = self.demand != demand;
         self.is_demand_new |= has_changed;
@@ -109,7 +114,8 @@ impl Messages {
         self.bytes
     }
 
-    /// Unless the demand `is_reviewed`, a subscriber may have left, so messages wait.
+    /// Publishes and answers the edge's messages. They wait unless the demand `is_reviewed`,
+    /// because a subscriber may just have left.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,
@@ -265,7 +271,8 @@ impl Messages {
         }
     }
 
-    /// Returns `false` if there is no next message, or it has to wait.
+    /// Publishes or refuses the next message. Returns `false` if there is none, or if it has to
+    /// wait.
     fn publish(
         &mut self,
         context: &mut Context<'_>,
@@ -302,7 +309,8 @@ impl Messages {
             let (rights, name) = (base.clients.rights_mut(), encode(&message.id));
             let mut key = rights.message_key(client, b"$zmesh.uplink", &name);
             if is_value {
-                // The topic has got its rule since. The owner caps this stamp at the present.
+                // The topic has got `keep` since the edge stored the message. The owner lowers this
+                // stamp to the present.
                 key = stamped_key(key, GUARDED - 1);
             }
             let router = &mut base.patterns.router;
@@ -326,7 +334,8 @@ impl Messages {
         true
     }
 
-    /// Notes the answers that cannot reach the edge now.
+    /// While the uplink is down, records which messages were published, so that their resends are
+    /// recognised.
     pub(super) fn settle(&mut self, context: &mut Context<'_>, published: &mut Published) {
         self.read_answers(context);
         for it in self.done() {
@@ -341,7 +350,8 @@ impl Messages {
     }
 }
 
-/// A message that waits for such a group has reached all others, and a resend may reach them again.
+/// Whether a group of this topic is full. A message must not be published then: it would reach the
+/// other receivers, time out, and could reach them again as a resend.
 fn has_full_group(base: &mut Base, topic: &[u8]) -> bool {
     let groups = base.patterns.router.groups_of(topic);
     groups.iter().any(|it| base.queues().is_group_full(it))

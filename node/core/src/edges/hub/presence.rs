@@ -9,18 +9,20 @@ use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::Contact;
 
-/// Further contacts are ignored. An uplink has one for each name of its edge.
+/// The most contacts that a node remembers. An uplink has one contact for each name of its edge.
 const MAX_CONTACTS: usize = 100_000;
 
-/// A node of the hub, and its client.
+/// Identifies an uplink: the hub's node, and the client id there.
 type UplinkId = (u64, u32);
 
-/// Invariant: no name is without contacts, and `count` is the number of all.
+/// The open uplinks at all members, by the names of their edges.
+///
+/// Invariant: each name has a contact, and `count` is the number of all contacts.
 #[derive(Debug, Default)]
 pub(super) struct Presence {
     names: BTreeMap<Key, BTreeMap<UplinkId, Open>>,
     count: usize,
-    /// What the other members have yet to learn.
+    /// The contacts that have yet to be sent to the other members.
     news: BTreeMap<(Key, UplinkId), Contact>,
 }
 
@@ -28,7 +30,8 @@ pub(super) struct Presence {
 struct Open {
     contact: Contact,
     until: Time,
-    /// Whether its node is. One that is reported dead can return long before the next ping.
+    /// Whether the hub's node with this uplink is alive. The contact stays if not, because that
+    /// node can return long before the next ping.
     is_live: bool,
 }
 
@@ -63,7 +66,7 @@ impl Presence {
         }
     }
 
-    /// Returns the news for the other members.
+    /// Forgets expired contacts. Returns the changed contacts, for the other members.
     pub(super) fn handle_tick(&mut self, base: &Base) -> Vec<Contact> {
         invariant("all contacts are counted", || {
             self.names.values().map(BTreeMap::len).sum::<usize>() == self.count
@@ -102,7 +105,7 @@ impl Presence {
             .is_some_and(|(one, other)| one.namesake == other.edge && other.namesake == one.edge)
     }
 
-    /// The first uplink with this name whose edge is known, and is another one.
+    /// The first uplink with this name whose edge id is known and differs from `edge`.
     fn other_than(&self, key: &Key, edge: Option<u64>) -> Option<&Contact> {
         self.of(key).find(|it| it.edge.is_some() && it.edge != edge)
     }

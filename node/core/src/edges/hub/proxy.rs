@@ -11,15 +11,18 @@ use crate::edges::terms::BEHIND;
 use crate::mesh::{ClientId, Coverage};
 use crate::wire::edges::{Frame, HAS_NOTICES, MAX_ITEMS};
 
+/// The internal client that represents a client of an edge at the hub.
+///
 /// Invariant: a task counts as written only when the edge has written it to its client.
 #[derive(Debug)]
 pub(super) struct Proxy {
     client: ClientId,
     undelivered: u64,
     is_retiring: bool,
-    /// Its get has overtaken deferred writes, so it runs only if it ends with an error anyway.
+    /// The client's get has overtaken deferred writes, so it must not succeed. It runs only while
+    /// data is missing, when it ends with an error anyway.
     lacks_writes: bool,
-    /// It must follow the tasks that wait in lanes.
+    /// A frame that is held back until the earlier tasks have left the stream's lanes.
     held: Option<Frame>,
     has_listed_tasks: bool,
 }
@@ -115,8 +118,9 @@ impl Proxy {
         Ok(())
     }
 
-    /// Gives each queue of a worker its lane, if it has several. The tasks of a silent worker keep
-    /// their order, because they are done when so many bytes are delivered.
+    /// Sends tasks in one lane for each queue, so that a large task delays no other queue. Returns
+    /// `None` for a worker with one queue, and for a worker without acks, whose tasks are finished
+    /// by counting bytes in order.
     fn send_by_queue(
         &self,
         context: &Context<'_>,
@@ -156,7 +160,8 @@ impl Proxy {
     }
 }
 
-/// The reports about tasks beyond the limit reach their owners through the next node.
+/// Lists the tasks that a worker has from this draining node. If the list is cut short, the reports
+/// on the other tasks reach their owners through the next node.
 fn holding(base: &Base, client: ClientId) -> Frame {
     let tasks = base.queues().tasks_of(client);
     let mut tasks =

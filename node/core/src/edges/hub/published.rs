@@ -11,14 +11,16 @@ use crate::edges::timers::{EDGE_REMEMBERED_FOR, PUBLISHED_SWEEP_EVERY};
 use crate::mesh::{Instance, Time};
 use crate::wire::edges::{Notice, Published as Entry};
 
-/// Beyond so many processes of edges, the older half is forgotten.
+/// Beyond this many processes of edges, the older half is forgotten.
 const MAX_ORIGINS: usize = 100_000;
 
 const PER_NOTICE: usize = 1024;
 
-/// The name of an edge's rule, and one of its processes.
+/// The name of an edge's client rule, and a process of that edge.
 type Origin = (String, u64);
 
+/// For each process of an edge, the range of message numbers that the hub has published.
+///
 /// Invariant: each number of a range is published, or belongs to no message. So forgetting a range
 /// can repeat a message, but not lose one.
 #[derive(Debug, Default)]
@@ -60,7 +62,8 @@ impl Published {
         }
     }
 
-    /// Of two ranges with a gap between them, the later one stays.
+    /// Joins a new range with the known range. If there is a gap between them, only the later range
+    /// stays.
     fn add(&mut self, origin: Origin, new: Range) {
         let old = self.all.entry(origin).or_insert(new);
         if new.after <= old.last && old.after <= new.last {

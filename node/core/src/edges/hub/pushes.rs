@@ -17,6 +17,8 @@ use crate::settings::Right;
 use crate::wire::edges::{Frame, MAX_ITEMS, OutboxTask, encode};
 use crate::wire::queues::TaskId;
 
+/// The hub's end of the session for an edge's tasks.
+///
 /// Invariant: no task is pushed after an earlier one was refused, which ends the session.
 #[derive(Debug)]
 pub(super) struct Pushes {
@@ -57,7 +59,8 @@ impl Pushes {
                 }
                 _ => return Err(Broken),
             };
-            // The edge knows the rights and limits, and keeps such tasks.
+            // The edge knows its rights and the limits, so a task that violates them breaks the
+            // protocol.
             let is_allowed = owner
                 .rule
                 .as_ref()
@@ -88,7 +91,8 @@ impl Pushes {
     }
 }
 
-/// The time in `transit` shortens a delay, and then adds to the age.
+/// Converts an edge's task into a push. The time in `transit` shortens the task's delay, and any
+/// rest adds to its age.
 fn push(queue: &Bytes, task: OutboxTask, transit: Time) -> AckedPush {
     let delay = Time::from_millis(task.delay_ms).min(MAX_DELAY);
     AckedPush {

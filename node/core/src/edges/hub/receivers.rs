@@ -19,50 +19,57 @@ use crate::names::{Prefixes, is_reserved};
 use crate::pubsub::message_key;
 use crate::wire::edges::{Frame, MAX_ITEMS};
 
-/// Beyond so many waits, later sessions begin theirs anew.
+/// The most waits that a node remembers across sessions. Beyond that, it forgets all, and later
+/// sessions wait the full time again.
 const MAX_WAITS: usize = 100_000;
 
-/// For how long each process of an edge has waited for each name at this node. It outlasts
-/// sessions, because each contact of a vehicle may be short.
+/// For how long each process of an edge has waited for each absent receiver at this node. It
+/// outlasts sessions, because each contact of a vehicle may be short.
 #[derive(Debug, Default)]
 pub(super) struct Waited(BTreeMap<u128, Time>);
 
-/// Invariant: the edge stores what an absent receiver would get, until its time is over.
+/// The receivers at the hub for the stored messages of one edge.
+///
+/// Invariant: the edge stores the messages for an absent receiver until the hub gives that receiver
+/// up.
 #[derive(Debug, Default)]
 pub(super) struct Receivers {
     /// The process of the edge.
     node: u64,
     opened_at: Time,
     counted_until: Time,
-    /// The hub's demand with the time at which each name has entered it, and its prefixes.
+    /// The prefixes, groups and subscribers that the hub has now, each with the time at which it
+    /// appeared.
     present: BTreeMap<Bytes, Time>,
     wanted: Prefixes,
-    /// The edge's names that have not returned in this session, and the subscribers that have left.
+    /// The receivers that the edge remembers but the hub has not seen in this session, and the
+    /// subscribers that have left.
     absent: BTreeMap<Bytes, Absence>,
     /// The groups that have ended. The edge ends the session when it hears of that, and sets their
     /// messages aside.
     gone: Vec<Bytes>,
-    /// What the hub has wanted in this session, and what it has awaited in vain.
+    /// All prefixes that the hub has wanted at any time in this session.
     once_wanted: Prefixes,
     given_up: Prefixes,
-    /// See [`MAX_OUTBOX_HOLD`].
+    /// How much longer the outbox has waited for absent subscribers than it was free to move.
     held: Time,
-    /// What the edge takes for the demand.
+    /// The demand as the edge knows it.
     told: BTreeSet<Bytes>,
     is_told: bool,
 }
 
 #[derive(Debug)]
 struct Absence {
-    /// Its key in [`Waited`].
+    /// The key under which [`Waited`] remembers this wait across sessions.
     key: u128,
     waited: Time,
-    /// See [`MAX_OUTBOX_HOLD`].
+    /// Messages stop waiting for this subscriber when the outbox has been held up for this long.
     max_hold: Time,
 }
 
 impl Receivers {
-    /// Awaits all names that an edge has last heard of.
+    /// Begins with the receivers that the edge was last `told` of. All count as absent until the
+    /// hub's demand is set.
     pub(super) fn new(node: u64, told: Vec<Bytes>, earlier: &Waited, now: Time) -> Self {
         let absent = told.iter().map(|name| {
             let key = message_key(&node.to_le_bytes(), name);
@@ -86,7 +93,7 @@ impl Receivers {
         }
     }
 
-    /// Whether it has time to count.
+    /// Whether a wait is being timed, so that the session must run on each tick.
     pub(super) fn is_counting(&self) -> bool {
         !self.absent.is_empty() || !self.held.is_zero()
     }
@@ -127,7 +134,8 @@ impl Receivers {
         self.is_told = false;
     }
 
-    /// Counts time in which the hub runs and has contact. `next` is the first waiting topic.
+    /// Adds the elapsed time to the waits for absent receivers, and gives up those that are
+    /// overdue. Only time with an uplink counts. `next` is the topic of the first waiting message.
     pub(super) fn count_wait(
         &mut self,
         next: Option<&[u8]>,
@@ -178,7 +186,7 @@ impl Receivers {
         self.is_told = false;
     }
 
-    /// What the edge has yet to learn.
+    /// The changes of the demand that the edge has yet to learn.
     pub(super) fn take_news(&mut self) -> Option<Frame> {
         if std::mem::replace(&mut self.is_told, true) {
             return None;
@@ -193,7 +201,7 @@ impl Receivers {
         (!added.is_empty() || !removed.is_empty()).then_some(Frame::Subscribe { added, removed })
     }
 
-    /// Whether a message has to wait.
+    /// Whether a message with this topic has to wait for an absent receiver.
     pub(super) fn awaits(&self, topic: &[u8]) -> bool {
         let mut names = self.absent.keys().chain(&self.gone);
         self.awaits_subscriber(topic)
@@ -203,8 +211,8 @@ impl Receivers {
             })
     }
 
-    /// Whether a message was stored for receivers of which none is left. That is not so if only an
-    /// uplink has wanted it, which may have been the former one of its own edge.
+    /// Whether all receivers for which a message was stored have gone. A topic that only another
+    /// uplink has wanted does not count, because that may have been this edge's former uplink.
     pub(super) fn is_orphan(&self, topic: &[u8]) -> bool {
         !self.wanted.covers(topic)
             && (!self.once_wanted.covers(topic)

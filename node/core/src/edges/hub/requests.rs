@@ -13,9 +13,11 @@ use crate::edges::stream::Stream;
 use crate::mesh::{ClientId, Time};
 use crate::wire::edges::{Failure, Frame};
 
-/// As many as one client can serve.
+/// The most services that a node of an edge can offer. An ordinary client has the same limit.
 const MAX_SERVICES: usize = 1000;
 
+/// The hub's end of a session for requests, with an internal worker for each service of the edge.
+///
 /// Invariant: a worker is registered only while the edge is connected, and stays open while it has
 /// a credit or a request.
 #[derive(Debug)]
@@ -58,7 +60,8 @@ impl Requests {
         self.is_resumed = true;
     }
 
-    /// Whether going on could run expired requests. An edge of version 1 cannot tell.
+    /// Whether resuming the session could run expired requests. Uplink version 1 carries no
+    /// deadlines.
     fn is_stale(&self, context: &Context<'_>, stream: &Stream) -> bool {
         let is_serving = context.base.services().asks(self.requester);
         self.given.would_resend_expired(stream, context.now)
@@ -86,7 +89,8 @@ impl Requests {
             return Err(Broken);
         }
         let limits = context.common.settings.limits;
-        // As with any worker, others wait for its replies, so it is read at its limits.
+        // While the edge owes replies, it is read even if it has too many open requests, because
+        // others wait for those replies.
         while stream.has_frame()
             && (!self.given.is_empty() || context.base.may_read(self.requester))
             && let Some(frame) = stream.take()?
@@ -125,7 +129,8 @@ impl Requests {
         }
     }
 
-    /// Takes the requests of each service that has none waiting.
+    /// Reads new requests for the edge's services, except for services whose requests already wait
+    /// for the line.
     fn read_workers(&mut self, context: &mut Context<'_>) {
         self.workers.retain(|service, (worker, credit)| {
             let mut requests = Vec::new();

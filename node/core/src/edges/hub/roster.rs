@@ -13,21 +13,25 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{EdgeChange, Output};
 use crate::wire::edges::{Contact, KnownEdge, Notice};
 
-/// Beyond so many edges, the rule with the most loses the one that has been silent longest.
+/// The most edges that a hub lists. Beyond that, it forgets the longest-silent edge of the client
+/// rule with the most edges.
 pub(super) const MAX_EDGES: usize = 20_000;
 
 /// The edges whose changes one tick reports. The driver has room for a few hundred events.
 const REPORTS: usize = 128;
 
-/// The names of an edge and of its rule, so that it cannot pose as one with other rights.
+/// The name of an edge, and the name of its client rule. The rule keeps an edge from posing as an
+/// edge with other rights.
 pub(super) type Key = (String, String);
 
-/// Invariant: of two reports about an edge, that with the later contact stays. The outputs about an
-/// edge alternate between online and offline.
+/// All edges that the hub knows, online or not.
+///
+/// Invariant: of two reports about an edge, the report with the later contact stays. The outputs
+/// about an edge alternate between online and offline.
 #[derive(Debug, Default)]
 pub(crate) struct Roster {
     edges: BTreeMap<Key, Row>,
-    /// Those that the other members have yet to learn.
+    /// The edges whose state has yet to be sent to the other members.
     changed: BTreeSet<Key>,
     presence: Presence,
     /// Rises when an edge is added or removed, or has another version.
@@ -37,9 +41,10 @@ pub(crate) struct Roster {
 #[derive(Debug, Default)]
 struct Row {
     edge: KnownEdge,
-    /// When it is forgotten. Its last contact can precede this process.
+    /// When the edge is forgotten. The time of its last contact is derived from this, because that
+    /// time can precede the start of this process.
     until: Time,
-    /// What the driver was last told.
+    /// Whether the edge was last reported to the driver as online.
     was_online: bool,
     was_shared: bool,
 }
@@ -231,7 +236,8 @@ impl Row {
         (base.context.now + EDGE_REMEMBERED_FOR).saturating_sub(self.until)
     }
 
-    /// Whether the last report shows it online. Contacts know better, but older members send none.
+    /// Whether the last report shows the edge online. `Presence` is more exact, but members of
+    /// older versions send no contacts for it.
     fn is_heard(&self, base: &Base) -> bool {
         self.edge.is_online
             && base.mesh().is_live(Instance(self.edge.instance))

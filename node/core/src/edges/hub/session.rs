@@ -29,16 +29,20 @@ use crate::settings::Right;
 use crate::wire::edges::waits::{Item, Reason, Wait};
 use crate::wire::edges::{Kind, Packet, Step};
 
-/// The space in a frame for all but its largest message.
+/// A frame from an edge may exceed the limit of a message by this much, for its headers and further
+/// messages.
 const MARGIN_BYTES: usize = 4 << 20;
 
-/// Invariant: all its internal clients have the rule of its owner, and end with it.
+/// One session of an edge's node at the hub.
+///
+/// Invariant: all internal clients of the session have the client rule of its uplink, and end with
+/// the session.
 #[derive(Debug)]
 pub(super) struct Session {
     owner: Owner,
-    /// Its connection, or since when it has none.
+    /// The session's uplink, or the time at which the session lost it.
     connection: Result<ClientId, Time>,
-    /// The id in its epoch, if it carries topics.
+    /// The id of the edge, if this session carries topics.
     edge_id: Option<u64>,
     stream: Stream,
     lag: Lag,
@@ -47,7 +51,7 @@ pub(super) struct Session {
 
 #[derive(Debug)]
 enum Part {
-    /// It begins when it knows what the hub wants.
+    /// Topics without last values. The session waits until the prefixes that the hub wants are set.
     Topics(Topics, Option<Rc<Prefixes>>, Handover),
     Values(HubValues),
     Requests(Requests),
@@ -124,7 +128,7 @@ impl Session {
         }
     }
 
-    /// What waits for the edge, if anything.
+    /// Measures the data of this session that waits to go to the edge, if there is any.
     pub(super) fn sample(&mut self, base: &Base, now: Time) -> Option<Wait> {
         let (item, subscriber, (count, oldest)) = match &self.part {
             Part::Topics(topics, ..) => (Item::Messages, Some(topics.client()), (0, None)),
@@ -144,7 +148,8 @@ impl Session {
         })
     }
 
-    /// Whether it waits for something that may not wake it.
+    /// Whether the session must run on each tick, because it waits for something that causes no
+    /// wake-up.
     pub(super) fn is_waiting(&self) -> bool {
         self.stream.has_frame()
             || self.is_moving()
@@ -158,12 +163,13 @@ impl Session {
             }
     }
 
-    /// Whether another node gets its new work.
+    /// Whether the edge sends this session's new work to another node of the hub.
     pub(super) fn is_moving(&self) -> bool {
         self.stream.is_moving()
     }
 
-    /// Whether a leaving node may refuse its new work. An older node of the edge does not move.
+    /// Whether a draining node may stop taking new work from this session. A session with uplink
+    /// version 1 cannot move, so it is not awaited.
     pub(super) fn needs_no_more(&self) -> bool {
         match &self.part {
             _ if !self.stream.speaks(2) => true,
@@ -172,7 +178,8 @@ impl Session {
         }
     }
 
-    /// Whether it has moved, and the edge has all its answers. The edge ends that of its topics.
+    /// Whether the session has moved and has nothing left to answer, so that the hub can end it.
+    /// The edge itself ends a session for topics.
     pub(super) fn is_over(&self, base: &Base) -> bool {
         let is_quiet = self.stream.backlog() == 0 && !self.stream.has_frame();
         self.is_moving()
@@ -184,7 +191,7 @@ impl Session {
             }
     }
 
-    /// Its internal client, if it carries topics.
+    /// The session's internal client, if the session carries topics.
     pub(super) fn subscriber(&self) -> Option<ClientId> {
         match &self.part {
             Part::Topics(topics, ..) => Some(topics.client()),
@@ -201,10 +208,11 @@ impl Session {
         true
     }
 
-    /// Its internal client and the topics that the edge must send, if it carries topics alone.
+    /// The internal client of a session for topics, and the prefixes that the edge must send.
+    /// `None` until the session has taken over from a draining node.
     pub(super) fn wanted(&self) -> Option<(ClientId, &Prefixes)> {
         match &self.part {
-            // The former node would send the edge its own messages.
+            // Stored messages must wait, or the draining node would send them back to the edge.
             Part::Topics(.., Handover::Holding) => None,
             Part::Topics(topics, wanted, _) => Some((topics.client(), wanted.as_deref()?)),
             _ => None,
@@ -222,7 +230,8 @@ impl Session {
         }
     }
 
-    /// See [`Messages::set_demand`].
+    /// Passes the hub's demand to a session for stored messages. Returns whether the session has
+    /// work to do.
     pub(super) fn set_demand(&mut self, demand: Option<(ClientId, BTreeSet<Bytes>)>) -> bool {
         match &mut self.part {
             Part::Messages(messages) => messages.set_demand(demand),
@@ -249,7 +258,7 @@ impl Session {
         self.set_online(context, false);
     }
 
-    /// Offline, its workers keep what they have, and get nothing new.
+    /// While the edge is offline, its workers keep their tasks and requests, and get no new ones.
     fn set_online(&mut self, context: &mut Context<'_>, is_online: bool) {
         match &mut self.part {
             Part::Requests(requests) => requests.set_online(context, is_online),
@@ -258,7 +267,7 @@ impl Session {
         }
     }
 
-    /// Its connection has brought a ping.
+    /// A ping has arrived on the session's uplink.
     pub(super) fn note_heard(&mut self, now: Time) {
         if let Part::Requests(requests) = &mut self.part {
             requests.note_heard(now);
@@ -269,7 +278,7 @@ impl Session {
         self.stream.handle(step, now)
     }
 
-    /// Returns whether subscriptions have changed.
+    /// Lets the session receive and send. Returns whether subscriptions have changed.
     pub(super) fn advance(
         &mut self,
         context: &mut Context<'_>,

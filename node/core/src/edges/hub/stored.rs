@@ -7,7 +7,8 @@ use super::Hub;
 use crate::edges::context::Context;
 use crate::wire::edges::{KnownEdge, encode};
 
-/// The disk writes the whole list with each change of an edge or a group.
+/// The most edges on a disk. The limit is low, because each change of an edge or a group writes the
+/// whole list.
 const MAX_STORED: usize = 4096;
 
 /// The entry of an edge. It has nothing that changes with each contact.

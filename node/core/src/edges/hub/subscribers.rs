@@ -1,7 +1,8 @@
 //! The prefixes of the hub's own programs, for which the outboxes of edges wait.
 //!
 //! The subscriptions of a member include those of its edges. An outbox must not wait for these, or
-//! an edge that changes its node would wait for itself. So each member of a hub names the others.
+//! an edge that changes its node would wait for itself. So each member of a hub lists the prefixes
+//! of its own programs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +15,7 @@ use crate::mesh::Instance;
 use crate::names::is_reserved;
 use crate::wire::edges::Notice;
 
-/// An edge or a member learns the prefixes of at most so many subscribers: the shortest ones.
+/// An edge or a member learns the prefixes of at most this many subscribers: the shortest ones.
 pub(super) const MAX_SUBSCRIBERS: usize = 256;
 
 /// Longer prefixes are not awaited, so that the lists stay small.
@@ -23,10 +24,12 @@ const MAX_PREFIX_BYTES: usize = 255;
 /// In a demand, this precedes the prefix of a subscriber. No topic begins with it.
 const MARK: &[u8] = b"$zmesh.sub ";
 
+/// The prefixes that the programs at each member of the hub subscribe to, without those of edges.
+///
 /// Invariant: a node that has once sent its list keeps it current.
 #[derive(Debug, Default)]
 pub(super) struct Subscribers {
-    /// The lists are in the order of [`rank`].
+    /// This node's prefixes as last sent to the members, in the order of [`rank`].
     shared: Option<Vec<Bytes>>,
     members: BTreeMap<Instance, Vec<Bytes>>,
     /// The members that were alive at the last review.
@@ -48,7 +51,8 @@ impl Subscribers {
         }
     }
 
-    /// The subscriptions of a dead member stay for a while, but its subscribers are absent.
+    /// Whether the live members have changed since the last review. A dead member's subscriptions
+    /// stay for a while, but its subscribers count as absent.
     pub(super) fn is_outdated(&self, base: &Base) -> bool {
         let live = base.mesh().live();
         live.len() != self.live.len() || self.live.iter().any(|it| !live.contains(it))
@@ -72,7 +76,7 @@ impl Subscribers {
         }
     }
 
-    /// Those of all live members, with repeats.
+    /// The prefixes that programs subscribe to at all live members, with duplicates.
     pub(super) fn all<'a>(&self, base: &'a Base, rules: &HubRules) -> Vec<&'a [u8]> {
         let may_list = |list: &Vec<Bytes>, prefix: &[u8]| {
             let position = list.binary_search_by(|it| rank(it).cmp(&rank(prefix)));
@@ -88,18 +92,19 @@ impl Subscribers {
     }
 }
 
-/// The names of these subscribers in a demand.
+/// Encodes the shortest of these subscribers' prefixes as entries of the demand that an edge gets.
 pub(super) fn names<'a>(prefixes: impl Iterator<Item = &'a [u8]>) -> impl Iterator<Item = Bytes> {
     let listed = shortest(prefixes).into_iter();
     listed.map(|it| [MARK, it].concat().into())
 }
 
-/// The prefix in a name, if that is a subscriber's.
+/// The prefix in an entry of the demand, if the entry stands for a subscriber.
 pub(super) fn prefix_in(name: &Bytes) -> Option<Bytes> {
     name.starts_with(MARK).then(|| name.slice(MARK.len()..))
 }
 
-/// Whether this is the name of a subscriber for which a demand has room.
+/// Whether `name` stands for a subscriber that would fit into the demand. If so, its absence from
+/// the demand means that the subscriber has left.
 pub(super) fn would_list(demand: &BTreeSet<Bytes>, name: &[u8]) -> bool {
     let is_before = |it: &&Bytes| it.starts_with(MARK) && rank(it) < rank(name);
     name.starts_with(MARK) && demand.iter().filter(is_before).count() < MAX_SUBSCRIBERS

@@ -21,22 +21,25 @@ use crate::wire::edges::guard::GUARDED;
 use crate::wire::edges::offers::dated_key;
 use crate::wire::edges::{DEFERRED, Frame, IF_LOST, OutboxId, URGENT, encode, stamped_key};
 
-/// No further write is taken while so many have no answer.
+/// No further write is taken while this many have no answer.
 const MAX_WRITES: usize = 4096;
 
-/// More than the pages that wait for a new subscriber, so that a topic's messages stay together.
+/// The bytes of values in one frame. This exceeds the pages that wait for a new subscriber, so that
+/// a topic's messages stay together.
 const FRAME_BYTES: usize = 4 << 20;
 
 type Digest = [u8; 32];
 
-/// Invariant: the answer to a write follows its message, or the one that has beaten it, if the edge
-/// subscribes to the topic.
+/// The hub's side of the exchange of last values.
+///
+/// Invariant: if the edge subscribes to a topic, it gets the written value, or a later value,
+/// before the answer to its write.
 #[derive(Debug)]
 pub(super) struct HubValues {
     publisher: ClientId,
     subscriber: Subscriber,
     known: Known,
-    /// The writes without an answer, and the last one with each message.
+    /// The digest of the message of each unanswered write.
     writes: BTreeMap<OutboxId, Digest>,
     by_message: BTreeMap<Digest, OutboxId>,
     /// The last step of the clock that the edge was told of.
@@ -73,7 +76,8 @@ impl HubValues {
         let steady = &context.common.steady;
         match self.stepped_at.replace(steady.since()) {
             None => stream.send(&Frame::Steady(steady.millis(context.now))),
-            // The writes on the line have wrong stamps. The next session brings them again.
+            // The hub's clock has stepped, so the writes on the line have wrong stamps. The next
+            // session brings them again.
             Some(at) if at != steady.since() => return Err(Broken),
             Some(_) => {}
         }
@@ -141,7 +145,8 @@ impl HubValues {
                     }
                     stream.send(&frame);
                 }
-                // A subscriber gets the values that it has missed.
+                // A gap needs no report, because the router sends a subscriber the values that it
+                // has missed.
                 Frame::Gap => {}
                 _ => stream.send(&frame),
             }

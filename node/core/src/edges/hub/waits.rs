@@ -13,9 +13,11 @@ use crate::wire::edges::{EdgeWaits, KnownEdge, Notice, Packet};
 /// Invariant: an edge for which nothing waits has no report in `edges`.
 #[derive(Debug, Default)]
 pub(crate) struct Waits {
-    /// What the edge of each connection has reported, and what it was told.
+    /// For each uplink, the waits that its edge has reported, and the waits that the edge was told
+    /// of.
     connections: BTreeMap<ClientId, (Report, Report)>,
-    /// By the names of the edge and of its rule, each with the node that has made it.
+    /// The waits of each edge, by its name and client rule, with the hub's node that has reported
+    /// them.
     edges: BTreeMap<(String, String), (u64, Report)>,
     next_sample: Time,
     next_sweep: Time,
@@ -59,7 +61,7 @@ impl Waits {
         }
     }
 
-    /// Returns what the members should learn about an edge of this node.
+    /// Records the waits of an edge of this node. Returns them if the other members need an update.
     fn update(&mut self, edge: &KnownEdge, waits: Vec<Wait>, now: Time) -> Option<EdgeWaits> {
         let key = (edge.name.clone(), edge.client.clone());
         let known = self.edges.remove(&key).filter(|it| it.0 == edge.instance);
@@ -77,7 +79,8 @@ impl Hub {
         &self.waits
     }
 
-    /// Takes a sample, and tells the edges and the members what has changed.
+    /// Measures how long data has waited for each uplink, and tells the edges and the members what
+    /// has changed.
     pub(super) fn watch_waits(&mut self, context: &mut Context<'_>) {
         let (waits, now) = (&mut self.waits, context.now);
         if now < waits.next_sample {

@@ -1,8 +1,8 @@
 //! The part of both ends in moving the topics of an edge to another node of the hub.
 //!
-//! The edge subscribes at the next node, which holds its messages. It then pauses its own, and
-//! sends `Move` to the leaving node. That finishes the messages of both directions, and tells what
-//! it has `Passed`. With this list, the next node goes on from there.
+//! The edge subscribes at the next node, which holds its messages. The edge then stops sending, and
+//! sends `Move` to the draining node. That node finishes the messages of both directions, and tells
+//! what it has `Passed`. With this list, the next node goes on from there.
 
 use std::rc::Rc;
 
@@ -18,12 +18,16 @@ use crate::names::{Prefixes, is_reserved};
 use crate::pubsub::MAX_SOURCES;
 use crate::wire::edges::{Frame, MAX_ITEMS, Passed};
 
-/// Invariant: the edge pauses only while it owes no answer, which would reach the wrong node.
+/// The state of a session for topics while the edge moves to another node of the hub.
+///
+/// Invariant: the edge pauses only when it has answered all subscriptions, because a later answer
+/// would reach the wrong node.
 #[derive(Debug, Default)]
 pub(super) struct Moving {
     pub(super) is_paused: bool,
     pub(super) owes_answer: bool,
-    /// The list is whole. Later frames wait until it is taken.
+    /// The draining node's list of delivered messages has arrived in full. Later frames wait until
+    /// the list is taken.
     pub(super) has_passed: bool,
     passed: Vec<Passed>,
     /// The next change of the subscriptions replaces those of the former node.
@@ -61,7 +65,8 @@ impl Moving {
 }
 
 impl Topics {
-    /// Those of the next node. They have no gap.
+    /// Opens the topics at the hub's next node, which holds its messages back until it takes over.
+    /// No gap is reported, because a move loses nothing.
     pub(in crate::edges) fn open_next(context: &mut Context<'_>, owner: &Owner) -> Self {
         let topics = Self {
             is_new: false,
@@ -71,7 +76,7 @@ impl Topics {
         topics
     }
 
-    /// The edge sends the leaving node nothing more, as soon as it can.
+    /// Stops sending to the hub's draining node, unless that node still awaits an answer.
     pub(in crate::edges) fn pause(&mut self, stream: &mut Stream) {
         if !self.moving.owes_answer {
             self.moving.is_paused = true;
@@ -79,12 +84,12 @@ impl Topics {
         }
     }
 
-    /// What the leaving node has passed, once that is known.
+    /// The list of the messages that the draining node has delivered, once the list is complete.
     pub(in crate::edges) fn take_passed(&mut self) -> Option<Vec<Passed>> {
         std::mem::take(&mut self.moving.has_passed).then(|| std::mem::take(&mut self.moving.passed))
     }
 
-    /// The edge goes on with the next node, where it has this interest.
+    /// Continues at the hub's next node, where the edge has subscribed to `interest`.
     pub(in crate::edges) fn follow(&mut self, interest: Interest, has_gap: bool) {
         self.moving = Moving {
             is_replacing: true,
@@ -94,7 +99,7 @@ impl Topics {
         self.incoming.is_pending |= has_gap;
     }
 
-    /// The next node says what it wants, even if that is nothing.
+    /// Tells the edge which prefixes the hub's next node wants, even if it wants none.
     pub(in crate::edges) fn ask(&mut self, wanted: &Rc<Prefixes>, stream: &mut Stream) {
         self.interest.ask(wanted, stream);
     }
