@@ -1,7 +1,7 @@
 //! Messages on a link. Valid ones must be equal after encoding and decoding.
 
 use bytes::Bytes;
-use zmesh_core::wire::{Carried, Head, decode, decode_head, encode, encode_carried, encode_head};
+use zmesh_core::wire::{Carried, Head, decode, decode_head, encode_carried, encode_head};
 use zmesh_node::zmtp::frames::{FrameLimits, Item, Span, item_at, put_header};
 
 use super::script::Script;
@@ -85,7 +85,7 @@ pub fn examples() -> Vec<Vec<u8>> {
         .into_iter()
         .map(|message| {
             let mut written = Vec::new();
-            encode(&message, |part| written.extend_from_slice(&part));
+            encode_carried(&message, |part| written.extend_from_slice(&part));
             written
         })
         .chain([encode_head(

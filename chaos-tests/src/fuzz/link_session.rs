@@ -14,6 +14,7 @@ use zmesh_core::mesh::{ClientId, Instance, LinkEvent, Mesh, Peer, Topology};
 use zmesh_core::output::Output;
 use zmesh_core::pubsub::Router;
 use zmesh_core::wire::pubsub::{KnownMember, Message};
+use zmesh_core::wire::sessions::Message::Begin;
 use zmesh_core::wire::{self, Batch, Carried, DIRECT, Header, Trailing};
 use zmesh_node::config::QueuePolicy;
 use zmesh_partition::Partition;
@@ -126,7 +127,7 @@ impl Run {
                 let (epoch, next) = (1, link.last_sent + 1);
                 self.feed_mesh(|it, now| it.handle_link(peer, LinkEvent::Accepted, now));
                 self.router.handle_accepted(&mut self.sessions, peer, now);
-                self.receive(peer, true, Message::Begin { epoch, next });
+                self.receive(peer, true, Carried::Session(Begin { epoch, next }));
             }
             5 if link.accepted => self.hang_up(peer, true),
             6 if script.flag() => {
@@ -148,12 +149,9 @@ impl Run {
             let message = again.or_else(|| self.router.take_message(&mut self.sessions, peer));
             let Some(message) = message else { break };
             assert!(link.dialed, "there is no link to {peer:?}");
-            let Carried::Core(message) = &*message else {
-                panic!("there are no requests and tasks here");
-            };
-            survives(message);
-            link.sent = match message {
-                Message::Begin { epoch, next } => (*epoch, next - 1),
+            survives(&message);
+            link.sent = match &*message {
+                Carried::Session(Begin { epoch, next }) => (*epoch, next - 1),
                 _ => (link.sent.0, link.sent.1 + 1),
             };
         }
@@ -161,7 +159,7 @@ impl Run {
             let Some(reply) = self.sessions.take_ack(peer, self.now) else {
                 break;
             };
-            survives(&reply);
+            survives(&Carried::Session(reply));
         }
     }
 
@@ -169,14 +167,14 @@ impl Run {
     fn message(&mut self, script: &mut Script) {
         let peer = script.pick(&PEERS);
         let message = self.dialer_message(peer, script);
-        self.receive(peer, true, message);
+        self.receive(peer, true, Carried::Core(message));
     }
 
     /// Receives a message on a link that this node dialed.
     fn reply(&mut self, script: &mut Script) {
         let peer = script.pick(&PEERS);
         let reply = acceptor_message(self.peers[&peer].sent, script);
-        self.receive(peer, false, reply);
+        self.receive(peer, false, Carried::Session(reply));
     }
 
     /// Receives arbitrary bytes from a peer.
@@ -186,7 +184,9 @@ impl Run {
         let chunk = framed(&mut Script::new(script.bytes(length)));
         let span = message(&chunk).expect("it was framed by the rules");
         match wire::decode(&chunk, &span) {
-            Ok(Carried::Core(message)) => self.receive(peer, dialer, message),
+            Ok(message @ (Carried::Session(_) | Carried::Mesh(_) | Carried::Core(_))) => {
+                self.receive(peer, dialer, message)
+            }
             Ok(
                 Carried::Request(_)
                 | Carried::Queue(_)
@@ -199,35 +199,28 @@ impl Run {
     }
 
     /// Passes a message to the core. As in the node, the link closes if the message is invalid.
-    fn receive(&mut self, peer: Instance, dialer: bool, message: Message) {
+    fn receive(&mut self, peer: Instance, dialer: bool, message: Carried) {
         let Some(link) = self.peers.get_mut(&peer) else {
             return;
         };
         let (now, router) = (self.now, &mut self.router);
         let (sessions, mesh) = (&mut self.sessions, &self.mesh);
-        let is_numbered = !matches!(message, Message::Begin { .. });
+        let is_numbered = !matches!(message, Carried::Session(Begin { .. }));
         let handled = match dialer {
             true if link.accepted => {
                 link.last_sent += u64::from(is_numbered);
                 let slot = router.handle_sign_of_life(sessions, peer, now);
                 slot.map_or(Ok(()), |slot| {
-                    let arrival = sessions.receive(
-                        slot,
-                        Carried::Core(message),
-                        mesh,
-                        router.outputs_mut(),
-                        now,
-                    )?;
+                    let arrival =
+                        sessions.receive(slot, message, mesh, router.outputs_mut(), now)?;
                     router.handle_arrival(sessions, peer, slot, arrival)
                 })
             }
-            false if link.dialed => sessions
-                .handle_ack(peer, &Carried::Core(message), mesh, now)
-                .map(|ack| {
-                    if let Some(ack) = ack {
-                        router.handle_ack(sessions, &ack, now);
-                    }
-                }),
+            false if link.dialed => sessions.handle_ack(peer, &message, mesh, now).map(|ack| {
+                if let Some(ack) = ack {
+                    router.handle_ack(sessions, &ack, now);
+                }
+            }),
             _ => Ok(()),
         };
         if handled.is_err() {

@@ -29,7 +29,8 @@ use self::peer::Peer;
 pub(crate) use self::status::Status;
 pub use self::transfer::Ack;
 use crate::mesh::{Awake, Instance, Mesh, Time, mix};
-use crate::wire::pubsub::{KnownMember, Message};
+use crate::wire::pubsub::KnownMember;
+use crate::wire::sessions::Message;
 use crate::wire::{BadMessage, Carried};
 
 /// Index of a node in the peer table; 0 is this node itself.
@@ -208,7 +209,7 @@ impl Sessions {
     fn accept(&mut self, slot: Slot, message: Carried) -> Result<Arrival, BadMessage> {
         let instance = self.get_mut(slot).instance();
         let incoming = self.incoming.entry(instance).or_default();
-        if let Carried::Core(Message::Begin { epoch, next }) = message {
+        if let Carried::Session(Message::Begin { epoch, next }) = message {
             if !incoming.begin(epoch, next)? {
                 return Ok(Arrival::Resumed);
             }

@@ -26,7 +26,7 @@ use crate::patterns::context::Context;
 use crate::rules::MeshRules;
 use crate::values::LastValues;
 use crate::wire::Carried;
-use crate::wire::pubsub::{DiskNews, DiskStatus, Message};
+use crate::wire::mesh::{DiskNews, DiskStatus, Message};
 
 /// This node's disk, if it has one, and the status that members exchange about their disks.
 ///
@@ -293,7 +293,7 @@ impl Disk {
             told.due = Due::Status;
             let (storage, wall) = (self.storage.as_ref(), kept.wall(context.now));
             let is_behind = storage.is_some_and(|it| it.is_clock_behind(wall, context.now));
-            return Some(Carried::Core(Message::DiskNews(Box::new(DiskNews {
+            return Some(Carried::Mesh(Message::DiskNews(Box::new(DiskNews {
                 horizons: self.horizon.tell(&mut told.version),
                 floor_ms: self.horizon.floor_ms(),
                 wall_ms: (!is_behind).then_some(millis(wall)),
@@ -312,7 +312,7 @@ impl Disk {
             keeps_groups_ms: millis(queues.keeps_groups(context.now)),
         };
         let paused_ms = self.horizon.clock(context.now).paused_ms;
-        Some(Carried::Core(match paused_ms > 0 {
+        Some(Carried::Mesh(match paused_ms > 0 {
             true => Message::DiskWithPauses { status, paused_ms },
             false => Message::Disk(status),
         }))

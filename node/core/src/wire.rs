@@ -5,11 +5,14 @@
 mod batch;
 mod body;
 pub mod edges;
+pub mod mesh;
+mod mixed;
 mod partitions;
 pub mod pubsub;
 pub mod queues;
 pub mod rules;
 pub mod services;
+pub mod sessions;
 mod trailing;
 pub mod tunnels;
 pub mod values;
@@ -24,6 +27,7 @@ use zmesh_zmtp::frames::{Span, header_bytes, put_header};
 
 pub use self::batch::{Batch, DIRECT, Header};
 pub use self::body::{Body, Frame};
+pub use self::mixed::Mixed;
 pub use self::partitions::PartitionSet;
 use self::pubsub::{Message, Part};
 pub use self::trailing::{Flag, Trailing};
@@ -51,7 +55,7 @@ pub const MARGIN_BYTES: usize = MAX_HEAD_BYTES;
 
 /// The variant numbers of [`Head`] for messages about members and published messages, requests,
 /// work queues, kept messages, tunnels, and edges.
-const CORE: u32 = 2;
+const MIXED: u32 = 2;
 const REQUEST: u32 = 3;
 const QUEUE: u32 = 4;
 const KEPT: u32 = 5;
@@ -125,8 +129,8 @@ pub enum Head {
         /// The values of both sides.
         reason: String,
     },
-    /// About members and published messages. Batches and parts have a second frame.
-    Core(Message),
+    /// About sessions, the mesh or publish/subscribe. Batches, pages and parts have a second frame.
+    Mixed(Mixed),
     /// About requests. Some have a second frame.
     Request(services::Message),
     /// About work queues. Some have a second frame.
@@ -144,6 +148,10 @@ pub enum Head {
 /// A link message after the hello, by the part of the core that handles it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Carried {
+    /// For the sessions.
+    Session(sessions::Message),
+    /// For rules, disks, barriers and absences.
+    Mesh(mesh::Message),
     /// For publish/subscribe.
     Core(Message),
     /// For requests.
@@ -156,25 +164,6 @@ pub enum Carried {
     Tunnel(tunnels::Message),
     /// For edges: an encoded notice.
     Edge(Body),
-}
-
-impl Carried {
-    /// Whether it is for publish/subscribe. [`Carried::Core`] also has messages about the mesh.
-    pub(crate) fn is_pubsub(&self) -> bool {
-        let Self::Core(message) = self else {
-            return false;
-        };
-        !matches!(
-            message,
-            Message::Rules(..)
-                | Message::Partners(..)
-                | Message::CatchUp { .. }
-                | Message::CaughtUp { .. }
-                | Message::Disk(_)
-                | Message::DiskWithPauses { .. }
-                | Message::DiskNews(_)
-        )
-    }
 }
 
 /// Bytes that are not a link message.
@@ -194,7 +183,7 @@ pub enum BadMessage {
     /// The headers of a batch do not match its messages.
     #[error("the headers of a batch do not match its messages")]
     Records,
-    /// The first message of a link was not [`Message::Begin`].
+    /// The first message of a link was not [`sessions::Message::Begin`].
     #[error("the link did not begin with a sequence number")]
     Unnumbered,
     /// The session continues after a gap.
@@ -226,8 +215,10 @@ fn encode_with_spare(head: &impl Encode, more: bool, spare: usize) -> Vec<u8> {
 
 /// Encodes a message, and passes its slices to `put` in order. Returns how many clients' messages
 /// it contains, not counting published ones.
-pub fn encode_carried(carried: &Carried, put: impl FnMut(Bytes)) -> usize {
+pub fn encode_carried(carried: &Carried, mut put: impl FnMut(Bytes)) -> usize {
     match carried {
+        Carried::Session(it) => put(encode_head(&(MIXED, it), false).into()),
+        Carried::Mesh(it) => put(encode_head(&(MIXED, it), false).into()),
         Carried::Core(message) => encode(message, put),
         Carried::Request(it) => return body::encode(&(REQUEST, it), it.body().into_iter(), put),
         Carried::Queue(it) => return body::encode(&(QUEUE, it), it.bodies(), put),
@@ -246,8 +237,8 @@ pub fn encode(message: &Message, mut put: impl FnMut(Bytes)) {
         Message::Part(part) => Some(&part.body),
         _ => None,
     };
-    // This gives the same bytes as `Head::Core`, which would have to own the message.
-    let mut start = encode_head(&(CORE, message), body.is_some());
+    // This gives the same bytes as `Head::Mixed`, which would have to own the message.
+    let mut start = encode_head(&(MIXED, message), body.is_some());
     if let Some(body) = body {
         put_header(&mut start, false, body.iter().map(Bytes::len).sum());
     }
@@ -302,29 +293,34 @@ pub fn decode(chunk: &Bytes, span: &Span) -> Result<Carried, WireError> {
         (Head::Tunnel(message), second) if body::fill(message.body().into_iter(), &second) => {
             Ok(Carried::Tunnel(message))
         }
-        (Head::Core(Message::Publish(batch, stamps)), Some(body)) => Ok(Carried::Core(
-            Message::Publish(batch.with_body(body), stamps),
-        )),
-        (Head::Core(Message::Deliver(batch, stamps)), Some(body)) => Ok(Carried::Core(
-            Message::Deliver(batch.with_body(body), stamps),
-        )),
-        (Head::Core(Message::Page(mut page)), Some(body)) => {
-            page.batch = page.batch.with_body(body);
-            Ok(Carried::Core(Message::Page(page)))
-        }
-        (Head::Core(Message::Part(part)), Some(body)) => {
-            let body = vec![body];
-            Ok(Carried::Core(Message::Part(Part { body, ..part })))
-        }
-        (
-            Head::Core(
-                Message::Publish(..) | Message::Deliver(..) | Message::Part(_) | Message::Page(_),
-            ),
-            None,
-        ) => Err(WireError::Frames),
-        (Head::Core(message), None) => Ok(Carried::Core(message)),
+        (Head::Mixed(Mixed::PubSub(message)), second) => attach(message, second).map(Carried::Core),
+        (Head::Mixed(Mixed::Session(message)), None) => Ok(Carried::Session(message)),
+        (Head::Mixed(Mixed::Mesh(message)), None) => Ok(Carried::Mesh(message)),
         _ => Err(WireError::Frames),
     }
+}
+
+/// Adds the second frame to a message of publish/subscribe. Only batches, pages and parts have one.
+fn attach(message: Message, second: Frame) -> Result<Message, WireError> {
+    Ok(match (message, second) {
+        (Message::Publish(batch, stamps), Some(body)) => {
+            Message::Publish(batch.with_body(body), stamps)
+        }
+        (Message::Deliver(batch, stamps), Some(body)) => {
+            Message::Deliver(batch.with_body(body), stamps)
+        }
+        (Message::Page(mut page), Some(body)) => {
+            page.batch = page.batch.with_body(body);
+            Message::Page(page)
+        }
+        (Message::Part(part), Some(body)) => {
+            let body = vec![body];
+            Message::Part(Part { body, ..part })
+        }
+        (Message::Publish(..) | Message::Deliver(..) | Message::Part(_) | Message::Page(_), _)
+        | (_, Some(_)) => return Err(WireError::Frames),
+        (message, None) => message,
+    })
 }
 
 /// The body of the second frame, if there is one. The flags say whether its header is short or
@@ -445,10 +441,10 @@ mod tests {
     #[test]
     fn a_long_list_is_read_whole() {
         for prefixes in [400, 30_000] {
-            let head = Head::Core(Message::Interest {
+            let head = Head::Mixed(Mixed::PubSub(Message::Interest {
                 version: 1,
                 changes: vec![(true, Vec::new()); prefixes],
-            });
+            }));
             let body = bincode::encode_to_vec(&head, config::<MAX_HEAD_BYTES>()).unwrap();
             assert_eq!(read(&body).unwrap(), head);
         }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use zmesh_core::wire::pubsub::{KnownMember, Message, Part};
-use zmesh_core::wire::{self, Batch, Carried, Header, Trailing};
+use zmesh_core::wire::{self, Batch, Carried, Header, Trailing, sessions};
 use zmesh_node::zmtp::frames::{Item, Span, item_at};
 
 use super::PEERS;
@@ -12,15 +12,18 @@ use crate::fuzz::script::Script;
 use crate::fuzz::topics::{PREFIXES, put_message};
 
 /// Checks that a message is equal after encoding and decoding.
-pub(super) fn survives(message: &Message) {
+pub(super) fn survives(message: &Carried) {
     let mut written = Vec::new();
-    wire::encode(message, |part| written.extend_from_slice(&part));
+    wire::encode_carried(message, |part| written.extend_from_slice(&part));
     let written = Bytes::from(written);
     let span = self::message(&written).expect("a whole message");
     assert_eq!(span.end as usize, written.len());
     let read = wire::decode(&written, &span).expect("it was just written");
-    let Carried::Core(read) = read else {
-        panic!("a message of the core was written");
+    if let Carried::Session(_) = message {
+        return assert_eq!(*message, read);
+    }
+    let (Carried::Core(message), Carried::Core(read)) = (message, read) else {
+        panic!("there are no requests and tasks here");
     };
     match (message, read) {
         (Message::Publish(sent, _) | Message::Deliver(sent, _), Message::Publish(read, _))
@@ -65,26 +68,29 @@ pub(super) fn changes(script: &mut Script) -> Vec<(bool, Vec<u8>)> {
 }
 
 /// An ack from a script, which may be wrong.
-pub(super) fn acceptor_message((epoch, sent): (u64, u64), script: &mut Script) -> Message {
+pub(super) fn acceptor_message(
+    (epoch, sent): (u64, u64),
+    script: &mut Script,
+) -> sessions::Message {
     match script.below(8) {
-        0..=4 => Message::Ack {
+        0..=4 => sessions::Message::Ack {
             epoch,
             number: sent,
         },
-        5 => Message::Ack {
+        5 => sessions::Message::Ack {
             epoch,
             number: sent.saturating_sub(script.byte().into()),
         },
-        6 => Message::Ack {
+        6 => sessions::Message::Ack {
             epoch: script.number(),
             number: script.number(),
         },
-        _ => Message::Begin { epoch, next: sent },
+        _ => sessions::Message::Begin { epoch, next: sent },
     }
 }
 
 /// All types of messages.
-pub(crate) fn messages() -> Vec<Message> {
+pub(crate) fn messages() -> Vec<Carried> {
     let mut body = Vec::new();
     put_message(&mut body, b"STOCK.AAPL", 1, 5);
     let length = body.len() as u32;
@@ -99,12 +105,14 @@ pub(crate) fn messages() -> Vec<Message> {
     };
     let headers = vec![header(1, length), header(3, body.len() as u32 - length)];
     let batch = |origin| Batch::received(origin, headers.clone(), body.clone().into());
-    vec![
-        Message::Begin { epoch: 3, next: 9 },
-        Message::Ack {
+    let session = [
+        sessions::Message::Begin { epoch: 3, next: 9 },
+        sessions::Message::Ack {
             epoch: 3,
             number: 8,
         },
+    ];
+    let pubsub = [
         Message::Greeting {
             record: b"card".to_vec(),
             version: 3,
@@ -138,5 +146,7 @@ pub(crate) fn messages() -> Vec<Message> {
             publishers: vec![4],
             is_full: false,
         },
-    ]
+    ];
+    let session = session.into_iter().map(Carried::Session);
+    session.chain(pubsub.map(Carried::Core)).collect()
 }

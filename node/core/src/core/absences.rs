@@ -3,7 +3,7 @@
 use super::Core;
 use crate::mesh::{Absences, Attestation, Copies, Holdings, Instance, Record, Time};
 use crate::output::Output;
-use crate::wire::pubsub::Message;
+use crate::wire::mesh::Message;
 use crate::wire::{Carried, Trailing};
 
 impl Core {
@@ -62,7 +62,7 @@ impl Core {
         let (mesh, now) = (&self.base.context.mesh, self.base.context.now);
         let records = self.base.absences.take_records(mesh, peer, now)?;
         let attestation = Trailing(Vec::from_iter(self.base.absences.attestation_for(peer)));
-        Some(Carried::Core(Message::Partners(records, attestation)))
+        Some(Carried::Mesh(Message::Partners(records, attestation)))
     }
 
     pub(super) fn take_records(

@@ -6,7 +6,7 @@ use super::Core;
 use crate::mesh::Instance;
 use crate::output::Output;
 use crate::wire::Carried;
-use crate::wire::pubsub::Message;
+use crate::wire::mesh::Message;
 
 /// The last barrier of each peer.
 ///
@@ -76,7 +76,7 @@ impl Core {
     pub(super) fn next_barrier(&mut self, peer: Instance) -> Option<Carried> {
         if let Some(number) = self.base.context.mesh.take_barrier(peer) {
             let ring = self.base.context.mesh.ring().digest();
-            return Some(Carried::Core(Message::CatchUp { number, ring }));
+            return Some(Carried::Mesh(Message::CatchUp { number, ring }));
         }
         let barrier = self.barriers.0.get_mut(&peer);
         let barrier =
@@ -86,6 +86,6 @@ impl Core {
         if !agrees {
             self.answer_barrier(peer, false);
         }
-        Some(Carried::Core(Message::CaughtUp { number, agrees }))
+        Some(Carried::Mesh(Message::CaughtUp { number, agrees }))
     }
 }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use super::{Core, Turn};
 use crate::mesh::{Coverage, Instance, LinkEvent, Time};
 use crate::peers::{Arrival, Sessions};
-use crate::wire::pubsub::Message;
+use crate::wire::mesh::Message;
 use crate::wire::{BadMessage, Carried, values};
 
 impl Core {
@@ -90,7 +90,7 @@ impl Core {
             .context
             .sessions
             .take_ack(peer, self.base.context.now)
-            .map(Carried::Core)
+            .map(Carried::Session)
     }
 
     /// A message has arrived over the link that the peer dialed.
@@ -108,7 +108,9 @@ impl Core {
             return Ok(());
         };
         match sessions.receive(slot, message, mesh, router.outputs_mut(), now)? {
-            Arrival::Whole(other) if !other.is_pubsub() => self.dispatch(peer, other, now),
+            Arrival::Whole(other) if !matches!(other, Carried::Core(_)) => {
+                self.dispatch(peer, other, now);
+            }
             own => router.handle_arrival(sessions, peer, slot, own)?,
         }
         Ok(())
@@ -132,35 +134,35 @@ impl Core {
             }
             Carried::Edge(notice) => self.edges.take_notice(&mut self.base, peer, &notice),
             Carried::Tunnel(message) => self.tunnels(now).handle_message(peer, message),
-            Carried::Core(Message::CatchUp { number, ring }) => {
+            Carried::Mesh(Message::CatchUp { number, ring }) => {
                 self.take_barrier(peer, number, ring);
             }
-            Carried::Core(Message::CaughtUp { number, agrees }) => {
+            Carried::Mesh(Message::CaughtUp { number, agrees }) => {
                 context.mesh.handle_answer(peer, number, agrees, now);
                 patterns.share_mesh(context);
                 if context.mesh.coverage() != Coverage::Complete {
                     self.review_absences();
                 }
             }
-            Carried::Core(Message::Partners(records, mut attestation)) => {
+            Carried::Mesh(Message::Partners(records, mut attestation)) => {
                 self.take_records(peer, records, attestation.pop());
             }
-            Carried::Core(Message::Rules(members, notes)) => {
+            Carried::Mesh(Message::Rules(members, notes)) => {
                 self.take_member_rules(peer, members, notes)
             }
-            Carried::Core(Message::DiskNews(news)) => {
+            Carried::Mesh(Message::DiskNews(news)) => {
                 self.base.absences.handle_news(peer, &news.history);
                 self.base.disk.handle_news(context, patterns, peer, *news)
             }
-            Carried::Core(Message::Disk(status)) => self
+            Carried::Mesh(Message::Disk(status)) => self
                 .base
                 .disk
                 .handle_status(context, patterns, peer, status, 0),
-            Carried::Core(Message::DiskWithPauses { status, paused_ms }) => self
+            Carried::Mesh(Message::DiskWithPauses { status, paused_ms }) => self
                 .base
                 .disk
                 .handle_status(context, patterns, peer, status, paused_ms),
-            Carried::Core(_) => {}
+            Carried::Session(_) | Carried::Core(_) => {}
         }
         // An owner hears from its replica before it acks, so the statement does not lag behind.
         if is_data && self.is_newly_used() {

@@ -3,7 +3,7 @@
 use super::Core;
 use crate::mesh::{Instance, Time};
 use crate::wire::Carried;
-use crate::wire::pubsub::Message;
+use crate::wire::mesh::Message;
 use crate::wire::rules::{MemberRules, RuleNotes};
 
 /// Maximum number of topics that a search for values without a rule reads, because each scrape
@@ -85,7 +85,7 @@ impl Core {
             return None;
         }
         let (members, notes) = self.base.rules.take_message(peer, self.base.context.now)?;
-        Some(Carried::Core(Message::Rules(members, notes)))
+        Some(Carried::Mesh(Message::Rules(members, notes)))
     }
 
     /// The rules for this node's gossip record. They are empty unless one of `members` has no link
@@ -93,7 +93,7 @@ impl Core {
     /// the hub.
     pub fn gossiped_rules(&self, members: impl Iterator<Item = Instance>) -> Vec<u8> {
         let (mesh, sessions) = (&self.base.context.mesh, &self.base.context.sessions);
-        let is_rules = |it: &Carried| matches!(it, Carried::Core(Message::Rules(..)));
+        let is_rules = |it: &Carried| matches!(it, Carried::Mesh(Message::Rules(..)));
         let may_lack = |peer| {
             !sessions.has_member(peer)
                 || self.base.rules.is_due(peer)

@@ -316,6 +316,7 @@ impl Peer {
     ) -> Result<Option<Carried>, BadMessage> {
         match message {
             Carried::Core(message) => Ok(self.parts.whole(message, pool)?.map(Carried::Core)),
+            Carried::Session(_) => Err(BadMessage::Direction),
             other => Ok(Some(other)),
         }
     }

@@ -9,8 +9,8 @@ use std::rc::Rc;
 
 use super::acks::Asking;
 use crate::mesh::Time;
-use crate::wire::Carried;
 use crate::wire::pubsub::Message;
+use crate::wire::{Carried, sessions};
 
 /// A message that the peer has not acked.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ impl Session {
     }
 
     /// The next message that the link has to carry before new ones. A new link gets
-    /// [`Message::Begin`] and all unacked messages. Each further `Begin` asks for an ack.
+    /// [`sessions::Message::Begin`] and all unacked messages. Each further `Begin` asks for an ack.
     pub(super) fn take_resend(&mut self, now: Time) -> Option<Rc<Carried>> {
         let Some(sent) = self.sent else {
             self.sent = Some(0);
@@ -84,7 +84,7 @@ impl Session {
 
     fn begin_at(&self, sent: usize) -> Rc<Carried> {
         let (epoch, next) = (self.epoch, self.first + sent as u64);
-        Rc::new(Carried::Core(Message::Begin { epoch, next }))
+        Rc::new(Carried::Session(sessions::Message::Begin { epoch, next }))
     }
 
     /// Adds a message that is sent now. With `is_awaited`, its ack is needed at once.
@@ -141,9 +141,9 @@ impl Session {
             records: Vec::new(),
         }));
         for unacked in &mut self.unacked {
-            if !matches!(
+            if matches!(
                 *unacked.message,
-                Carried::Core(_) | Carried::Tunnel(_) | Carried::Edge(_)
+                Carried::Request(_) | Carried::Queue(_) | Carried::Kept(_)
             ) {
                 unacked.message = Rc::clone(&nothing);
             }
@@ -195,7 +195,7 @@ mod tests {
     fn again(session: &mut Session) -> Vec<u64> {
         let all = std::iter::from_fn(|| session.take_resend(Time::from_millis(9)));
         let number = |message: Rc<Carried>| match &*message {
-            Carried::Core(Message::Begin { next, .. }) => 100 + next,
+            Carried::Session(sessions::Message::Begin { next, .. }) => 100 + next,
             Carried::Core(Message::Interest { version, .. }) => *version,
             other => panic!("{other:?}"),
         };

@@ -8,7 +8,7 @@ use crate::mesh::{Awake, Instance, Mesh, Time};
 use crate::output::Output;
 use crate::stats::Amount;
 use crate::wire::pubsub::Message;
-use crate::wire::{BadMessage, Carried, DIRECT};
+use crate::wire::{BadMessage, Carried, DIRECT, sessions};
 
 /// The messages that an ack has removed from the session to a peer.
 #[derive(Debug)]
@@ -87,7 +87,7 @@ impl Sessions {
         mesh: &Mesh,
         now: Time,
     ) -> Result<Option<Ack>, BadMessage> {
-        let &Carried::Core(Message::Ack { epoch, number }) = message else {
+        let &Carried::Session(sessions::Message::Ack { epoch, number }) = message else {
             return Err(BadMessage::Direction);
         };
         Ok(self.find(from).map(|slot| {
@@ -150,10 +150,10 @@ impl Sessions {
 
     /// The ack for a peer's session, if there is anything to ack. It is sent over the link that the
     /// peer dialed.
-    pub fn take_ack(&mut self, peer: Instance, now: Time) -> Option<Message> {
+    pub fn take_ack(&mut self, peer: Instance, now: Time) -> Option<sessions::Message> {
         let is_owed = self.by_instance_mut(peer)?.take_owed_ack(now);
         let (epoch, number) = is_owed.then(|| self.accepted_from(peer))?;
-        Some(Message::Ack { epoch, number })
+        Some(sessions::Message::Ack { epoch, number })
     }
 }
 

@@ -16,7 +16,7 @@ use crate::output::Output;
 use crate::patterns::Patterns;
 use crate::patterns::context::Context;
 use crate::rules::MeshRules;
-use crate::wire::pubsub::DiskNews;
+use crate::wire::mesh::DiskNews;
 
 /// How often changes are written that nobody waits for.
 const LAZY_EVERY: Time = Time::from_millis(100);

@@ -1,4 +1,4 @@
-//! The messages between nodes about members, subscriptions and published messages.
+//! The messages between nodes about subscriptions and published messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -11,30 +11,14 @@ use bytes::Bytes;
 
 use super::batch::Batch;
 use super::partitions::PartitionSet;
-use super::rules::MemberRules;
 use super::trailing::Trailing;
 use super::values::Page;
-use crate::mesh::{Attestation, History, Instance, Record};
+use crate::mesh::Instance;
 use crate::settings::QueuePolicy;
 
-/// A message between two nodes. All except [`Message::Begin`] and [`Message::Ack`] have sequence
-/// numbers.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+/// A message of publish/subscribe.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// The number of the next message. It begins each link, and asks for an ack.
-    Begin {
-        /// Sessions between two processes have rising epochs.
-        epoch: u64,
-        /// The number.
-        next: u64,
-    },
-    /// Acks the peer's session up to a sequence number. It is sent back over the peer's link.
-    Ack {
-        /// The session's epoch.
-        epoch: u64,
-        /// The number.
-        number: u64,
-    },
     /// All subscriptions of the sender, which expects an answer.
     Greeting {
         /// The sender's membership record.
@@ -88,8 +72,6 @@ pub enum Message {
     Clients(Vec<ClientState>),
     /// Kept messages for a new subscriber.
     Page(Box<Page>),
-    /// The rules of the sender, or of other members.
-    Rules(Vec<MemberRules>, super::rules::RuleNotes),
     /// The values of these partitions of the sender have changed by a merge. Subscribers may lack
     /// them.
     Merged(PartitionSet),
@@ -102,8 +84,6 @@ pub enum Message {
     },
     /// Takes the place of messages that were dropped, because the link is slow.
     Gap(Gap),
-    /// What the sender knows about disks.
-    Disk(DiskStatus),
     /// Reports to an origin that only dead nodes lack messages. [`Message::Done`] follows.
     Reached {
         /// The partition of each record, its last sequence number, and how many nodes got it.
@@ -124,37 +104,8 @@ pub enum Message {
         /// The version that the barrier had.
         version: u64,
     },
-    /// Goes before each [`Message::Disk`].
-    DiskNews(Box<DiskNews>),
-    /// No longer sent.
-    Absent(super::Retired),
     /// Answers [`Message::Reached`]: the origin has no room to keep records for dead nodes.
     Overfull,
-    /// Replaces [`Message::Disk`] if the running time includes pauses.
-    DiskWithPauses {
-        /// The status.
-        status: DiskStatus,
-        /// The part of the running time in which no member is known to have run.
-        paused_ms: u64,
-    },
-    /// A barrier for all patterns, which asks for [`Message::CaughtUp`].
-    CatchUp {
-        /// Rises with each barrier of the sender.
-        number: u64,
-        /// The digest of its ring.
-        ring: u64,
-    },
-    /// Follows all messages that the sender had queued.
-    CaughtUp {
-        /// That of the barrier.
-        number: u64,
-        /// The sender has the same ring, and has sent its copies and registrations for the
-        /// receiver. Otherwise, it answers again when it has.
-        agrees: bool,
-    },
-    /// The sender's own record and those of processes that are away, each with the milliseconds
-    /// since it went. Older nodes send no attestation, and ignore it.
-    Partners(Vec<(Record, u64)>, Trailing<Attestation>),
     /// The sender holds messages on topics with one order, and asks for [`Message::Switched`].
     AskSwitched {
         /// Rises with each question of the sender.
@@ -180,38 +131,6 @@ pub struct Restored {
     pub resend: u64,
     /// The lower stamp of the current value.
     pub current: u64,
-}
-
-/// What a node tells about disks before its [`DiskStatus`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub struct DiskNews {
-    /// The sender's wall clock, unless that is behind its disk.
-    pub wall_ms: Option<u64>,
-    /// The bytes of its tasks and values.
-    pub held_bytes: u64,
-    /// Its disk is or was full, so it asks for the receiver's `held_bytes`.
-    pub lacks_room: bool,
-    /// Up to which running time any queue or partition may have forgotten finished ids.
-    pub floor_ms: u64,
-    /// Partitions and hashes of queues with a later such time, if it is new in this session.
-    pub horizons: Vec<(u64, u64)>,
-    /// What it knows about earlier members and their data.
-    pub history: History,
-}
-
-/// What nodes tell each other once one of them has a disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct DiskStatus {
-    /// Whether the sender has a disk.
-    pub has_disk: bool,
-    /// Whether it has yet to merge that disk after its start.
-    pub is_restoring: bool,
-    /// The running time of the mesh.
-    pub mesh_ms: u64,
-    /// Ids that were finished up to this running time may be forgotten.
-    pub forgotten_ms: u64,
-    /// For how long groups without members keep their messages, because the mesh has restarted.
-    pub keeps_groups_ms: u64,
 }
 
 /// A prefix that was added (`true`) or removed.

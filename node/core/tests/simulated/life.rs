@@ -9,7 +9,8 @@ use zmesh_core::mesh::{Coverage, Instance, Time};
 use zmesh_core::output::Output;
 use zmesh_core::settings::TopicRule;
 use zmesh_core::wire::Carried;
-use zmesh_core::wire::pubsub::{DiskNews, DiskStatus, Message};
+use zmesh_core::wire::mesh::{DiskNews, DiskStatus, Message};
+use zmesh_core::wire::sessions::Message::Begin;
 use zmesh_gossip::Standby::{self, DiskFailing, Flapping, Unreachable, Weightless};
 use zmesh_gossip::{Member, Role, State};
 
@@ -277,10 +278,9 @@ fn beside_disk(has_disk: bool) -> Node {
             forgotten_ms: 0,
             keeps_groups_ms: 0,
         });
-        for message in [Message::Begin { epoch: 1, next: 1 }, status] {
-            let taken = node
-                .core
-                .handle_message(peer, Carried::Core(message), node.now);
+        let begin = Begin { epoch: 1, next: 1 };
+        for message in [Carried::Session(begin), Carried::Mesh(status)] {
+            let taken = node.core.handle_message(peer, message, node.now);
             taken.unwrap();
         }
     }
@@ -294,7 +294,7 @@ fn a_full_node_returns_only_with_more_room_or_less_data() {
             held_bytes: held_mib << 20,
             ..DiskNews::default()
         };
-        let news = Carried::Core(Message::DiskNews(news.into()));
+        let news = Carried::Mesh(Message::DiskNews(news.into()));
         node.core
             .handle_message(Instance(2), news, node.now)
             .unwrap();

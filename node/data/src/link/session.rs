@@ -431,7 +431,10 @@ fn take_messages<Q>(
                 length += bytes.len();
                 add(queue, bytes);
             });
-            if !matches!(*message, Carried::Core(_)) {
+            if !matches!(
+                *message,
+                Carried::Session(_) | Carried::Mesh(_) | Carried::Core(_)
+            ) {
                 others.add(messages as u64, length);
             }
             taken.is_any = true;

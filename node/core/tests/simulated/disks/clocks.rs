@@ -3,7 +3,7 @@
 use zmesh_core::core::{Input, Turn};
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::wire::Carried;
-use zmesh_core::wire::pubsub::Message;
+use zmesh_core::wire::mesh::Message;
 
 use super::{DAY, Stored, Table};
 
@@ -186,7 +186,7 @@ fn members_learn_the_running_time_regularly_and_after_each_pause() {
                 {
                     statuses += usize::from(matches!(
                         *sent,
-                        Carried::Core(Message::Disk(_) | Message::DiskWithPauses { .. })
+                        Carried::Mesh(Message::Disk(_) | Message::DiskWithPauses { .. })
                     ));
                     let sent = Carried::clone(&sent);
                     stored

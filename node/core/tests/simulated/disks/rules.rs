@@ -4,7 +4,7 @@ use zmesh_core::core::{Input, Rules};
 use zmesh_core::mesh::{Instance, Time};
 use zmesh_core::settings::TopicRule;
 use zmesh_core::wire::Carried;
-use zmesh_core::wire::pubsub::Message;
+use zmesh_core::wire::mesh::Message;
 
 use super::{Stored, Table};
 use crate::support::{plain_rules, wide_limits};
@@ -96,7 +96,7 @@ fn a_restart_without_a_rule_leaves_its_values_and_stores_their_changes() {
 /// Surrounds the sender's rules with those of a process that has gone, of this member or of the
 /// sender's. Their `keep` is also their epoch.
 fn add_absent(message: &mut Carried, id: Option<[u8; 16]>, keep: u32) {
-    if let Carried::Core(Message::Rules(members, _)) = message {
+    if let Carried::Mesh(Message::Rules(members, _)) = message {
         let mut absent = members.last().unwrap().clone();
         (absent.id, absent.absent_ms) = (id.unwrap_or(absent.id), 1000);
         absent.version.epoch = keep.into();

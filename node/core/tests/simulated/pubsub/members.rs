@@ -22,7 +22,14 @@ fn greet(node: &mut Node, now: Time) {
         prefixes: Rc::new(vec![Vec::new()]),
         digest: Default::default(),
     };
-    take(node, [Message::Begin { epoch: 1, next: 1 }, greeting], now);
+    begin(node, 1, 1, now);
+    take(node, [greeting], now);
+}
+
+/// Begins or resumes the session of the peer.
+fn begin(node: &mut Node, epoch: u64, next: u64, now: Time) {
+    let begin = wire::sessions::Message::Begin { epoch, next };
+    node.receive(Carried::Session(begin), now);
 }
 
 /// Passes messages of the peer.
@@ -143,11 +150,8 @@ fn a_forgotten_member_can_continue_its_session() {
         let body = vec![bytes.into()];
         Message::Part(Part { last, body })
     });
-    take(
-        &mut node,
-        [Message::Begin { epoch: 1, next: 1 }, none, first],
-        Time::ZERO,
-    );
+    begin(&mut node, 1, 1, Time::ZERO);
+    take(&mut node, [none, first], Time::ZERO);
     node.router.handle_joined(Time::ZERO);
     node.link_down(Time::ZERO);
     node.note_link(LinkEvent::Closed, Time::ZERO);
@@ -161,7 +165,8 @@ fn a_forgotten_member_can_continue_its_session() {
     assert!(!node.sessions.has_member(PEER));
     node.note_link(LinkEvent::Accepted, now);
     node.router.handle_accepted(&mut node.sessions, PEER, now);
-    take(&mut node, [Message::Begin { epoch: 1, next: 3 }, last], now);
+    begin(&mut node, 1, 3, now);
+    take(&mut node, [last], now);
     node.link_up(now);
     publish(&mut node, now);
     assert!(carries_messages(&mut node));
@@ -197,11 +202,7 @@ fn a_new_session_announces_the_paused_publishers_again() {
     };
     take(&mut node, [delivery(1), delivery(2)], Time::ZERO);
     assert_eq!(paused(&mut node), [vec![7]]);
-    take(
-        &mut node,
-        [Message::Begin { epoch: 2, next: 1 }],
-        Time::ZERO,
-    );
+    begin(&mut node, 2, 1, Time::ZERO);
     assert_eq!(paused(&mut node), [vec![7]]);
 }
 

@@ -3,7 +3,7 @@
 use zmesh_core::mesh::Instance;
 use zmesh_core::settings::{MAX_KEEP, MAX_RULES};
 use zmesh_core::wire::Carried;
-use zmesh_core::wire::pubsub::Message;
+use zmesh_core::wire::mesh::Message;
 use zmesh_core::wire::rules::{MemberRules, Queue, Settings, Topic, Version};
 
 use super::world::{TOPICS, World, keep};
@@ -34,7 +34,7 @@ fn absent(number: u8, prefix: &str) -> MemberRules {
 
 fn rules_in(message: &mut Carried) -> Option<&mut Vec<MemberRules>> {
     match message {
-        Carried::Core(Message::Rules(members, _)) => Some(members),
+        Carried::Mesh(Message::Rules(members, _)) => Some(members),
         _ => None,
     }
 }

@@ -1,0 +1,20 @@
+//! The messages that number and ack all other messages between two nodes.
+
+/// A message about a session. These are the only messages without a sequence number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Message {
+    /// The number of the next message. It begins each link, and asks for an ack.
+    Begin {
+        /// Sessions between two processes have rising epochs.
+        epoch: u64,
+        /// The number.
+        next: u64,
+    },
+    /// Acks the peer's session up to a sequence number. It is sent back over the peer's link.
+    Ack {
+        /// The session's epoch.
+        epoch: u64,
+        /// The number.
+        number: u64,
+    },
+}
