@@ -152,7 +152,7 @@ impl Context {
     /// Notifies an origin that a record is done: its last number, and how many nodes have it.
     pub(super) fn report_done(&mut self, partition: u16, done: LastRecord) {
         let record = (partition | KEPT, done.number, done.receivers);
-        self.output(Inner::Done(done.origin, record));
+        self.output(Inner::AckToOrigin(done.origin, record));
     }
 
     /// Notifies an origin that another node owns a partition.

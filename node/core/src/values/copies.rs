@@ -230,7 +230,7 @@ impl Copies {
                 }
                 None => {}
             }
-            context.output(Inner::Publish {
+            context.output(Inner::SendToSubscribers {
                 origin: record.origin,
                 header,
                 body: record.body.0.clone(),

@@ -197,7 +197,7 @@ impl Owner {
         if context.mesh.defers_acks() {
             let ack = Ack::Done(origin, number, receivers);
             match is_plain {
-                true => context.output(Inner::Done(origin, record)),
+                true => context.output(Inner::AckToOrigin(origin, record)),
                 false => self.syncs.ack_when_synced(context, copies, partition, ack),
             }
         }

@@ -86,7 +86,9 @@ impl Owners {
     /// What was published since the last call: the node and the value.
     fn published(&mut self) -> Vec<(u64, String)> {
         let published = self.outputs.drain(..).filter_map(|it| match it {
-            (node, Output::Inner(Inner::Publish { body, .. })) => Some((node, text(body))),
+            (node, Output::Inner(Inner::SendToSubscribers { body, .. })) => {
+                Some((node, text(body)))
+            }
             _ => None,
         });
         published.collect()

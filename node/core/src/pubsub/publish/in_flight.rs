@@ -190,8 +190,8 @@ impl InFlight {
             Source::Stream { origin, partition } if is_kept(partition) => {
                 let record = (partition, flight.number, receivers);
                 context.outputs.push_back(Output::Inner(match stage {
-                    Stage::Done => Inner::Kept(origin, record),
-                    _ => Inner::Reached(origin, record),
+                    Stage::Done => Inner::MarkDelivered(origin, record),
+                    _ => Inner::MarkReached(origin, record),
                 }));
                 if is_first && !context.mesh.defers_acks() {
                     self.report_done(context, origin, record);

@@ -270,7 +270,7 @@ impl Origin {
         let stamp = is_kept(header.partition).then_some(stamp);
         if target == me && is_value {
             let (origin, body) = (me, chunk.slice(record.range).into());
-            let keep = Inner::Keep(
+            let keep = Inner::AppendToLog(
                 Record {
                     origin,
                     header,

@@ -92,7 +92,7 @@ impl Owner {
             }
             if wire::values::is_kept(partition) {
                 let body = chunk.slice(range).into();
-                let keep = Inner::Keep(
+                let keep = Inner::AppendToLog(
                     Record {
                         origin,
                         header,

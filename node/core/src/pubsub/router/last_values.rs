@@ -47,7 +47,7 @@ impl Router {
         }
     }
 
-    /// Sends messages that this node owns to all interested nodes. `Inner::Kept` follows when they
+    /// Sends messages that this node owns to all interested nodes. `Inner::MarkDelivered` follows when they
     /// have them.
     pub fn handle_replicated(
         &mut self,

@@ -63,10 +63,10 @@ impl Owners {
         self.at(node, |it, _| it.handle_finished(id.0, (partition, id.1, 1)));
         let count =
             |is_it: fn(&Output) -> bool| self.outputs.iter().filter(|it| is_it(&it.1)).count();
-        let published = count(|it| matches!(it, Output::Inner(Inner::Publish { .. })));
+        let published = count(|it| matches!(it, Output::Inner(Inner::SendToSubscribers { .. })));
         [
             published,
-            count(|it| matches!(it, Output::Inner(Inner::Done(..)))),
+            count(|it| matches!(it, Output::Inner(Inner::AckToOrigin(..)))),
         ]
     }
 
@@ -131,7 +131,7 @@ fn a_record_that_has_lost_a_merge_is_published_again_with_its_first_stamp() {
         // The log that continues knows only one of them.
         send(&mut mesh, owner, ORIGIN, 1000);
         stamps.extend(mesh.outputs.iter().filter_map(|it| match it.1 {
-            Output::Inner(Inner::Publish { stamp, .. }) => Some(stamp),
+            Output::Inner(Inner::SendToSubscribers { stamp, .. }) => Some(stamp),
             _ => None,
         }));
     }
@@ -144,7 +144,8 @@ fn the_first_message_is_published_only_when_the_replica_has_stored_it() {
     let mut mesh = Owners::new(3);
     let [owner, replica] = owners(&ALL);
     mesh.intercept = |mesh, _, _| {
-        let is_publish = |it: &(u64, Output)| matches!(it.1, Output::Inner(Inner::Publish { .. }));
+        let is_publish =
+            |it: &(u64, Output)| matches!(it.1, Output::Inner(Inner::SendToSubscribers { .. }));
         assert!(!mesh.outputs.iter().any(is_publish) || mesh.holders().len() == 2);
     };
     mesh.publish(owner, ORIGIN, 1, "1");
@@ -398,7 +399,7 @@ fn publish_late(mesh: &mut Owners, owner: u64) -> Option<u32> {
     mesh.at(owner, |it, now| it.handle_record(record, Some(1), now));
     mesh.carry_all();
     mesh.outputs.iter().find_map(|it| match it.1 {
-        Output::Inner(Inner::Done(_, (_, _, receivers))) => Some(receivers),
+        Output::Inner(Inner::AckToOrigin(_, (_, _, receivers))) => Some(receivers),
         _ => None,
     })
 }
