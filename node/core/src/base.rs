@@ -47,7 +47,7 @@ impl Base {
             },
             patterns: Patterns::new(me, limits, now),
             rules: MeshRules::new(me),
-            clients: Clients::default(),
+            clients: Clients::new(limits.services.bytes),
             disk: Disk::default(),
             absences: Absences::default(),
             candidacies: Candidacies::default(),

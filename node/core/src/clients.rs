@@ -6,6 +6,7 @@ mod commands;
 mod members;
 mod notices;
 pub(crate) mod pushing;
+mod replies;
 mod rights;
 
 use std::collections::{BTreeSet, HashMap};
@@ -21,12 +22,14 @@ use self::answers::refuse;
 use self::members::Members;
 use self::notices::Notices;
 use self::pushing::Enveloped;
+use self::replies::Replies;
 use self::rights::Rights;
 use crate::command::Command;
-use crate::mesh::{ClientId, Time};
+use crate::mesh::{ClientId, Mesh, Time};
 use crate::output::Output;
 use crate::patterns::Patterns;
 use crate::patterns::context::Context;
+use crate::services::Socket;
 use crate::settings::Right;
 use crate::values::protection::REFUSAL;
 use crate::{command, pubsub};
@@ -148,7 +151,7 @@ impl Segment {
 ///
 /// Invariant: a client is open in the router, and in the patterns that its kind uses, for as long
 /// as it is here. What it publishes or pushes reaches them only if its rights allow it.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Clients {
     kinds: HashMap<ClientId, ClientKind, FixedState>,
     rights: Rights,
@@ -156,9 +159,40 @@ pub(crate) struct Clients {
     /// The clients of an edge that have notices, and those that stand for them at the hub.
     notified_at_edge: BTreeSet<ClientId>,
     notices: Notices,
+    replies: Replies,
 }
 
 impl Clients {
+    /// Creates an empty table. A client is disconnected when `reply_bytes` wait in its reply queue.
+    pub(crate) fn new(reply_bytes: usize) -> Self {
+        Self {
+            kinds: HashMap::default(),
+            rights: Rights::default(),
+            members: Members::default(),
+            notified_at_edge: BTreeSet::new(),
+            notices: Notices::default(),
+            replies: Replies::new(reply_bytes),
+        }
+    }
+
+    pub(crate) fn replies(&self) -> &Replies {
+        &self.replies
+    }
+
+    pub(crate) fn replies_mut(&mut self) -> &mut Replies {
+        &mut self.replies
+    }
+
+    /// Tells the clients with notices if this node has lost or regained its ability to ack.
+    pub(crate) fn announce_state(&mut self, mesh: &Mesh) {
+        self.notices.handle_mesh(&mut self.replies, mesh);
+    }
+
+    /// Tells the clients with notices that this node is about to stop.
+    pub(crate) fn announce_leaving(&mut self) {
+        self.notices.handle_leaving(&mut self.replies);
+    }
+
     pub(crate) fn kind_of(&self, client: ClientId) -> Option<&ClientKind> {
         self.kinds.get(&client)
     }
@@ -230,7 +264,7 @@ impl Clients {
             }
             _ => {}
         }
-        if let Some(replies) = patterns.services.take_segment(client) {
+        if let Some(replies) = self.replies.take_segment(client) {
             patterns.services.handle_read(client, now);
             return Some(Segment::Replies(replies));
         }
@@ -248,6 +282,7 @@ impl Clients {
         if self.kinds.insert(client, kind.clone()).is_none() {
             patterns.router.handle_client_opened(client);
         }
+        let mut out = || self.replies.open(client);
         match kind {
             ClientKind::Publisher | ClientKind::Subscriber | ClientKind::Uplink => {}
             ClientKind::Member(group) => self.members.open(client, group),
@@ -255,19 +290,21 @@ impl Clients {
             ClientKind::Puller(queue) => {
                 queues.handle_puller_opened(client, queue, now);
             }
-            ClientKind::Dealer => services.handle_client_opened(client),
-            ClientKind::Req => services.handle_req_opened(client),
-            ClientKind::Rep(service) => services.handle_rep_opened(client, service, now),
+            ClientKind::Dealer => services.open_dealer(client, out()),
+            ClientKind::Req => services.open_req(client, out()),
+            ClientKind::Rep(service) => {
+                services.open_worker(client, out(), Socket::Rep, service, 1, now);
+            }
             ClientKind::Requester { service, errors } => {
-                services.handle_requester_opened(client, service, errors);
+                services.open_requester(client, out(), service, errors);
             }
             ClientKind::DialedRouter {
                 service,
                 credit,
                 worker,
-            } => services.handle_router_dialed(client, worker, service, credit, now),
+            } => services.open_worker(client, out(), Socket::Dialed(worker), service, credit, now),
             ClientKind::Router { service, credit } => {
-                services.handle_router_opened(client, service, credit, now);
+                services.open_worker(client, out(), Socket::Router, service, credit, now);
             }
         }
         let rule = self.rights.rule_of(client).cloned();
@@ -297,6 +334,7 @@ impl Clients {
         self.rights.handle_closed(client);
         patterns.queues.handle_share(client, None);
         self.members.close(client);
+        self.replies.close(client);
         self.notified_at_edge.remove(&client);
         self.notices.handle_closed(client);
         match kind {
@@ -378,7 +416,7 @@ impl Clients {
     /// A message over the limits was dropped. REQ and DEALER sockets get an error in the format of
     /// the reply that they wait for.
     pub(crate) fn handle_excess(
-        &self,
+        &mut self,
         context: &mut Context,
         patterns: &mut Patterns,
         client: ClientId,
@@ -399,7 +437,7 @@ impl Clients {
             Some(kind @ (ClientKind::Dealer | ClientKind::Req)) => {
                 let is_req = *kind == ClientKind::Req;
                 if let Some(push) = Enveloped::parse(head, &excess.span, is_req) {
-                    return push.refuse_excess(services, client, &text);
+                    return push.refuse_excess(&mut self.replies, client, &text);
                 }
                 let (address, content) = Address::take(head, &excess.span);
                 if command::is_about_requests(content.topic(head)) {
@@ -410,7 +448,7 @@ impl Clients {
                     Ok(_) => Bytes::new(),
                     Err(wrong) => wrong.id,
                 };
-                return refuse(services, client, &address, &text, &id);
+                return refuse(&mut self.replies, client, &address, &text, &id);
             }
             Some(ClientKind::Publisher) => patterns.router.handle_excess(),
             Some(ClientKind::Pusher) => queues.handle_excess(),

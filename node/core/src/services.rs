@@ -31,15 +31,12 @@ mod pools;
 mod reply;
 mod rights;
 mod shares;
+mod standalone;
 mod stats;
 mod verbs;
 mod workers;
 
 use std::sync::Arc;
-
-use bytes::Bytes;
-use zmesh_zmtp::address::Address;
-use zmesh_zmtp::frames::frames;
 
 use self::asks::Asks;
 pub use self::asks::{AskedStats, Failing, Trouble};
@@ -53,14 +50,15 @@ use self::pools::Pools;
 pub use self::stats::{ServiceStats, Stats, Step, WorkerStats};
 pub(crate) use self::verbs::NO_PROXY;
 use self::verbs::Sender;
-pub(crate) use self::workers::Pause;
 use self::workers::Workers;
+pub(crate) use self::workers::{Pause, Socket};
 use crate::mesh::{ClientId, Instance, Mesh, Time};
 use crate::output::Output;
 use crate::settings::{ClientRule, Right, Scope, ServiceRule, TopicRule};
 use crate::wire::PartitionSet;
 use crate::wire::services::{Fence, Message, Waiting};
 use crate::wire::values::Page;
+use crate::workers::ReplyQueue;
 
 /// The request/reply core of a node, with all its roles.
 #[derive(Debug)]
@@ -321,14 +319,14 @@ impl Services {
     }
 
     /// A client with a DEALER socket has connected.
-    pub fn handle_client_opened(&mut self, client: ClientId) {
-        let state = Client::new(Sender::Requester);
+    pub(crate) fn open_dealer(&mut self, client: ClientId, out: ReplyQueue) {
+        let state = Client::new(Sender::Requester, out);
         self.context.clients.insert(client, state);
     }
 
     /// A client with a REQ socket has connected.
-    pub fn handle_req_opened(&mut self, client: ClientId) {
-        let state = Client::new(Sender::Req);
+    pub(crate) fn open_req(&mut self, client: ClientId, out: ReplyQueue) {
+        let state = Client::new(Sender::Req, out);
         self.context.clients.insert(client, state);
     }
 
@@ -354,23 +352,6 @@ impl Services {
         self.gets.forget(client);
         self.workers.lose(&mut self.context, client);
         self.dispatch_local();
-    }
-
-    /// Sends these frames to a client with a REQ or DEALER socket, or to the socket behind it with
-    /// this address.
-    pub fn send_to_client(&mut self, client: ClientId, address: &Address, frames: &[&[u8]]) {
-        self.context.write_frames(client, address.frames(), frames);
-    }
-
-    /// The same, after an envelope of frames with their headers.
-    pub(crate) fn send_enveloped(&mut self, client: ClientId, envelope: &[u8], answer: &[&[u8]]) {
-        let first = frames(envelope, 0..envelope.len()).map(|(_, body)| &envelope[body]);
-        self.context.write_frames(client, first, answer);
-    }
-
-    /// The next bytes to write to a client: whole messages.
-    pub fn take_segment(&mut self, client: ClientId) -> Option<Bytes> {
-        self.context.clients.get_mut(&client)?.out.pop()
     }
 
     /// A client has read some of its waiting messages.

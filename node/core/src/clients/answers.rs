@@ -1,15 +1,15 @@
-//! The answers to clients' commands. They go through the services, which queue all replies.
+//! The answers to clients' commands.
 
 use zmesh_zmtp::address::Address;
 
+use super::replies::Replies;
 use crate::mesh::ClientId;
 use crate::names::groups;
 use crate::output::PublishError;
-use crate::services::Services;
 
 /// Notifies a client that every member knows that it has joined a group.
 pub(crate) fn notify_joined(
-    services: &mut Services,
+    replies: &mut Replies,
     client: ClientId,
     name: &[u8],
     is_new: Option<bool>,
@@ -17,21 +17,16 @@ pub(crate) fn notify_joined(
     if let Some((group, prefix)) = groups::parts(name) {
         let mut frames = vec![b"$zmesh.subscribed", prefix, group];
         frames.extend(is_new.map(|it| if it { &b"new"[..] } else { b"continued" }));
-        services.send_to_client(client, &Address::NONE, &frames);
+        replies.send(client, &Address::NONE, &frames);
     }
 }
 
 /// Notifies a client that its acked message is done. For a socket behind a proxy, `id` begins
 /// with its address.
-pub(crate) fn notify_published(
-    services: &mut Services,
-    client: ClientId,
-    id: &[u8],
-    receivers: u32,
-) {
+pub(crate) fn notify_published(replies: &mut Replies, client: ClientId, id: &[u8], receivers: u32) {
     let ((address, id), receivers) = (Address::split(id), receivers.to_string());
     let frames = [b"$zmesh.published", id, receivers.as_bytes()];
-    services.send_to_client(client, &address, &frames);
+    replies.send(client, &address, &frames);
 }
 
 /// The text of `timeout` for tasks and messages, if they may have waited for a replica.
@@ -42,7 +37,7 @@ pub(crate) const NO_REPLICA: &str = "this node has `min-copies = 2`, and no othe
 /// Notifies a client that its acked message was refused, or may not have reached all interested
 /// nodes.
 pub(crate) fn notify_unpublished(
-    services: &mut Services,
+    replies: &mut Replies,
     client: ClientId,
     id: &[u8],
     why: PublishError,
@@ -86,29 +81,29 @@ pub(crate) fn notify_unpublished(
     };
     let (address, id) = Address::split(id);
     let frames = [b"$zmesh.error", code.as_bytes(), text.as_bytes(), id];
-    services.send_to_client(client, &address, &frames);
+    replies.send(client, &address, &frames);
 }
 
 /// Sends an error to a client, or to the socket behind it with this address.
 pub(crate) fn refuse(
-    services: &mut Services,
+    replies: &mut Replies,
     client: ClientId,
     address: &Address,
     text: &str,
     id: &[u8],
 ) {
     let frames = [b"$zmesh.error", &b"bad_request"[..], text.as_bytes(), id];
-    services.send_to_client(client, address, &frames);
+    replies.send(client, address, &frames);
 }
 
 /// The same for a command that is not permitted.
 pub(crate) fn deny(
-    services: &mut Services,
+    replies: &mut Replies,
     client: ClientId,
     address: &Address,
     text: &str,
     id: &[u8],
 ) {
     let frames = [&b"$zmesh.error"[..], b"denied", text.as_bytes(), id];
-    services.send_to_client(client, address, &frames);
+    replies.send(client, address, &frames);
 }

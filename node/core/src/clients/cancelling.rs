@@ -1,14 +1,14 @@
 //! The answers to cancellations.
 
 use super::pushing::{answer_push, refuse_push};
+use super::replies::Replies;
 use crate::mesh::ClientId;
 use crate::output::{InquiryError, PushId};
-use crate::services::Services;
 use crate::wire::queues::Verdict;
 
 /// Tells a client whether its cancellation was in time.
 pub(crate) fn notify_cancelled(
-    services: &mut Services,
+    replies: &mut Replies,
     client: ClientId,
     id: &PushId,
     result: Result<Verdict, InquiryError>,
@@ -22,11 +22,11 @@ pub(crate) fn notify_cancelled(
         Ok(_) => "unknown",
         Err(error) => {
             let (code, text) = explain(error);
-            return refuse_push(services, client, id, code, text);
+            return refuse_push(replies, client, id, code, text);
         }
     };
     let answer = [b"$zmesh.cancellation", &id.id[..], outcome.as_bytes()];
-    answer_push(services, client, id, &answer);
+    answer_push(replies, client, id, &answer);
 }
 
 fn explain(error: InquiryError) -> (&'static str, &'static str) {

@@ -33,8 +33,8 @@ impl Clients {
                 self.handle_dealer_message(context, patterns, client, messages, span);
                 continue;
             };
-            let (services, queues) = (&mut patterns.services, &mut patterns.queues);
-            match command.accept(context, services, &self.rights, client, identity) {
+            let (replies, queues) = (&mut self.replies, &mut patterns.queues);
+            match command.accept(context, replies, &self.rights, client, identity) {
                 Some(Accepted::Push(push)) => pushes.push(push),
                 Some(Accepted::Cancel(id, it)) => {
                     queues.handle_cancel((client, id), it.queue, it.task, now);
@@ -61,24 +61,24 @@ impl Clients {
             return services.handle_client_message(client, chunk, span, now);
         }
         if !address.is_empty() && !command::is_publish(content.topic(chunk)) {
-            return refuse(&mut patterns.services, client, &address, NO_PROXY, b"");
+            return refuse(&mut self.replies, client, &address, NO_PROXY, b"");
         }
         let command = match Command::parse(&Parts::of(chunk, &content)) {
             Ok(command) => command,
             Err(Wrong { id, text }) => {
-                return refuse(&mut patterns.services, client, &address, &text, &id);
+                return refuse(&mut self.replies, client, &address, &text, &id);
             }
         };
-        let rights = &self.rights;
-        if !rights.permits(context, patterns, client, &address, &command) {
+        if !self.permits(context, patterns, client, &address, &command) {
             return;
         }
+        let rights = &self.rights;
         match command {
             Command::Publish {
                 id, topic, rest, ..
             } if context.protection.refuses(&patterns.router, &topic, &rest) => {
                 let frames = [&b"$zmesh.error"[..], b"busy", REFUSAL.as_bytes(), &id];
-                patterns.services.send_to_client(client, &address, &frames);
+                self.replies.send(client, &address, &frames);
             }
             Command::Publish {
                 id,
@@ -102,7 +102,7 @@ impl Clients {
     }
 
     pub(crate) fn begin_notices(&mut self, patterns: &mut Patterns, client: ClientId) {
-        self.notices.handle_request(&mut patterns.services, client);
+        self.notices.handle_request(&mut self.replies, client);
         patterns.queues.handle_refusals_wanted(client);
     }
 
@@ -114,17 +114,12 @@ impl Clients {
         client: ClientId,
         command: Command,
     ) {
-        let Patterns {
-            router,
-            services,
-            queues,
-            ..
-        } = patterns;
-        let now = context.now;
+        let Patterns { router, queues, .. } = patterns;
+        let (replies, now) = (&mut self.replies, context.now);
         match command {
             Command::Notices => self.begin_notices(patterns, client),
             Command::Sync { id } => {
-                let wake = self.notices.handle_sync(services, client, id);
+                let wake = self.notices.handle_sync(replies, client, id);
                 context.outputs.push_back(wake);
             }
             Command::Resume { queue } => queues.handle_resume(client, &queue),
@@ -135,7 +130,7 @@ impl Clients {
                 is_durable,
             } => match router.handle_group_joined(client, &name, is_durable, now) {
                 Ok(()) => queues.handle_member(client, name, credit, sticky, now),
-                Err(error) => refuse(services, client, &Address::NONE, &error.to_string(), b""),
+                Err(error) => refuse(replies, client, &Address::NONE, &error.to_string(), b""),
             },
             Command::Leave { name } => {
                 router.handle_unsubscribe(client, &name);

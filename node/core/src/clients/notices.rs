@@ -10,6 +10,7 @@ use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::message;
 
 use super::answers::refuse;
+use super::replies::Replies;
 use crate::mesh::{ClientId, Mesh};
 use crate::output::Output;
 use crate::services::Services;
@@ -56,15 +57,15 @@ pub(crate) struct Notices {
 }
 
 impl Notices {
-    pub(crate) fn handle_request(&mut self, services: &mut Services, client: ClientId) {
+    pub(crate) fn handle_request(&mut self, replies: &mut Replies, client: ClientId) {
         let told = self.told.entry(client).or_insert(self.state);
-        services.send_to_client(client, &Address::NONE, &[NOTICE, told.name()]);
+        replies.send(client, &Address::NONE, &[NOTICE, told.name()]);
     }
 
     /// Returns the output that makes the driver look for the answer.
     pub(crate) fn handle_sync(
         &mut self,
-        services: &mut Services,
+        replies: &mut Replies,
         client: ClientId,
         id: Bytes,
     ) -> Output {
@@ -73,7 +74,7 @@ impl Notices {
             barriers.push(id);
         } else {
             let text = format!("{MAX_BARRIERS} syncs have no answer yet: receive messages first");
-            refuse(services, client, &Address::NONE, &text, &id);
+            refuse(replies, client, &Address::NONE, &text, &id);
         }
         Output::Client(client)
     }
@@ -90,7 +91,7 @@ impl Notices {
     }
 
     /// The members or `min-copies` may have changed.
-    pub(crate) fn handle_mesh(&mut self, services: &mut Services, mesh: &Mesh) {
+    pub(crate) fn handle_mesh(&mut self, replies: &mut Replies, mesh: &Mesh) {
         let lacks_disk = self.is_disk_failing && !mesh.has_successor();
         let is_cut_off = mesh.own_standby() == Some(Standby::Unreachable);
         match (
@@ -98,26 +99,26 @@ impl Notices {
             is_cut_off || lacks_disk || mesh.awaits_replica(),
         ) {
             (State::Leaving, _) => {}
-            (_, true) => self.change(services, State::Unreachable),
-            (_, false) => self.change(services, State::Ready),
+            (_, true) => self.change(replies, State::Unreachable),
+            (_, false) => self.change(replies, State::Ready),
         }
     }
 
-    pub(crate) fn handle_leaving(&mut self, services: &mut Services) {
-        self.change(services, State::Leaving);
+    pub(crate) fn handle_leaving(&mut self, replies: &mut Replies) {
+        self.change(replies, State::Leaving);
     }
 
     pub(crate) fn handle_withdrawal(&mut self) {
         self.is_withdrawn = true;
     }
 
-    fn change(&mut self, services: &mut Services, state: State) {
+    fn change(&mut self, replies: &mut Replies, state: State) {
         if std::mem::replace(&mut self.state, state) == state {
             return;
         }
         for (client, told) in &mut self.told {
             *told = state;
-            services.send_to_client(*client, &Address::NONE, &[NOTICE, state.name()]);
+            replies.send(*client, &Address::NONE, &[NOTICE, state.name()]);
         }
     }
 

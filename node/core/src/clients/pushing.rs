@@ -5,13 +5,13 @@ use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::{Span, frames};
 use zmesh_zmtp::parts::Parts;
 
+use super::replies::Replies;
 use super::rights::Rights;
 use crate::command::{self, Cancel, MAX_NAME_BYTES, QueueCommand, Wrong};
 use crate::mesh::ClientId;
 use crate::output::{InquiryError, PushError, PushId};
 use crate::patterns::context::Context;
 use crate::queues::AckedPush;
-use crate::services::Services;
 use crate::settings::Right;
 use crate::wire::queues::Verdict;
 
@@ -61,7 +61,7 @@ impl Enveloped {
     pub(crate) fn accept(
         self,
         context: &mut Context,
-        services: &mut Services,
+        replies: &mut Replies,
         rights: &Rights,
         client: ClientId,
         identity: &[u8],
@@ -71,13 +71,13 @@ impl Enveloped {
             Ok((id, command)) => (PushId { envelope, id }, command),
             Err(Wrong { id, text }) => {
                 let id = PushId { envelope, id };
-                refuse_push(services, client, &id, "bad_request", &text);
+                refuse_push(replies, client, &id, "bad_request", &text);
                 return None;
             }
         };
         if !rights.may(context, client, Right::Push, command.queue()) {
             let text = Right::Push.denial(command.queue());
-            refuse_push(services, client, &id, "denied", &text);
+            refuse_push(replies, client, &id, "denied", &text);
             return None;
         }
         let push = match command {
@@ -102,20 +102,20 @@ impl Enveloped {
     }
 
     /// A command was over the limits.
-    pub(crate) fn refuse_excess(self, services: &mut Services, client: ClientId, text: &str) {
+    pub(crate) fn refuse_excess(self, replies: &mut Replies, client: ClientId, text: &str) {
         let (id, envelope) = (
             self.command.map_or_else(|it| it.id, |it| it.0),
             self.envelope,
         );
         let id = PushId { envelope, id };
-        refuse_push(services, client, &id, "bad_request", text);
+        refuse_push(replies, client, &id, "bad_request", text);
     }
 }
 
 /// Notifies a client that its task is committed, with its id. That is empty if no owner can name
 /// the task.
 pub(crate) fn notify_identified(
-    services: &mut Services,
+    replies: &mut Replies,
     client: ClientId,
     id: &PushId,
     result: Result<Verdict, InquiryError>,
@@ -125,23 +125,23 @@ pub(crate) fn notify_identified(
         Err(InquiryError::Late | InquiryError::Full) => {
             let text = "the task is committed, but its owner has not named it yet: send it again \
                         with the same id";
-            return refuse_push(services, client, id, "timeout", text);
+            return refuse_push(replies, client, id, "timeout", text);
         }
         _ => String::new(),
     };
     let answer = [b"$zmesh.pushed", &id.id[..], task.as_bytes()];
-    answer_push(services, client, id, &answer);
+    answer_push(replies, client, id, &answer);
 }
 
 /// Notifies a client that its task is committed, or why not.
 pub(crate) fn notify_pushed(
-    services: &mut Services,
+    replies: &mut Replies,
     client: ClientId,
     id: &PushId,
     why: Option<PushError>,
 ) {
     let (code, text) = match why {
-        None => return answer_push(services, client, id, &[b"$zmesh.pushed", &id.id]),
+        None => return answer_push(replies, client, id, &[b"$zmesh.pushed", &id.id]),
         Some(PushError::Late) => (
             "timeout",
             "the task is not committed yet, because its queue is full or a node does not \
@@ -162,7 +162,7 @@ pub(crate) fn notify_pushed(
                 &id.id,
                 b"full",
             ];
-            return answer_push(services, client, id, &error);
+            return answer_push(replies, client, id, &error);
         }
         Some(PushError::Full) => (
             "busy",
@@ -170,25 +170,20 @@ pub(crate) fn notify_pushed(
              again later",
         ),
     };
-    refuse_push(services, client, id, code, text);
+    refuse_push(replies, client, id, code, text);
 }
 
 pub(crate) fn refuse_push(
-    services: &mut Services,
+    replies: &mut Replies,
     client: ClientId,
     id: &PushId,
     code: &str,
     text: &str,
 ) {
     let error = [b"$zmesh.error", code.as_bytes(), text.as_bytes(), &id.id];
-    answer_push(services, client, id, &error);
+    answer_push(replies, client, id, &error);
 }
 
-pub(crate) fn answer_push(
-    services: &mut Services,
-    client: ClientId,
-    id: &PushId,
-    answer: &[&[u8]],
-) {
-    services.send_enveloped(client, &id.envelope, answer);
+pub(crate) fn answer_push(replies: &mut Replies, client: ClientId, id: &PushId, answer: &[&[u8]]) {
+    replies.send_enveloped(client, &id.envelope, answer);
 }

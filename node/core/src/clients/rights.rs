@@ -9,6 +9,7 @@ use foldhash::fast::FixedState;
 use zmesh_zmtp::address::Address;
 use zmesh_zmtp::frames::Span;
 
+use super::Clients;
 use super::answers::deny;
 use crate::command::Command;
 use crate::mesh::ClientId;
@@ -249,17 +250,19 @@ impl Rights {
         spans.retain(|span| self.may(context, client, right, span.topic(chunk)));
         Cow::Owned(spans)
     }
+}
 
+impl Clients {
     /// Whether a client has the permission for a command. If not, it gets an error.
     pub(crate) fn permits(
-        &self,
+        &mut self,
         context: &mut Context,
-        patterns: &mut Patterns,
+        patterns: &Patterns,
         client: ClientId,
         address: &Address,
         command: &Command,
     ) -> bool {
-        let Some(Restricted { rule, scope, .. }) = self.restricted.get(&client) else {
+        let Some(Restricted { rule, scope, .. }) = self.rights.restricted.get(&client) else {
             return true;
         };
         let (right, name, id) = match command {
@@ -285,7 +288,7 @@ impl Rights {
                 if !may {
                     note_denied(context, client, Right::Work, id);
                     deny(
-                        &mut patterns.services,
+                        &mut self.replies,
                         client,
                         address,
                         &Right::Work.denial(id),
@@ -305,10 +308,10 @@ impl Rights {
             | Command::Unserve { .. }
             | Command::GetTopic { .. } => return true,
         };
-        let may = self.may(context, client, right, &name);
+        let may = self.rights.may(context, client, right, &name);
         if !may {
             deny(
-                &mut patterns.services,
+                &mut self.replies,
                 client,
                 address,
                 &right.denial(&name),

@@ -2,6 +2,7 @@
 
 use super::Core;
 use crate::mesh::{ClientId, Time};
+use crate::workers::OutboundStats;
 
 impl Core {
     /// A REP or ROUTER socket has stopped answering PINGs, or answers again. It gets no requests
@@ -20,6 +21,11 @@ impl Core {
         let queues = self.queues();
         let acks = queues.works(client) && !queues.is_silent(client) || self.works_for_hub(client);
         acks && !self.services().serves(client) && !self.has_notices(client)
+    }
+
+    /// Counts the messages that have left a client's reply queue, and the messages that wait there.
+    pub fn reply_stats(&self, client: ClientId) -> OutboundStats {
+        self.base.clients.replies().stats(client)
     }
 
     /// Whether a client has asked for notices.

@@ -22,8 +22,7 @@ impl Core {
     }
 
     pub(super) fn take_leaving(&mut self) {
-        let notices = self.base.clients.notices_mut();
-        notices.handle_leaving(&mut self.base.patterns.services);
+        self.base.clients.announce_leaving();
         self.base.disk.handle_leaving();
         self.base.context.mesh.handle_leaving();
         self.base.patterns.share_links(&mut self.base.context);

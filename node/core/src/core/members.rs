@@ -21,7 +21,7 @@ impl Core {
 
     pub(super) fn confirm_join(&mut self, client: ClientId, name: &[u8], is_new: bool) {
         let is_new = self.base.clients.wants_continuity(client).then_some(is_new);
-        notify_joined(&mut self.base.patterns.services, client, name, is_new);
+        notify_joined(self.base.clients.replies_mut(), client, name, is_new);
     }
 
     pub(super) fn report_gap(&mut self, client: ClientId, name: &[u8]) {

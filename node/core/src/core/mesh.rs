@@ -41,8 +41,7 @@ impl Core {
         self.base
             .rules
             .handle_min_copies(self.base.context.mesh.me(), copies);
-        let notices = self.base.clients.notices_mut();
-        notices.handle_mesh(&mut self.base.patterns.services, &self.base.context.mesh);
+        self.base.clients.announce_state(&self.base.context.mesh);
     }
 
     pub(super) fn take_topology(&mut self, topology: Topology) {
@@ -56,9 +55,11 @@ impl Core {
         self.base
             .absences
             .handle_topology(&mut context.mesh, &topology, context.now);
-        let notices = self.base.clients.notices_mut();
-        notices.handle_record(&topology.record);
-        notices.handle_mesh(&mut patterns.services, &context.mesh);
+        self.base
+            .clients
+            .notices_mut()
+            .handle_record(&topology.record);
+        self.base.clients.announce_state(&context.mesh);
         let live = context.mesh.live();
         let returned = live.difference(&before).copied();
         let returned = returned.filter(|it| context.sessions.has_member(*it));

@@ -21,6 +21,7 @@ impl Core {
             );
             let output = self.base.context.outputs.pop_front();
             let output = output.or_else(|| self.base.patterns.poll_output());
+            let output = output.or_else(|| self.base.clients.replies_mut().poll_output());
             let output = output.or_else(|| {
                 self.base
                     .disk
@@ -58,6 +59,7 @@ impl Core {
             ..
         } = &mut self.base.patterns;
         let (mesh, now) = (&self.base.context.mesh, self.base.context.now);
+        let replies = self.base.clients.replies_mut();
         match name_missing_replica(inner, mesh) {
             Inner::Began(peer) => {
                 self.base.rules.handle_session(peer);
@@ -74,25 +76,23 @@ impl Core {
             Inner::Pushed(client, id, None) | Inner::Identified(client, id, _)
                 if mesh.withholds_acks() =>
             {
-                notify_pushed(services, client, &id, Some(PushError::Late));
+                notify_pushed(replies, client, &id, Some(PushError::Late));
             }
             Inner::Published { client, id, .. } if mesh.withholds_acks() => {
-                notify_unpublished(services, client, &id, PublishError::Late);
+                notify_unpublished(replies, client, &id, PublishError::Late);
             }
             Inner::Cancelled(client, id, Ok(_)) if mesh.withholds_acks() => {
-                notify_cancelled(services, client, &id, Err(InquiryError::Late));
+                notify_cancelled(replies, client, &id, Err(InquiryError::Late));
             }
-            Inner::Cancelled(client, id, result) => notify_cancelled(services, client, &id, result),
-            Inner::Identified(client, id, task) => notify_identified(services, client, &id, task),
-            Inner::Pushed(client, id, why) => notify_pushed(services, client, &id, why),
+            Inner::Cancelled(client, id, result) => notify_cancelled(replies, client, &id, result),
+            Inner::Identified(client, id, task) => notify_identified(replies, client, &id, task),
+            Inner::Pushed(client, id, why) => notify_pushed(replies, client, &id, why),
             Inner::Published {
                 client,
                 id,
                 receivers,
-            } => notify_published(services, client, &id, receivers),
-            Inner::Unpublished { client, id, why } => {
-                notify_unpublished(services, client, &id, why)
-            }
+            } => notify_published(replies, client, &id, receivers),
+            Inner::Unpublished { client, id, why } => notify_unpublished(replies, client, &id, why),
             Inner::AskForAcks => self
                 .base
                 .context

@@ -12,7 +12,7 @@ use super::majordomo::ReadyWorker;
 use super::verbs::Sender;
 use super::workers::{Offer, Socket};
 use crate::settings::{ClientRule, Scope};
-use crate::workers::{Outbound, Siblings};
+use crate::workers::{ReplyQueue, Siblings};
 
 /// State of one of this node's clients.
 #[derive(Debug, Default)]
@@ -40,13 +40,14 @@ pub(super) struct Client {
     /// Other connections of its socket.
     pub(super) siblings: Siblings,
     /// Messages that wait for it.
-    pub(super) out: Outbound,
+    pub(super) out: ReplyQueue,
 }
 
 impl Client {
-    pub(super) fn new(sender: Sender) -> Self {
+    pub(super) fn new(sender: Sender, out: ReplyQueue) -> Self {
         Self {
             sender,
+            out,
             ..Self::default()
         }
     }

@@ -10,6 +10,7 @@ use super::verbs::{Request, Sender};
 use super::workers::{Offer, Socket};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::wire::services::Waiting;
+use crate::workers::ReplyQueue;
 
 /// The longest envelope, and the longest address in it, as in ZeroMQ.
 const MOST_ADDRESSES: usize = 16;
@@ -24,43 +25,23 @@ pub(super) struct Target {
 
 impl Services {
     /// A REQ or DEALER socket has connected, whose messages are all requests to this service.
-    pub fn handle_requester_opened(&mut self, client: ClientId, service: Bytes, errors: bool) {
-        let mut state = Client::new(Sender::Requester);
+    pub(crate) fn open_requester(
+        &mut self,
+        client: ClientId,
+        out: ReplyQueue,
+        service: Bytes,
+        errors: bool,
+    ) {
+        let mut state = Client::new(Sender::Requester, out);
         state.target = Some(Target { service, errors });
         self.context.clients.insert(client, state);
     }
 
-    /// A REP socket has connected. It is a worker for this service.
-    pub fn handle_rep_opened(&mut self, client: ClientId, service: Bytes, now: Time) {
-        self.open_worker(client, Socket::Rep, service, 1, now);
-    }
-
-    /// A ROUTER socket has connected as a worker.
-    pub fn handle_router_opened(
+    /// A REP or ROUTER socket has connected, or was dialed. It becomes a worker of `service`.
+    pub(crate) fn open_worker(
         &mut self,
         client: ClientId,
-        service: Bytes,
-        credit: u32,
-        now: Time,
-    ) {
-        self.open_worker(client, Socket::Router, service, credit, now);
-    }
-
-    /// This node has opened another connection to the ROUTER socket that is this `worker`.
-    pub(crate) fn handle_router_dialed(
-        &mut self,
-        client: ClientId,
-        worker: ClientId,
-        service: Bytes,
-        credit: u32,
-        now: Time,
-    ) {
-        self.open_worker(client, Socket::Dialed(worker), service, credit, now);
-    }
-
-    fn open_worker(
-        &mut self,
-        client: ClientId,
+        out: ReplyQueue,
         socket: Socket,
         service: Bytes,
         credit: u32,
@@ -69,7 +50,7 @@ impl Services {
         let (context, workers) = (&mut self.context, &mut self.workers);
         context.now = now;
         let has_ids = socket == Socket::Router && credit > 1;
-        let mut state = Client::new(if has_ids { Sender::Router } else { Sender::Rep });
+        let mut state = Client::new(if has_ids { Sender::Router } else { Sender::Rep }, out);
         state.offer = Some(Offer {
             service: service.clone(),
             credit,

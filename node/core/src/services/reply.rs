@@ -114,30 +114,9 @@ impl Context {
 
     /// Like [`Context::write`], for messages that are only read while there is room for them.
     pub(super) fn push(&mut self, id: ClientId, frames: &[impl AsRef<[u8]>], body: &Bytes) {
-        let client = self.clients.get_mut(&id);
+        let client = self.clients.get(&id);
         if client.is_some_and(|it| it.out.push(frames, body)) {
             self.outputs.push_back(Output::Client(id));
-        }
-    }
-
-    /// Writes the frames of an envelope, and then those of a message.
-    pub(super) fn write_frames<'a>(
-        &mut self,
-        id: ClientId,
-        envelope: impl Iterator<Item = &'a [u8]>,
-        frames: &[&'a [u8]],
-    ) {
-        let Some(client) = self.clients.get_mut(&id).filter(|_| !frames.is_empty()) else {
-            return;
-        };
-        if client
-            .out
-            .push_frames(envelope.chain(frames.iter().copied()))
-        {
-            self.outputs.push_back(Output::Client(id));
-        }
-        if client.out.bytes() >= self.limits.bytes {
-            self.outputs.push_back(Output::CloseClient(id));
         }
     }
 

@@ -6,7 +6,6 @@ use super::{AskedStats, Failing, Services};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::stats::Times;
 use crate::wire::services::{Code, RequestId};
-use crate::workers::OutboundStats;
 
 /// The outcomes of requests at this node since its start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -105,12 +104,6 @@ impl Services {
             waiting: self.pools.waiting() + self.asks.held(),
             workers: self.workers.len(),
         }
-    }
-
-    /// Counts of the messages that were written to a client, and of those that wait for it.
-    pub fn outbound_stats(&self, client: ClientId) -> OutboundStats {
-        let client = self.context.clients.get(&client);
-        client.map(|it| it.out.stats()).unwrap_or_default()
     }
 
     /// The services that a client offers, sorted by name.

@@ -105,7 +105,7 @@ pub(super) fn list_connections(driver: &Driver) -> Vec<report::Connection> {
 /// Counts of the replies, requests and tasks that a client was given, and of those that wait for
 /// it.
 fn outbound_stats(driver: &Driver, id: ClientId) -> OutboundStats {
-    let mut outbound = driver.read(|core| core.services().outbound_stats(id));
+    let mut outbound = driver.read(|core| core.reply_stats(id));
     let tasks = driver.read(|core| core.queues().outbound_stats(id));
     outbound.messages += tasks.messages;
     outbound.waiting.messages += tasks.waiting.messages;

@@ -219,9 +219,9 @@ impl Edge {
         if stays {
             return false;
         }
-        if base.clients.rights_mut().permits(
+        if base.clients.permits(
             &mut base.context,
-            &mut base.patterns,
+            &base.patterns,
             client,
             &Address::NONE,
             &command,

@@ -18,7 +18,7 @@ pub(in crate::services) struct Offer {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::services) enum Socket {
+pub(crate) enum Socket {
     Rep,
     /// A ROUTER socket that has connected.
     Router,

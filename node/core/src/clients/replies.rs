@@ -1,0 +1,78 @@
+//! The reply queues of this node's clients.
+
+use std::collections::{HashMap, VecDeque};
+
+use bytes::Bytes;
+use foldhash::fast::FixedState;
+use zmesh_zmtp::address::Address;
+use zmesh_zmtp::frames::frames;
+
+use crate::mesh::ClientId;
+use crate::output::Output;
+use crate::workers::{OutboundStats, ReplyQueue};
+
+/// A queue for each open REQ, DEALER, REP or ROUTER socket. Answers for other clients are dropped.
+#[derive(Debug)]
+pub(crate) struct Replies {
+    queues: HashMap<ClientId, ReplyQueue, FixedState>,
+    /// A client is disconnected when this many bytes wait in its queue.
+    max_bytes: usize,
+    outputs: VecDeque<Output>,
+}
+
+impl Replies {
+    pub(super) fn new(max_bytes: usize) -> Self {
+        Self {
+            queues: HashMap::default(),
+            max_bytes,
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// Creates the queue of a client. Returns the handle for `services`.
+    pub(super) fn open(&mut self, client: ClientId) -> ReplyQueue {
+        let queue = ReplyQueue::default();
+        self.queues.insert(client, queue.clone());
+        queue
+    }
+
+    pub(super) fn close(&mut self, client: ClientId) {
+        self.queues.remove(&client);
+    }
+
+    /// Queues an answer for a client. If the client is a proxy, `address` names a socket behind it.
+    pub(super) fn send(&mut self, client: ClientId, address: &Address, answer: &[&[u8]]) {
+        self.push(client, address.frames().chain(answer.iter().copied()));
+    }
+
+    /// Queues an answer behind an `envelope`, which consists of frames with their headers.
+    pub(super) fn send_enveloped(&mut self, client: ClientId, envelope: &[u8], answer: &[&[u8]]) {
+        let first = frames(envelope, 0..envelope.len()).map(|(_, body)| &envelope[body]);
+        self.push(client, first.chain(answer.iter().copied()));
+    }
+
+    fn push<'a>(&mut self, client: ClientId, frames: impl Iterator<Item = &'a [u8]>) {
+        let Some(queue) = self.queues.get(&client) else {
+            return;
+        };
+        if queue.push_frames(frames) {
+            self.outputs.push_back(Output::Client(client));
+        }
+        if queue.bytes() >= self.max_bytes {
+            self.outputs.push_back(Output::CloseClient(client));
+        }
+    }
+
+    pub(super) fn take_segment(&self, client: ClientId) -> Option<Bytes> {
+        self.queues.get(&client)?.pop()
+    }
+
+    pub(crate) fn poll_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    pub(crate) fn stats(&self, client: ClientId) -> OutboundStats {
+        let queue = self.queues.get(&client);
+        queue.map(ReplyQueue::stats).unwrap_or_default()
+    }
+}
