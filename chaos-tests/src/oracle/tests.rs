@@ -227,3 +227,28 @@ fn a_group_must_get_messages_within_its_absence_and_from_a_minority() {
     check(minority(1), &[Kind::TaskLost], &[]);
     check(with(minority(2), rule()), &[Kind::TaskLost], &[]);
 }
+
+#[test]
+fn a_subscriber_may_get_the_deletion_of_a_lost_value_only_until_its_resend() {
+    let history = |acked_at, deleted_at| {
+        let sent = with(acked(acked_at), json!({"at": at(10), "resent": at(20)}));
+        let change = |time, id: Option<u32>| json!({"at": at(time), "topic": "a", "value": id});
+        json!({
+            "min_copies": 2,
+            "writes": [{"sent": sent}],
+            "deaths": [{"at": at(15), "writes": [0]}],
+            "watchers": [{"changes": [change(11, Some(0)), change(deleted_at, None)]}],
+        })
+    };
+    let crash = |history| with(history, fault("Crash", false));
+    check(crash(history(20, 16)), &[], &[Kind::OldValue]);
+    for (acked_at, deleted_at) in [(12, 16), (20, 14), (20, 31)] {
+        check(crash(history(acked_at, deleted_at)), &[Kind::OldValue], &[]);
+    }
+    let get = json!({"gets": [{"at": at(21), "ended": at(21)}]});
+    check(
+        with(crash(history(20, 16)), get),
+        &[Kind::ValueLost],
+        &[Kind::OldValue],
+    );
+}

@@ -106,6 +106,16 @@ impl<'a> Topic<'a> {
             || earlier.resent.is_some() && (is_unknown || had(&[Clock]))
     }
 
+    /// Whether a write has lost all its copies before its ack, and the resend that brings it back
+    /// may not have reached the subscribers yet.
+    fn is_lost_until_resend(&self, id: Id, now: Time) -> bool {
+        let (history, sent) = (self.history, &self.write(id).1.sent);
+        let mut losses = history.deaths.iter().filter(|it| it.writes.contains(&id));
+        sent.resent.and(sent.acked).is_some_and(|acked| {
+            now <= history.arrival(acked) && losses.any(|it| it.at < acked && it.at <= now)
+        })
+    }
+
     /// Only a network partition hides values from a complete get.
     fn check_get(&self, get: &Get, verdict: &mut Verdict) {
         let found = get.values.get(self.name).copied();
@@ -133,8 +143,9 @@ impl<'a> Topic<'a> {
                 sent.acked.is_none_or(|at| at >= watcher.from) || sent.resent.is_some()
             };
             let back = last.and_then(|it| self.compare(*value, it, *at));
+            let is_lost = || last.is_some_and(|it| self.is_lost_until_resend(it, *at));
             let flaw = match *value {
-                _ if back.is_some() => back.map(|it| it || has_history && is_apart()),
+                _ if back.is_some() => back.map(|it| it || has_history && is_apart() || is_lost()),
                 Some(id) if seen.contains(&id) => {
                     let sent = &self.write(id).1.sent;
                     Some(is_restored() || sent.resent.is_some() && self.may_win(id, id, *at))
