@@ -47,6 +47,8 @@ pub struct History {
     pub minorities: Vec<(Time, Vec<Node>)>,
     /// How long a message can be on its way without a fault.
     pub transit: Time,
+    /// How long a link needs to carry the reports about one finished task.
+    pub report_time: Time,
     /// By how much clocks can differ that were compared, because readings age on their way.
     pub clock_error: Time,
     /// From then on, there are no faults, and all workers run and succeed.

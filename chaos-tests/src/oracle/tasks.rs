@@ -63,7 +63,8 @@ fn flaws(history: &History, task: &Task, earlier: &[Delivery], it: &Delivery) ->
             || had(APART, it.at)
             || has_lost_ids()
             || is_second_task()
-            || groups::may_have_forked(history, task, it.at);
+            || groups::may_have_forked(history, task, it.at)
+            || it.is_marked == Some(true) && it.at <= report_arrival(history, finished);
         flaws.push((Kind::TaskReturned, is_allowed));
     }
     if !earlier.is_empty() && history.is_quiet(sent.at) {
@@ -85,6 +86,17 @@ fn flaws(history: &History, task: &Task, earlier: &[Delivery], it: &Delivery) ->
         }
     }
     flaws
+}
+
+/// When a `done` has reached the owner, if it waits on a link behind the reports about all earlier
+/// tasks. Until then, its task can time out.
+fn report_arrival(history: &History, finished: Time) -> Time {
+    let all = history.tasks.iter().filter_map(|it| it.finished);
+    let mut earlier = Vec::from_iter(all.filter(|at| *at <= finished));
+    earlier.sort_unstable();
+    let carry = |free_at: Time, at| free_at.max(at) + history.report_time;
+    let sent = earlier.into_iter().fold(Time::ZERO, carry);
+    sent.saturating_add(history.transit)
 }
 
 /// Tasks change their order only when a node fails, or a worker goes.

@@ -252,3 +252,15 @@ fn a_subscriber_may_get_the_deletion_of_a_lost_value_only_until_its_resend() {
         &[Kind::OldValue],
     );
 }
+
+#[test]
+fn a_finished_task_may_time_out_only_while_its_report_waits_behind_others() {
+    let history = |others, again| {
+        let mut all = vec![task(&[(11, false)]); others];
+        all.push(task(&[(11, false), (again, true)]));
+        with(tasks(&all), json!({"report_time": at(1)}))
+    };
+    check(history(5, 25), &[], &[Kind::TaskReturned]);
+    check(history(5, 27), &[Kind::TaskReturned], &[]);
+    check(history(0, 25), &[Kind::TaskReturned], &[]);
+}

@@ -34,6 +34,9 @@ const CHECK_INTERVAL: Time = Duration::from_millis(50);
 /// Without a fault, a message has arrived after this time.
 const TRANSIT: Time = Duration::from_secs(2);
 
+/// For each finished task, its owner sends at least this many bytes to the replica.
+const REPORT_BYTES: u64 = 80;
+
 /// The state of a run.
 pub struct World {
     /// The parameters of the run.
@@ -82,6 +85,8 @@ impl World {
         watch.traces_links = plan.traces_links;
         (watch.history.min_copies, watch.history.transit) = (plan.min_copies, TRANSIT);
         watch.history.clock_error = plan.clock_error();
+        watch.history.report_time =
+            Time::from_nanos(REPORT_BYTES * 1_000_000_000 / plan.path().bandwidth);
         watch.expect_groups(&plan.groups);
         let net = Network::new(plan.hosts, &plan.path(), plan.window);
         Self {
