@@ -16,6 +16,8 @@ pub(super) struct Recovery {
     /// The same, or their messages from before a cut are still arriving.
     was_isolated: bool,
     has_dissent: bool,
+    /// This node was only suspected, and all peers have agreed except flapping ones.
+    awaits_only_flapping: bool,
     /// There is a cut or a gap, or the members have not agreed since.
     is_apart: bool,
     /// When that last began or ended.
@@ -31,6 +33,8 @@ struct Away {
     /// When it stops waiting for them.
     until: Awake,
     is_pause: bool,
+    /// This node was suspected, but neither paused nor cut off from all peers.
+    is_only_suspicion: bool,
 }
 
 impl Mesh {
@@ -63,9 +67,10 @@ impl Mesh {
         self.recovery.away.is_some()
     }
 
-    /// The same, if a peer answers. That ends within [`AGREEMENT_TIMEOUT`].
+    /// Whether this node was away, and waits for a peer that may have taken over its queues. The
+    /// wait ends within [`AGREEMENT_TIMEOUT`].
     pub(crate) fn is_catching_up(&self) -> bool {
-        self.was_away() && !self.recovery.is_isolated
+        self.was_away() && !self.recovery.is_isolated && !self.recovery.awaits_only_flapping
     }
 
     /// Whether this node was paused, and has not caught up.
@@ -141,6 +146,8 @@ impl Mesh {
         self.recovery.away = Some(Away {
             until: now + AGREEMENT_TIMEOUT,
             is_pause: is_pause || self.was_paused(),
+            is_only_suspicion: !is_pause
+                && self.recovery.away.is_none_or(|it| it.is_only_suspicion),
         });
     }
 
@@ -165,10 +172,11 @@ impl Mesh {
                 away.is_some_and(|it| it.is_pause),
             );
             // The wait after a pause must end, also if no peer ever answers.
-            away = Some(
-                away.filter(|_| is_pause)
-                    .unwrap_or(Away { until, is_pause }),
-            );
+            away = Some(away.filter(|_| is_pause).unwrap_or(Away {
+                until,
+                is_pause,
+                is_only_suspicion: false,
+            }));
         }
         let gaps = self.current().filter(|it| self.has_gap_to(*it)).count();
         let is_apart = gaps > 0 || has_dissent && (before.is_apart || away.is_some());
@@ -181,6 +189,8 @@ impl Mesh {
             is_isolated,
             was_isolated,
             has_dissent,
+            awaits_only_flapping: away.is_some_and(|it| it.is_only_suspicion)
+                && self.have_steady_peers_agreed(),
             is_apart,
             changed_at,
             gaps,
@@ -191,6 +201,16 @@ impl Mesh {
             },
         };
         self.is_changed |= self.recovery.answers() != before.answers();
+    }
+
+    /// Whether there are live peers that are not on standby for flapping, and all of them have
+    /// agreed. A flapping peer brings suspicions back from each of its cuts, before its links work.
+    /// It owns no queue, so deliveries need not wait for it.
+    fn have_steady_peers_agreed(&self) -> bool {
+        let is_owner = |peer| self.ring.members().any(|it| it == peer);
+        let live = self.live.iter().copied();
+        let mut steady = live.filter(|it| !self.is_flapping(*it) || is_owner(*it));
+        steady.clone().next().is_some() && steady.all(|it| self.has_agreed(it))
     }
 
     /// If a member is dead that this node has never met, it cannot tell that from a cut.
@@ -215,6 +235,7 @@ impl Recovery {
             is_pause,
             self.is_isolated,
             self.has_dissent,
+            self.awaits_only_flapping,
             self.is_apart,
             self.widened_at,
         )

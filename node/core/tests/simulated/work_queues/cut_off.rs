@@ -1,11 +1,13 @@
 //! Whole cores that are paused or cut off. Others may have delivered their tasks meanwhile, so
 //! they mark all that they have not written to a worker.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use zmesh_core::core::{ClientKind, Core, Input, Rules, Turn};
 use zmesh_core::mesh::{ClientId, Instance};
 use zmesh_core::settings::WorkQueueRule;
+use zmesh_gossip::{Role, Standby};
 
 use super::net::{nodes, owners};
 use crate::mesh::Mesh;
@@ -107,6 +109,44 @@ fn an_owner_marks_its_tasks_when_it_refutes_a_suspicion() {
         mesh.pass(Duration::from_secs(3));
         work(&mut mesh, owner);
         assert_eq!(marks(&mut mesh, owner), [was_ready; 3]);
+    }
+}
+
+#[test]
+fn a_suspected_owner_waits_for_all_peers_except_flapping_ones() {
+    for (reason, silent_role, deliveries) in [
+        (Standby::Flapping, 2, 3),
+        (Standby::Flapping, 1, 0),
+        (Standby::Weightless, 2, 0),
+    ] {
+        let (mut mesh, roles @ [owner, replica, withdrawn]) = with_tasks();
+        let announce = |mesh: &mut Mesh<Core>, node, incarnation| {
+            let mut view = topology(node, &mesh.ids(), &BTreeSet::from([owner, replica]));
+            let (mut own, mut other) = (member(node), member(withdrawn));
+            own.incarnation += incarnation;
+            other.set_role(Role::new(false, Some(reason), 0));
+            view.record = own.encode().into();
+            for peer in view
+                .peers
+                .iter_mut()
+                .filter(|it| it.instance.0 == withdrawn)
+            {
+                peer.record = other.encode().into();
+            }
+            mesh.input(node, Input::Topology(view));
+        };
+        for node in roles {
+            announce(&mut mesh, node, 0);
+        }
+        mesh.pass(Duration::from_secs(3));
+        mesh.separated.extend([(owner, roles[silent_role])]);
+        announce(&mut mesh, owner, 1);
+        work(&mut mesh, owner);
+        assert_eq!(
+            marks(&mut mesh, owner),
+            vec![true; deliveries],
+            "{reason:?}"
+        );
     }
 }
 
