@@ -16,7 +16,7 @@ use crate::output::Output;
 use crate::services::Services;
 
 /// A barrier is answered as soon as its client has read what waits before it.
-const MAX_BARRIERS: usize = 1000;
+const MAX_SYNCS: usize = 1000;
 
 const NOTICE: &[u8] = b"$zmesh.notice";
 
@@ -53,7 +53,7 @@ pub(crate) struct Notices {
     /// The clients that have asked, and what they were told last.
     told: BTreeMap<ClientId, State>,
     /// The ids of the unanswered `$zmesh.sync` commands of each client.
-    barriers: BTreeMap<ClientId, Vec<Bytes>>,
+    syncs: BTreeMap<ClientId, Vec<Bytes>>,
 }
 
 impl Notices {
@@ -69,11 +69,11 @@ impl Notices {
         client: ClientId,
         id: Bytes,
     ) -> Output {
-        let barriers = self.barriers.entry(client).or_default();
-        if barriers.len() < MAX_BARRIERS {
-            barriers.push(id);
+        let syncs = self.syncs.entry(client).or_default();
+        if syncs.len() < MAX_SYNCS {
+            syncs.push(id);
         } else {
-            let text = format!("{MAX_BARRIERS} syncs have no answer yet: receive messages first");
+            let text = format!("{MAX_SYNCS} syncs have no answer yet: receive messages first");
             refuse(replies, client, &Address::NONE, &text, &id);
         }
         Output::Client(client)
@@ -81,7 +81,7 @@ impl Notices {
 
     pub(crate) fn handle_closed(&mut self, client: ClientId) {
         self.told.remove(&client);
-        self.barriers.remove(&client);
+        self.syncs.remove(&client);
     }
 
     /// This node's gossip record may have changed. [`Notices::handle_mesh`] follows.
@@ -127,10 +127,10 @@ impl Notices {
     }
 
     pub(crate) fn take_synced(&mut self, services: &Services, client: ClientId) -> Option<Bytes> {
-        if !self.barriers.contains_key(&client) || services.has_queued(client) {
+        if !self.syncs.contains_key(&client) || services.has_queued(client) {
             return None;
         }
-        let ids = self.barriers.remove(&client)?;
+        let ids = self.syncs.remove(&client)?;
         let answer = |id: &Bytes| message(&[&b"$zmesh.synced"[..], id]);
         Some(ids.iter().flat_map(answer).collect())
     }

@@ -180,10 +180,10 @@ impl Queues {
                 worker,
                 scope,
                 done,
-                claimed,
+                reclaimed,
             } => {
-                (self.replicas).note_reclaims(context, scope.as_deref(), &claimed);
-                owner.handle_find(context, (from, worker), scope, done, claimed);
+                (self.replicas).note_reclaims(context, scope.as_deref(), &reclaimed);
+                owner.handle_find(context, (from, worker), scope, done, reclaimed);
             }
             Job::Found {
                 queue,

@@ -24,7 +24,7 @@ use self::asked::Asked;
 pub use self::asked::AskedStats;
 use self::breaker::{Breakers, Verdict};
 pub use self::failing::{Failing, Trouble};
-use self::patient::{ENDLESS, Parked, Patient};
+use self::patient::{ENDLESS, Patient, Pending};
 use self::retries::Retries;
 use self::routes::Routes;
 use self::searches::Searches;
@@ -93,7 +93,7 @@ pub(super) struct Asks {
     /// Bytes of the bodies that are stored for retries, or for further workers.
     retry_bytes: usize,
     shares: Shares,
-    parked: Parked,
+    pending: Pending,
     routes: Routes,
     searches: Searches,
     surveys: Surveys,
@@ -115,7 +115,7 @@ impl Asks {
         let all = [
             deadline,
             self.retries.next_deadline(),
-            self.parked.next_tick,
+            self.pending.next_tick,
             self.routes.shortcuts.next_deadline(),
         ];
         all.into_iter().flatten().min()
@@ -133,8 +133,8 @@ impl Asks {
         let ask = &self.open[&number];
         if ask.patient.is_some() && !self.is_withdrawn {
             // The limits slow such a client down instead.
-            match is_greedy || self.parked.has(&ask.service) {
-                true => self.park(context, number, is_greedy),
+            match is_greedy || self.pending.has(&ask.service) {
+                true => self.add_pending(context, number, is_greedy),
                 false => self.send_patient(context, number, body),
             }
         } else if self.admit(context, number, is_greedy, true) {
@@ -176,7 +176,7 @@ impl Asks {
         let rule = context.rule(&service);
         let patient = reply.is_patient().then(|| Patient::new(compact(&body)));
         let is_patient = patient.is_some();
-        self.parked.bytes += patient.as_ref().map_or(0, |it| it.body.len());
+        self.pending.bytes += patient.as_ref().map_or(0, |it| it.body.len());
         let time = deadline.unwrap_or(rule.deadline);
         let until = context.now + if is_patient { ENDLESS } else { time };
         let may_keep = may_retry && self.retry_bytes + body.len() <= context.limits.bytes;
@@ -296,7 +296,7 @@ impl Asks {
             return;
         };
         if ask.patient.is_some() && matches!(code, Code::NoWorker | Code::Busy) {
-            return self.park(context, number, false);
+            return self.add_pending(context, number, false);
         }
         if ask.survey.is_some() {
             return self.end(context, number, Err((code, text)));
@@ -350,7 +350,7 @@ impl Asks {
                 self.times.observe(context.now.saturating_sub(ask.since), 1);
                 self.breakers.succeeded(&ask.service);
                 context.write(ask.client, &ask.reply.head(true), &body);
-                self.send_parked(context, &ask.service, 1);
+                self.send_pending(context, &ask.service, 1);
             }
             Err((code, text)) => {
                 let id = ask.id.to_string();
@@ -389,7 +389,7 @@ impl Asks {
             let service = ask.service.clone();
             self.breakers.succeeded(&service);
             self.end(context, number, Err((Code::Failed, text)));
-            self.send_parked(context, &service, 1);
+            self.send_pending(context, &service, 1);
         }
     }
 
@@ -433,7 +433,7 @@ impl Asks {
     /// Frees what a request that is no longer open counted against the limits.
     fn release(&mut self, ask: &Ask) {
         self.routes.forget(ask);
-        self.parked.bytes -= ask.patient.as_ref().map_or(0, |it| it.body.len());
+        self.pending.bytes -= ask.patient.as_ref().map_or(0, |it| it.body.len());
         if let Some((client, bytes)) = &ask.share {
             self.shares.remove(&client.name, (&ask.service, *bytes));
         }

@@ -84,7 +84,7 @@ impl Services {
 
     /// Messages to or from a node may be lost. No deadline ends the requests of endpoints then.
     pub(super) fn recover_waiting(&mut self, peer: Instance) {
-        self.workers.claim_again(&mut self.context, peer);
+        self.workers.reset_gates(&mut self.context, peer);
         self.asks.close_shortcuts(&mut self.context);
         self.asks.search_after(&mut self.context, &[peer].into());
     }
@@ -110,13 +110,15 @@ impl Services {
             Waiting::Abandoned(requests) => workers.abandon(context, requests),
             Waiting::PassedOn { id, to } => asks.handle_passed_on(context, from, id, to),
             Waiting::Interrupted(to) => asks.handle_interrupted(context, to),
-            Waiting::Claim { id, service } => asks.handle_claim(context, from, id, service),
-            Waiting::Claimed {
+            Waiting::AskClearance { id, service } => {
+                asks.decide_clearance(context, from, id, service)
+            }
+            Waiting::Clearance {
                 id,
                 service,
                 is_granted,
                 fence,
-            } => workers.handle_claimed(context, id, service, is_granted, fence),
+            } => workers.handle_clearance(context, id, service, is_granted, fence),
             Waiting::Search { service, fence } => {
                 let mut requests = workers.handle_search(context, from, &service, fence);
                 if let Some(requests) = &mut requests {

@@ -88,8 +88,8 @@ impl Services {
     /// The services whose requests from this node fail, sorted by name.
     pub fn failing(&self, now: Time) -> Vec<Failing> {
         let has_rule = |name: &[u8]| self.context.rule(name).name.as_bytes() == name;
-        let parked = self.asks.parked_since();
-        self.asks.by_service.failing(has_rule, &parked, now)
+        let pending = self.asks.pending_since();
+        self.asks.by_service.failing(has_rule, &pending, now)
     }
 
     /// Counters and sizes.

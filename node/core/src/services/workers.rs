@@ -3,10 +3,10 @@
 
 mod all;
 mod answers;
-mod claims;
 mod credit;
 mod dialed;
 mod direct;
+mod gates;
 mod leaving;
 mod local;
 mod registering;
@@ -20,10 +20,10 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 use self::answers::write_request;
-use self::claims::Gates;
 use self::credit::FreeCredit;
 use self::dialed::Dialed;
 use self::direct::DirectLoad;
+use self::gates::Gates;
 use self::leaving::Leaving;
 pub(crate) use self::leaving::Pause;
 use self::local::LocalPools;
@@ -210,7 +210,7 @@ impl Workers {
     /// Number of requests that the clients of this node have not answered.
     pub(super) fn in_flight(&self) -> usize {
         let given: usize = self.workers.values().map(|it| it.in_flight.len()).sum();
-        given + self.unclaimed()
+        given + self.held_at_gates()
     }
 
     /// The client that has this request.

@@ -134,7 +134,7 @@ fn ask(context: &mut Context, by: &Reporter, tasks: &[(ReportedTask, bool)]) {
         worker: by.at.1,
         scope: by.scope.clone(),
         done: done.collect(),
-        claimed: reclaimed.collect(),
+        reclaimed: reclaimed.collect(),
     };
     let mut nodes = Vec::from_iter(context.mesh.live().iter().copied().chain([context.me]));
     nodes.sort_unstable();

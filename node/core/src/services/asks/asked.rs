@@ -173,11 +173,11 @@ impl Asked {
     pub(in crate::services) fn failing(
         &self,
         has_rule: impl Fn(&[u8]) -> bool,
-        parked: &BTreeMap<&Bytes, Time>,
+        pending: &BTreeMap<&Bytes, Time>,
         now: Time,
     ) -> Vec<Failing> {
         // Requests at an endpoint wait instead of failing.
-        let waiting = parked.iter().filter_map(|(name, since)| {
+        let waiting = pending.iter().filter_map(|(name, since)| {
             let last = self.services.get(*name).map_or(*since, |it| it.last);
             let waited = now.saturating_sub(last.max(*since));
             (waited >= WITHOUT_REPLY.1).then(|| Failing {
@@ -274,15 +274,16 @@ mod tests {
     }
 
     #[test]
-    fn a_service_stays_down_between_bursts_and_while_requests_are_parked() {
+    fn a_service_stays_down_between_bursts_and_while_requests_are_pending() {
         let (mut asked, name) = (Asked::default(), Bytes::from("risk"));
         for second in [0, 60].into_iter().flat_map(|it| [it; 10]) {
             asked.count(&name, GONE, Time::from_secs(second));
         }
-        let count = |parked: &[_], second| {
-            let parked = BTreeMap::from_iter(parked.iter().map(|it| (&name, Time::from_secs(*it))));
+        let count = |pending: &[_], second| {
+            let pending =
+                BTreeMap::from_iter(pending.iter().map(|it| (&name, Time::from_secs(*it))));
             asked
-                .failing(|_| true, &parked, Time::from_secs(second))
+                .failing(|_| true, &pending, Time::from_secs(second))
                 .len()
         };
         assert_eq!([count(&[], 120), count(&[], 180)], [1, 0]);

@@ -27,7 +27,7 @@ const ASK_EVERY: Time = Time::from_millis(250);
 
 /// The parked requests of all services.
 #[derive(Debug, Default)]
-pub(super) struct Parked {
+pub(super) struct Pending {
     services: BTreeMap<Bytes, Line>,
     pub(super) next_tick: Option<Time>,
     /// The bytes of all patient requests, also of those that were sent.
@@ -72,7 +72,7 @@ impl Patient {
     }
 }
 
-impl Parked {
+impl Pending {
     pub(super) fn has(&self, service: &[u8]) -> bool {
         self.services
             .get(service)
@@ -82,8 +82,8 @@ impl Parked {
 
 impl Asks {
     /// For each service with parked requests, when the oldest of them was made.
-    pub(in crate::services) fn parked_since(&self) -> BTreeMap<&Bytes, Time> {
-        let lines = self.parked.services.iter().filter_map(|(service, line)| {
+    pub(in crate::services) fn pending_since(&self) -> BTreeMap<&Bytes, Time> {
+        let lines = self.pending.services.iter().filter_map(|(service, line)| {
             let mut asks = line.requests.iter().filter_map(|it| self.open.get(it));
             Some((service, asks.next()?.since))
         });
@@ -116,17 +116,17 @@ impl Asks {
     /// Whether a patient client may be read. One without requests gets its turn for longer, so that
     /// a service without workers does not stop the others.
     pub(in crate::services) fn takes_patient(&self, context: &Context, has_requests: bool) -> bool {
-        self.parked.bytes < context.limits.bytes * if has_requests { 1 } else { 2 }
+        self.pending.bytes < context.limits.bytes * if has_requests { 1 } else { 2 }
     }
 
     /// Keeps a request that no worker has got, until its service has a worker.
-    pub(super) fn park(&mut self, context: &Context, number: u64, is_excess: bool) {
+    pub(super) fn add_pending(&mut self, context: &Context, number: u64, is_excess: bool) {
         let Some(ask) = self.open.get_mut(&number) else {
             return;
         };
         (ask.owner, ask.worker) = (None, None);
         let line = self
-            .parked
+            .pending
             .services
             .entry(ask.service.clone())
             .or_insert_with(|| {
@@ -140,16 +140,18 @@ impl Asks {
             true => line.excess.insert(number),
             false => line.requests.insert(number),
         };
-        self.parked.next_tick.get_or_insert(context.now + ASK_EVERY);
+        self.pending
+            .next_tick
+            .get_or_insert(context.now + ASK_EVERY);
     }
 
     /// Asks the owners whether the services of parked requests have a worker.
     pub(super) fn ask_for_workers(&mut self, context: &mut Context, workers: &Workers) {
-        if self.parked.next_tick.is_none_or(|at| context.now < at) {
+        if self.pending.next_tick.is_none_or(|at| context.now < at) {
             return;
         }
         let mut ended = Vec::new();
-        self.parked.services.retain(|service, line| {
+        self.pending.services.retain(|service, line| {
             for numbers in [&mut line.requests, &mut line.excess] {
                 numbers.retain(|it| self.open.contains_key(it));
                 if self.is_withdrawn {
@@ -188,26 +190,26 @@ impl Asks {
             let text = "this node stops, and the service still has no worker".into();
             self.end(context, number, Err((Code::Timeout, text)));
         }
-        let waits = !self.parked.services.is_empty();
-        self.parked.next_tick = waits.then(|| context.now + ASK_EVERY);
+        let waits = !self.pending.services.is_empty();
+        self.pending.next_tick = waits.then(|| context.now + ASK_EVERY);
     }
 
     /// Sends the parked requests of a service, if this is the answer that it has a worker.
     pub(super) fn take_answer(&mut self, context: &mut Context, question: u64, answer: &Bytes) {
-        let mut lines = self.parked.services.iter();
+        let mut lines = self.pending.services.iter();
         let asked = lines.find(|(_, line)| line.question == question);
         let served = asked
             .filter(|_| answer.ends_with(b"200"))
             .map(|it| it.0.clone());
         if let Some(service) = served {
             let most = context.rule(&service).in_flight;
-            self.send_parked(context, &service, most as usize);
+            self.send_pending(context, &service, most as usize);
         }
     }
 
     /// Sends at most this many parked requests of a service, and one beyond a client's share.
-    pub(super) fn send_parked(&mut self, context: &mut Context, service: &Bytes, most: usize) {
-        let Some(line) = self.parked.services.get_mut(service) else {
+    pub(super) fn send_pending(&mut self, context: &mut Context, service: &Bytes, most: usize) {
+        let Some(line) = self.pending.services.get_mut(service) else {
             return;
         };
         let mut due: Vec<u64> = std::iter::from_fn(|| line.requests.pop_first())
@@ -228,7 +230,7 @@ impl Asks {
         };
         // A death is known a little before the new ring.
         if !context.mesh.is_live(context.owner_of(service)) {
-            return self.park(context, number, false);
+            return self.add_pending(context, number, false);
         }
         self.send(number, body);
     }

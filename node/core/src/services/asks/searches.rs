@@ -43,7 +43,7 @@ impl Ask {
 
 impl Asks {
     /// A worker's node asks whether it may run a request.
-    pub(in crate::services) fn handle_claim(
+    pub(in crate::services) fn decide_clearance(
         &mut self,
         context: &mut Context,
         from: Instance,
@@ -60,7 +60,7 @@ impl Asks {
         let (is_granted, fence) = (ask.map_or(id.number > *fence, |it| it.id == id), *fence);
         context.tell(
             from,
-            Waiting::Claimed {
+            Waiting::Clearance {
                 id,
                 service,
                 is_granted,
@@ -189,7 +189,7 @@ impl Asks {
             match ask.filter(|it| it.is_sent_patiently()) {
                 Some(ask) if found.is_some() && !ask.may_have_run() && id.attempt < u8::MAX => {
                     ask.id.attempt += 1;
-                    self.park(context, id.number, false);
+                    self.add_pending(context, id.number, false);
                 }
                 Some(_) => self.doubt(context, id.number),
                 None => {}

@@ -84,17 +84,17 @@ impl Dialed {
 
     /// The idle connections that are not worth keeping.
     fn surplus(&self, now: Time) -> Vec<ClientId> {
-        let (mut surplus, mut kept) = (Vec::new(), Vec::new());
+        let (mut surplus, mut reusable) = (Vec::new(), Vec::new());
         for (client, connection) in &self.connections {
             if let State::IdleSince(since) = connection.state {
                 match connection.requester.is_some() && now < since + IDLE_TIME {
-                    true => kept.push((since, *client)),
+                    true => reusable.push((since, *client)),
                     false => surplus.push(*client),
                 }
             }
         }
-        kept.sort_unstable();
-        surplus.extend(kept.iter().rev().skip(MAX_IDLE).map(|it| it.1));
+        reusable.sort_unstable();
+        surplus.extend(reusable.iter().rev().skip(MAX_IDLE).map(|it| it.1));
         surplus
     }
 }

@@ -118,7 +118,7 @@ pub enum Job {
         /// The tasks that it has done.
         done: Vec<TaskId>,
         /// The others, which it claims.
-        claimed: Vec<ReportedTask>,
+        reclaimed: Vec<ReportedTask>,
     },
     /// Owner → worker's node: these tasks of [`Job::Find`] are done, or belong to the worker again.
     Found {

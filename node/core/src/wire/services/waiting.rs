@@ -21,7 +21,7 @@ pub enum Waiting {
         to: Instance,
     },
     /// Worker's node → requester's node: asks whether a request without a deadline may run.
-    Claim {
+    AskClearance {
         /// The request.
         id: RequestId,
         /// Its service.
@@ -29,7 +29,7 @@ pub enum Waiting {
         service: Bytes,
     },
     /// The answer.
-    Claimed {
+    Clearance {
         /// The request.
         id: RequestId,
         /// Its service.

@@ -1,4 +1,4 @@
-//! What the clients of a leaving node learn, and barriers.
+//! The notices that the clients of a leaving node get, and `$zmesh.sync`.
 
 use zmesh_core::core::Input;
 use zmesh_core::mesh::ClientId;

@@ -115,7 +115,7 @@ fn a_request_that_has_waited_beyond_its_deadline_never_runs() {
 }
 
 #[test]
-fn a_parked_request_finds_a_new_local_worker_without_the_owner() {
+fn a_pending_request_finds_a_new_local_worker_without_the_owner() {
     let mut world = World::new();
     let requester = world.open(world.here, at_endpoint());
     world.send(requester, &["x"]);

@@ -45,7 +45,7 @@ impl Workers {
             if gate.fence.is_none_or(|fence| id.number <= fence) {
                 gate.held.push_front(work);
                 let service = key.1.clone();
-                return context.tell(key.0, Waiting::Claim { id, service });
+                return context.tell(key.0, Waiting::AskClearance { id, service });
             }
             self.accept(context, work);
         }
@@ -60,7 +60,7 @@ impl Workers {
     }
 
     /// The requester's node has answered a claim.
-    pub(in crate::services) fn handle_claimed(
+    pub(in crate::services) fn handle_clearance(
         &mut self,
         context: &mut Context,
         id: RequestId,
@@ -114,7 +114,7 @@ impl Workers {
     }
 
     /// Messages to or from a node may be lost, such as a claim or a higher fence.
-    pub(in crate::services) fn claim_again(&mut self, context: &mut Context, node: Instance) {
+    pub(in crate::services) fn reset_gates(&mut self, context: &mut Context, node: Instance) {
         for key in Vec::from_iter(self.gates.keys().filter(|it| it.0 == node).cloned()) {
             self.gates.entry(key.clone()).or_default().fence = None;
             self.advance(context, &key);
@@ -135,7 +135,7 @@ impl Workers {
     }
 
     /// The number of requests that are held back.
-    pub(super) fn unclaimed(&self) -> usize {
+    pub(super) fn held_at_gates(&self) -> usize {
         self.gates.values().map(|it| it.held.len()).sum()
     }
 }
