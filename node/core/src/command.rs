@@ -6,6 +6,7 @@ mod push;
 mod request;
 #[cfg(test)]
 mod tests;
+mod timers;
 
 use bytes::Bytes;
 use zmesh_zmtp::parts::Parts;
@@ -13,8 +14,8 @@ use zmesh_zmtp::parts::Parts;
 pub(crate) use self::majordomo::{ClientFormat, Header, Side, Version, WorkerFormat};
 pub(crate) use self::names::is_management;
 pub use self::names::{wrong_queue_name, wrong_service_name, wrong_worker_name};
-pub use self::push::MAX_DELAY;
 pub(crate) use self::push::{Cancel, QueueCommand, is_queue_command};
+pub use self::timers::MAX_DELAY;
 use crate::mesh::Time;
 use crate::names::{RESERVED_RULE, groups, is_reserved};
 use crate::text;

@@ -2,6 +2,7 @@
 //! which topics cross to other meshes.
 
 mod failover;
+mod timers;
 
 pub(crate) use self::failover::Candidacies;
 use crate::mesh::{Mesh, Time};

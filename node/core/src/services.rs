@@ -33,6 +33,7 @@ mod rights;
 mod shares;
 mod standalone;
 mod stats;
+mod timers;
 mod verbs;
 mod workers;
 

@@ -6,6 +6,7 @@
 mod connection;
 mod offers;
 mod outbox;
+mod timers;
 mod window;
 
 use std::collections::BTreeMap;

@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+use super::timers::{HEARTBEAT_EVERY, PACKED_HEARTBEAT_EVERY};
 use crate::mesh::Time;
 
 /// The first bytes of a zproto frame of this protocol: 0xAAA and the protocol's number.
@@ -159,8 +160,8 @@ impl WorkerFormat {
     /// The reference implementation of MDP/0.2 gives up after 3 s.
     pub(crate) fn interval(self) -> Time {
         match self.is_packed {
-            true => Time::from_millis(1500),
-            false => Time::from_millis(2500),
+            true => PACKED_HEARTBEAT_EVERY,
+            false => HEARTBEAT_EVERY,
         }
     }
 }

@@ -3,12 +3,10 @@
 use bytes::Bytes;
 use zmesh_zmtp::parts::Parts;
 
+use super::timers::MAX_DELAY;
 use super::{KEY_RULE, Wrong, is_id, wrong_queue_name};
 use crate::mesh::Time;
 use crate::wire::queues::TaskId;
-
-/// The longest delay of a task.
-pub const MAX_DELAY: Time = Time::from_secs(366 * 24 * 3600);
 
 const PUSH: &[u8] = b"$zmesh.push";
 const PUSH_LATER: &[u8] = b"$zmesh.push-later";

@@ -12,19 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zmesh_partition::Partition;
 
+use super::timers::{CANDIDATE_SETTLED_AFTER, CONNECT_TURN, REPLACED_AFTER_PAUSE};
 use crate::mesh::{Instance, Mesh, Pause, Time, mix};
 use crate::pubsub::Router;
-
-/// When all members know a new candidate, their own announcements may still be on the way, over
-/// other connections.
-const SETTLED_AFTER: Time = Time::from_millis(250);
-
-/// How long a holder tries to connect. A program that restarts at once keeps its node.
-const TURN: Time = Time::from_secs(2);
-
-/// After such a pause, a node assumes that it was replaced. Its links have closed, so it could
-/// learn this too late.
-const LONG_PAUSE: Time = Time::from_secs(5);
 
 /// The addresses that this node is a candidate for.
 #[derive(Debug, Default)]
@@ -115,7 +105,7 @@ impl Candidacies {
     ) {
         if let Some(candidacy) = self.0.get_mut(address)
             && candidacy.holds
-            && now >= candidacy.trying_since + TURN
+            && now >= candidacy.trying_since + CONNECT_TURN
             && let Some(last) = rivals(router, mesh, address).into_values().max()
         {
             candidacy.set_place(router, address, last.saturating_add(1));
@@ -173,13 +163,17 @@ impl Candidacy {
             .announcers_of(&replacement(address, mesh.me()))
             .any(|it| mesh.is_live(it));
         let pause = mesh.pause().filter(|it| Some(*it) != self.settled_pause);
-        let is_settled = self.known_at.is_some_and(|at| now >= at + SETTLED_AFTER);
+        let is_settled = self
+            .known_at
+            .is_some_and(|at| now >= at + CANDIDATE_SETTLED_AFTER);
         let own = rank(mesh.me());
         match (self.holds, pause) {
             // Another candidate takes over, and cannot say so.
             (holds, _) if mesh.is_unreachable() => holds && rival().is_none(),
             _ if is_replaced => false,
-            (true, Some(it)) => other.is_none() && (it.length < LONG_PAUSE || rival().is_none()),
+            (true, Some(it)) => {
+                other.is_none() && (it.length < REPLACED_AFTER_PAUSE || rival().is_none())
+            }
             (true, None) => Some(own) > other,
             // A node that was away does not know yet who has taken over.
             (false, _) if other.is_some() || !is_settled || mesh.was_paused() => false,

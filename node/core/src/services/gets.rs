@@ -9,6 +9,7 @@ use zmesh_zmtp::frames::{frames, last_frame, message};
 
 use super::context::Context;
 use super::reply::{Form, Reply};
+use super::timers::GET_TIMEOUT;
 use crate::command::PARTIAL;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Inner, Output};
@@ -18,9 +19,6 @@ use crate::values::get::{Owners, Reading};
 use crate::wire::PartitionSet;
 use crate::wire::services::Code;
 use crate::wire::values::{FIRST_GET, Page};
-
-/// A get fails if it makes no progress for this long.
-const TIMEOUT: Time = Time::from_secs(5);
 
 /// Why a get fails.
 const LATE: &str = "some values have not arrived within 5 s, because a node has died or does not \
@@ -95,7 +93,7 @@ impl Open {
     fn take(&mut self, context: &mut Context, page: (Instance, &Page), doubted: &PartitionSet) {
         let (mut found, now) = (Vec::new(), context.now);
         if (self.reading).take(&context.mesh, page, doubted, now, |it| found.push(it)) {
-            self.until = now + TIMEOUT;
+            self.until = now + GET_TIMEOUT;
         }
         self.count += found.len() as u64;
         if self.is_paged() {
@@ -164,7 +162,7 @@ impl Gets {
                 is_partial: get.is_partial,
                 is_exact: get.is_exact,
             },
-            until: context.now + TIMEOUT,
+            until: context.now + GET_TIMEOUT,
             count: 0,
             page: Vec::new(),
             page_bytes: 0,
@@ -196,7 +194,7 @@ impl Gets {
         let open = &mut self.open[at];
         let client = context.clients.get(&open.client);
         if client.is_some_and(|it| it.out.bytes() >= READ_AHEAD_BYTES) {
-            open.until = context.now + TIMEOUT;
+            open.until = context.now + GET_TIMEOUT;
             return;
         }
         if open.is_full() {

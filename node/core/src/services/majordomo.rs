@@ -10,14 +10,11 @@ use zmesh_zmtp::frames::last_frame;
 use zmesh_zmtp::parts::Parts;
 
 use super::context::Context;
+use super::timers::MAJORDOMO_TIMEOUT;
 use super::workers::{Answer, Workers};
 use crate::command::{Version, WorkerFormat, wrong_worker_name};
 use crate::mesh::{ClientId, Time};
 use crate::wire::services::{Relayed, RequestId};
-
-/// An idle worker that has sent nothing for this long is dead: three heartbeat intervals of the
-/// RFCs' examples.
-const TIMEOUT: Time = Time::from_millis(7500);
 
 /// The command that gives a worker a request.
 const REQUEST: u8 = 2;
@@ -248,13 +245,13 @@ impl Majordomo {
                 // This node did not run for a while, and has not read the worker's messages yet.
                 worker.received_at = now;
             }
-            if now >= worker.received_at + TIMEOUT {
+            if now >= worker.received_at + MAJORDOMO_TIMEOUT {
                 self.dismiss(context, workers, client, format);
                 continue;
             }
             let is_due = now >= worker.sent_at + interval;
             let sent_at = if is_due { now } else { worker.sent_at };
-            worker.due = (sent_at + interval).min(worker.received_at + TIMEOUT);
+            worker.due = (sent_at + interval).min(worker.received_at + MAJORDOMO_TIMEOUT);
             self.timers.insert((worker.due, client));
             if is_due {
                 send_heartbeat(context, client, format);

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::{frames, last_frame};
 
 use super::context::Context;
-use super::pools::{GRACE, Pools, TICK};
+use super::pools::Pools;
+use super::timers::{OWNER_TICK, REGISTRATION_GRACE};
 use crate::mesh::Instance;
 use crate::wire::services::{Message, OVERHEAD_BYTES, Patience, RequestId};
 
@@ -53,7 +54,7 @@ impl Pools {
             IS_SERVED => {
                 if self.admit(context, id) {
                     self.bytes += OVERHEAD_BYTES + asked.len();
-                    self.next_tick.get_or_insert(context.now + TICK);
+                    self.next_tick.get_or_insert(context.now + OWNER_TICK);
                     self.questions.push((id, Bytes::copy_from_slice(asked)));
                 }
             }
@@ -84,7 +85,8 @@ impl Pools {
             }
             self.bytes -= OVERHEAD_BYTES + service.len();
             let (question, body) = (Bytes::from_static(IS_SERVED), last_frame(&service));
-            let message = Message::passed_on(id, Patience(GRACE), question, body.into());
+            let message =
+                Message::passed_on(id, Patience(REGISTRATION_GRACE), question, body.into());
             context.send(owner, message);
         }
     }

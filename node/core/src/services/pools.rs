@@ -13,6 +13,7 @@ use foldhash::HashMap;
 use self::shortcuts::Granted;
 use self::worker_pool::WorkerPool;
 use super::context::Context;
+use super::timers::{NO_WORKER_MARGIN, OWNER_TICK, REGISTRATION_GRACE};
 use super::{ServiceStats, Step, WorkerStats, management};
 use crate::command;
 use crate::memory::compact;
@@ -21,16 +22,6 @@ use crate::wire::Body;
 use crate::wire::services::{
     Caller, Code, Message, OVERHEAD_BYTES, Patience, Registration, RequestId,
 };
-
-/// How long a new owner waits for registrations before it reports that a service has no workers.
-pub(super) const GRACE: Time = Time::from_secs(2);
-
-/// How often waiting requests are checked.
-pub(super) const TICK: Time = Time::from_millis(100);
-
-/// How long before their deadline requests of a service without workers fail, because the error
-/// `no_worker` says more than `timeout`.
-const MARGIN: Time = Time::from_millis(250);
 
 /// A request that waits for a worker.
 #[derive(Debug)]
@@ -61,7 +52,8 @@ impl Pool {
     /// Whether a worker may return soon, or is registered at the next owner, which this node does
     /// not know yet.
     fn may_be_back(&self, now: Time) -> bool {
-        self.deserted.is_some_and(|since| now < since + GRACE)
+        self.deserted
+            .is_some_and(|since| now < since + REGISTRATION_GRACE)
     }
 
     fn is_empty(&self) -> bool {
@@ -210,7 +202,7 @@ impl Pools {
 
     /// Whether this node became the owner so recently that it may not know all workers.
     pub(super) fn may_miss_registrations(context: &Context) -> bool {
-        context.now < context.owners_since + GRACE
+        context.now < context.owners_since + REGISTRATION_GRACE
     }
 
     /// Whether another request may wait here. If not, this function has failed it.
@@ -241,7 +233,7 @@ impl Pools {
         }
         context.note(request.id, Step::Waits);
         self.waiting += 1;
-        self.next_tick.get_or_insert(now + TICK);
+        self.next_tick.get_or_insert(now + OWNER_TICK);
         let body = compact(&request.body).into();
         let request = Queued { body, ..request };
         self.bytes += request.cost();
@@ -335,7 +327,7 @@ impl Pools {
             pool.granted.revoke(context, &service);
             if pool.workers.is_empty() {
                 pool.deserted = Some(context.now);
-                self.next_tick.get_or_insert(context.now + TICK);
+                self.next_tick.get_or_insert(context.now + OWNER_TICK);
             }
         }
         self.tidy(context, &service);
@@ -365,7 +357,7 @@ impl Pools {
         if let Some(pool) = self.pools.get_mut(service) {
             pool.granted.revoke(context, service);
             pool.workers.note_overbooked(worker);
-            self.next_tick.get_or_insert(context.now + TICK);
+            self.next_tick.get_or_insert(context.now + OWNER_TICK);
         }
     }
 
@@ -413,7 +405,7 @@ impl Pools {
         self.answer_questions(context);
         let needs_tick = |it: &Pool| it.deserted.is_some() || it.workers.is_overbooked();
         let waits = self.pools.values().any(needs_tick) || self.waiting() > 0;
-        self.next_tick = waits.then(|| context.now + TICK);
+        self.next_tick = waits.then(|| context.now + OWNER_TICK);
     }
 
     fn tidy(&mut self, context: &mut Context, service: &Bytes) {
@@ -424,11 +416,11 @@ impl Pools {
             && let Some(first) = pool.queue.front()
             && (first.until <= now
                 || pool.workers.is_empty()
-                    && (!grace && !pool.may_be_back(now) || first.until <= now + MARGIN))
+                    && (!grace && !pool.may_be_back(now) || first.until <= now + NO_WORKER_MARGIN))
             && let Some(request) = pool.queue.pop_front()
         {
             self.release(&request);
-            if owner != context.me && request.until > now + MARGIN {
+            if owner != context.me && request.until > now + NO_WORKER_MARGIN {
                 pass_on(context, owner, service, request);
             } else if request.until > now {
                 fail_without_worker(context, request.id, service);

@@ -27,11 +27,11 @@ use self::gates::Gates;
 use self::leaving::Leaving;
 pub(crate) use self::leaving::Pause;
 use self::local::LocalPools;
-use self::unanswered::CHECK_EVERY;
 pub(super) use self::unchanged::Offer;
 pub(crate) use self::unchanged::Socket;
 use super::Step;
 use super::context::Context;
+use super::timers::ROUTER_CHECK_EVERY;
 use super::verbs::Wrong;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::wire::Body;
@@ -376,7 +376,8 @@ impl Workers {
                 .get(&connection)
                 .is_some_and(|it| it.is_router())
             {
-                self.next_check.get_or_insert(context.now + CHECK_EVERY);
+                self.next_check
+                    .get_or_insert(context.now + ROUTER_CHECK_EVERY);
             }
             served.in_flight += 1;
             let in_flight = InFlight {

@@ -7,12 +7,10 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use super::timers::TARGET_QUEUE_DELAY;
 use crate::mesh::Time;
 use crate::wire::Carried;
 use crate::wire::pubsub::Message;
-
-/// How long a queue on the link may delay an ack.
-const TARGET_DELAY: Time = Time::from_millis(25);
 
 /// The smallest window takes 33 ms at 1 Mbit/s. The largest has room for four full credits.
 const MIN_BYTES: usize = 4 << 10;
@@ -79,7 +77,7 @@ impl Window {
             if delay < self.base_delay || self.bytes == MIN_BYTES {
                 self.base_delay = delay;
             }
-            if delay > self.base_delay + TARGET_DELAY {
+            if delay > self.base_delay + TARGET_QUEUE_DELAY {
                 self.bytes = self.bytes.saturating_sub(bytes / 4).max(MIN_BYTES);
             } else if is_used {
                 self.bytes = (self.bytes + bytes / 2).min(MAX_BYTES);

@@ -11,16 +11,11 @@ use super::sample::{Sample, is_without_reply};
 use crate::command;
 use crate::memory::compact;
 use crate::mesh::Time;
+use crate::services::timers::{RATE_WINDOW, SERVICE_LISTED_FOR};
 use crate::wire::services::Code;
 
 /// How many services are remembered. Beyond this, the one with the oldest request is forgotten.
 const REMEMBERED: usize = 1000;
-
-/// When a service without requests is no longer listed.
-const LISTED_FOR: Time = Time::from_secs(600);
-
-/// The time over which rates are measured.
-const WINDOW: Time = Time::from_secs(5);
 
 /// The outcomes of one service's requests.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -114,18 +109,22 @@ impl Rate {
 
     fn slide(&mut self, now: Time) {
         let passed = now.saturating_sub(self.since);
-        if passed < WINDOW {
+        if passed < RATE_WINDOW {
             return;
         }
-        let is_next = passed < 2 * WINDOW;
+        let is_next = passed < 2 * RATE_WINDOW;
         self.before = if is_next { self.count } else { 0 };
-        self.since = if is_next { self.since + WINDOW } else { now };
+        self.since = if is_next {
+            self.since + RATE_WINDOW
+        } else {
+            now
+        };
         self.count = 0;
     }
 
     fn per_second(mut self, now: Time) -> f64 {
         self.slide(now);
-        let window = WINDOW.as_secs_f64();
+        let window = RATE_WINDOW.as_secs_f64();
         let passed = now.saturating_sub(self.since).as_secs_f64();
         let before = f64::from(self.before) * (1.0 - passed / window);
         (before + f64::from(self.count)) / window
@@ -202,7 +201,7 @@ impl Asked {
     /// The services with the most requests, `most` at most.
     pub(in crate::services) fn list(&self, most: usize, now: Time) -> Vec<AskedStats> {
         let all = self.services.iter();
-        let lately = all.filter(|(_, counts)| now.saturating_sub(counts.last) < LISTED_FOR);
+        let lately = all.filter(|(_, counts)| now.saturating_sub(counts.last) < SERVICE_LISTED_FOR);
         let mut stats: Vec<AskedStats> = lately
             .map(|(name, counts)| AskedStats {
                 name: name.clone(),
@@ -313,8 +312,8 @@ mod tests {
         let all = asked.list(REMEMBERED, now);
         let last = all.iter().find(|it| it.name == "typo2999");
         assert!(last.is_some_and(|it| it.failed_per_second > 0.0));
-        let stats = asked.list(1, now + 2 * WINDOW);
+        let stats = asked.list(1, now + 2 * RATE_WINDOW);
         assert_eq!(stats[0].requests_per_second, 0.0, "it is over");
-        assert_eq!(asked.list(9, now + 2 * LISTED_FOR), []);
+        assert_eq!(asked.list(9, now + 2 * SERVICE_LISTED_FOR), []);
     }
 }

@@ -5,15 +5,7 @@ use bytes::Bytes;
 use foldhash::HashMap;
 
 use crate::mesh::Time;
-
-/// How long a breaker is open the first time. The time doubles after each failed probe.
-const FIRST_WAIT: Time = Time::from_secs(1);
-
-/// The longest time that a breaker is open.
-const LONGEST_WAIT: Time = Time::from_secs(30);
-
-/// The lost requests of one worker arrive within this time.
-const ONE_LOSS: Time = Time::from_millis(100);
+use crate::services::timers::{BREAKER_FIRST_WAIT, BREAKER_MAX_WAIT, SAME_LOSS_WITHIN};
 
 /// How many services with failures are remembered.
 const MOST: usize = 10_000;
@@ -107,16 +99,16 @@ impl Breakers {
             open: None,
             probe: None,
         });
-        if sent >= breaker.failed_at || now.saturating_sub(breaker.failed_at) >= ONE_LOSS {
+        if sent >= breaker.failed_at || now.saturating_sub(breaker.failed_at) >= SAME_LOSS_WITHIN {
             breaker.failures = breaker.failures.saturating_add(1);
             breaker.failed_at = now;
         }
         match breaker.open {
             None if most > 0 && breaker.failures >= most => {
-                breaker.open = Some((now + FIRST_WAIT, FIRST_WAIT));
+                breaker.open = Some((now + BREAKER_FIRST_WAIT, BREAKER_FIRST_WAIT));
             }
             Some((_, wait)) if breaker.probe == Some(number) => {
-                let wait = (2 * wait).min(LONGEST_WAIT);
+                let wait = (2 * wait).min(BREAKER_MAX_WAIT);
                 breaker.open = Some((now + wait, wait));
                 breaker.probe = None;
             }

@@ -3,19 +3,17 @@
 use bytes::Bytes;
 
 use crate::mesh::Time;
+use crate::services::timers::{
+    DOWN_WITHOUT_REPLY_AFTER, DOWN_WITHOUT_SUCCESS_AFTER, MAX_FINDING_HOLD, MIN_FINDING_HOLD,
+};
 use crate::wire::services::Code;
 
 /// A service is down after this many requests in a row without a reply, over at least this time. A
 /// deployment or the death of a node causes fewer, or ends sooner.
-pub(super) const WITHOUT_REPLY: (u32, Time) = (3, Time::from_secs(5));
+pub(super) const WITHOUT_REPLY: (u32, Time) = (3, DOWN_WITHOUT_REPLY_AFTER);
 
 /// The same for requests that workers fail, which a single client with bad input also causes.
-pub(super) const FAILED: (u32, Time) = (20, Time::from_secs(30));
-
-/// Without requests, nobody knows whether it is still down. That is assumed for twice the longest
-/// gap between its requests, within these limits.
-const MIN_HOLD: Time = Time::from_secs(20);
-const MAX_HOLD: Time = Time::from_secs(600);
+pub(super) const FAILED: (u32, Time) = (20, DOWN_WITHOUT_SUCCESS_AFTER);
 
 /// A service whose requests from this node fail.
 #[derive(Clone, Debug, PartialEq)]
@@ -51,7 +49,7 @@ pub(super) struct Streak {
 impl Streak {
     /// Adds a failure.
     pub(super) fn extend(streak: Option<Self>, now: Time) -> Self {
-        let streak = streak.filter(|it| now.saturating_sub(it.last) < MAX_HOLD);
+        let streak = streak.filter(|it| now.saturating_sub(it.last) < MAX_FINDING_HOLD);
         Self {
             count: streak.map_or(1, |it| it.count.saturating_add(1)),
             first: streak.map_or(now, |it| it.first),
@@ -74,5 +72,5 @@ impl Streak {
 
 /// For how long failures with this gap between them are assumed to go on.
 pub(super) fn hold(gap: Time) -> Time {
-    (2 * gap).clamp(MIN_HOLD, MAX_HOLD)
+    (2 * gap).clamp(MIN_FINDING_HOLD, MAX_FINDING_HOLD)
 }

@@ -15,15 +15,10 @@ use crate::mesh::{ClientId, Time};
 use crate::output::Output;
 use crate::services::context::Context;
 use crate::services::management::IS_SERVED;
+use crate::services::timers::ASK_FOR_WORKER_EVERY;
 use crate::services::workers::Workers;
 use crate::settings::MAX_DEADLINE;
 use crate::wire::services::{Code, Message, Patience, RequestId};
-
-/// The longest patience that a message can carry: 49 days.
-pub(super) const ENDLESS: Time = Time::from_millis(u32::MAX as u64);
-
-/// How often the owner is asked whether a service has a worker.
-const ASK_EVERY: Time = Time::from_millis(250);
 
 /// The parked requests of all services.
 #[derive(Debug, Default)]
@@ -142,7 +137,7 @@ impl Asks {
         };
         self.pending
             .next_tick
-            .get_or_insert(context.now + ASK_EVERY);
+            .get_or_insert(context.now + ASK_FOR_WORKER_EVERY);
     }
 
     /// Asks the owners whether the services of parked requests have a worker.
@@ -172,7 +167,7 @@ impl Asks {
             let question = Message::Ask {
                 id,
                 passed_on: false,
-                patience: Patience(ASK_EVERY),
+                patience: Patience(ASK_FOR_WORKER_EVERY),
                 service: Bytes::from_static(IS_SERVED),
                 body: last_frame(service).into(),
             };
@@ -191,7 +186,7 @@ impl Asks {
             self.end(context, number, Err((Code::Timeout, text)));
         }
         let waits = !self.pending.services.is_empty();
-        self.pending.next_tick = waits.then(|| context.now + ASK_EVERY);
+        self.pending.next_tick = waits.then(|| context.now + ASK_FOR_WORKER_EVERY);
     }
 
     /// Sends the parked requests of a service, if this is the answer that it has a worker.

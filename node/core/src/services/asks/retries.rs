@@ -6,10 +6,7 @@ use std::collections::BinaryHeap;
 use super::Asks;
 use crate::mesh::{Time, mix};
 use crate::services::context::Context;
-
-/// The wait before the first retry, which doubles with each further one. Half of it is random, so
-/// that requests that failed together are not retried together.
-const FIRST_WAIT: Time = Time::from_millis(50);
+use crate::services::timers::FIRST_RETRY_WAIT;
 
 /// When requests are retried. Some may be finished by then.
 #[derive(Debug, Default)]
@@ -27,7 +24,7 @@ impl Retries {
 
 /// The wait after this many attempts: a random time from half of the step to all of it.
 fn wait(attempts: u32, chance: u64) -> Time {
-    let step = FIRST_WAIT.saturating_mul(1 << (attempts - 1).min(10));
+    let step = FIRST_RETRY_WAIT.saturating_mul(1 << (attempts - 1).min(10));
     step / 2 + (step / 2).mul_f64((chance >> 11) as f64 / (1_u64 << 53) as f64)
 }
 
@@ -76,7 +73,7 @@ mod tests {
     #[test]
     fn waits_double_and_half_of_each_is_jitter() {
         for attempts in 1..=11 {
-            let step = FIRST_WAIT * (1 << (attempts - 1));
+            let step = FIRST_RETRY_WAIT * (1 << (attempts - 1));
             let waits = (0..1000).map(|number| wait(attempts, mix(number)));
             let (least, most) = waits.fold((step, Time::ZERO), |(least, most), it| {
                 (least.min(it), most.max(it))

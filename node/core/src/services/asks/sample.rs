@@ -4,13 +4,12 @@ use std::collections::VecDeque;
 
 use super::failing::hold;
 use crate::mesh::Time;
+use crate::services::timers::{MAX_SAMPLE_PERIOD, MIN_SAMPLE_PERIOD};
 use crate::wire::services::Code;
 
 /// The sample covers at least this time and this number of requests, but no older ones than
 /// `MAX_SECONDS`. In a smaller sample, ordinary bad input would often exceed its share by chance.
-const MIN_SECONDS: u64 = 15;
 const MIN_REQUESTS: u64 = 100;
-const MAX_SECONDS: u64 = 3600;
 
 /// Requests without a reply are a finding if they exceed this share and reach this number.
 const WITHOUT_REPLY: (f64, u64) = (0.01, 5);
@@ -80,7 +79,8 @@ impl Sample {
         let mut later = 0;
         self.0.iter().take_while(move |it| {
             let age = now.as_secs().saturating_sub(it.at);
-            let is_needed = age <= MIN_SECONDS || later < MIN_REQUESTS && age <= MAX_SECONDS;
+            let is_needed = age <= MIN_SAMPLE_PERIOD.as_secs()
+                || later < MIN_REQUESTS && age <= MAX_SAMPLE_PERIOD.as_secs();
             later += u64::from(it.all);
             is_needed
         })

@@ -13,14 +13,8 @@ use bytes::Bytes;
 use crate::memory::compact;
 use crate::mesh::{Instance, Time};
 use crate::services::context::Context;
+use crate::services::timers::{SHORTCUT_CLOSING_TIMEOUT, SHORTCUT_OPENING_TIMEOUT};
 use crate::wire::services::{Fence, Message, Shortcut};
-
-/// How long requests wait for a shortcut to open. They can always go to the owner instead.
-const OPENING_TIMEOUT: Time = Time::from_secs(1);
-
-/// How long they wait for it to close. By then, the session with a silent host has ended, so the
-/// earlier requests no longer arrive.
-const CLOSING_TIMEOUT: Time = Time::from_secs(21);
 
 /// The shortcuts of this node, by service.
 #[derive(Debug, Default)]
@@ -126,7 +120,8 @@ impl Shortcuts {
             (Phase::Closed, _) => Way::Owner,
             (Phase::Opening(_) | Phase::Closing(_), _) => Way::Wait,
             (Phase::Granted, Some((host, _))) if follows() => {
-                let wait = self.send_fence(context, service, [owner, host], OPENING_TIMEOUT);
+                let wait =
+                    self.send_fence(context, service, [owner, host], SHORTCUT_OPENING_TIMEOUT);
                 self.set_phase(service, Phase::Opening(wait));
                 Way::Wait
             }
@@ -219,7 +214,7 @@ impl Shortcuts {
         {
             // The host tells the owner its load on the way.
             let path = [host, context.owner_of(service)];
-            let wait = self.send_fence(context, service, path, CLOSING_TIMEOUT);
+            let wait = self.send_fence(context, service, path, SHORTCUT_CLOSING_TIMEOUT);
             self.set_phase(service, Phase::Closing(wait));
             return true;
         }

@@ -8,10 +8,8 @@ use bytes::Bytes;
 use super::Pool;
 use crate::mesh::{Instance, Time, WorkerId};
 use crate::services::context::Context;
+use crate::services::timers::GRANT_SHORTCUT_EVERY;
 use crate::wire::services::{Host, Message, Shortcut};
-
-/// A node gets a shortcut at most this often. So few requests of a busy service are declined.
-const GRANT_EVERY: Time = Time::from_millis(100);
 
 /// The shortcuts of a service.
 #[derive(Debug, Default)]
@@ -49,7 +47,7 @@ impl Pool {
     ) {
         let last = self.granted.at.get(&requester);
         if requester == context.me
-            || last.is_some_and(|at| context.now < *at + GRANT_EVERY)
+            || last.is_some_and(|at| context.now < *at + GRANT_SHORTCUT_EVERY)
             || context.needs_owner(service)
         {
             return;

@@ -11,12 +11,12 @@ use super::{Queued, Workers};
 use crate::mesh::{ClientId, Time};
 use crate::output::Output;
 use crate::services::context::Context;
+use crate::services::timers::IDLE_CONNECTION_TIMEOUT;
 use crate::wire::services::{Caller, Code, RequestId};
 
 /// How many connections wait for their requesters' next requests, and for how long. Each costs the
 /// program a file descriptor.
 const MAX_IDLE: usize = 100;
-const IDLE_TIME: Time = Time::from_secs(10);
 
 /// The connections to one ROUTER socket.
 ///
@@ -87,7 +87,7 @@ impl Dialed {
         let (mut surplus, mut reusable) = (Vec::new(), Vec::new());
         for (client, connection) in &self.connections {
             if let State::IdleSince(since) = connection.state {
-                match connection.requester.is_some() && now < since + IDLE_TIME {
+                match connection.requester.is_some() && now < since + IDLE_CONNECTION_TIMEOUT {
                     true => reusable.push((since, *client)),
                     false => surplus.push(*client),
                 }

@@ -8,12 +8,10 @@
 use bytes::Bytes;
 
 use super::{Queued, Work, Workers};
-use crate::mesh::{ClientId, Instance, Time};
+use crate::mesh::{ClientId, Instance};
 use crate::services::context::Context;
+use crate::services::timers::REPORT_DIRECT_AFTER;
 use crate::wire::services::{Direct, Message};
-
-/// How soon the owner of an only host learns of the requests in flight.
-const REPORT_AFTER: Time = Time::from_millis(250);
 
 /// The direct requests of one worker and service.
 ///
@@ -62,7 +60,11 @@ impl Workers {
         let may_wait = direct.series.is_some() && served.direct.unreported == 1;
         self.hand_over(context, client, &service);
         match may_wait && owner != context.me {
-            true => _ = self.next_report.get_or_insert(context.now + REPORT_AFTER),
+            true => {
+                _ = self
+                    .next_report
+                    .get_or_insert(context.now + REPORT_DIRECT_AFTER)
+            }
             false => self.report(context, client, &service),
         }
     }

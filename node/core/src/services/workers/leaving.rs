@@ -10,9 +10,7 @@ use bytes::Bytes;
 use super::{Worker, Workers};
 use crate::mesh::{ClientId, Time};
 use crate::services::context::Context;
-
-/// A longer request is waited for before other programs are disconnected.
-const SLOW_AFTER: Time = Time::from_millis(300);
+use crate::services::timers::SLOW_REQUEST_AFTER;
 
 /// Which workers get no more requests.
 #[derive(Clone, Copy, Debug)]
@@ -60,7 +58,7 @@ impl Pause {
         };
         let is_blocked = worker.services[service].free_credit() == 0;
         let mut requests = worker.in_flight.values().filter(|it| it.service == service);
-        requests.any(|it| now >= it.since + SLOW_AFTER && (is_blocked || it.since >= time))
+        requests.any(|it| now >= it.since + SLOW_REQUEST_AFTER && (is_blocked || it.since >= time))
     }
 }
 

@@ -7,17 +7,12 @@ use super::Workers;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::services::context::Context;
+use crate::services::timers::{DEAD_REQUESTER_TIMEOUT, ROUTER_CHECK_EVERY};
 use crate::services::verbs::Sender;
 use crate::wire::services::{RequestId, Waiting};
 
-/// How often the requesters' nodes are asked whether they still wait. Quick replies cost nothing.
-pub(super) const CHECK_EVERY: Time = Time::from_millis(250);
-
 /// How many requests a worker has beyond its credit. Each may need a connection.
 const MAX_OVERDUE: usize = 500;
-
-/// How long a request is kept for a node that is reported dead. It may only be paused.
-const ABSENCE: Time = Time::from_secs(20);
 
 impl Workers {
     pub(in crate::services) fn next_deadline(&self) -> Option<Time> {
@@ -40,7 +35,7 @@ impl Workers {
         }
         let is_busy = routers.iter().any(|it| self.in_flight_of(*it) > 0);
         if is_busy || self.dialed.values().any(|it| it.is_used()) {
-            self.next_check = Some(context.now + CHECK_EVERY);
+            self.next_check = Some(context.now + ROUTER_CHECK_EVERY);
         }
     }
 
@@ -63,9 +58,13 @@ impl Workers {
             if context.mesh.is_live(node) {
                 request.requester_seen = now;
             }
-            if age < CHECK_EVERY || is_serial && !is_due {
+            if age < ROUTER_CHECK_EVERY || is_serial && !is_due {
                 continue;
-            } else if request.until.min(request.requester_seen + ABSENCE) <= now {
+            } else if request
+                .until
+                .min(request.requester_seen + DEAD_REQUESTER_TIMEOUT)
+                <= now
+            {
                 abandoned.push(*id);
                 continue;
             }
