@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::invariants::invariant;
 use crate::mesh::ClientId;
 use crate::names::{MAX_PREFIX_BYTES, groups, is_reserved};
 use crate::pubsub::SubscribeError;
@@ -85,6 +86,10 @@ impl Member {
             }
             _ => self.joined.remove(name).is_some(),
         });
+        invariant(
+            "a member without subscriptions has left all its queues",
+            || self.asked.is_empty() == self.joined.is_empty(),
+        );
         names
     }
 }

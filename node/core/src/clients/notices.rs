@@ -11,6 +11,7 @@ use zmesh_zmtp::frames::message;
 
 use super::answers::refuse;
 use super::replies::Replies;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Mesh};
 use crate::output::Output;
 use crate::services::Services;
@@ -113,6 +114,9 @@ impl Notices {
     }
 
     fn change(&mut self, replies: &mut Replies, state: State) {
+        invariant("a leaving node never announces another state", || {
+            self.state != State::Leaving || state == State::Leaving
+        });
         if std::mem::replace(&mut self.state, state) == state {
             return;
         }
@@ -140,6 +144,10 @@ impl Notices {
     }
 
     pub(crate) fn close(&mut self, client: ClientId) -> Bytes {
+        invariant(
+            "the notice closed follows leaving and the withdrawal",
+            || self.is_closing(client),
+        );
         self.told.insert(client, State::Closed);
         message(&[NOTICE, State::Closed.name()]).into()
     }

@@ -35,6 +35,7 @@ use super::shares::Shares;
 use super::timers::ENDLESS;
 use super::verbs::{Request, Wrong};
 use crate::command::Version;
+use crate::invariants::invariant;
 use crate::memory::Shrink;
 use crate::memory::compact;
 use crate::mesh::{ClientId, Instance, Time};
@@ -170,6 +171,9 @@ impl Asks {
         } = request;
         self.last += 1;
         let number = self.last;
+        invariant("each request has a new number", || {
+            !self.open.contains_key(&number)
+        });
         let asking = context.clients.get_mut(&client);
         let restricted = asking.as_ref().and_then(|it| it.rule.clone());
         let in_flight = asking.map_or(0, |it| it.begin(&reply.address));
@@ -371,6 +375,9 @@ impl Asks {
         let ask = self.open.remove(&number)?;
         self.open.shrink();
         self.release(&ask);
+        invariant("only open requests count towards the limits", || {
+            !self.open.is_empty() || self.retry_bytes + self.pending.bytes == 0
+        });
         self.drop_old_deadlines();
         context.end_request(ask.client, &ask.reply.address);
         Some(ask)

@@ -11,6 +11,7 @@ use super::context::Context;
 use super::reply::{Form, Reply};
 use super::timers::GET_TIMEOUT;
 use crate::command::PARTIAL;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Inner, Output};
 use crate::pubsub::{Orders, READ_TICK, Reader};
@@ -166,6 +167,9 @@ impl Gets {
             count: 0,
             page: Vec::new(),
             page_bytes: 0,
+        });
+        invariant("open gets are within their limit", || {
+            self.open.len() <= MOST_OPEN
         });
         self.next_tick.get_or_insert(context.now + READ_TICK);
         self.advance(context, self.open.len() - 1);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::wire::services::{Direct, Message};
 
@@ -60,6 +61,9 @@ impl Links {
         loop {
             let (since, mut message) = link.waiting.pop_front()?;
             link.bytes -= message.cost();
+            invariant("only waiting messages take room on a link", || {
+                link.waiting.is_empty() == (link.bytes == 0)
+            });
             let waited = now.saturating_sub(since);
             match &mut message {
                 Message::Ask { patience, .. }

@@ -13,6 +13,7 @@ use super::context::Context;
 use super::timers::MAJORDOMO_TIMEOUT;
 use super::workers::{Answer, Workers};
 use crate::command::{Version, WorkerFormat, wrong_worker_name};
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
 use crate::wire::services::{Relayed, RequestId};
 
@@ -253,6 +254,9 @@ impl Majordomo {
             let sent_at = if is_due { now } else { worker.sent_at };
             worker.due = (sent_at + interval).min(worker.received_at + MAJORDOMO_TIMEOUT);
             self.timers.insert((worker.due, client));
+            invariant("the next heartbeat timer is in the future", || {
+                worker.due > now
+            });
             if is_due {
                 send_heartbeat(context, client, format);
             }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::Limits;
+use crate::invariants::invariant;
 
 /// The service of a request, and the size of its body.
 type Request<'a> = (&'a Bytes, usize);
@@ -52,6 +53,9 @@ impl Shares {
             _ => drop(share.by_service.remove(service)),
         }
         if share.requests == 0 {
+            invariant("a client without requests uses none of its share", || {
+                share.bytes == 0 && share.by_service.is_empty()
+            });
             self.0.remove(client);
         }
     }

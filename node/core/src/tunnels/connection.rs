@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, Bytes, BytesMut};
 
+use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::wire::tunnels::Message;
 
@@ -160,12 +161,18 @@ impl Connection {
             self.slices.pop_front();
         }
         self.unwritten -= bytes;
+        invariant("a tunnel counts its unwritten bytes", || {
+            (self.unwritten == 0) == (self.slices.is_empty() && self.tail.is_empty())
+        });
         self.target = (self.target + bytes).min(share.clamp(FIRST_CREDIT_BYTES, MAX_CREDIT_BYTES));
         let credit = self
             .target
             .saturating_sub(self.unwritten + self.peer_credit);
         (self.phase == Phase::Open && credit >= self.target / 4).then(|| {
             self.peer_credit += credit;
+            invariant("a tunnel grants no more credit than it can buffer", || {
+                self.unwritten + self.peer_credit <= MAX_CREDIT_BYTES
+            });
             credit as u32
         })
     }

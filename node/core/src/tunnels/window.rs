@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::timers::TARGET_QUEUE_DELAY;
+use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::wire::Carried;
 use crate::wire::pubsub::Message;
@@ -83,6 +84,9 @@ impl Window {
                 self.bytes = (self.bytes + bytes / 2).min(MAX_BYTES);
             }
         }
+        invariant("only unacked messages use the window of tunnels", || {
+            !self.unacked.is_empty() || self.unacked_bytes == 0
+        });
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 use zmesh_zmtp::frames::put_header;
 
+use crate::invariants::invariant;
 use crate::stats::Amount;
 
 /// Bodies up to this size are copied, so that one slice contains many messages.
@@ -92,6 +93,10 @@ impl Outbound {
         let (slice, messages) = self.out.pop_front()?;
         self.bytes -= slice.len();
         self.popped += messages;
+        invariant(
+            "only waiting messages take room in a client's queue",
+            || (self.bytes == 0) == (self.out.is_empty() && self.tail.is_empty()),
+        );
         Some(slice)
     }
 

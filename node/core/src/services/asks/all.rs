@@ -7,6 +7,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::last_frame;
 
 use super::{Ask, Asks, Outcome};
+use crate::invariants::invariant;
 use crate::memory::compact;
 use crate::mesh::{ClientId, Instance};
 use crate::services::context::Context;
@@ -101,6 +102,9 @@ impl Asks {
         };
         survey.open -= 1;
         survey.replied += u32::from(outcome.is_ok());
+        invariant("each asked worker has one outcome at most", || {
+            survey.replied + survey.open <= survey.asked
+        });
         match outcome {
             Ok(body) => context.write(ask.client, &ask.reply.head(true), &body),
             Err((code, text)) => write_no_reply(context, ask, code, &text),

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::last_frame;
 
 use super::Asks;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
 use crate::output::Output;
 use crate::services::context::Context;
@@ -120,6 +121,9 @@ impl Asks {
             return;
         };
         (ask.owner, ask.worker) = (None, None);
+        invariant("only requests without a deadline are pending", || {
+            ask.patient.is_some()
+        });
         let line = self
             .pending
             .services

@@ -8,6 +8,7 @@ use zmesh_zmtp::frames::last_frame;
 
 use super::shortcuts::{Shortcuts, Way};
 use super::{Ask, Asks};
+use crate::invariants::invariant;
 use crate::memory::{Shrink, compact};
 use crate::mesh::{ClientId, Instance};
 use crate::services::context::Context;
@@ -314,6 +315,10 @@ impl Ask {
         body: Bytes,
     ) {
         (self.owner, self.worker, self.host) = (Some(context.me), Some(node), Some(node));
+        invariant(
+            "only first attempts with a deadline take a shortcut",
+            || self.patient.is_none() && self.id.attempt == 0,
+        );
         context.note(self.id, Step::Asked(context.me));
         context.note(self.id, Step::Given(node));
         let direct = Direct {

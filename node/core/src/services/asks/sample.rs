@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use super::failing::hold;
+use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::services::timers::{MAX_SAMPLE_PERIOD, MIN_SAMPLE_PERIOD};
 use crate::wire::services::Code;
@@ -39,6 +40,9 @@ impl Sample {
             self.0.push_front(Second {
                 at,
                 ..Second::default()
+            });
+            invariant("a sample has a limited size", || {
+                self.0.len() as u64 <= MIN_REQUESTS + 1
             });
         }
         let second = &mut self.0[0];

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::{Ask, Asks};
+use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::services::context::Context;
 use crate::wire::services::{RequestId, Waiting};
@@ -144,6 +145,7 @@ impl Asks {
         for service in services {
             self.last += 1;
             let (fence, searches) = (self.last, &mut self.searches);
+            invariant("each search raises the fence", || fence > searches.fence);
             let search = searches.open.entry(service.clone()).or_default();
             (searches.fence, search.fence) = (fence, fence);
             search.awaited = searches.hosts.get(&service).cloned().unwrap_or_default();

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use crate::invariants::invariant;
 use crate::memory::compact;
 use crate::mesh::{Instance, Time};
 use crate::services::context::Context;
@@ -139,6 +140,7 @@ impl Shortcuts {
             return;
         };
         if let Some(host) = paths.hosts.iter_mut().find(|it| it.node == node) {
+            invariant("a direct request is released once", || host.open > 0);
             host.open -= 1;
         }
         if matches!(paths.phase, Phase::Closing(_) | Phase::Closed) && paths.is_unused() {
@@ -249,6 +251,9 @@ impl Shortcuts {
     fn set_phase(&mut self, service: &Bytes, phase: Phase) {
         if let Some(paths) = self.services.get_mut(service) {
             paths.phase = phase;
+            invariant("only a shortcut to a single host waits for a fence", || {
+                paths.only.is_some()
+            });
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Pools, pass_on};
+use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::services::context::Context;
 
@@ -43,6 +44,12 @@ impl Pools {
             });
         }
         self.pools.retain(|_, pool| !pool.is_empty());
+        invariant("the owner counts each waiting request", || {
+            self.waiting == self.pools.values().map(|it| it.queue.len()).sum::<usize>()
+        });
+        invariant("only waiting requests take room at the owner", || {
+            (self.waiting() == 0) == (self.bytes == 0)
+        });
     }
 
     /// Removes the workers of the nodes that do not stay.

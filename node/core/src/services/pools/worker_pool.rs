@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, WorkerId};
 
 /// A worker's credit, and how much of it is free.
@@ -84,6 +85,14 @@ impl WorkerPool {
         for worker in &gone {
             self.remove(*worker);
         }
+        invariant("a pool counts the requests of all its workers", || {
+            let each = self.workers.values().map(|it| it.outstanding() as usize);
+            self.outstanding == each.sum::<usize>()
+        });
+        invariant("exactly the workers with free credit can be picked", || {
+            let listed: usize = self.free.values().map(BTreeSet::len).sum();
+            listed == self.workers.values().filter(|it| it.free > 0).count()
+        });
         !gone.is_empty()
     }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{Queued, Workers};
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
 use crate::output::Output;
 use crate::services::context::Context;
@@ -57,6 +58,9 @@ impl Dialed {
                 }
         });
         let (client, connection) = ready.min_by_key(|(_, it)| it.state == State::Unused)?;
+        invariant("a dialed connection serves one requester", || {
+            connection.requester.is_none() || connection.requester == requester
+        });
         (connection.state, connection.requester) = (State::Busy(request.id), requester);
         Some(*client)
     }

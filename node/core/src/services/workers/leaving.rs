@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::{Worker, Workers};
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
 use crate::services::context::Context;
 use crate::services::timers::SLOW_REQUEST_AFTER;
@@ -113,6 +114,9 @@ impl Workers {
                 .insert(service, credit);
         }
         for (client, service, credit) in returning {
+            invariant("a paused worker is not registered", || {
+                self.service(client, &service).is_none()
+            });
             self.leaving.forget(client, Some(&service));
             self.serve(context, client, service, credit);
         }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 use super::{Queued, Service, Workers};
+use crate::invariants::invariant;
 use crate::memory::compact;
 use crate::mesh::{ClientId, Instance};
 use crate::services::context::Context;
@@ -74,6 +75,10 @@ impl LocalPools {
         {
             served.is_listed = true;
             pool.idle.push_back(client);
+            invariant(
+                "only registered workers are listed as idle, each once",
+                || pool.all.contains(&client) && pool.idle.len() <= pool.all.len(),
+            );
         }
     }
 }
