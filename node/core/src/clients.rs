@@ -37,46 +37,47 @@ use crate::{command, pubsub};
 /// The kind of a client. The node's `clients/socket_types.rs` assigns one to each socket type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientKind {
-    /// It publishes: PUB, XPUB.
+    /// A PUB or XPUB socket.
     Publisher,
-    /// It subscribes: SUB, XSUB.
+    /// A SUB or XSUB socket.
     Subscriber,
-    /// It subscribes as a member of this group: SUB or XSUB, at an endpoint with `group`.
+    /// A SUB or XSUB socket at an endpoint with `group`. It subscribes as a member of the named
+    /// group.
     Member(Bytes),
-    /// It pushes tasks: PUSH.
+    /// A PUSH socket, which sends tasks.
     Pusher,
-    /// It does the tasks of this queue: PULL, at a port for this queue or with its name in
-    /// `ZMQ_PLAIN_USERNAME`.
+    /// A PULL socket that works for the named queue. Its port or `ZMQ_PLAIN_USERNAME` names the
+    /// queue.
     Puller(Bytes),
-    /// It sends commands, so it can use every pattern: DEALER.
+    /// A DEALER socket. It sends commands, so it can use every pattern.
     Dealer,
-    /// It sends requests: REQ.
+    /// A REQ socket, which sends one request at a time.
     Req,
-    /// It answers requests to this service: REP, at a port for this service or with its name in
-    /// `ZMQ_PLAIN_USERNAME`.
+    /// A REP socket that works for the named service. Its port or `ZMQ_PLAIN_USERNAME` names the
+    /// service.
     Rep(Bytes),
-    /// Each of its messages is a request to this service: REQ or DEALER at an endpoint.
+    /// A REQ or DEALER socket at an endpoint. All its messages are requests to one service.
     Requester {
-        /// The service.
+        /// The name of the service.
         service: Bytes,
-        /// Whether its requests have a deadline, and it gets errors.
+        /// Whether the client's requests have a deadline, and it gets errors.
         errors: bool,
     },
     /// ROUTER at a bound endpoint. With a credit above 1, requests begin with their id.
     Router {
-        /// The service.
+        /// The name of the service.
         service: Bytes,
-        /// How many requests it has at a time.
+        /// How many requests the socket can have at a time.
         credit: u32,
     },
-    /// One of the connections to a ROUTER socket that an endpoint dials. When it gets its first
-    /// request, the driver must open another.
+    /// One of the connections to a ROUTER socket that an endpoint dials. When the connection gets
+    /// its first request, the driver must open another.
     DialedRouter {
-        /// The service.
+        /// The name of the service.
         service: Bytes,
-        /// How many requests all these connections have at a time.
+        /// How many requests all connections to the ROUTER socket can have together.
         credit: u32,
-        /// An id that they share, and that no client has.
+        /// The worker id that all connections to the ROUTER socket share. No client has this id.
         worker: ClientId,
     },
     /// The connection between an edge and its hub, at either end.
@@ -84,27 +85,27 @@ pub enum ClientKind {
 }
 
 impl ClientKind {
-    /// Whether such a client sends messages but gets none.
+    /// Whether a client of this kind sends messages but gets none.
     pub fn only_sends(&self) -> bool {
         matches!(self, Self::Publisher | Self::Pusher)
     }
 
-    /// Whether such a client gets only tasks, and cannot report on them.
+    /// Whether a client of this kind gets only tasks, and cannot report on them.
     pub fn pulls(&self) -> bool {
         matches!(self, Self::Puller(_) | Self::Member(_))
     }
 
-    /// Whether it is a SUB or XSUB socket.
+    /// Whether the client is a SUB or XSUB socket.
     pub fn subscribes(&self) -> bool {
         matches!(self, Self::Subscriber | Self::Member(_))
     }
 
-    /// Whether such a client sends or answers requests.
+    /// Whether a client of this kind sends or answers requests.
     pub fn uses_requests(&self) -> bool {
         matches!(self, Self::Dealer | Self::Req | Self::Requester { .. }) || self.only_replies()
     }
 
-    /// Whether it is a REP or ROUTER socket.
+    /// Whether the client is a REP or ROUTER socket.
     pub fn only_replies(&self) -> bool {
         matches!(
             self,
@@ -116,18 +117,18 @@ impl ClientKind {
 /// Messages that a client has sent.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientMessages<'a> {
-    /// The routing id of its socket, or a unique one.
+    /// The routing id of the client's socket, or a unique id if the socket has none.
     pub identity: &'a [u8],
     /// The buffer that was read.
     pub chunk: &'a Bytes,
-    /// The positions of the messages in it.
+    /// The positions of the messages in `chunk`.
     pub spans: &'a [Span],
 }
 
 /// Whole messages for a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Segment {
-    /// Messages that match its subscriptions.
+    /// Messages that match the client's subscriptions.
     Published(pubsub::Segment),
     /// Requests, replies, acks and errors.
     Replies(Bytes),
@@ -150,13 +151,14 @@ impl Segment {
 /// The open clients of a node.
 ///
 /// Invariant: a client is open in the router, and in the patterns that its kind uses, for as long
-/// as it is here. What it publishes or pushes reaches them only if its rights allow it.
+/// as it is here. Its messages and tasks reach a pattern only if its rights allow that.
 #[derive(Debug)]
 pub(crate) struct Clients {
     kinds: HashMap<ClientId, ClientKind, FixedState>,
     rights: Rights,
     members: Members,
-    /// The clients of an edge that have notices, and those that stand for them at the hub.
+    /// The clients of an edge that have asked for notices. At a hub: the internal clients that act
+    /// for them.
     notified_at_edge: BTreeSet<ClientId>,
     notices: Notices,
     replies: Replies,
@@ -228,7 +230,8 @@ impl Clients {
             Some(kind) if kind.uses_requests() => {
                 // A client with a task is always read, because it may report the task as done.
                 let has_tasks = patterns.queues.in_flight_of(client) > 0;
-                // Others wait for the replies of a service's worker.
+                // A service's worker is read even if it may not push, because requesters wait for
+                // its replies.
                 let may_push =
                     || self.may_push(patterns, client) || patterns.services.serves(client);
                 let has_room = || patterns.services.may_read(client) && may_push();
@@ -390,7 +393,7 @@ impl Clients {
                 let is_req = *kind == ClientKind::Req;
                 self.handle_commands(context, patterns, (client, is_req), messages);
             }
-            // These send no commands, whatever their payloads look like.
+            // These kinds of clients send no commands, whatever their payloads look like.
             Some(
                 ClientKind::Rep(_)
                 | ClientKind::Requester { .. }

@@ -21,7 +21,7 @@ use crate::names::{RESERVED_RULE, groups, is_reserved};
 use crate::text;
 use crate::wire::PartitionSet;
 
-/// Follows the partitions in the `next` of a get that may have missed values.
+/// The last byte of a get's continuation token `next`, if earlier pages may have lacked values.
 pub(crate) const PARTIAL: u8 = 1;
 
 /// The maximum length of a client's id for a message or request.
@@ -33,7 +33,7 @@ const MAX_GROUP_BYTES: usize = 255;
 /// The highest credit: how many tasks of a queue, or requests of a service, a worker can have.
 pub const MAX_CREDIT: u32 = 10_000;
 
-/// In place of a credit: an edge joins a group for a durable subscriber.
+/// An edge sends this word instead of a credit when it joins a group for a durable subscriber.
 pub(crate) const DURABLE: &[u8] = b"durable";
 
 /// The first frame of an acked message.
@@ -52,11 +52,11 @@ const GROUPS: &str = "a member of a group sends [$zmesh.subscribe, prefix, group
 pub enum Command {
     /// Publishes an acked message.
     Publish {
-        /// The publisher's id for it.
+        /// The publisher's id for the message.
         id: Bytes,
-        /// Its idempotency key, which deduplicates it in place of the id.
+        /// An idempotency key. If set, it deduplicates the message instead of the id.
         key: Option<Bytes>,
-        /// Its topic.
+        /// The message's topic.
         topic: Bytes,
         /// The frames after the topic, with their headers.
         rest: Bytes,
@@ -67,9 +67,9 @@ pub enum Command {
         name: Bytes,
         /// The credit. Without one, the member does not report which messages it has done.
         credit: Option<u32>,
-        /// Whether the messages of a topic stay together.
+        /// Whether all messages of a topic go to the same member.
         sticky: bool,
-        /// Whether it has a credit, or its node has one for it.
+        /// Whether the member has a credit, or is a durable subscriber at an edge.
         is_durable: bool,
     },
     /// Leaves a group.
@@ -79,45 +79,45 @@ pub enum Command {
     },
     /// Registers a worker for a queue.
     Work {
-        /// The queue.
+        /// The name of the queue.
         queue: Bytes,
-        /// The credit: how many it takes at a time.
+        /// How many tasks the worker takes at a time.
         credit: u32,
     },
     /// Unregisters a worker from a queue.
     Unwork {
-        /// The queue.
+        /// The name of the queue.
         queue: Bytes,
     },
     /// Reports a task as done.
     Done {
-        /// The task id.
+        /// The task's id, as the worker has received it.
         id: Bytes,
     },
     /// Reports a task as failed.
     Failed {
-        /// The task id.
+        /// The task's id, as the worker has received it.
         id: Bytes,
-        /// The reason.
+        /// The worker's description of the failure.
         reason: Bytes,
     },
     /// Sends a request whose reply will have this id.
     Request {
-        /// The id.
+        /// The requester's own id for the request.
         name: Bytes,
-        /// The service.
+        /// The name of the service.
         service: Bytes,
         /// The requester's deadline, which replaces that of the service.
         deadline: Option<Time>,
         /// The frames of the body, with their headers.
         body: Bytes,
     },
-    /// Reads the kept messages of one topic.
+    /// Reads the last values of one topic.
     GetTopic {
         /// The topic.
         topic: Bytes,
     },
-    /// Reads kept messages.
+    /// Reads last values.
     Get {
         /// The prefix of the topics.
         prefix: Bytes,
@@ -128,33 +128,33 @@ pub enum Command {
     },
     /// Registers a worker for a service.
     Serve {
-        /// The service.
+        /// The name of the service.
         service: Bytes,
-        /// The credit: how many it takes at a time.
+        /// How many requests the worker takes at a time.
         credit: u32,
     },
     /// Unregisters a worker from a service.
     Unserve {
-        /// The service.
+        /// The name of the service.
         service: Bytes,
     },
     /// Reports progress on a task.
     Working {
-        /// The task id.
+        /// The task's id, as the worker has received it.
         id: Bytes,
     },
     /// Makes a task a dead letter.
     Reject {
-        /// The task id.
+        /// The task's id, as the worker has received it.
         id: Bytes,
-        /// The reason.
+        /// The worker's description of the failure.
         reason: Bytes,
     },
     /// Sends a request to all workers of a service.
     RequestAll {
         /// The id that the replies will have.
         name: Bytes,
-        /// The service.
+        /// The name of the service.
         service: Bytes,
         /// The frames after the service, with their headers.
         body: Bytes,
@@ -163,16 +163,16 @@ pub enum Command {
     FailRequest {
         /// The request id.
         id: Bytes,
-        /// The reason.
+        /// The worker's description of the failure.
         reason: Bytes,
     },
     /// Reports a task as failed, and delays its next attempt.
     Retry {
-        /// The task id.
+        /// The task's id, as the worker has received it.
         id: Bytes,
-        /// How long no worker gets it.
+        /// How long no worker gets the task.
         delay: Time,
-        /// The reason.
+        /// The worker's description of the failure.
         reason: Bytes,
     },
     /// Asks for notices about the state of the node.
@@ -184,7 +184,7 @@ pub enum Command {
     },
     /// Gives up the first push that a full queue has refused, so that later ones are accepted.
     Resume {
-        /// The queue.
+        /// The name of the queue.
         queue: Bytes,
     },
 }
@@ -194,7 +194,7 @@ pub enum Command {
 pub struct Wrong {
     /// The client's id for the message, if any.
     pub id: Bytes,
-    /// The correct format.
+    /// The error text for the client, which shows the correct format.
     pub text: String,
 }
 
@@ -249,15 +249,14 @@ impl Command {
     }
 }
 
-/// Whether the request core handles a message that begins like this. It handles everything except
-/// the commands of other cores, and so also answers invalid commands, in the format that the client
-/// expects.
+/// Whether `services` handles a message with this first frame. It takes everything except the
+/// commands of other patterns, so it also answers invalid commands.
 pub(crate) fn is_about_requests(first: &[u8]) -> bool {
     let is_of_groups = matches!(first, b"$zmesh.subscribe" | b"$zmesh.unsubscribe");
     !(is_publish(first) || is_of_groups || is_about_tasks(first) || is_about_connection(first))
 }
 
-/// Whether a message that begins like this is an acked message.
+/// Whether this first frame is a command to publish an acked message.
 pub(crate) fn is_publish(first: &[u8]) -> bool {
     matches!(first, PUBLISH | PUBLISH_KEYED)
 }

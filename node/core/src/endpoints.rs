@@ -1,4 +1,4 @@
-//! What the endpoints of all nodes agree on: which node connects to an address with `failover`, and
+//! Lets the endpoints of all nodes agree on which node connects to an address with `failover`, and
 //! which topics cross to other meshes.
 
 mod failover;
@@ -9,7 +9,7 @@ use crate::mesh::{Mesh, Time};
 use crate::patterns::context::Context;
 use crate::pubsub::Router;
 
-/// The inputs and questions of this node's endpoints.
+/// The interface through which the driver's endpoints coordinate with other nodes.
 pub struct Endpoints<'a> {
     router: &'a mut Router,
     candidacies: &'a mut Candidacies,
@@ -31,12 +31,12 @@ impl<'a> Endpoints<'a> {
         }
     }
 
-    /// An endpoint with `failover` has started.
+    /// Makes this node a candidate for `address`, because an endpoint with `failover` has started.
     pub fn stand(&mut self, address: &str) {
         self.candidacies.stand(self.router, address);
     }
 
-    /// Such an endpoint has ended, and has no connection any more.
+    /// Withdraws a candidacy for `address`, because its endpoint has stopped and disconnected.
     pub fn resign(&mut self, address: &str) {
         self.candidacies.resign(self.router, address);
     }
@@ -47,8 +47,8 @@ impl<'a> Endpoints<'a> {
             .may_connect(self.router, self.mesh, address, self.now)
     }
 
-    /// Whether the messages that wait in this node's connection are its to publish. This is unknown
-    /// after a pause, because another node may have published them.
+    /// Whether this node may publish the messages that wait in its connection to `address`. After a
+    /// pause, the answer is `None` until the node knows whether another node has taken over.
     pub fn may_publish(&mut self, address: &str) -> Option<bool> {
         self.candidacies
             .may_publish(self.router, self.mesh, address, self.now)
@@ -72,12 +72,12 @@ impl<'a> Endpoints<'a> {
             .is_unreached(self.router, self.mesh, address)
     }
 
-    /// Shows a text to all members, until it is retracted as often.
+    /// Announces a text to all members. Each call needs its own `retract` to end the announcement.
     pub fn announce(&mut self, text: &str) {
         self.router.announce(text);
     }
 
-    /// Takes a text back.
+    /// Undoes one `announce` of a text.
     pub fn retract(&mut self, text: &str) {
         self.router.retract(text);
     }
@@ -87,7 +87,7 @@ impl<'a> Endpoints<'a> {
         self.router.is_announced(text)
     }
 
-    /// The rest of each text that begins like this, at all live nodes.
+    /// The announcements of all live nodes that begin with `start`, without that prefix.
     pub fn announced(&self, start: &str) -> Vec<String> {
         let all = self.router.announcements_under(start).into_iter();
         let live = all.filter(|(node, _)| self.mesh.is_live(*node));

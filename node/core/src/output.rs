@@ -12,10 +12,10 @@ use crate::settings::{QueuePolicy, Right};
 use crate::wire::edges::KnownEdge;
 use crate::wire::services::{Code, RequestId};
 
-/// What the driver has to do.
+/// An action that the driver must take, or an event that it must report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// A client has something to write, or may be read again.
+    /// Bytes wait to be written to a client, or the client may be read again.
     Client(ClientId),
     /// A client must be disconnected, because it does not read its messages.
     CloseClient(ClientId),
@@ -27,7 +27,7 @@ pub enum Output {
     Accepted(Instance),
     /// A member's record that another node sent, for gossip.
     Learned(Bytes),
-    /// Every member knows a subscription. The time since the client subscribed.
+    /// Every member now knows a subscription, this long after the client has subscribed.
     SubscriptionReady(Time),
     /// A node has accepted nothing for too long. Its messages are dropped until it is alive again.
     PassedOver(Instance),
@@ -36,13 +36,13 @@ pub enum Output {
     /// A node did not send its subscriptions in time. Messages that match them are dropped until it
     /// does.
     JoinedWithout(Instance),
-    /// The group with this queue gets no more messages. Its members had a credit.
+    /// A group whose members had a credit has expired, so the named queue gets no more messages.
     GroupExpired(Bytes),
     /// The data of this member is gone, and may have had no other copy.
     MemberEmptied(String),
     /// This edge has returned without its data, and may have had a backlog.
     EdgeEmptied(String),
-    /// A subscriber does not keep up, or does so again.
+    /// A subscriber has fallen behind, or has caught up again.
     Slow(ClientId, Slow),
     /// A trace message has reached a stage.
     Hop(u64, Hop),
@@ -50,9 +50,9 @@ pub enum Output {
     Grouped(Vec<Grouped>),
     /// A request has failed, and its requester gets this error.
     Failed {
-        /// The request.
+        /// The id of the request.
         id: RequestId,
-        /// The service.
+        /// The name of the service.
         service: Bytes,
         /// The error code.
         code: Code,
@@ -62,15 +62,17 @@ pub enum Output {
     /// This queue was refused, because the node has too many. Its tasks wait at their pushers'
     /// nodes.
     TooManyQueues(Bytes),
-    /// Many queues like this one have only got tasks of one frame, and never a worker.
+    /// Many queues have only got tasks of one frame, and never a worker. A pusher probably omits
+    /// the queue's name. The field is an example.
     StrayQueue(Bytes),
     /// A group without members has lost its backlog.
     BacklogDropped {
-        /// Its queue.
+        /// The name of the group's queue.
         queue: Bytes,
-        /// The number of messages.
+        /// The number of dropped messages.
         messages: usize,
-        /// Whether another queue needed the room. Otherwise, its time was over.
+        /// Whether another queue needed the room. Otherwise, the group was without members for too
+        /// long.
         needs_room: bool,
     },
     /// A queue has begun to drop tasks.
@@ -86,17 +88,18 @@ pub enum Output {
     /// A task of this queue was not done within this time, and is redelivered. Reported once for
     /// each queue.
     TaskTimeout(Bytes, Time),
-    /// All tasks of a queue fail, so it delivers only probes, for this time at most.
+    /// All tasks of the named queue fail. For at most the given time, it delivers only single tasks
+    /// to test its workers.
     Outage(Bytes, Time),
     /// The disk must take a batch: see [`crate::core::Core::take_batch`].
     Disk,
     /// The node begins to merge what its disk has.
     Restoring {
-        /// Tasks.
+        /// The number of tasks on the disk.
         tasks: usize,
-        /// Topics with last values.
+        /// The number of topics with last values on the disk.
         topics: usize,
-        /// The names of the members that it has waited for in vain.
+        /// The names of the members that the node has waited for in vain.
         missing: Vec<String>,
     },
     /// The status of a connection through a tunnel has changed.
@@ -104,7 +107,7 @@ pub enum Output {
     /// The driver must connect to the server of the tunnel with this name. The last field is the
     /// fingerprint of the client's connection.
     DialTunnel(TunnelId, String, String),
-    /// A ROUTER socket of this service gets no requests until it answers one that nobody waits for.
+    /// A ROUTER socket of this service gets no requests until it answers an abandoned request.
     RouterBlocked(Bytes),
     /// Something has happened to an edge, at any node of this hub.
     Edge(EdgeChange, Box<KnownEdge>),
@@ -112,24 +115,24 @@ pub enum Output {
     Inner(Inner),
 }
 
-/// Outputs are moved several times for each message.
+/// `Output` must stay small, because outputs are moved several times for each message.
 const _: () = assert!(size_of::<Output>() <= 96);
 
 /// Identifies one end of a connection through a tunnel: the node at the other end, and a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TunnelId(pub(crate) Instance, pub(crate) u64);
 
-/// What a node did with a trace message.
+/// A stage that a traced message has reached at this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hop {
-    /// The origin took it. The node that matches it: this one or the topic's owner; none while the
-    /// stream waits to move.
+    /// The origin has accepted the message. The field is the node that matches it against
+    /// subscriptions: the origin or the topic's owner, or `None` during a change of owners.
     Taken(Option<Instance>),
-    /// It was matched and sent to these nodes. This includes the node itself if it has subscribers.
+    /// The message was matched and sent to these nodes, which can include the matching node.
     Served(Vec<Instance>),
-    /// It reached a subscriber's node, where this many clients subscribe to the topic.
+    /// The message has reached a subscriber's node, where this many clients subscribe to the topic.
     Delivered(u32),
-    /// The origin knows that all interested nodes have it.
+    /// The origin knows that all interested nodes have the message.
     Done,
 }
 
@@ -144,43 +147,43 @@ pub struct Grouped {
     pub receipt: Option<Receipt>,
 }
 
-/// The beginning or the end of an episode.
+/// The beginning or end of a period in which a subscriber's queue is full.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Slow {
     /// The queue has become full.
     Full {
-        /// What happens to new messages.
+        /// How the full queue treats new messages.
         policy: QueuePolicy,
-        /// Prefix of the rule whose lane is full; empty for topics without a rule.
+        /// The prefix of the queue rule whose limit is reached. Empty for topics without a rule.
         prefix: Vec<u8>,
-        /// Bytes that wait.
+        /// The bytes that wait for the subscriber.
         queue_bytes: usize,
     },
     /// The queue has recovered.
     Relieved {
-        /// Messages that were dropped meanwhile.
+        /// The number of messages that were dropped while the subscriber was slow.
         dropped: u64,
-        /// How long the episode was.
+        /// How long the subscriber was slow.
         after: Time,
     },
 }
 
-/// What has happened to an edge.
+/// A change of an edge's connection to its hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EdgeChange {
-    /// It has an uplink.
+    /// The edge has an uplink.
     Online,
-    /// It has none any longer.
+    /// The edge has lost its last uplink.
     Offline,
-    /// Another edge with its name and rule is connected at the same time.
+    /// Another edge with the edge's name and rule is connected at the same time.
     Duplicate,
 }
 
 /// Why an owner drops tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DropReason {
-    /// They were dead letters, and new tasks or queues needed their room.
+    /// The tasks were dead letters, and new tasks or queues needed their room.
     NoRoom,
-    /// They have waited for longer than their `max-age`.
+    /// The tasks have waited for longer than their `max-age`.
     TooOld,
 }

@@ -61,7 +61,7 @@ use crate::wire::services::{Fence, Message, Waiting};
 use crate::wire::values::Page;
 use crate::workers::ReplyQueue;
 
-/// The request/reply core of a node, with all its roles.
+/// The request/reply state machine of a node, with all its roles.
 #[derive(Debug)]
 pub struct Services {
     context: Context,
@@ -73,7 +73,7 @@ pub struct Services {
 }
 
 impl Services {
-    /// Creates a core that knows no other node.
+    /// Creates the state machine, without clients and peers.
     pub fn new(me: Instance, limits: Limits) -> Self {
         Self {
             context: Context::new(me, limits),
@@ -90,13 +90,13 @@ impl Services {
         self.context.set_rules(rules);
     }
 
-    /// Replaces the topic rules, which say which topics have kept messages.
+    /// Replaces the topic rules, which say which topics have `keep`.
     pub fn handle_topic_rules(&mut self, rules: &[TopicRule]) {
         self.gets.orders.set_rules(rules);
     }
 
-    /// A node has sent kept messages for a client. If another node is the owner of the `stale`
-    /// partitions, this one is not.
+    /// A node has sent last values for a client's get. In the `stale` partitions, the page is older
+    /// than messages that have already arrived here.
     pub fn handle_page(&mut self, from: Instance, page: &Page, stale: &PartitionSet, now: Time) {
         self.context.now = now;
         self.gets.handle_page(&mut self.context, from, page, stale);
@@ -119,7 +119,7 @@ impl Services {
         deadlines.into_iter().flatten().min()
     }
 
-    /// The deadline has passed.
+    /// Runs the timers that are due. `timers.rs` lists them.
     pub fn handle_timeout(&mut self, now: Time) {
         self.context.now = now;
         self.asks.handle_timeout(&mut self.context, &self.workers);
@@ -139,7 +139,7 @@ impl Services {
         let Some(gone) = gone else {
             return self.dispatch_local();
         };
-        // First the messages that were never sent, because their requests are not lost.
+        // Unsent requests are rerouted first, so that they do not fail as lost with the node.
         for node in &gone {
             self.report_interruption(*node);
             for message in self.context.links.forget(*node, now) {
@@ -154,7 +154,7 @@ impl Services {
         self.dispatch_local();
     }
 
-    /// Sends a request again that was not sent to a node before it went away.
+    /// Reroutes a request that still waited for the link to a node that has gone.
     fn take_back(&mut self, message: Message) {
         let (message, _) = message.split_caller();
         match message {
@@ -193,7 +193,8 @@ impl Services {
         context.now = now;
         self.workers.send_registrations(context, peer);
         let links = &mut context.links;
-        // The answer to a search would hide that a reply before it was lost.
+        // A queued answer to a search is dropped. If an earlier reply was lost with the session,
+        // the answer would make its request look as if it had never run.
         links.remove(peer, |it| {
             matches!(
                 it,
@@ -296,12 +297,14 @@ impl Services {
         }
     }
 
-    /// Sends a fence on, unless it has returned to its node.
+    /// Forwards a shortcut's fence to the next node on its path, or handles it if it is back at the
+    /// requester's node.
     fn pass_fence(&mut self, mut fence: Fence) {
         let (context, next) = (&mut self.context, fence.next.take());
         let is_opening = next.is_some_and(|it| it != context.owner_of(&fence.service));
         if is_opening && self.pools.has_waiting(&fence.service) {
-            // It would overtake these requests, and their wait has revoked the shortcut.
+            // The fence would overtake the waiting requests. The owner has revoked the shortcut
+            // anyway when they began to wait.
             return;
         }
         self.workers.report_direct(context, &fence.service);
@@ -386,7 +389,7 @@ impl Services {
         client.is_some_and(Client::asks)
     }
 
-    /// Whether a client is a worker, or still has requests.
+    /// Whether a client offers a service, or still has requests to answer.
     pub fn serves(&self, client: ClientId) -> bool {
         self.workers
             .contains(self.context.dialed_worker(client).unwrap_or(client))

@@ -24,13 +24,15 @@ use crate::pubsub::Router;
 use crate::wire::Carried;
 use crate::wire::tunnels::Message;
 
-/// The credit that the connections of a node share, and its largest part of the memory limit.
+/// The credit that all tunnel connections of a node share, unless the memory limit lowers it.
 const SHARED_CREDIT_BYTES: usize = 64 << 20;
 const MEMORY_DIVISOR: usize = 64;
 
 const MOVED: &str = "another node serves this tunnel now";
 const LOST: &str = "the node at the other end has stopped, or was silent for too long";
 
+/// The tunnels of a node.
+///
 /// Invariant: the peer of each connection that is not closed has an outbox, or is this node.
 #[derive(Debug, Default)]
 pub(crate) struct State {
@@ -42,7 +44,7 @@ pub(crate) struct State {
     is_withdrawn: bool,
 }
 
-/// The inputs and questions of this node's tunnels.
+/// The interface through which the driver opens, feeds and closes tunnel connections.
 pub struct Tunnels<'a> {
     state: &'a mut State,
     router: &'a mut Router,
@@ -62,12 +64,12 @@ impl<'a> Tunnels<'a> {
         }
     }
 
-    /// This node can connect to the program of this name.
+    /// Announces that this node can connect to the server of the named tunnel.
     pub fn offer(&mut self, name: &str) {
         self.state.offers.add(self.router, name);
     }
 
-    /// Takes an offer back.
+    /// Undoes one `offer` of the named tunnel.
     pub fn retract(&mut self, name: &str) {
         self.state.offers.remove(self.router, name);
     }
@@ -107,7 +109,8 @@ impl<'a> Tunnels<'a> {
         }
         let mut all = self.state.connections.values();
         if is_connected {
-            // A server on the larger side must keep its clients when this node returns.
+            // A node in a minority keeps its rank, so that it does not displace the majority's
+            // server when the network heals.
             if !self.context.mesh.is_in_minority() {
                 self.state.offers.move_to_front(self.router, &group);
             }
@@ -116,13 +119,15 @@ impl<'a> Tunnels<'a> {
         }
     }
 
-    /// Answers [`Output::DialTunnel`] with an error for which its client must not wait.
+    /// Answers [`Output::DialTunnel`] with a final error, so that the client does not wait for
+    /// another attempt.
     pub fn refuse(&mut self, id: TunnelId, error: &str) {
         self.post(id, |to| Message::Credit(to, 0));
         self.close(id, Some(error));
     }
 
-    /// What the driver can do for a connection. [`Output::Tunnel`] follows when this changes.
+    /// How much the driver can read and write for a connection. [`Output::Tunnel`] follows when
+    /// this changes.
     pub fn status(&mut self, id: TunnelId) -> Option<TunnelStatus> {
         let outbox = self.state.outboxes.get(&id.0);
         let is_waiting = outbox.is_some_and(|it| it.has_data_of(id.1 ^ 1));

@@ -39,22 +39,22 @@ pub const PROTOCOL: u16 = 15;
 /// The oldest version that this node supports: that of the previous release.
 pub const OLDEST: u16 = 14;
 
-/// What to do about two nodes without a common version.
+/// The advice in the error for two nodes without a common version.
 pub const UPGRADE_REMEDY: &str =
     "these releases cannot share a mesh: upgrade all nodes through 0.2.1 first";
 
 /// The maximum size of a first frame. Only clients' messages can be larger.
 const MAX_HEAD_BYTES: usize = 128 << 20;
 
-/// Limits for most first frames, see [`decode_head`].
+/// First frames up to this size get a small memory limit for decoding: see [`decode_head`].
 const SMALL_HEAD_BYTES: usize = 4 << 10;
 const LARGE_HEAD_BYTES: usize = 256 << 10;
 
-/// Space for everything in a batch except its last message.
+/// By how much a link message may exceed the largest client message, for headers and the rest of
+/// its batch.
 pub const MARGIN_BYTES: usize = MAX_HEAD_BYTES;
 
-/// The variant numbers of [`Head`] for messages about members and published messages, requests,
-/// work queues, kept messages, tunnels, and edges.
+/// The kinds of link messages, which are the variant numbers of [`Head`].
 const MIXED: u32 = 2;
 const REQUEST: u32 = 3;
 const QUEUE: u32 = 4;
@@ -69,15 +69,15 @@ pub struct Hello {
     pub protocol: u16,
     /// Number of partitions.
     pub partitions: u16,
-    /// Its cluster.
+    /// The node's cluster.
     pub cluster: String,
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its id.
+    /// The node's id.
     pub id: [u8; 16],
-    /// The process.
+    /// The id of the node's process, which changes with each start.
     pub instance: u64,
-    /// Its oldest version, and optional fields.
+    /// The oldest link version that the node supports, and optional fields.
     pub more: More,
 }
 
@@ -126,7 +126,7 @@ pub enum Head {
     Hello(Hello),
     /// Refuses a hello that does not match.
     Refused {
-        /// The values of both sides.
+        /// A text that names the mismatch, with the values of both nodes.
         reason: String,
     },
     /// About sessions, the mesh or publish/subscribe. Batches, pages and parts have a second frame.
@@ -135,7 +135,7 @@ pub enum Head {
     Request(services::Message),
     /// About work queues. Some have a second frame.
     Queue(queues::Message),
-    /// About kept messages. Some have a second frame.
+    /// About last values. Some have a second frame.
     Kept(values::Message),
     /// An LZ4 block of other messages, which the driver unpacks.
     Compressed,
@@ -158,7 +158,7 @@ pub enum Carried {
     Request(services::Message),
     /// For work queues.
     Queue(queues::Message),
-    /// For kept messages.
+    /// For last values.
     Kept(values::Message),
     /// For tunnels.
     Tunnel(tunnels::Message),
@@ -214,7 +214,7 @@ fn encode_with_spare(head: &impl Encode, more: bool, spare: usize) -> Vec<u8> {
 }
 
 /// Encodes a message, and passes its slices to `put` in order. Returns how many clients' messages
-/// it contains, not counting published ones.
+/// it contains, not counting published messages.
 pub fn encode_carried(carried: &Carried, mut put: impl FnMut(Bytes)) -> usize {
     match carried {
         Carried::Session(it) => put(encode_head(&(MIXED, it), false).into()),

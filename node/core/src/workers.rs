@@ -1,4 +1,5 @@
-//! What services and work queues have in common about their workers.
+//! The parts that services and work queues share: queues for clients, and the relay of workers'
+//! reports.
 
 mod outbound;
 pub(crate) mod relay;

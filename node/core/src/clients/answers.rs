@@ -7,7 +7,7 @@ use crate::mesh::ClientId;
 use crate::names::groups;
 use crate::output::PublishError;
 
-/// Notifies a client that every member knows that it has joined a group.
+/// Tells a client that all nodes know of its membership in a group.
 pub(crate) fn notify_joined(
     replies: &mut Replies,
     client: ClientId,
@@ -84,7 +84,7 @@ pub(crate) fn notify_unpublished(
     replies.send(client, &address, &frames);
 }
 
-/// Sends an error to a client, or to the socket behind it with this address.
+/// Sends the error `bad_request` to a client. For a proxy, `address` names the socket behind it.
 pub(crate) fn refuse(
     replies: &mut Replies,
     client: ClientId,
@@ -96,7 +96,7 @@ pub(crate) fn refuse(
     replies.send(client, address, &frames);
 }
 
-/// The same for a command that is not permitted.
+/// Sends the error `denied` to a client that lacks the permission for a command.
 pub(crate) fn deny(
     replies: &mut Replies,
     client: ClientId,

@@ -45,7 +45,7 @@ impl Clients {
         patterns.queues.handle_acked_pushes(client, pushes, now);
     }
 
-    /// Handles any other command, also of a socket behind the client if that belongs to a proxy.
+    /// Handles a message that is no push or cancellation. It may come from a socket behind a proxy.
     fn handle_dealer_message(
         &mut self,
         context: &mut Context,
@@ -106,7 +106,8 @@ impl Clients {
         patterns.queues.handle_refusals_wanted(client);
     }
 
-    /// Executes a command that concerns the connection itself, so that no proxy can forward it.
+    /// Executes a command that concerns the connection itself. Proxies cannot forward such
+    /// commands.
     fn execute(
         &mut self,
         context: &mut Context,

@@ -10,18 +10,21 @@ use crate::mesh::ClientId;
 use crate::names::{MAX_PREFIX_BYTES, groups, is_reserved};
 use crate::pubsub::SubscribeError;
 
-/// Each prefix is a queue, and a worker can have this many.
+/// The most prefixes of a durable subscriber. Each is a queue, so this is a worker's limit of
+/// queues.
 const MAX_PREFIXES: usize = 1000;
 
 /// The subscriptions of all durable subscribers.
 #[derive(Debug, Default)]
 pub(crate) struct Members(BTreeMap<ClientId, Member>);
 
-/// Invariant: `joined` counts the queues in `asked`.
+/// One durable subscriber.
+///
+/// Invariant: `joined` counts how often each queue occurs in `asked`.
 #[derive(Debug, Default)]
 pub(crate) struct Member {
     group: Bytes,
-    /// The queues for each subscription. Permissions can narrow it to several prefixes.
+    /// The queues for each subscription. Permissions can narrow a subscription to several prefixes.
     asked: BTreeMap<Vec<u8>, Vec<Bytes>>,
     joined: BTreeMap<Bytes, usize>,
 }

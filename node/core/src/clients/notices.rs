@@ -1,4 +1,4 @@
-//! Tells clients the state of their node, and answers their barriers.
+//! Tells clients the state of their node, and answers their `$zmesh.sync` commands.
 //!
 //! Only clients that have asked get notices, because others would take them for replies or tasks.
 
@@ -16,7 +16,7 @@ use crate::mesh::{ClientId, Mesh};
 use crate::output::Output;
 use crate::services::Services;
 
-/// A barrier is answered as soon as its client has read what waits before it.
+/// The most unanswered `$zmesh.sync` commands of a client. They pile up only if it does not read.
 const MAX_SYNCS: usize = 1000;
 
 const NOTICE: &[u8] = b"$zmesh.notice";
@@ -51,7 +51,7 @@ pub(crate) struct Notices {
     is_disk_failing: bool,
     /// The node refuses all new work of its clients.
     is_withdrawn: bool,
-    /// The clients that have asked, and what they were told last.
+    /// The clients that have asked for notices, each with the last state that it was told.
     told: BTreeMap<ClientId, State>,
     /// The ids of the unanswered `$zmesh.sync` commands of each client.
     syncs: BTreeMap<ClientId, Vec<Bytes>>,
@@ -63,7 +63,7 @@ impl Notices {
         replies.send(client, &Address::NONE, &[NOTICE, told.name()]);
     }
 
-    /// Returns the output that makes the driver look for the answer.
+    /// Notes a `$zmesh.sync`. Returns an output that makes the driver look for the answer.
     pub(crate) fn handle_sync(
         &mut self,
         replies: &mut Replies,

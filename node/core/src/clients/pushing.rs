@@ -17,21 +17,22 @@ use crate::wire::queues::Verdict;
 
 /// A message with a push or a cancellation.
 pub(crate) struct Enveloped {
-    /// The socket behind a proxy that has sent it.
+    /// The address of the sending socket, if the message has come through a proxy.
     address: Address,
     /// The frames before the command, with their headers. The answer begins with them.
     envelope: Bytes,
     command: Result<(Bytes, QueueCommand), Wrong>,
 }
 
-/// Such a command that is valid and permitted.
+/// A push or cancellation that is valid and permitted.
 pub(crate) enum Accepted {
     Push(AckedPush),
     Cancel(PushId, Cancel),
 }
 
 impl Enveloped {
-    /// Parses a message if it is one. `is_req` says whether the client is a REQ socket.
+    /// Parses a push or cancellation, and returns `None` for other messages. `is_req` says whether
+    /// the client is a REQ socket.
     pub(crate) fn parse(chunk: &Bytes, span: &Span, is_req: bool) -> Option<Self> {
         let (address, content) = Address::take(chunk, span);
         let mut all = frames(chunk, content.range());
@@ -101,7 +102,7 @@ impl Enveloped {
         }))
     }
 
-    /// A command was over the limits.
+    /// Answers a command that exceeds the size limits with the error `text`.
     pub(crate) fn refuse_excess(self, replies: &mut Replies, client: ClientId, text: &str) {
         let (id, envelope) = (
             self.command.map_or_else(|it| it.id, |it| it.0),
@@ -112,8 +113,8 @@ impl Enveloped {
     }
 }
 
-/// Notifies a client that its task is committed, with its id. That is empty if no owner can name
-/// the task.
+/// Tells a client that its task is committed, and the task's id. The id is empty if no owner can
+/// name the task.
 pub(crate) fn notify_identified(
     replies: &mut Replies,
     client: ClientId,

@@ -25,8 +25,9 @@ use crate::settings::{ClientRule, Right, SHOWN_BYTES, Scope};
 /// `$zmesh.denied`.
 const MOST_REFUSED: usize = 100;
 
-/// Begins the publisher of a message with an idempotency key. HTTP requests with such a key have
-/// this routing id, so that both kinds match.
+/// For a message with an idempotency key, this prefix and the topic or queue replace the
+/// publisher's routing id. HTTP requests use the same form, so a key deduplicates across both
+/// protocols.
 const KEYED: &[u8] = b"$zmesh.http ";
 
 /// The clients with a permission rule. All others may do everything.
@@ -43,7 +44,7 @@ impl Rights {
         self.restricted.get(&client).map(|it| &it.rule)
     }
 
-    /// The queues and groups whose tasks a client may finish, unless these are all.
+    /// The queues and groups whose tasks a client may finish, or `None` if it may finish all.
     pub(crate) fn scope_of(&self, client: ClientId) -> Option<Arc<Scope>> {
         self.restricted.get(&client)?.scope.clone()
     }
@@ -71,8 +72,8 @@ impl Rights {
         u128::from_be_bytes(own) | RESTRICTED_KEY
     }
 
-    /// The same for an idempotency key of a topic or queue. Clients share it if they have the same
-    /// name, the same scope, or no rule.
+    /// The deduplication key for an idempotency key on the topic or queue `name`. Clients get the
+    /// same result if their rules have the same name or scope, or if they have no rule.
     pub(crate) fn idempotency_key(&self, client: ClientId, name: &[u8], key: &[u8]) -> u128 {
         self.message_key(client, &[KEYED, name].concat(), key)
     }
@@ -151,7 +152,7 @@ impl Rights {
         may
     }
 
-    /// The permitted parts of a subscription. The driver is notified unless that is all of it.
+    /// The permitted parts of a subscription. If any part is denied, the driver is notified.
     pub(crate) fn narrowed(
         &self,
         context: &mut Context,
@@ -275,7 +276,8 @@ impl Clients {
                 let prefix = Bytes::copy_from_slice(prefix);
                 (Right::Subscribe, prefix, Bytes::new())
             }
-            // Members of groups report these, too. Other nodes check their own tasks.
+            // Members of groups send these reports, too. If another node has given out the task,
+            // that node checks the scope.
             Command::Done { id }
             | Command::Working { id }
             | Command::Failed { id, .. }
@@ -297,9 +299,9 @@ impl Clients {
                 }
                 return may;
             }
-            // These concern only the client's own connection.
+            // These commands concern only the client's own connection.
             Command::Notices | Command::Sync { .. } | Command::Resume { .. } => return true,
-            // These go to the services, which check them.
+            // `services` checks the permissions for these commands.
             Command::Request { .. }
             | Command::RequestAll { .. }
             | Command::FailRequest { .. }
@@ -326,12 +328,13 @@ impl Clients {
 #[derive(Debug)]
 struct Restricted {
     rule: Arc<ClientRule>,
-    /// The queues and groups whose tasks it may finish.
+    /// The queues and groups whose tasks the client may finish.
     scope: Option<Arc<Scope>>,
-    /// The subscriptions that it asked for. Only the permitted parts of them are active.
+    /// The subscriptions that the client asked for. Only the permitted parts of them are active.
     asked: BTreeSet<Vec<u8>>,
     asked_bytes: usize,
-    /// Subscriptions that are not or only partly permitted, and have not been reported to it.
+    /// Subscriptions that are not or only partly permitted, and have not been reported to the
+    /// client.
     refused: Vec<Vec<u8>>,
 }
 

@@ -60,7 +60,8 @@ pub(crate) enum Side {
 pub(crate) struct Header {
     pub(crate) version: Version,
     pub(crate) side: Side,
-    /// The positions of the command and the service in it, if they are packed.
+    /// The positions of the command and the service in the first frame. Empty if they have frames
+    /// of their own.
     pub(crate) packed: Vec<Range<usize>>,
 }
 
@@ -138,26 +139,26 @@ fn begin<'a>(
     vec![frame.into()]
 }
 
-/// The format of messages to a worker, which is that of its own messages.
+/// The Majordomo dialect of a worker. The node writes to a worker in the dialect that the worker
+/// uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WorkerFormat {
     pub(crate) version: Version,
-    /// Its messages begin with an empty frame.
+    /// The worker's messages begin with an empty frame.
     pub(crate) delimiter: bool,
-    /// It packs its header into one frame.
+    /// The worker packs its header into one frame.
     pub(crate) is_packed: bool,
 }
 
 impl WorkerFormat {
-    /// The first frames of a message to it.
+    /// The first frames of a message to the worker.
     pub(crate) fn begin(self, command: u8) -> Vec<Cow<'static, [u8]>> {
         let delimiter = self.delimiter.then_some(Cow::Borrowed(&b""[..]));
         let head = begin(self.version, Side::Worker, self.is_packed, command, None);
         delimiter.into_iter().chain(head).collect()
     }
 
-    /// The time between two heartbeats to it. The RFCs do not specify it; their examples use 2.5 s.
-    /// The reference implementation of MDP/0.2 gives up after 3 s.
+    /// The time between two heartbeats to a worker with this format.
     pub(crate) fn interval(self) -> Time {
         match self.is_packed {
             true => PACKED_HEARTBEAT_EVERY,
@@ -170,14 +171,14 @@ impl WorkerFormat {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClientFormat {
     pub(crate) version: Version,
-    /// It packs its header into one frame.
+    /// The client packs its header into one frame.
     pub(crate) is_packed: bool,
     /// The requested service.
     pub(crate) service: Bytes,
 }
 
 impl ClientFormat {
-    /// The first frames of a reply, or of a part of one before the `last`.
+    /// The frames before the body of a final reply, or of a partial reply if `last` is false.
     pub(crate) fn begin(&self, last: bool) -> Vec<Cow<'_, [u8]>> {
         if self.version == Version::V1 {
             let head = [self.version.name(Side::Client), &self.service];

@@ -32,7 +32,7 @@ pub fn wrong_worker_name(service: &[u8]) -> Option<String> {
     })
 }
 
-/// What is wrong with the name of a queue.
+/// Why a queue's name is invalid, or `None` if it is valid.
 pub fn wrong_queue_name(queue: &[u8]) -> Option<String> {
     if queue.is_empty() || queue.len() > MAX_QUEUE_BYTES {
         let bytes = queue.len();

@@ -26,11 +26,11 @@ const FORMATS: &str = "the formats are [$zmesh.push, id, queue, body…], [$zmes
 /// A task whose pusher wants an ack.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Push {
-    /// Its idempotency key, which deduplicates it in place of the id.
+    /// An idempotency key. If set, it deduplicates the task instead of the id.
     pub(crate) key: Option<Bytes>,
     pub(crate) queue: Bytes,
     pub(crate) delay: Time,
-    /// Its frames with their headers.
+    /// The task's frames with their headers.
     pub(crate) body: Bytes,
     /// Whether the ack has the id of the task.
     pub(crate) is_tracked: bool,
@@ -50,7 +50,7 @@ pub(crate) enum QueueCommand {
     Cancel(Cancel),
 }
 
-/// Whether a message that begins like this is a [`QueueCommand`].
+/// Whether this first frame begins a push or a cancellation.
 pub(crate) fn is_queue_command(first: &[u8]) -> bool {
     matches!(
         first,
@@ -59,7 +59,7 @@ pub(crate) fn is_queue_command(first: &[u8]) -> bool {
 }
 
 impl QueueCommand {
-    /// Also returns the client's id for it.
+    /// Parses a push or a cancellation. Returns the client's id for the command, and the command.
     pub(crate) fn parse(message: &Parts<'_>) -> Result<(Bytes, Self), Wrong> {
         let is_cancel = message.first() == CANCEL;
         let id = message.get(1).filter(is_id);
@@ -128,7 +128,7 @@ impl Cancel {
     }
 }
 
-/// Parses the delay in a command of this format.
+/// Parses a delay in milliseconds. The error text shows the command's `format`.
 pub(super) fn delay(frame: Option<Bytes>, format: &str) -> Result<Time, String> {
     let millis = frame.and_then(|it| str::from_utf8(&it).ok()?.parse().ok());
     let delay = millis.map(Time::from_millis).filter(|it| *it <= MAX_DELAY);

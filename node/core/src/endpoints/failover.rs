@@ -20,22 +20,25 @@ use crate::pubsub::Router;
 #[derive(Debug, Default)]
 pub(crate) struct Candidacies(BTreeMap<String, Candidacy>);
 
-/// Invariant: the node announces its `place` and each node in `replaced`, and announces itself as
+/// This node's bid to connect to one address.
+///
+/// Invariant: the node announces its `place` and each node in `replaced`. It announces itself as
 /// the holder exactly while it may connect.
 #[derive(Debug, Default)]
 struct Candidacy {
     /// The number of endpoints with this address.
     endpoints: usize,
-    /// Since when all members know it.
+    /// Since when all members know that this node is a candidate.
     known_at: Option<Time>,
     holds: bool,
-    /// When it became the holder, or was last connected.
+    /// When this node became the holder of the address, or last had a connection.
     trying_since: Time,
-    /// Its place in the line of nodes that have failed to connect, or 0.
+    /// This node's position among the candidates that have failed to connect, or 0 if it has not
+    /// failed. The lowest tries next.
     place: u64,
-    /// Dead holders that it has taken over from, and that may return.
+    /// The dead nodes from which this node has taken over the address. They may return.
     replaced: BTreeSet<Instance>,
-    /// The last pause whose effect it knows.
+    /// The last pause of this node after which it has learned whether it still holds the address.
     settled_pause: Option<Pause>,
 }
 
@@ -168,7 +171,7 @@ impl Candidacy {
             .is_some_and(|at| now >= at + CANDIDATE_SETTLED_AFTER);
         let own = rank(mesh.me());
         match (self.holds, pause) {
-            // Another candidate takes over, and cannot say so.
+            // No peer reaches this node, so a rival would take over without being able to tell it.
             (holds, _) if mesh.is_unreachable() => holds && rival().is_none(),
             _ if is_replaced => false,
             (true, Some(it)) => {
@@ -208,7 +211,7 @@ impl Candidacy {
     }
 }
 
-/// The other live nodes with this address, and their places.
+/// The other live candidates for an address, each with its position in the order of attempts.
 fn rivals(router: &Router, mesh: &Mesh, address: &str) -> BTreeMap<Instance, u64> {
     let first = candidate(address, 0);
     let failed = router.announcements_under(&failed(address)).into_iter();

@@ -3,7 +3,7 @@
 /// Why an acked message was not confirmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PublishError {
-    /// It timed out, or an interested node had accepted nothing for too long.
+    /// The message timed out, or an interested node had accepted nothing for too long.
     Late,
     /// The work queue of an interested group is full.
     GroupFull,
@@ -11,13 +11,13 @@ pub enum PublishError {
     Leaving,
     /// Refused: too many bytes are already in flight.
     Full,
-    /// Refused: it is a value, and may have waited while the node was paused.
+    /// Refused: the message is a value, and may have waited while the node was paused.
     Paused,
     /// Refused: no member has told this node its rules, so it could ack a value without storing it.
     LacksRules,
-    /// Refused: an edge has no room to store it for its hub.
+    /// Refused: an edge has no room to store the message for its hub.
     OutboxFull,
-    /// Like [`PublishError::Late`], while no other node can have a replica.
+    /// The message has timed out while `min-copies` demands a replica that no node can hold.
     NoReplica,
 }
 
@@ -25,15 +25,16 @@ pub enum PublishError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PushError {
-    /// It timed out, and may still be committed.
+    /// The push timed out, and may still be committed.
     Late,
     /// Refused: the node is about to stop.
     Leaving,
     /// Refused: too many tasks are not committed.
     Full,
-    /// Refused, like all later pushes of its connection to its queue, until it is resent.
+    /// Refused: the queue is full. The connection's later pushes to that queue are refused, too,
+    /// until the client resends this push.
     QueueFull,
-    /// Like [`PushError::Late`], while no other node can have a replica.
+    /// The push has timed out while `min-copies` demands a replica that no node can hold.
     NoReplica,
 }
 
@@ -41,12 +42,12 @@ pub enum PushError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum InquiryError {
-    /// It timed out, and may still take effect.
+    /// The inquiry timed out, and may still take effect.
     Late,
     /// Refused: the node is about to stop.
     Leaving,
-    /// Refused: too many are open.
+    /// Refused: too many inquiries have no answer yet.
     Full,
-    /// The tasks of the queue move from this edge to its hub.
+    /// Refused: this node belongs to an edge, which forwards the queue's tasks to its hub.
     AtEdge,
 }

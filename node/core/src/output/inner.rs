@@ -9,7 +9,7 @@ use crate::wire::queues::Verdict;
 use crate::wire::values::{Fetch, Page, Record};
 use crate::wire::{Header, PartitionSet};
 
-/// What one part of the core passes to another.
+/// A message from one part of the core to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Inner {
     /// A session to a process begins. Messages of earlier sessions no longer count.
@@ -18,68 +18,71 @@ pub enum Inner {
     AskForAcks,
     /// An acked message is done: all interested nodes have it.
     Published {
-        /// The client.
+        /// The client that has published the message.
         client: ClientId,
         /// The client's id for the message.
         id: Bytes,
-        /// How many nodes and groups have it.
+        /// How many nodes and groups have the message.
         receivers: u32,
     },
     /// An acked message was refused, or it is unknown whether all interested nodes have it.
     Unpublished {
-        /// The client.
+        /// The client that has published the message.
         client: ClientId,
         /// The client's id for the message.
         id: Bytes,
-        /// Why.
+        /// The cause, which determines the client's error.
         why: PublishError,
     },
     /// Every member knows that a client has joined the group of this name. The flag says that the
     /// group is new.
     Joined(ClientId, Bytes, bool),
-    /// Other nodes have ended this group of a client for a while.
+    /// The client's group has missed messages, because other nodes had let the group expire.
     Missed(ClientId, Bytes),
     /// A client has left this group with a command over another connection.
     Left(ClientId, Bytes),
     /// Notifies a publisher that its message for a group is committed, or why not.
     GroupHas(Receipt, Option<PublishError>),
-    /// Messages on topics with kept messages, for this node as the owner of their partition.
+    /// `pubsub` → `values`: appends new values to the log of a partition that this node owns. The
+    /// number is the origin's stamp, if any.
     AppendToLog(Record, Option<u64>),
-    /// Sends kept messages to all subscribers.
+    /// `values` → `pubsub`: sends a replicated record of the log to all subscribers.
     SendToSubscribers {
-        /// The node that received them from the publisher.
+        /// The node that received the messages from the publisher.
         origin: Instance,
-        /// Describes them.
+        /// The partition, publisher and sequence numbers of the messages.
         header: Header,
         /// The messages.
         body: Bytes,
-        /// The stamp of the first one.
+        /// The stamp of the first message.
         stamp: u64,
     },
-    /// All interested nodes have messages of this origin that this node published as their owner:
-    /// the partition, the last number, and the number of nodes.
+    /// `pubsub` → `values`: all interested nodes have a record of this origin. The tuple has the
+    /// partition, the record's last number, and the number of nodes.
     MarkDelivered(Instance, (u16, u64, u32)),
-    /// The same, except for dead nodes. [`Inner::MarkDelivered`] follows.
+    /// `pubsub` → `values`: all interested nodes that are alive have a record.
+    /// [`Inner::MarkDelivered`] follows, with the same fields.
     MarkReached(Instance, (u16, u64, u32)),
-    /// Notifies the origin that a record is done: its partition, its last number there, and how
-    /// many nodes have it.
+    /// `values` → `pubsub`: tells the origin that its record is done. The tuple has the partition,
+    /// the record's last number at the origin, and the number of nodes that have it.
     AckToOrigin(Instance, (u16, u64, u32)),
     /// Another node owns this partition: records for it must be sent again.
     Elsewhere(u16),
-    /// Asks a node, which can be this one, for kept messages.
+    /// Asks the given node for last values. A node can also ask itself.
     Fetch(Instance, Fetch),
-    /// Sends kept messages to this node.
+    /// Sends a page of last values to the given node.
     Page(Instance, Box<Page>),
-    /// Kept messages from a node, for a client's `$zmesh.get`. The node is no longer the owner of
-    /// these partitions, if another one is.
+    /// The given node has sent a page for a client's `$zmesh.get`. In the given partitions, the
+    /// page is older than messages that have already arrived here.
     Got(Instance, Box<Page>, PartitionSet),
     /// The values of a partition of this node have changed by a merge.
     Merged(u16),
-    /// A merge has undone a resend, which subscribers may have as their value.
+    /// A merge has found that a topic's value was only a resend of an older message. Subscribers
+    /// may need the restored value.
     Restored(Restored),
     /// A client's task is committed, unless there is an error.
     Pushed(ClientId, PushId, Option<PushError>),
-    /// The task of a client that has asked for its id is committed.
+    /// A tracked push is committed. The verdict has the task's id for the client's ack.
     Identified(ClientId, PushId, Result<Verdict, InquiryError>),
     /// A client's cancellation has ended.
     Cancelled(ClientId, PushId, Result<Verdict, InquiryError>),

@@ -53,15 +53,15 @@ type Outcome = Result<Bytes, (Code, String)>;
 /// A request of a client of this node.
 #[derive(Debug)]
 pub(super) struct Ask {
-    /// The id of its current attempt.
+    /// The id of the request's current attempt.
     id: RequestId,
     client: ClientId,
     reply: Reply,
     service: Bytes,
     since: Time,
-    /// Its deadline.
+    /// The request's deadline.
     until: Time,
-    /// Its body, if the request may be retried.
+    /// A copy of the request's body, if the request may be retried.
     retry_body: Option<Bytes>,
     patient: Option<Patient>,
     /// The request to send instead if the service has no worker.
@@ -70,17 +70,19 @@ pub(super) struct Ask {
     owner: Option<Instance>,
     /// When this attempt was sent.
     sent: Time,
-    /// The node of the worker that has it.
+    /// The node of the worker that has the request.
     worker: Option<Instance>,
-    /// The node that it has taken a shortcut to.
+    /// The worker's node, if the request went there directly and skipped the owner.
     host: Option<Instance>,
-    /// The rule of its client, if that is restricted, and the size of its body.
+    /// If the client is restricted: its rule, and the bytes that the request uses of the client's
+    /// share.
     share: Option<(Arc<ClientRule>, usize)>,
-    /// The number of the request to all workers that it belongs to.
+    /// If this is one worker's part of a request to all workers: the number of the whole request.
     survey: Option<u64>,
-    /// Its socket is behind a proxy, and has too many requests.
+    /// Whether the requester is behind a proxy and exceeds its limit of open requests.
     is_over: bool,
-    /// Its deadline is shorter than that of the service, so a timeout says nothing about workers.
+    /// Whether the requester has chosen a shorter deadline than the service has. A timeout then
+    /// says nothing about the workers.
     is_hasty: bool,
 }
 
@@ -92,7 +94,7 @@ pub(super) struct Asks {
     /// Deadlines, including some of finished requests.
     deadlines: BinaryHeap<Reverse<(Time, u64)>>,
     last: u64,
-    /// Bytes of the bodies that are stored for retries, or for further workers.
+    /// The bytes of the bodies that are stored for retries and for requests to all workers.
     retry_bytes: usize,
     shares: Shares,
     pending: Pending,
@@ -103,7 +105,8 @@ pub(super) struct Asks {
     pub(super) retries: Retries,
     /// The node is disconnecting its clients, and refuses new requests.
     pub(super) is_withdrawn: bool,
-    /// It does so earlier for the services of its own workers, which are about to go.
+    /// The services for which a draining node already refuses requests, because its workers are
+    /// about to go.
     pub(super) closed: BTreeSet<Bytes>,
     /// How long replies took.
     pub(super) times: Times,
@@ -134,7 +137,8 @@ impl Asks {
         let (number, is_greedy) = self.add(context, client, request, may_retry);
         let ask = &self.open[&number];
         if ask.patient.is_some() && !self.is_withdrawn {
-            // The limits slow such a client down instead.
+            // This client cannot receive errors, so the limits delay its request instead of
+            // refusing it.
             match is_greedy || self.pending.has(&ask.service) {
                 true => self.add_pending(context, number, is_greedy),
                 false => self.send_patient(context, number, body),
@@ -221,7 +225,8 @@ impl Asks {
         (number, is_greedy)
     }
 
-    /// Starts the time of a new request. Returns `false` if it has refused the request.
+    /// Starts the deadline of a new request, and checks the limits. With `breaks`, it also checks
+    /// the circuit breaker. Returns `false` if it has refused the request.
     fn admit(&mut self, context: &mut Context, number: u64, is_greedy: bool, breaks: bool) -> bool {
         let ask = &self.open[&number];
         self.deadlines.push(Reverse((ask.until, number)));
@@ -261,8 +266,8 @@ impl Asks {
         }
     }
 
-    /// An attempt was given to a worker of this node, or to none (`None`), because it did not get
-    /// there.
+    /// Notes the node whose worker has an attempt. `None` means that the attempt has reached no
+    /// worker after all.
     pub(super) fn set_worker(
         &mut self,
         context: &mut Context,
@@ -274,15 +279,15 @@ impl Asks {
             return;
         };
         ask.worker = node;
-        // The owner may not know yet that the node has gone. But it can also be a new node, so this
-        // is not an error.
+        // The worker's node may have gone without the owner knowing. It may also be too new for
+        // this node to know, so the request does not fail.
         if node.is_some_and(|it| it != context.me && !context.mesh.live().contains(&it)) {
             self.retry(context, number);
             self.search(context, [number]);
         }
     }
 
-    /// A request, if this is its current attempt.
+    /// The open request with this number, if `attempt` is its current attempt.
     fn attempt(&mut self, number: u64, attempt: u8) -> Option<&mut Ask> {
         let ask = self.open.get_mut(&number);
         ask.filter(|ask| ask.id.attempt == attempt)
@@ -314,7 +319,8 @@ impl Asks {
         if (is_lost || attempt > 0) && self.retry(context, number) {
             return;
         }
-        // An earlier attempt may have been done, whatever happened to this one.
+        // After a retry, the error is always `worker_lost`, because an earlier attempt may have
+        // run.
         let failure = match attempt {
             0 => (code, text),
             _ => (
@@ -331,7 +337,7 @@ impl Asks {
             .failed(service, number, sent, most, context.now);
     }
 
-    /// Ends a request with a reply or an error. Later ones are ignored.
+    /// Ends a request with a reply or an error. Later outcomes of the request are ignored.
     pub(super) fn end(&mut self, context: &mut Context, number: u64, outcome: Outcome) {
         let Some(mut ask) = self.remove(context, number) else {
             return self.take_answer(context, number, &outcome.unwrap_or_default());
@@ -413,7 +419,8 @@ impl Asks {
         }
     }
 
-    /// A restricted client has answered a request. That only counts within its scope.
+    /// A restricted worker has replied. The reply counts only if `scope` includes the request's
+    /// service.
     pub(super) fn answer_within(
         &mut self,
         context: &mut Context,
@@ -438,7 +445,7 @@ impl Asks {
         self.drop_old_deadlines();
     }
 
-    /// Frees what a request that is no longer open counted against the limits.
+    /// Subtracts a finished request from all limits.
     fn release(&mut self, ask: &Ask) {
         self.routes.forget(ask);
         self.pending.bytes -= ask.patient.as_ref().map_or(0, |it| it.body.len());

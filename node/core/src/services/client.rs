@@ -17,29 +17,30 @@ use crate::workers::{ReplyQueue, Siblings};
 /// State of one of this node's clients.
 #[derive(Debug, Default)]
 pub(super) struct Client {
-    /// Number of its requests without a reply.
+    /// Number of the client's requests without a reply.
     pub(super) in_flight: usize,
-    /// Number of requests without a reply of each socket behind it, if it is a proxy.
+    /// If the client is a proxy: the number of open requests of each socket behind it.
     behind: HashMap<Address, usize>,
-    /// Its type of socket.
+    /// The client's type of socket.
     pub(super) sender: Sender,
-    /// Set if it is a requester at an endpoint.
+    /// Set if the client is a requester at an endpoint.
     pub(super) target: Option<Target>,
-    /// Set if it is a REP or ROUTER socket.
+    /// Set if the client is a REP or ROUTER socket.
     pub(super) offer: Option<Offer>,
-    /// Its permissions; `None` if everything is allowed.
+    /// The client's permissions; `None` if everything is allowed.
     pub(super) rule: Option<Arc<ClientRule>>,
-    /// The services that it may be a worker for; `None` for all.
+    /// The services that the client may be a worker for; `None` for all.
     pub(super) scope: Option<Arc<Scope>>,
-    /// It has sent a message.
+    /// Whether the client has sent any message yet.
     has_spoken: bool,
-    /// Set if it is a Majordomo worker that is ready.
+    /// Set if the client is a Majordomo worker that is ready.
     pub(super) majordomo: Option<ReadyWorker>,
-    /// It was a Majordomo, REP or ROUTER worker, and gets no more messages on this connection.
+    /// Whether the client is a former Majordomo, REP or ROUTER worker, which gets no more requests
+    /// on this connection.
     pub(super) is_dismissed: bool,
-    /// Other connections of its socket.
+    /// The connections of the client's socket to other nodes.
     pub(super) siblings: Siblings,
-    /// Messages that wait for it.
+    /// Messages that wait for the client.
     pub(super) out: ReplyQueue,
 }
 
@@ -63,7 +64,7 @@ impl Client {
         *in_flight
     }
 
-    /// Uncounts a finished request.
+    /// Subtracts a finished request from the count of the socket with this address.
     pub(super) fn end(&mut self, address: &Address) {
         if address.is_empty() {
             self.in_flight -= 1;
@@ -81,13 +82,13 @@ impl Client {
             .is_some_and(|it| it.socket != Socket::Rep)
     }
 
-    /// Whether it waits for a reply.
+    /// Whether the client waits for a reply.
     pub(super) fn asks(&self) -> bool {
         self.in_flight > 0 || !self.behind.is_empty()
     }
 
     /// Whether this is the empty message that a socket with `ZMQ_PROBE_ROUTER` sends when it
-    /// connects. It needs no reply. A proxy forwards those of the sockets behind it.
+    /// connects. It needs no reply. A proxy forwards the probes of the sockets behind it.
     pub(super) fn is_probe(&mut self, chunk: &Bytes, span: &Span) -> bool {
         let (address, content) = Address::take(chunk, span);
         let is_first = !std::mem::replace(&mut self.has_spoken, true);

@@ -21,18 +21,19 @@ use crate::wire::services::{Code, Direct, Message, Relayed, RequestId, Waiting};
 /// How many steps of requests are remembered.
 const REMEMBERED: usize = 16_384;
 
-/// The limits of the request core. [`ServiceRule`] has those of each service.
+/// The limits of request/reply at a node. [`ServiceRule`] has the limits of each service.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Requests without a reply of one client. It is not read while it has this many.
+    /// The most open requests of one client. The node stops reading from a client at this limit.
     pub client_in_flight: usize,
     /// Requests without a reply of one socket behind a proxy. It gets the error `busy` if it has
     /// more, because the proxy must still be read for the other sockets. This is half of a
     /// service's default limit, so that no socket can use up that limit alone.
     pub proxied_in_flight: usize,
-    /// Requests without a reply of all clients of a node.
+    /// The most open requests of all clients of a node together.
     pub node_in_flight: usize,
-    /// Bytes that wait for workers, for one link, or for one client.
+    /// The most bytes that may wait for workers. The same limit applies to each link and each
+    /// client.
     pub bytes: usize,
 }
 
@@ -64,7 +65,7 @@ pub(super) struct Context {
     pub(super) owners_since: Time,
     pub(super) clients: HashMap<ClientId, Client, FixedState>,
     pub(super) links: Links,
-    /// Set while an edge is online, and the requests for its hub.
+    /// At an edge: decides which requests go to the hub.
     pub(super) forwarding: Option<Forwarding>,
     pub(super) forwarded: VecDeque<super::forwarding::Forwarded>,
     /// Messages from this node to itself.
@@ -205,10 +206,10 @@ impl Context {
             | Message::Direct(Direct { id, .. })
             | Message::Declined { id, .. } => self.fail_busy(id),
             Message::Registration(_) => self.links.schedule_registrations(to),
-            // At most one of each waits.
+            // These messages may exceed the limit, because at most one of each kind waits.
             Message::Registrations(_) | Message::TellRegistrations => self.enqueue(to, message),
-            // These are small and may use the same amount again, so that requesters learn about
-            // failures.
+            // These small messages may fill the link to twice its limit, so that requesters learn
+            // of failures.
             Message::Placed { .. }
             | Message::Fail { .. }
             | Message::Failed { .. }

@@ -12,11 +12,13 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::wire::services::Waiting;
 use crate::workers::ReplyQueue;
 
-/// The longest envelope, and the longest address in it, as in ZeroMQ.
+/// The most frames in the envelope of a request. Each is an address, of the size that ZeroMQ
+/// allows.
 const MOST_ADDRESSES: usize = 16;
 const MAX_ADDRESS_BYTES: usize = 255;
 
-/// What an endpoint says about the requests of a client.
+/// The settings of a requester's endpoint: the service to call, and whether the requester gets
+/// errors.
 #[derive(Debug)]
 pub(super) struct Target {
     service: Bytes,
@@ -82,14 +84,16 @@ impl Services {
         self.dispatch_local();
     }
 
-    /// Messages to or from a node may be lost. No deadline ends the requests of endpoints then.
+    /// Recovers after messages to or from `peer` may have been lost. Requests without a deadline
+    /// would otherwise wait for ever.
     pub(super) fn recover_waiting(&mut self, peer: Instance) {
         self.workers.reset_gates(&mut self.context, peer);
         self.asks.close_shortcuts(&mut self.context);
         self.asks.search_after(&mut self.context, &[peer].into());
     }
 
-    /// Messages to a peer may be lost. Third nodes would not notice that their requests are.
+    /// Tells other nodes that their requests may have been lost between this node and `peer`. They
+    /// cannot notice that themselves.
     pub(super) fn report_interruption(&mut self, peer: Instance) {
         for node in self.context.links.take_requesters(peer) {
             if node != peer && node != self.context.me {
@@ -145,7 +149,7 @@ impl Services {
 }
 
 impl Client {
-    /// Whether its requests have no deadline.
+    /// Whether the client's requests have no deadline.
     pub(super) fn is_patient(&self) -> bool {
         self.target.as_ref().is_some_and(|it| !it.errors)
     }

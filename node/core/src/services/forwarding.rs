@@ -15,7 +15,7 @@ use crate::output::Output;
 use crate::settings::{MAX_DEADLINE, Right};
 use crate::wire::services::{Code, RequestId};
 
-/// Which services stay at an edge, besides those of this node's workers.
+/// Decides at an edge which requests go to the hub, and which stay in the edge.
 #[derive(Debug)]
 pub(crate) struct Forwarding {
     local: Prefixes,
@@ -32,7 +32,7 @@ impl Forwarding {
         }
     }
 
-    /// Whether the hub would be asked, if the edge were online.
+    /// Whether a request could go to the hub if the uplink were not down.
     pub(super) fn misses_hub(&self, service: &[u8]) -> bool {
         !self.is_online && !self.local.covers(service)
     }
@@ -49,7 +49,7 @@ pub(crate) struct Forwarded {
     pub(crate) id: RequestId,
     pub(crate) service: Bytes,
     pub(crate) body: Bytes,
-    /// Its deadline, unless it comes from an endpoint.
+    /// The request's deadline. A request from an endpoint may have none.
     pub(crate) until: Option<Time>,
 }
 
@@ -81,7 +81,8 @@ impl Services {
         self.context.forwarding = Some(forwarding);
     }
 
-    /// The next request for the hub. It wakes [`ClientId::INTERNAL`].
+    /// The next request for the hub. An output for [`ClientId::INTERNAL`] announces each such
+    /// request.
     pub(crate) fn take_forwarded(&mut self) -> Option<Forwarded> {
         self.context.forwarded.pop_front()
     }
@@ -95,7 +96,7 @@ impl Services {
     /// The deadline of a request that a worker was given, unless it comes from an endpoint.
     pub(crate) fn deadline_at(&self, worker: ClientId, id: &[u8]) -> Option<Time> {
         let until = RequestId::parse(id).and_then(|id| self.workers.until(worker, id));
-        // One that the worker no longer has is over.
+        // A request that the worker no longer has counts as expired.
         Some(until.unwrap_or_default()).filter(|it| *it <= self.context.now + 2 * MAX_DEADLINE)
     }
 
@@ -117,7 +118,7 @@ impl Services {
         self.dispatch_local();
     }
 
-    /// An edge has got no reply to a request of this worker.
+    /// At a hub: fails a request that got no reply at the edge for which `worker` stands.
     pub(crate) fn handle_lost_at_edge(
         &mut self,
         worker: ClientId,
@@ -149,7 +150,7 @@ impl Services {
             .then_some(prefix)
     }
 
-    /// Answers such a message with the error `timeout`.
+    /// Answers the get in `message` with the error `timeout`.
     pub(crate) fn fail_get(&mut self, client: ClientId, message: &Bytes, text: &str) {
         if let Ok(Item::Message(span)) = item_at(message, 0, WIDEST)
             && let Some(get) = self.parse_get(client, message, &span)

@@ -1,7 +1,7 @@
 //! The replies to `$zmesh.get`, and its limits.
 //!
-//! A DEALER socket gets one message for each, as fast as it reads, and then the end. A REQ socket
-//! gets a single reply, so this is a page, from which it can continue.
+//! A DEALER socket gets one message for each value, as fast as it reads, and then an end marker. A
+//! REQ socket gets a single reply, so this is a page, from which it can continue.
 
 use bytes::Bytes;
 use zmesh_partition::Partition;
@@ -21,7 +21,7 @@ use crate::wire::PartitionSet;
 use crate::wire::services::Code;
 use crate::wire::values::{FIRST_GET, Page};
 
-/// Why a get fails.
+/// The error text of a get that has made no progress in time.
 const LATE: &str = "some values have not arrived within 5 s, because a node has died or does not \
                     answer: ask again";
 const MISSING: &str = "some values may be missing, because their nodes are down or cut off: bring \
@@ -30,13 +30,14 @@ const MISSING: &str = "some values may be missing, because their nodes are down 
 /// How many gets of all clients can be open: each can have a page of every node on its way.
 const MOST_OPEN: usize = 1000;
 
-/// How many of them can belong to one client, because some clients do not read their messages.
+/// The most open gets of one client, so that a client that does not read cannot block the gets of
+/// others.
 const MOST_OF_CLIENT: usize = 100;
 
-/// More is read only while fewer bytes than this wait for the client, or are in its page.
+/// A get fetches more values only while fewer bytes than this wait for its client.
 const READ_AHEAD_BYTES: usize = 256 << 10;
 
-/// A client's request for kept messages.
+/// A client's request for last values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Get {
     pub(super) reply: Reply,
@@ -56,9 +57,9 @@ struct Open {
     client: ClientId,
     reply: Reply,
     reading: Reading,
-    /// When it fails without progress.
+    /// When the get fails unless it makes progress.
     until: Time,
-    /// Messages that were found.
+    /// The number of values that the get has found.
     count: u64,
     /// The messages for a REQ socket, and their bytes.
     page: Vec<Bytes>,
@@ -75,7 +76,7 @@ pub(super) struct Gets {
     owners: Owners,
     /// The node is disconnecting its clients, and refuses new gets.
     pub(super) is_withdrawn: bool,
-    /// The rules that say which topics have kept messages.
+    /// The rules that say which topics have `keep`.
     pub(super) orders: Orders,
 }
 
@@ -90,7 +91,8 @@ impl Open {
         self.page_bytes >= READ_AHEAD_BYTES
     }
 
-    /// Takes the messages of a page, except those of the `doubted` partitions.
+    /// Passes the values of a page to the client, except in `doubted` partitions, which the sender
+    /// may no longer own.
     fn take(&mut self, context: &mut Context, page: (Instance, &Page), doubted: &PartitionSet) {
         let (mut found, now) = (Vec::new(), context.now);
         if (self.reading).take(&context.mesh, page, doubted, now, |it| found.push(it)) {
@@ -108,7 +110,7 @@ impl Open {
         }
     }
 
-    /// Ends it with the messages that were found.
+    /// Ends the get: writes the end marker to a DEALER socket, or the page to a REQ socket.
     fn finish(self, context: &mut Context) {
         if self.reading.is_partial && self.page.is_empty() {
             return context.write_error(self.client, &self.reply, Code::Timeout, MISSING, "");
@@ -130,8 +132,8 @@ impl Open {
     }
 }
 
-/// The frames of a page after its second one: the number of messages, and then the number of frames
-/// and the frames of each.
+/// Encodes the body of a page for a REQ socket: the number of messages, and for each message its
+/// number of frames and the frames.
 fn page_body(count: &str, messages: &[Bytes]) -> Bytes {
     let mut all: Vec<Vec<u8>> = vec![count.into()];
     for message in messages {
@@ -147,7 +149,7 @@ impl Gets {
         self.next_tick
     }
 
-    /// A client asks for kept messages.
+    /// A client asks for last values.
     pub(super) fn begin(&mut self, context: &mut Context, client: ClientId, get: Get) {
         if let Some((code, text)) = self.refusal(client, &get) {
             return context.write_error(client, &get.reply, code, text, "");
@@ -213,8 +215,8 @@ impl Gets {
         context.outputs.extend(asked);
     }
 
-    /// Messages have arrived from a node, which is no longer the owner of the `stale` partitions if
-    /// another one is.
+    /// A node has sent a page of values. In the `stale` partitions, the page is older than messages
+    /// that have already arrived here.
     pub(super) fn handle_page(
         &mut self,
         context: &mut Context,
@@ -278,7 +280,7 @@ impl Gets {
         }
     }
 
-    /// Asks again for what had no owner, and ends gets without progress.
+    /// Asks again for the partitions that had no owner, and ends gets without progress.
     pub(super) fn handle_timeout(&mut self, context: &mut Context) {
         if self.next_tick.is_none_or(|at| at > context.now) {
             return;
@@ -288,7 +290,7 @@ impl Gets {
             let open = &self.open[at];
             let is_late = open.until <= context.now;
             if open.is_full() || is_late && !open.page.is_empty() {
-                // The next page has the rest, or fails.
+                // The client gets the values so far. Its next get reads the rest, or fails.
                 self.end(context, at).finish(context);
                 continue;
             }
@@ -307,8 +309,7 @@ impl Gets {
 }
 
 impl Get {
-    /// A get with this reply. Errors name the prefix, because a DEALER socket can have several
-    /// gets.
+    /// Creates a get. Errors name the prefix, because a DEALER socket can have several gets.
     pub(super) fn new(
         mut reply: Reply,
         prefix: Bytes,

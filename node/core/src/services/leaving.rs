@@ -35,7 +35,7 @@ impl Services {
         self.dispatch_local();
     }
 
-    /// Whether a worker of this node has a request, or a local program waits for one of them.
+    /// Whether a worker of this node has a request, or a local program waits for such a worker.
     pub(crate) fn needs_workers(&self) -> bool {
         self.is_serving_since(Time::MAX) || self.has_local_calls()
     }
@@ -63,7 +63,7 @@ impl Services {
     }
 
     /// Whether this node has finished everything for other nodes. Its own clients may continue to
-    /// send requests: [`Services::is_idle`] returns whether one is waiting.
+    /// send requests: [`Services::is_idle`] returns whether a client is waiting.
     pub fn is_drained(&self) -> bool {
         let is_idle = self.workers.in_flight() == 0 && self.pools.waiting() == 0;
         is_idle && self.context.links.are_empty()
@@ -82,7 +82,8 @@ impl Services {
             || self.asks.running_since(time).next().is_some()
     }
 
-    /// Whether a REQ socket or a requester at an endpoint still has one that it had at this time.
+    /// Whether a REQ socket or a requester at an endpoint still waits for a request that it made by
+    /// `time`.
     pub(crate) fn has_plain_calls_from(&self, time: Time) -> bool {
         let running = self.asks.running_since(time);
         let mut clients = running.filter_map(|it| self.context.clients.get(&it));
@@ -90,7 +91,8 @@ impl Services {
     }
 }
 
-/// If a draining node has returned a request, its requester must not fail it when that node ends.
+/// If a draining node has returned a request, tells the requester's node. Otherwise, the request
+/// would fail when the draining node stops.
 pub(super) fn revoke_placement(context: &mut Context, from: Instance, message: &Message) {
     if let Message::Ask {
         id,

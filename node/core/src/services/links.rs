@@ -15,10 +15,11 @@ struct Link {
     /// The messages, and since when they have waited.
     waiting: VecDeque<(Time, Message)>,
     bytes: usize,
-    /// A registration was dropped, because the link was full. All of them are sent when nothing
-    /// else waits.
+    /// A registration was dropped, because the link was full. All registrations are sent when
+    /// nothing else waits.
     registrations_due: bool,
-    /// The nodes whose requests without a deadline its session has carried.
+    /// The nodes whose requests without a deadline have crossed this link. They must be told if the
+    /// session ends.
     requesters: BTreeSet<Instance>,
 }
 
@@ -54,8 +55,8 @@ impl Links {
         link.waiting.push_back((now, message));
     }
 
-    /// The next message for a node. After a long interruption, clients have got errors for the
-    /// requests that waited, so no worker gets these.
+    /// The next message for a node. A request's wait here counts towards its deadline, so that no
+    /// worker runs a request whose client has already got a timeout.
     pub(super) fn pop(&mut self, peer: Instance, now: Time) -> Option<Message> {
         let link = self.links.get_mut(&peer)?;
         loop {
@@ -125,7 +126,8 @@ impl Links {
         }
     }
 
-    /// Whether the registrations must be sent to a node again. The caller does so now.
+    /// Whether all registrations must be sent to a node again. Clears the flag, so the caller must
+    /// send them.
     pub(super) fn take_due_registrations(&mut self, peer: Instance) -> bool {
         let link = self.links.get_mut(&peer);
         link.is_some_and(|link| std::mem::take(&mut link.registrations_due))

@@ -23,20 +23,20 @@ const REQUEST: u8 = 2;
 /// A command of a worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum WorkerCommand {
-    /// It offers a service.
+    /// The worker offers a service.
     Ready {
         service: Bytes,
     },
-    /// A reply, or a part of one before the last.
+    /// A final or partial reply.
     Answer {
         id: Bytes,
         answer: Answer,
         last: bool,
     },
     Heartbeat,
-    /// It disconnects.
+    /// The worker disconnects.
     Disconnect,
-    /// Not a command of its protocol.
+    /// A message that is invalid in the worker's version of the protocol.
     Unknown,
 }
 
@@ -87,10 +87,10 @@ impl WorkerCommand {
 #[derive(Debug)]
 pub(super) struct ReadyWorker {
     format: WorkerFormat,
-    /// When the worker last sent a message, and when the node last sent it one.
+    /// When the worker last showed that it is alive.
     received_at: Time,
     sent_at: Time,
-    /// When its entry in `timers` is due.
+    /// When the worker's heartbeats are checked next. This is its key in `Majordomo::timers`.
     due: Time,
 }
 
@@ -136,7 +136,8 @@ impl Majordomo {
         match command {
             WorkerCommand::Answer { id, answer, last } => {
                 if is_ready && format.is_packed && last {
-                    // Such a worker only reads heartbeats while it has no request.
+                    // A worker of the reference implementation reads heartbeats only while it has
+                    // no request.
                     send_heartbeat(context, client, format);
                 }
                 let id = RequestId::parse(&id);
@@ -175,7 +176,7 @@ impl Majordomo {
                 self.timers.insert((due, client));
                 workers.serve(context, client, service, 1);
             }
-            // Its heartbeats also count for its connections to other nodes.
+            // A worker's heartbeats also count for its connections to other nodes.
             WorkerCommand::Heartbeat
                 if context.notify_siblings(client, |worker| Relayed::Heartbeat { worker })
                     || is_ready => {}

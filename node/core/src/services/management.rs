@@ -12,7 +12,8 @@ use crate::wire::services::{Message, OVERHEAD_BYTES, Patience, RequestId};
 /// Asks whether a service has a worker.
 pub(super) const IS_SERVED: &[u8] = b"mmi.service";
 
-/// The service whose owner can answer: the requested one, or the one that the request is about.
+/// The service whose owner must get a request. For `mmi.service`, that is the service named in the
+/// body.
 pub(super) fn subject<'a>(service: &'a [u8], body: &'a [u8]) -> &'a [u8] {
     if service != IS_SERVED {
         return service;
@@ -32,8 +33,8 @@ fn answer(context: &mut Context, id: RequestId, code: &str) {
 }
 
 impl Pools {
-    /// Answers as the owner of the request's [`subject`]. The answer waits while registrations may
-    /// still arrive.
+    /// Answers a request to an `mmi.` service. A negative answer waits while workers may still
+    /// register.
     pub(super) fn answer_management(
         &mut self,
         context: &mut Context,
@@ -44,7 +45,8 @@ impl Pools {
         let asked = subject(service, body);
         match service {
             IS_SERVED if self.is_served(asked) => answer(context, id, "200"),
-            // Only the owner knows this, and another node may know the new owner first.
+            // Only the owner can say that no worker exists. The asking node may have a newer ring
+            // than this node.
             IS_SERVED
                 if context.owner_of(asked) == context.me
                     && !Self::may_miss_registrations(context) =>
@@ -62,7 +64,7 @@ impl Pools {
         }
     }
 
-    /// Answers waiting questions, as far as the answers are known now.
+    /// Answers the waiting `mmi.service` requests whose answers are known by now.
     pub(super) fn answer_questions(&mut self, context: &mut Context) {
         for (id, service) in std::mem::take(&mut self.questions) {
             let is_served = self.is_served(&service);
@@ -75,7 +77,7 @@ impl Pools {
         }
     }
 
-    /// Sends waiting questions to the new owners.
+    /// Forwards waiting `mmi.service` requests if their service has a new owner.
     pub(super) fn pass_on_questions(&mut self, context: &mut Context) {
         for (id, service) in std::mem::take(&mut self.questions) {
             let owner = context.owner_of(&service);

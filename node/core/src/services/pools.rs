@@ -43,14 +43,14 @@ impl Queued {
 struct Pool {
     workers: WorkerPool,
     queue: VecDeque<Queued>,
-    /// When its last worker was removed.
+    /// When the service's last worker was removed.
     deserted: Option<Time>,
     granted: Granted,
 }
 
 impl Pool {
-    /// Whether a worker may return soon, or is registered at the next owner, which this node does
-    /// not know yet.
+    /// Whether the last worker went so recently that it may return, or may have registered at a new
+    /// owner that this node does not know yet.
     fn may_be_back(&self, now: Time) -> bool {
         self.deserted
             .is_some_and(|since| now < since + REGISTRATION_GRACE)
@@ -87,7 +87,7 @@ pub(super) struct Pools {
     pools: HashMap<Bytes, Pool>,
     /// Number of requests in all queues.
     waiting: usize,
-    /// Bytes of these requests and of the questions.
+    /// The bytes of all waiting requests, including `mmi.service` requests.
     pub(super) bytes: usize,
     /// Requests that ask whether a service has a worker, while registrations may still arrive.
     pub(super) questions: Vec<(RequestId, Bytes)>,
@@ -124,7 +124,7 @@ impl Pools {
         self.pools.iter().filter(|(_, pool)| !pool.is_empty())
     }
 
-    /// The number of services.
+    /// The number of services with workers or waiting requests.
     pub(super) fn len(&self) -> usize {
         self.in_use().count()
     }
@@ -191,7 +191,7 @@ impl Pools {
                 pool.grant(context, &service, Instance(id.requester), worker);
             }
             Some(_) => {}
-            // Direct requests would take the credit that this one waits for.
+            // Requests on a shortcut would take the credit for which this request waits.
             None => pool.granted.revoke(context, &service),
         }
         match picked {
@@ -260,7 +260,7 @@ impl Pools {
         };
         context.send(Instance(id.requester), placed);
         if context.is_full(node) {
-            // The message above has filled the node's link.
+            // The `Placed` message has just filled the link to the worker's node.
             if let Some(pool) = self.pools.get_mut(&service) {
                 pool.workers.free_credit(worker, 1);
             }
@@ -347,7 +347,8 @@ impl Pools {
         }
     }
 
-    /// Requests wait at a worker's node, because others have used its credit.
+    /// Requests wait at a worker's node, because local or direct requests have used the worker's
+    /// credit.
     pub(super) fn handle_overbooked(
         &mut self,
         context: &mut Context,
@@ -361,8 +362,9 @@ impl Pools {
         }
     }
 
-    /// Recalls such requests if another worker is free at a tick. Right after a reply, a local
-    /// request is likely to take that worker, too, so they could move back and forth for ever.
+    /// Recalls the requests that wait for an overbooked worker, if another worker is free. This
+    /// happens only at a tick: right after a reply, a local request would probably take the free
+    /// worker, and requests could move back and forth for ever.
     fn recall(&mut self, context: &mut Context, service: &Bytes) {
         let pool = self.pools.get_mut(service);
         for (node, worker) in pool.into_iter().flat_map(|it| it.workers.take_overbooked()) {
@@ -384,7 +386,7 @@ impl Pools {
         }
     }
 
-    /// Uncounts a request that no longer waits here.
+    /// Subtracts a request that no longer waits here from the counters.
     fn release(&mut self, request: &Queued) {
         self.waiting -= 1;
         self.bytes -= request.cost();

@@ -18,20 +18,19 @@ use crate::wire::services::{Caller, Code};
 /// The frames before the body of a reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Reply {
-    /// First, the addresses that the request came with.
+    /// The addresses that proxies have put before the request. The reply begins with them.
     pub(super) address: Address,
-    /// Then the request's number, because a REQ socket with `ZMQ_REQ_CORRELATE` numbers its
-    /// requests.
+    /// The request's number, which a REQ socket with `ZMQ_REQ_CORRELATE` expects in the reply.
     pub(super) number: Option<Vec<u8>>,
-    /// Then an empty frame, if the request had one: REQ sockets need it.
+    /// Whether the request had an empty delimiter frame, which a REQ socket expects in the reply.
     pub(super) delimiter: bool,
     pub(super) form: Form,
 }
 
-/// The last frames before the body.
+/// The frames between the envelope and the body of a reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Form {
-    /// None.
+    /// The body follows the envelope directly.
     Plain,
     /// The id that the requester has chosen for the request.
     Named(Bytes),
@@ -60,7 +59,7 @@ impl Reply {
         frames.map(Cow::Borrowed).collect()
     }
 
-    /// The frames before the body of a reply, or of a part of one before the `last`.
+    /// The frames before the body of a final reply, or of a partial reply if `last` is false.
     pub(super) fn head(&self, last: bool) -> Vec<Cow<'_, [u8]>> {
         let mut frames = self.envelope();
         match &self.form {
@@ -83,7 +82,8 @@ impl Reply {
         frames
     }
 
-    /// The socket that gets this reply: a client, or one behind it.
+    /// Identifies the socket that gets this reply: the client, or a socket behind it if it is a
+    /// proxy.
     pub(super) fn caller(&self, client: ClientId) -> Caller {
         let envelope = match &self.form {
             Form::Unchanged { envelope, .. } => FixedState::default().hash_one(envelope),
@@ -100,7 +100,8 @@ impl Reply {
 }
 
 impl Context {
-    /// Adds a message to those that wait for a client.
+    /// Adds a message to a client's reply queue. If the queue is full, disconnects the client
+    /// instead.
     pub(super) fn write(&mut self, id: ClientId, frames: &[impl AsRef<[u8]>], body: &Bytes) {
         let Some(client) = self.clients.get(&id) else {
             return;
@@ -112,7 +113,8 @@ impl Context {
         }
     }
 
-    /// Like [`Context::write`], for messages that are only read while there is room for them.
+    /// Adds a message to a client's reply queue without checking the limit. Gets use this, because
+    /// they fetch only while there is room.
     pub(super) fn push(&mut self, id: ClientId, frames: &[impl AsRef<[u8]>], body: &Bytes) {
         let client = self.clients.get(&id);
         if client.is_some_and(|it| it.out.push(frames, body)) {

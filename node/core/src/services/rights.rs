@@ -42,7 +42,7 @@ impl Context {
                 if !rule.allows(Right::Serve, &service) =>
             {
                 self.notify_denied(client, Right::Serve, &service);
-                // The protocol of such a worker has no errors, so it is disconnected, as for any
+                // Majordomo has no errors for workers, so the worker is disconnected as for an
                 // invalid command.
                 Some(Verb::Majordomo(format, WorkerCommand::Unknown))
             }
@@ -60,7 +60,8 @@ impl Context {
         }
     }
 
-    /// A request may be ambiguous and have a second meaning, which also needs the permission.
+    /// Checks the permission for a request. A message through a proxy can have two readings, and
+    /// only the permitted ones remain.
     fn permitted_request(
         &mut self,
         client: ClientId,

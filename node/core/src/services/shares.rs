@@ -22,7 +22,8 @@ struct Share {
 }
 
 impl Shares {
-    /// Counts a request to a service with this limit. Returns whether it is within the share.
+    /// Counts a request of a restricted client. Returns whether the client stays within its share
+    /// of the node's `limits` and of the service's limit `in_flight`.
     pub(super) fn add(
         &mut self,
         client: &str,
@@ -32,7 +33,8 @@ impl Shares {
     ) -> bool {
         let share = self.0.entry(client.into()).or_default();
         let open = share.by_service.entry(service.clone()).or_default();
-        // The requests wait at their owner, where those from several nodes meet.
+        // A client gets only a quarter of the bytes, because its requests from several nodes add up
+        // at the owner.
         let fits = *open < in_flight.div_ceil(2)
             && share.requests < limits.node_in_flight.div_ceil(2)
             && share.bytes <= limits.bytes / 4;

@@ -31,39 +31,40 @@ pub struct Stats {
 /// A service, as its owner sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceStats {
-    /// Its name.
+    /// The service's name.
     pub name: Bytes,
     /// Requests that wait for a worker.
     pub waiting: usize,
-    /// Its workers.
+    /// The service's workers.
     pub workers: Vec<WorkerStats>,
 }
 
 /// A worker, as the owner of a service sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WorkerStats {
-    /// Its node.
+    /// The worker's node.
     pub node: Instance,
-    /// The client of that node.
+    /// The worker's connection at its node.
     pub client: ClientId,
-    /// Its credit: how many requests it can have at a time.
+    /// The worker's credit: how many requests it can have at a time.
     pub credit: u32,
-    /// Requests that it has in flight.
+    /// Requests that the worker has in flight.
     pub outstanding: u32,
 }
 
 /// Something that happened to a request at this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The requester's node sent it to the owner of its service, or picks a worker itself.
+    /// The requester's node has sent the request to the given owner, or names itself if it skips
+    /// the owner.
     Asked(Instance),
-    /// The owner has no free worker for it.
+    /// The owner has no free worker for the request.
     Waits,
-    /// The owner gave it to a worker of this node.
+    /// The request was assigned to a worker at the given node.
     Given(Instance),
-    /// The worker's node wrote it to the worker.
+    /// The worker's node wrote the request to the worker.
     Handed(ClientId),
-    /// The worker answered it.
+    /// The worker answered the request.
     Answered(ClientId),
     /// The requester got the reply, or an error.
     Ended(Option<Code>),

@@ -36,7 +36,7 @@ pub(super) enum Verb {
     RequestAll(Request),
     /// A worker fails a request.
     Fail { id: Bytes, reason: Bytes },
-    /// The client reads kept messages.
+    /// The client reads last values.
     Get(Get),
     /// The client offers a service, with this credit.
     Serve { service: Bytes, credit: u32 },
@@ -68,7 +68,7 @@ impl Wrong {
 pub(crate) const NO_PROXY: &str = "workers and members of groups connect to a node themselves, \
      not through a proxy: their node has to see when they go";
 
-/// Removes the frames that the reply must begin with, too.
+/// Removes the envelope from a message, and returns it for the reply.
 fn take_envelope(message: &mut Parts<'_>, address: Address, is_numbered: bool) -> Reply {
     let mut reply = Reply {
         address,
@@ -167,7 +167,7 @@ fn read(
     }
 }
 
-/// Whether only workers' messages begin like this.
+/// Whether only workers send messages with this first frame.
 fn is_of_workers(first: &[u8]) -> bool {
     matches!(
         first,
@@ -273,7 +273,7 @@ fn majordomo(message: &Parts<'_>, header: &Header, mut reply: Reply) -> Result<V
             WorkerCommand::read(version, message),
         ));
     }
-    // The second version has a command before the service, of which there is one.
+    // MDP/0.2 has a command frame before the service.
     let at = match version {
         Version::V1 => 1,
         Version::V2 => 2,

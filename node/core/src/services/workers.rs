@@ -51,10 +51,11 @@ pub(super) type Answer = Result<Bytes, String>;
 pub(super) struct Queued {
     id: RequestId,
     caller: Option<Caller>,
-    /// Its deadline.
+    /// The request's deadline.
     until: Time,
     body: Body,
-    /// Whether it is for this worker only.
+    /// Whether no other worker may take the request, because it is part of a request to all
+    /// workers.
     is_pinned: bool,
 }
 
@@ -72,10 +73,10 @@ struct Work {
 struct Service {
     credit: u32,
     in_flight: u32,
-    /// Requests beyond its credit, which an owner with outdated information may send.
+    /// Requests beyond the worker's credit, which an owner with outdated information may send.
     queue: VecDeque<Queued>,
     /// Number of requests that failed because too many bytes wait for the worker. Their credit is
-    /// free again when it has read them.
+    /// free again when the worker has read those bytes.
     refused: u32,
     /// The owner that has the registration.
     owner: Instance,
@@ -88,13 +89,14 @@ struct Service {
 #[derive(Debug)]
 struct InFlight {
     service: Bytes,
-    /// Its deadline.
+    /// The request's deadline.
     until: Time,
-    /// When the worker got it.
+    /// When the worker got the request.
     since: Time,
-    /// When its requester's node was last known to be alive.
+    /// When the request's requester's node was last known to be alive.
     requester_seen: Time,
-    /// A ROUTER socket has had it for so long that it uses no credit. Its reply still counts.
+    /// Whether a ROUTER socket has had the request for so long that its credit was freed. A reply
+    /// still counts.
     is_overdue: bool,
 }
 
@@ -116,7 +118,8 @@ pub(super) struct Workers {
     next_check: Option<Time>,
     /// When the owners learn of the direct requests that are still in flight.
     next_report: Option<Time>,
-    /// The last requests whose replies were reported to other nodes.
+    /// The last requests that workers have answered here but had got from other nodes. New sessions
+    /// repeat these reports.
     answered: Recent<RequestId>,
     /// The node is about to stop, so its workers get no more requests.
     pub(super) is_retiring: bool,
@@ -245,7 +248,7 @@ impl Workers {
         let entry = worker.services.entry(service.clone());
         let served = entry.or_insert_with(|| {
             self.pools.insert(&service, client);
-            // It may still have requests from an earlier registration.
+            // The worker may still have requests from an earlier registration.
             let in_flight = worker.in_flight.values().filter(|it| it.service == service);
             Service {
                 credit,
@@ -355,7 +358,8 @@ impl Workers {
         {
             let Queued { id, until, .. } = request;
             if until <= context.now {
-                // Its client got an error while the request waited here or for a link.
+                // The deadline has passed while the request waited, so its client already has an
+                // error.
                 self.free.add(context, served, service, client);
                 continue;
             }

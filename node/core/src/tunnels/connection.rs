@@ -8,10 +8,11 @@ use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::wire::tunnels::Message;
 
-/// The credit that both ends begin with. It grows by what the program reads.
+/// The credit with which both ends of a connection begin. It grows by the bytes that the program
+/// reads.
 const FIRST_CREDIT_BYTES: usize = 32 << 10;
 
-/// Enough for 40 MB/s at a round-trip time of 50 ms.
+/// The largest credit of a connection: enough for 40 MB/s at a round-trip time of 50 ms.
 const MAX_CREDIT_BYTES: usize = 2 << 20;
 
 /// Shorter slices are copied, because they would keep a whole read buffer in memory.
@@ -19,24 +20,24 @@ const COPIED_BYTES: usize = 32 << 10;
 
 const MAX_ERROR_CHARS: usize = 500;
 
-/// What the driver can do for a connection.
+/// The state of a tunnel connection, which tells the driver how much to read and write.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct TunnelStatus {
-    /// How many bytes it may read from the program.
+    /// How many bytes the driver may read from the program.
     pub room: usize,
     /// The next bytes for the program.
     pub unwritten: Bytes,
     /// All bytes are written, and no more will come.
     pub is_ended: bool,
-    /// What the program sends is discarded.
+    /// The connection is closed, so further bytes from the program are discarded.
     pub is_closed: bool,
     /// The server's node has neither reached its program nor refused for good. If the connection
     /// closes now, the client can wait for another attempt.
     pub is_pending: bool,
 }
 
-/// What the other end still does.
+/// Whether the program at the other end still sends and reads.
 #[derive(Debug, PartialEq, Eq)]
 enum Phase {
     Open,
@@ -44,20 +45,23 @@ enum Phase {
     Closed(Option<String>),
 }
 
+/// One end of a tunnel connection.
+///
 /// Invariant: the unwritten bytes and the peer's credit together never exceed the largest credit.
 #[derive(Debug)]
 pub(super) struct Connection {
     name: String,
     server: Instance,
-    /// This node has connected to the program, and has not read its end.
+    /// Whether this node has connected to the server program, and has not read an end of file from
+    /// it.
     is_dialed: bool,
     is_pending: bool,
     phase: Phase,
     own_credit: usize,
     peer_credit: usize,
-    /// The credit that the peer should have when all is written.
+    /// The credit that the peer should have once all received bytes are written to the program.
     target: usize,
-    /// The unwritten bytes are these slices, and then the tail.
+    /// Received bytes that are not yet written to the program. `tail` follows them.
     slices: VecDeque<Bytes>,
     tail: BytesMut,
     unwritten: usize,
@@ -92,19 +96,22 @@ impl Connection {
         self.is_dialed = is_connected;
     }
 
-    /// Whether it shows that the server runs. Without credit, the node would not notice its end.
+    /// Whether this connection shows that the server program runs. Without credit, the node does
+    /// not read, and would not notice the program's exit.
     pub(super) fn proves_server(&self) -> bool {
         self.is_dialed && !self.is_closed() && self.own_credit > 0
     }
 
-    /// `is_waiting` says that the link has not taken all of the last read.
+    /// The status for the driver. `is_waiting` says that earlier bytes still wait for the link,
+    /// which stops further reads.
     pub(super) fn status(&mut self, is_waiting: bool) -> TunnelStatus {
         if self.slices.is_empty() {
             self.finish_tail();
         }
         TunnelStatus {
             room: match self.phase {
-                // The program may not read its last bytes before it has finished a write.
+                // Reading goes on, because a program that blocks in a write would never read its
+                // last bytes.
                 Phase::Closed(_) => MAX_CREDIT_BYTES,
                 _ if is_waiting => 0,
                 _ => self.own_credit,
@@ -116,7 +123,8 @@ impl Connection {
         }
     }
 
-    /// Returns the bytes to send, unless they are discarded.
+    /// Uses credit for bytes from the program. Returns the bytes to send, or `None` if the
+    /// connection is closed.
     pub(super) fn spend(&mut self, bytes: Bytes) -> Option<Bytes> {
         if self.is_closed() {
             return None;
@@ -153,7 +161,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Returns new credit for the peer, once that is worth a message.
+    /// Notes that `bytes` were written to the program. Returns new credit for the peer, once that
+    /// is worth a message.
     pub(super) fn handle_written(&mut self, bytes: usize, share: usize) -> Option<u32> {
         let first = self.slices.front_mut()?;
         first.advance(bytes);
@@ -177,7 +186,7 @@ impl Connection {
         })
     }
 
-    /// Returns `false` if it was closed already.
+    /// Returns `false` if the connection was closed already.
     pub(super) fn close(&mut self, error: Option<&str>) -> bool {
         let is_new = !self.is_closed();
         if is_new {

@@ -1,9 +1,9 @@
 //! Which of the nodes that offer a tunnel serves it.
 //!
-//! Each announces a rank, and the live node with the lowest one serves. A new node begins at the
-//! back, and so does one that cannot reach its program. A node that has reached it moves to the
-//! front, so that its predecessor does not take over again when it returns. It stays where it is
-//! while it is cut off from most members.
+//! Each node announces a rank, and the live node with the lowest rank serves. A new node begins at
+//! the back, and so does a node that cannot reach its program. A node that has reached its program
+//! moves to the front, so that its predecessor does not take over again when it returns. It stays
+//! where it is while it is cut off from most members.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::mesh::{Instance, Mesh};
 use crate::peers::Sessions;
 use crate::pubsub::Router;
 
-/// The offers of this node, by group.
+/// The tunnels that this node offers to serve, by the part of their name before the slash.
 ///
 /// Invariant: the node announces exactly the rank of each offer.
 #[derive(Debug, Default)]
@@ -21,11 +21,12 @@ pub(super) struct Offers(BTreeMap<String, Offer>);
 struct Offer {
     tunnels: usize,
     rank: i64,
-    /// The lowest rank that another node has had, and at most 0.
+    /// The lowest rank seen at another node, and at most 0. This node goes below it to stay the
+    /// server.
     front: i64,
 }
 
-/// One node serves all names with the same part before the first slash.
+/// The part of a tunnel's name before the first slash. One node serves all tunnels of such a group.
 pub(super) fn group_of(name: &str) -> &str {
     name.split_once('/').map_or(name, |(group, _)| group)
 }
@@ -109,7 +110,7 @@ fn back(router: &Router, group: &str) -> i64 {
     ranks(router, group).fold(0, |back, it| back.max(it.0.saturating_add(1)))
 }
 
-/// The ranks of the other nodes. Some may be dead.
+/// The ranks with which other nodes, alive or dead, offer a group of tunnels.
 fn ranks(router: &Router, group: &str) -> impl Iterator<Item = (i64, Instance)> {
     let all = router.announcements_of_peers(&format!("tunnel {group} "));
     all.into_iter()

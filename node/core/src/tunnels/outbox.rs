@@ -7,13 +7,15 @@ use crate::mesh::Time;
 use crate::wire::Carried;
 use crate::wire::tunnels::Message;
 
+/// The tunnel messages that wait for one peer.
+///
 /// Invariant: connections take turns, and only credit overtakes the data of its connection.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    /// Of the sessions to and from the peer.
+    /// The epochs of the sessions to and from the peer. A change means that bytes may be lost.
     epochs: (u64, u64),
     urgent: VecDeque<Message>,
-    /// The data of each connection that has some, and what must follow it.
+    /// The waiting data of each connection, followed by its `End` or `Close`.
     queues: BTreeMap<u64, VecDeque<Message>>,
     next_number: u64,
     window: Window,
@@ -21,7 +23,7 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    /// Returns whether they have changed.
+    /// Stores the epochs of the sessions with the peer. Returns whether they have changed.
     pub(super) fn change_epochs(&mut self, epochs: (u64, u64)) -> bool {
         std::mem::replace(&mut self.epochs, epochs) != epochs
     }
@@ -46,7 +48,8 @@ impl Outbox {
         queue.push_back(message);
     }
 
-    /// Tunnels go first in a write only if they had no part in the last one.
+    /// Whether tunnels go first in the next write to the link. They do if the previous write had no
+    /// tunnel message.
     pub(super) fn begin_turn(&mut self) -> bool {
         !std::mem::take(&mut self.has_had_turn)
     }
@@ -59,7 +62,7 @@ impl Outbox {
         Some(message)
     }
 
-    /// Returns whether the link has something to take now.
+    /// Updates the window after an ack. Returns whether waiting data can be sent now.
     pub(super) fn handle_ack<'a>(
         &mut self,
         unacked: impl Iterator<Item = &'a Carried>,

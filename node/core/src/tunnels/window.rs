@@ -13,13 +13,16 @@ use crate::mesh::Time;
 use crate::wire::Carried;
 use crate::wire::pubsub::Message;
 
-/// The smallest window takes 33 ms at 1 Mbit/s. The largest has room for four full credits.
+/// The smallest window takes 33 ms at 1 Mbit/s. The largest has room for four connections with the
+/// largest credit.
 const MIN_BYTES: usize = 4 << 10;
 const MAX_BYTES: usize = 8 << 20;
 
 /// Tunnels may have one unacked byte for this many of other messages: a fifth of a full link.
 const SHARE_DIVISOR: usize = 4;
 
+/// The congestion window of the tunnels on one link.
+///
 /// Invariant: `unacked_bytes` is the sum of `unacked`, which is in the order of the session.
 #[derive(Debug)]
 pub(super) struct Window {
@@ -58,7 +61,8 @@ impl Window {
         self.unacked_bytes += bytes;
     }
 
-    /// All messages are acked, except for these.
+    /// Adapts the window to the delay of an ack. `unacked` lists the messages that remain in the
+    /// session.
     pub(super) fn handle_ack<'a>(&mut self, unacked: impl Iterator<Item = &'a Carried>, now: Time) {
         let (mut left, mut other_bytes) = (0, 0);
         for message in unacked {
@@ -108,7 +112,7 @@ mod tests {
     use super::*;
     use crate::wire::pubsub::Part;
 
-    /// Fills the window, and acks it late. Returns its bytes.
+    /// Fills the window, and acks it late. Returns the number of bytes sent.
     fn round(window: &mut Window, number: u64, other_bytes: usize) -> usize {
         while let Some(bytes) = window.piece_bytes() {
             window.add(bytes, Time::from_secs(number * number));

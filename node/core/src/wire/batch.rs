@@ -13,8 +13,8 @@ use super::BadMessage;
 use crate::memory::compact;
 use crate::mesh::Instance;
 
-/// A link message with this much is full. Beyond some hundred kilobytes, larger writes gain nothing
-/// and a broken link costs more.
+/// A batch with this many bytes is full. Larger writes gain nothing, and a broken link would repeat
+/// more.
 const BATCH_BYTES: usize = 256 << 10;
 const BATCH_RECORDS: usize = 4096;
 
@@ -22,7 +22,7 @@ const BATCH_RECORDS: usize = 4096;
 /// the origin read them.
 pub const DIRECT: u16 = u16::MAX;
 
-/// Holds [`Header::is_resent`] in [`Header::publisher`]. No client has such a number.
+/// The bit of [`Header::publisher`] that marks a resent record. No client's number has this bit.
 const RESENT: u32 = 1 << 31;
 
 /// Describes a record: neighbouring messages of one publisher and one stream.
@@ -34,7 +34,7 @@ pub struct Header {
     pub publisher: u32,
     /// Sequence number of the first message: 1, 2, 3 … for each origin and partition.
     pub first: u64,
-    /// Sequence numbers that the record takes up.
+    /// How many sequence numbers the record uses.
     pub count: u32,
     /// Messages in the body: fewer than `count` if the receiver wants only some of them.
     pub messages: u32,
@@ -53,8 +53,9 @@ impl Header {
         self.publisher & !RESENT
     }
 
-    /// From an owner: the record repeats an acked message that is the last value of its topic.
-    /// From an origin: an acked value has waited for its owner.
+    /// Whether the record is marked as resent. From an owner, it then repeats an acked message that
+    /// is its topic's last value. From an origin, it is an acked value that has waited for its
+    /// owner.
     pub(crate) fn is_resent(&self) -> bool {
         self.publisher & RESENT != 0
     }
@@ -80,7 +81,8 @@ pub struct Batch {
     /// The messages of all records, in order.
     pub body: Vec<Bytes>,
     bytes: usize,
-    /// A range of the buffer that is being cut up, not yet in `body`.
+    /// The last range of the source buffer, which is not in `body` yet because the next record may
+    /// extend it.
     open: Option<Range<usize>>,
     compacted: bool,
 }
@@ -154,7 +156,6 @@ impl Batch {
         }
     }
 
-    /// Sets the origin.
     pub(crate) fn with_origin(self, origin: Instance) -> Self {
         Self { origin, ..self }
     }

@@ -22,7 +22,7 @@ const COPIED_BYTES: usize = 4 << 10;
 /// The error if a body is not in the second frame.
 const MISSING: &str = "the second frame is missing or too short";
 
-/// The second frame, if there is one. During decoding, this is the rest of it.
+/// The second frame of a link message, if any. During decoding, only its unread part.
 pub type Frame = Option<Bytes>;
 
 /// A client's message: its frames with their headers.
@@ -61,7 +61,7 @@ impl Decode<Frame> for Body {
 
 bincode::impl_borrow_decode_with_context!(Body, Frame);
 
-/// Converts a decoding error, by the frame that it concerns.
+/// Converts a decoding error. A missing body becomes [`WireError::Frames`].
 pub(super) fn error(error: DecodeError) -> WireError {
     match error {
         DecodeError::Other(MISSING) => WireError::Frames,
@@ -82,7 +82,7 @@ pub(super) fn encode<'a>(
     bodies: impl Iterator<Item = &'a Body> + Clone,
     mut put: impl FnMut(Bytes),
 ) -> usize {
-    // There are no bytes between two large bodies and after the last one.
+    // Skips the empty slices that arise between two large bodies and after the last body.
     let mut put = |slice: Bytes| {
         if !slice.is_empty() {
             put(slice);

@@ -21,11 +21,11 @@ use self::waits::Wait;
 use crate::mesh::Time;
 use crate::names::Prefixes;
 
-/// The newest version of this format.
+/// The newest version of the protocol between an edge and its hub.
 pub const UPLINK_PROTOCOL: u16 = 3;
 
-/// In [`Frame::Delivered`]: the member has notices. Earlier hubs ignore this number, but would end
-/// the session at a new frame.
+/// As the count in [`Frame::Delivered`], tells the hub that a group's member has asked for notices.
+/// Older hubs ignore this count, but would end the session at an unknown frame.
 pub(crate) const HAS_NOTICES: u64 = 0;
 
 /// The longest list in a frame. An item can take far more memory than it takes on the line.
@@ -40,13 +40,15 @@ pub(crate) const URGENT: u64 = 1 << 63;
 /// The code of a write that has failed with `timeout` while the hub's data may be missing.
 pub(crate) const DEFERRED: &str = "deferred";
 
-/// The origin, partition and publisher of some records, and the number of the last one.
+/// How far a leaving hub node has forwarded a stream: origin, partition and publisher, and the last
+/// sequence number.
 pub(crate) type Passed = ((u64, u16, u32), u64);
 
-/// An edge learns at most so many groups of its hub.
+/// An edge learns at most this many groups of its hub.
 pub(crate) const MAX_GROUPS: usize = 256;
 
-/// The cost of the stored messages that may wait for the hub's answer.
+/// How many bytes of stored messages an edge may send before the hub answers, as counted by
+/// `cost_of`.
 pub(crate) const MESSAGE_WINDOW: usize = 1 << 20;
 
 pub(crate) fn cost_of(message: &[u8]) -> usize {
@@ -65,27 +67,30 @@ pub(crate) enum Packet {
         version: String,
     },
     Refused(String),
-    /// The hub repeats it when its rules change.
+    /// Hub → edge: accepts the uplink. The hub repeats this packet when its rules change.
     Welcome(Terms),
     /// The edge's clock, and its backlog if that has changed.
     Ping(u64, Option<Backlog>),
-    /// The clock in the ping, the hub's, and for how many milliseconds that has not stepped.
+    /// Hub → edge: the clock from the ping, the hub's clock, and the milliseconds since the hub's
+    /// clock last jumped.
     Pong(u64, u64, u64),
-    /// This node of the edge has gone, with its sessions.
+    /// Edge → hub: the edge's node with this instance has gone, so its sessions end.
     Gone(u64),
-    /// A node of the edge, and the number of its session.
+    /// A step of a session, after the instance of the edge's node and the session's number.
     Session(u64, u64, Step),
-    /// See [`KnownEdge::aliases`].
+    /// Edge → hub: the names under which the edge's other nodes would connect.
     Aliases(#[serde(deserialize_with = "list")] Vec<String>),
     /// The time between the edge's pings, if that is not the default.
     Pings(Time),
     /// The hub's node drains, and the edge should connect to another one.
     Leaving,
-    /// The answer: whether it has. It keeps this connection for its open work.
+    /// Edge → hub: answers `Leaving` with whether another node has accepted the edge. Open work
+    /// stays on this connection.
     Moved(bool),
-    /// What waits at the sender, when that has changed.
+    /// The items that wait for the uplink at the sender. Sent when they change.
     Waits(#[serde(deserialize_with = "list")] Vec<Wait>),
-    /// From version 3 on: before the first session, and after each change.
+    /// Edge → hub: whether the edge may have data that the hub lacks. Sent before the first session
+    /// and after each change, from version 3 on.
     Custody(Custody),
 }
 
@@ -111,12 +116,14 @@ impl Packet {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Step {
-    /// It is sent only once, so that no data reaches two nodes of the hub.
+    /// Opens a session. The edge never repeats this step, so that no data reaches two nodes of the
+    /// hub.
     Open(Kind),
-    /// The hub answers with the same, or with `Close`.
+    /// Continues a session on a new connection. The hub answers with `Resume` or `Close`.
     Resume,
     Close,
-    /// With `unpacked`, the bytes are an LZ4 block of so many.
+    /// Bytes of the session's stream. If `unpacked` is set, they are an LZ4 block that expands to
+    /// that length.
     Data {
         offset: u64,
         unpacked: Option<u32>,
@@ -126,22 +133,23 @@ pub(crate) enum Step {
     /// The session has left this connection, which the edge seems to have given up. If that is
     /// wrong, the edge resumes it again.
     Moved,
-    /// Closes the node's sessions from this number up to that of the packet.
+    /// Closes a range of the node's sessions: from this number up to the session number in the
+    /// packet.
     CloseFrom(u64),
 }
 
-/// What a session carries.
+/// The kind of traffic in a session of an uplink.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Kind {
     Topics(Epoch),
     Values,
     Requests,
     Outboxes,
-    /// These stand for one client of the edge.
+    /// The traffic of one DEALER socket at the edge.
     Dealer,
     Req,
     Puller(Bytes),
-    /// It continues the session with this epoch at a node that leaves.
+    /// Takes over the topics session with this epoch from a hub node that is leaving.
     NextTopics(Epoch),
     Messages,
 }
@@ -157,35 +165,41 @@ pub(crate) struct Epoch {
 /// The internal client that publishes the topics of a session.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Carrier {
-    /// The name of the edge's rule at a hub, so that it cannot fence an edge with other rights.
+    /// At a hub: the name of the edge's client rule, so that an edge cannot displace the session of
+    /// an edge with other rights.
     pub(crate) rule: String,
     pub(crate) epoch: Epoch,
     pub(crate) node: u64,
     pub(crate) client: u32,
 }
 
-/// The data of a session is a sequence of these, each after its length.
+/// One unit of a session's byte stream, in which each frame follows its length.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Frame {
     /// Whole messages of clients, or for them.
     Messages(Bytes),
-    /// The next change waits for `Subscribed`.
+    /// Changes the sender's subscriptions. The sender waits for `Subscribed` before the next
+    /// change.
     Subscribe {
         #[serde(deserialize_with = "list")]
         added: Vec<Bytes>,
         #[serde(deserialize_with = "list")]
         removed: Vec<Bytes>,
     },
-    /// It follows the last values of the new prefixes, and says whether these are complete.
+    /// Confirms a `Subscribe`, after the last values of the new prefixes. The flag says whether
+    /// those values are complete.
     Subscribed(bool),
-    /// Messages are missing here. Before a get: the hub lacks earlier writes.
+    /// Messages are missing at this point of the stream. Before a get, it means that the hub lacks
+    /// earlier writes of the edge.
     Gap,
-    /// A value with its stamp in the hub's time.
+    /// Edge → hub: a value from the outbox, with its stamp in the hub's time.
     Write(OutboxId, u64, Bytes),
-    /// Stands for the message of a write, at its position among the values.
+    /// Hub → edge: marks the position of the edge's own write among the values, without repeating
+    /// the message.
     Echo(OutboxId),
     Written(OutboxId, Result<(), Failure>),
-    /// The hub's clock, which is ahead of the stamps of the next values, or dates new groups.
+    /// The hub's clock. It is an upper bound for the stamps of the next values, or the time at
+    /// which new groups were sent.
     Clock(u64),
     /// All services of the node, with their credits.
     Serve(#[serde(deserialize_with = "list")] Vec<(Bytes, u32)>),
@@ -200,28 +214,34 @@ pub(crate) enum Frame {
     /// Messages for a worker. `Delivered` counts their bytes.
     Tasks(Bytes),
     Delivered(u64),
-    /// The client takes no more tasks of these queues. `Idle` follows when it has finished.
+    /// The client takes no more tasks of these queues. `Idle` follows when the client has finished.
     Retire(#[serde(deserialize_with = "list")] Vec<Bytes>),
     Idle,
-    /// For how many milliseconds the hub's clock has not stepped. Older measurements date no write.
+    /// The milliseconds since the hub's clock last jumped. The edge must not stamp writes with an
+    /// older measurement of that clock.
     Steady(u64),
-    /// The first frame of the edge, from version 2 on. Its nodes can have different versions.
+    /// The protocol version of the edge's node, whose peers may differ. It begins each session from
+    /// version 2 on.
     Version(u16),
-    /// The next bytes of a long frame. Those of other lanes can come in between.
+    /// The next bytes of a long frame. Frames of other lanes (queues or services) can come in
+    /// between.
     Part {
         lane: u64,
         missing: u32,
         bytes: Bytes,
     },
     Compare(Compare),
-    /// A write that counts as one with [`IF_LOST`], with the time at which it was first made.
+    /// Edge → hub: a value that counts only if the hub has lost its topic, with the time of the
+    /// original write.
     Offer(OutboxId, u64, Bytes),
-    /// Another node gets the new work of this session. It ends when the old work is done.
+    /// Edge → hub: another hub node gets the new work. This session ends when its open work is
+    /// done.
     Move,
-    /// The answer for a worker: its tasks with their queues. No others follow.
+    /// Answers `Move` in a worker's session: the tasks that the worker has, with their queues. No
+    /// further tasks follow.
     Holding(#[serde(deserialize_with = "list")] Vec<((u64, u64), Bytes)>),
-    /// The answer for topics: the records that have been sent, and whether the list ends here. The
-    /// edge passes it on to the next node.
+    /// Answers `Move` in a topics session: how far each stream was sent, and whether the list is
+    /// complete. The edge forwards the list to the next hub node.
     Passed(#[serde(deserialize_with = "list")] Vec<Passed>, bool),
     /// The id, the service, the deadline and the body of a request that has a deadline.
     TimedRequest(Bytes, Bytes, Deadline, Bytes),
@@ -231,7 +251,8 @@ pub(crate) enum Frame {
         Option<u64>,
         #[serde(deserialize_with = "list")] Vec<(OutboxTask, u64)>,
     ),
-    /// An acked message of the outbox, and the [previous](OutboxTask::previous) number there.
+    /// Edge → hub: an acked message from the outbox, with the [previous](OutboxTask::previous)
+    /// number in that outbox.
     Publish(OutboxId, u64, Bytes),
 }
 
@@ -259,10 +280,11 @@ pub(crate) type Failure = (String, String);
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct OutboxTask {
     pub(crate) id: OutboxId,
-    /// See [`Entry::previous`](super::queues::Entry::previous).
+    /// The number of the origin's previous task in this outbox: see
+    /// [`Entry::previous`](super::queues::Entry::previous).
     pub(crate) previous: u64,
     pub(crate) delay_ms: u64,
-    /// The time since it was first due. Only [`Frame::AgedPush`] carries it.
+    /// The time since the task was first due. Only [`Frame::AgedPush`] carries it.
     #[serde(skip)]
     pub(crate) age_ms: u64,
     pub(crate) body: Bytes,
@@ -276,13 +298,14 @@ pub(crate) struct Terms {
     pub(crate) message_bytes: usize,
     pub(crate) frames: usize,
     pub(crate) subscriptions: usize,
-    /// In the order of [`Right::ALL`](crate::settings::Right::ALL).
+    /// The permitted prefixes for each right, in the order of
+    /// [`Right::ALL`](crate::settings::Right::ALL).
     pub(crate) rights: [Prefixes; 6],
     pub(crate) topics: Vec<HubRule>,
 }
 
-/// A topic rule of the hub. One with `notify-expiry` is listed twice, because lists of these are
-/// also stored, and edges that do not know the key must read them.
+/// A topic rule of the hub. A rule with `notify-expiry` is listed twice, because a new field would
+/// break stored lists and older edges.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct HubRule {
     pub(crate) prefix: String,
@@ -292,12 +315,12 @@ pub(crate) struct HubRule {
     pub(crate) is_protected: bool,
 }
 
-/// What an edge has not moved to its hub.
+/// Counts of the data that an edge has not yet moved to its hub.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backlog {
-    /// Tasks that wait.
+    /// The number of tasks that wait at the edge.
     pub tasks: u64,
-    /// Writes of last values that wait.
+    /// The number of written values that wait at the edge.
     pub values: u64,
     /// Tasks and writes that the hub does not accept.
     pub refused: u64,
@@ -306,23 +329,24 @@ pub struct Backlog {
 /// An edge, as its hub knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownEdge {
-    /// The name that it gives itself.
+    /// The name that the edge gives itself.
     pub name: String,
-    /// The name of its `[[client]]` rule, or nothing.
+    /// The name of the edge's `[[client]]` rule. Empty if it has none.
     pub client: String,
-    /// The version of its program.
+    /// The version of the edge's program.
     pub version: String,
-    /// The name of the hub's node that it was last connected to.
+    /// The name of the hub's node that the edge was last connected to.
     pub node: String,
-    /// The instance of that node.
+    /// The process of the hub to which the edge was last connected.
     pub instance: u64,
-    /// Whether it still is.
+    /// Whether the edge is connected now.
     pub is_online: bool,
     /// The time since the last contact.
     pub silence: Time,
-    /// Its backlog then.
+    /// The edge's backlog at the last contact.
     pub backlog: Backlog,
-    /// The names that its other nodes would give it. It replaces the edges with these names.
+    /// The names under which the edge's other nodes would connect. This entry replaces entries with
+    /// those names.
     pub aliases: Vec<String>,
 }
 
@@ -357,7 +381,7 @@ pub(crate) fn encoded_bytes(value: &impl Serialize) -> usize {
     postcard::serialize_with_flavor(value, Size::default()).expect("its lengths are known")
 }
 
-/// Decodes at most [`MAX_ITEMS`].
+/// Decodes a list, and fails if it has more than [`MAX_ITEMS`] items.
 fn list<'a, D: Deserializer<'a>, T: Deserialize<'a>>(from: D) -> Result<Vec<T>, D::Error> {
     struct List<T>(Vec<T>);
 
@@ -381,7 +405,8 @@ fn list<'a, D: Deserializer<'a>, T: Deserialize<'a>>(from: D) -> Result<Vec<T>, 
     from.deserialize_seq(List(Vec::new()))
 }
 
-/// The key of an edge's write at the hub. Its middle half carries the stamp to the owner.
+/// Puts the stamp of an edge's write into bits 32 to 95 of its deduplication key, which carries it
+/// to the owner at the hub.
 pub(crate) fn stamped_key(key: u128, stamp: u64) -> u128 {
     key & !(u128::from(u64::MAX) << 32) | u128::from(stamp) << 32
 }

@@ -11,13 +11,13 @@ use crate::mesh::{Attestation, History, Record};
 pub enum Message {
     /// The rules of the sender, or of other members.
     Rules(Vec<MemberRules>, RuleNotes),
-    /// What the sender knows about disks.
+    /// The state of the sender's disk, and the running time of the mesh.
     Disk(DiskStatus),
-    /// Goes before each [`Message::Disk`].
+    /// Further facts about the sender's data, sent before a [`Message::Disk`].
     DiskNews(Box<DiskNews>),
     /// Replaces [`Message::Disk`] if the running time includes pauses.
     DiskWithPauses {
-        /// The status.
+        /// The state of the sender's disk, as in [`Message::Disk`].
         status: DiskStatus,
         /// The part of the running time in which no member is known to have run.
         paused_ms: u64,
@@ -26,45 +26,46 @@ pub enum Message {
     CatchUp {
         /// Rises with each barrier of the sender.
         number: u64,
-        /// The digest of its ring.
+        /// The digest of the sender's ring.
         ring: u64,
     },
-    /// Follows all messages that the sender had queued.
+    /// Answers a barrier, behind all messages that the sender had queued for the receiver.
     CaughtUp {
-        /// That of the barrier.
+        /// The number of the barrier that this message answers.
         number: u64,
         /// The sender has the same ring, and has sent its copies and registrations for the
         /// receiver. Otherwise, it answers again when it has.
         agrees: bool,
     },
-    /// The sender's own record and those of processes that are away, each with the milliseconds
-    /// since it went. Older nodes send no attestation, and ignore it.
+    /// States which nodes hold copies of whose data: for the sender, and for absent processes with
+    /// the milliseconds since they went. Older nodes send no attestation, and ignore it.
     Partners(Vec<(Record, u64)>, Trailing<Attestation>),
 }
 
-/// What a node tells about disks before its [`DiskStatus`].
+/// Facts about a node's clock and data, which it sends before its [`DiskStatus`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct DiskNews {
-    /// The sender's wall clock, unless that is behind its disk.
+    /// The sender's wall clock, unless it is earlier than the time stored on the sender's disk.
     pub wall_ms: Option<u64>,
-    /// The bytes of its tasks and values.
+    /// The bytes of the sender's tasks and values.
     pub held_bytes: u64,
-    /// Its disk is or was full, so it asks for the receiver's `held_bytes`.
+    /// The sender's disk is or was full, so it asks for the receiver's `held_bytes`.
     pub lacks_room: bool,
     /// Up to which running time any queue or partition may have forgotten finished ids.
     pub floor_ms: u64,
-    /// Partitions and hashes of queues with a later such time, if it is new in this session.
+    /// The partitions and queues (by hash) that have forgotten finished ids beyond `floor_ms`, each
+    /// with its time. A session carries each entry once.
     pub horizons: Vec<(u64, u64)>,
-    /// What it knows about earlier members and their data.
+    /// The sender's knowledge of earlier members and their data.
     pub history: History,
 }
 
-/// What nodes tell each other once one of them has a disk.
+/// The state of a node's disk. Nodes exchange it once any member has a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct DiskStatus {
     /// Whether the sender has a disk.
     pub has_disk: bool,
-    /// Whether it has yet to merge that disk after its start.
+    /// Whether the sender has yet to merge the data from its disk after its start.
     pub is_restoring: bool,
     /// The running time of the mesh.
     pub mesh_ms: u64,

@@ -11,14 +11,15 @@ use zmesh_partition::PARTITIONS;
 
 const WORDS: usize = PARTITIONS as usize / 64;
 
-/// Set in the length on a link if partitions follow instead of words, because that is shorter.
+/// This bit of the encoded length says that a list of partitions follows instead of a bitmap. Small
+/// sets are shorter as a list.
 const LIST: u64 = 1 << 63;
 
 /// A set of partitions, as one bit for each.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PartitionSet {
-    /// Words after the last partition can be zero or missing.
+    /// The bitmap. Words after the last partition can be zero or missing.
     words: Vec<u64>,
 }
 
@@ -76,7 +77,7 @@ impl PartitionSet {
         word.unwrap_or_default() & (1 << (partition % 64)) != 0
     }
 
-    /// Whether it has no partition.
+    /// Whether the set has no partition.
     pub fn is_empty(&self) -> bool {
         self.words.iter().all(|word| *word == 0)
     }

@@ -34,11 +34,11 @@ pub enum Message {
     },
     /// The answer to a greeting.
     Answer {
-        /// The version that the greeting had.
+        /// The version of the subscriptions in the greeting that is answered.
         version: u64,
         /// Whether the sender has joined the mesh itself.
         joined: bool,
-        /// Other members that it knows.
+        /// Other members that the sender knows.
         members: Vec<KnownMember>,
     },
     /// Changes of the subscriptions since the last greeting or interest.
@@ -48,10 +48,11 @@ pub enum Message {
         /// Prefixes added (`true`) or removed, in order.
         changes: Vec<Change>,
     },
-    /// Messages on topics with one order, for the receiver to match as their owner. The stamps
-    /// belong to the first records, and 0 stands for none.
+    /// Origin → owner: messages on topics with one order. The list has a stamp for each record,
+    /// where 0 or a missing entry means none.
     Publish(Batch, Trailing<u64>),
-    /// Messages for the receiver's clients. The stamps are those of the owner's log, as above.
+    /// Messages for the receiver's clients. For last values, the list has each record's stamp in
+    /// the owner's log.
     Deliver(Batch, Trailing<u64>),
     /// A part of a batch that is large.
     Part(Part),
@@ -68,18 +69,18 @@ pub enum Message {
         /// The queues are so far over their limits that new publishers have to wait, too.
         is_full: bool,
     },
-    /// About clients that are connected to both nodes.
+    /// The state of named subscribers that are connected to both nodes.
     Clients(Vec<ClientState>),
-    /// Kept messages for a new subscriber.
+    /// Last values for a new subscriber.
     Page(Box<Page>),
     /// The values of these partitions of the sender have changed by a merge. Subscribers may lack
     /// them.
     Merged(PartitionSet),
-    /// The state of the sender.
+    /// The sender's load and queue policies, which peers need to handle slow links.
     Pace {
-        /// The state.
+        /// Whether the sender is busy or has a slow link.
         pace: Pace,
-        /// The policies of its subscribers' queues, if they are new.
+        /// The policies of the sender's subscribers' queues, if they are new.
         policies: Option<Vec<Policy>>,
     },
     /// Takes the place of messages that were dropped, because the link is slow.
@@ -91,34 +92,36 @@ pub enum Message {
     },
     /// Subscriptions of the sender became ready before the receiver had them.
     Missed {
-        /// How long ago the first one did.
+        /// How long ago the first of the missed subscriptions became ready.
         ago_ms: u64,
     },
     /// The sender is about to stop, and asks for [`Message::Flushed`].
     Barrier {
-        /// The version of its subscriptions.
+        /// The version of the sender's subscriptions.
         version: u64,
     },
-    /// Follows all messages that the sender had matched when it got a barrier.
+    /// Answers a flush, behind all messages that the sender had matched when the flush arrived.
     Flushed {
-        /// The version that the barrier had.
+        /// The version in the flush that this message answers.
         version: u64,
     },
     /// Answers [`Message::Reached`]: the origin has no room to keep records for dead nodes.
     Overfull,
-    /// The sender holds messages on topics with one order, and asks for [`Message::Switched`].
+    /// After a change of owners, the sender holds back messages on topics with one order until it
+    /// gets [`Message::Switched`].
     AskSwitched {
         /// Rises with each question of the sender.
         number: u64,
-        /// The digest of its ring.
+        /// The digest of the sender's ring.
         ring: u64,
     },
-    /// The sender has that ring, and former owners have finished its messages.
+    /// Answers [`Message::AskSwitched`]: the sender has the same ring, and former owners have
+    /// finished all its messages.
     Switched {
-        /// The number of the question.
+        /// The number of the [`Message::AskSwitched`] that is answered.
         number: u64,
     },
-    /// A merge at the sender has undone a resend.
+    /// A merge at the sender has restored a value that a resend of an older message had replaced.
     Restored(Restored),
 }
 
@@ -136,15 +139,15 @@ pub struct Restored {
 /// A prefix that was added (`true`) or removed.
 pub(crate) type Change = (bool, Vec<u8>);
 
-/// A member, as another one knows it.
+/// A member, as the answer to a greeting lists it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct KnownMember {
-    /// Which process.
+    /// The member's process.
     pub instance: Instance,
-    /// Its membership record.
+    /// The member's membership record.
     pub record: Vec<u8>,
-    /// For how many milliseconds it has accepted nothing. Without this, nodes that join one after
-    /// the other would keep naming a dead member to each other.
+    /// For how many milliseconds the member has accepted nothing. Without this, nodes that join one
+    /// after the other would keep naming a dead member to each other.
     pub silent_ms: u32,
 }
 
@@ -182,27 +185,28 @@ pub struct Position {
     pub messages: u32,
 }
 
-/// The right to deliver the messages of a client. The highest claim counts.
+/// A node's right to deliver to a named subscriber that is connected to several nodes. The highest
+/// tenure wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct Claim {
-    /// Each claim has a higher term than the one that it replaces.
+    /// Each tenure has a higher term than the tenure that it replaces.
     pub term: u64,
-    /// The node that delivers; `None` if the last one has given up.
+    /// The node that delivers to the client, or `None` if that node has given up.
     pub node: Option<Instance>,
 }
 
-/// What a node knows about a client that is connected to it and to the receiver.
+/// The sender's view of a named client that is connected to both the sender and the receiver.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct ClientState {
     /// The client's name.
     pub name: Vec<u8>,
-    /// The highest claim that the sender knows.
+    /// Which node delivers to the client, as far as the sender knows.
     pub claim: Claim,
     /// For how long the client has been connected to the sender, in milliseconds.
     pub connected_ms: u64,
     /// Whether the sender expects an answer.
     pub asks: bool,
-    /// Whether this is an answer.
+    /// Whether this state answers a state in which the receiver has set `asks`.
     pub answers: bool,
     /// Up to which position the client has received each stream, as far as this has changed.
     pub received: Vec<(Stream, Position)>,
@@ -211,21 +215,22 @@ pub struct ClientState {
 /// Messages that a node has dropped instead of sending them here.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Gap {
-    /// Their numbers, by the longest prefix of their topic that is a subscription or a queue rule
-    /// of the receiver. It matches the same clients as the topic.
+    /// The number of dropped messages by prefix. A message counts under the receiver's longest
+    /// matching subscription or queue rule, which matches the same clients as its topic.
     pub counts: BTreeMap<Vec<u8>, u64>,
-    /// The partitions of those that are last values.
+    /// The partitions in which last values were dropped.
     pub kept: BTreeSet<u16>,
 }
 
-/// The state of a node. It is sent whenever it changes.
+/// The load of a node, which it sends to its peers after each change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Pace {
-    /// Its data thread is hardly ever idle, so it may be slower than its links.
+    /// The node's data thread is hardly ever idle, so it may be slower than its links.
     pub is_busy: bool,
-    /// One of the links that it has dialed is slow.
+    /// One of the links that the node has dialed is slow.
     pub has_slow_link: bool,
-    /// Its PUB sockets, if the receiver has a slow link.
+    /// The sender's PUB sockets, whose messages may be dropped. Listed only if the receiver has a
+    /// slow link.
     pub lossy: Rc<BTreeSet<u32>>,
 }
 
@@ -236,6 +241,6 @@ pub struct Policy {
     pub prefix: Vec<u8>,
     /// The size of a queue.
     pub bytes: u64,
-    /// What happens when it is full.
+    /// What happens when the queue is full.
     pub when_full: QueuePolicy,
 }

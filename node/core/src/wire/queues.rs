@@ -23,38 +23,40 @@ use crate::mesh::{ClientId, WorkerId};
 /// The first link version in which replicas keep incomplete copies, and pieces can omit bodies.
 pub(crate) const BACKLOG_PROTOCOL: u16 = 15;
 
-/// Tasks in one message, and their bytes.
+/// The most tasks in one message.
 const BATCH_TASKS: usize = 512;
 const BATCH_BYTES: usize = 256 << 10;
 
-/// Ids without their tasks in one message.
+/// The most task ids in one message that has no bodies.
 pub(crate) const BATCH_IDS: usize = 16_384;
 
 /// A worker of a queue, in messages from its node to the owner.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Registration {
-    /// The queue.
+    /// The name of the queue.
     #[bincode(with_serde)]
     pub queue: Bytes,
     /// The worker, a client of the sender.
     pub worker: ClientId,
-    /// Its credit: how many tasks it can have at a time, or 0 if it takes no more.
+    /// The worker's credit: how many tasks it can have at a time, or 0 if it takes no more.
     pub credit: u32,
-    /// Whether the messages of a topic stay together. Only for groups.
+    /// Whether all messages of a topic go to the same member. Only for groups.
     pub sticky: bool,
-    /// Whether it does not report outcomes. Then a task is done when its node has written it.
+    /// Whether the worker does not report outcomes. Then a task is done when its node has written
+    /// it.
     pub silent: bool,
-    /// It takes no tasks at the moment, because its node is about to stop or it has too much to
-    /// read.
+    /// The worker takes no tasks at the moment, because its node is about to stop or it has too
+    /// much to read.
     pub leaves: bool,
-    /// Tasks of the queue that it has.
+    /// Tasks of the queue that the worker has.
     pub holding: Vec<TaskId>,
-    /// The last [`Message::Give`] from this owner that its node has received.
+    /// The number of the last [`Message::Give`] that the worker's node has received from this
+    /// owner.
     pub heard: u64,
 }
 
 impl Registration {
-    /// A worker that takes no more tasks, and holds these.
+    /// The registration of a worker that takes no more tasks, but still has the tasks in `holding`.
     pub(crate) fn end(queue: Bytes, worker: ClientId, holding: Vec<TaskId>, heard: u64) -> Self {
         Self {
             queue,
@@ -79,15 +81,15 @@ pub enum FailureKind {
     Unlucky,
     /// The worker took too long, and this was its oldest task, so it may be the cause.
     Stuck,
-    /// The worker has failed it.
+    /// The worker has failed the task.
     Failed,
-    /// The worker has rejected it, so it becomes a dead letter.
+    /// The worker has rejected the task, so it becomes a dead letter.
     Rejected,
     /// The worker disconnected with several tasks. Any of them may be the cause.
     Crashed,
     /// The worker disconnected with only this task.
     CrashedAlone,
-    /// The worker has failed it, and asks for a delay of this many milliseconds.
+    /// The worker has failed the task, and asks for a delay of this many milliseconds.
     Deferred(u64),
     /// The worker has ended a job after its time limit. That failure is already counted.
     Expired,
@@ -101,7 +103,7 @@ pub enum Change {
     Reset,
     /// The replica is complete. The list is empty.
     Seen(Vec<(u64, u64)>),
-    /// No longer sent.
+    /// No longer sent. The variant stays so that later variants keep their numbers.
     Add(Retired),
     /// Tasks that the owner has forgotten.
     Gone(Vec<TaskId>),
@@ -109,9 +111,9 @@ pub enum Change {
     Attempt {
         /// The task.
         id: TaskId,
-        /// Its new [`Carried::attempt`].
+        /// The task's new [`Carried::attempt`].
         attempt: u8,
-        /// Whether it is a dead letter now.
+        /// Whether the task is a dead letter now.
         dead: bool,
     },
     /// The replica is to be removed.
@@ -122,7 +124,8 @@ pub enum Change {
     Done(Vec<TaskId>),
     /// Tasks that the owner has forgotten, because the next owner has them.
     HandedOff(Vec<TaskId>),
-    /// Like [`Change::Merge`], but its tasks precede the pushed ones. Since version 15.
+    /// Like [`Change::Merge`], for older tasks that go before the newly pushed tasks. Since version
+    /// 15.
     Backlog(Piece),
 }
 
@@ -130,42 +133,42 @@ pub enum Change {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub enum Message {
-    /// No longer sent.
+    /// No longer sent. The variant stays so that later variants keep their numbers.
     Push(Retired),
     /// Owner → pusher's node: tasks are missing. Asks for all uncommitted ones.
     PushAgain {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
     },
     /// Owner → pusher's node: its tasks up to this number are committed.
     Committed {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The number.
+        /// The number of the last committed task.
         number: u64,
         /// Has one entry if the queue is a group that has no room for the next tasks.
         full: Trailing<bool>,
     },
     /// Owner → replica.
     Replicate {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The change before it, or 0 for a [`Change::Reset`].
+        /// The number of the queue's previous change, or 0 for a [`Change::Reset`].
         after: u64,
         /// Increases with every change of any queue, so that each has a different number.
         seq: u64,
-        /// What has changed.
+        /// The change that the replica must apply.
         change: Change,
     },
     /// Replica → owner: the replica includes everything up to this change.
     Replicated {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The change, or 0 if there is no replica.
+        /// The number of the last applied change, or 0 if the sender has no replica.
         seq: u64,
     },
     /// Worker's node → owner: all its workers for queues of this owner.
@@ -176,52 +179,52 @@ pub enum Message {
     TellRegistrations,
     /// Owner → worker's node: tasks for a worker.
     Give {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The worker.
+        /// The worker's connection at its node.
         worker: ClientId,
         /// Increases with every message for this worker and queue.
         seq: u64,
-        /// The tasks.
+        /// The tasks to deliver, in order.
         tasks: Vec<Carried>,
     },
-    /// Worker's node → owner: a worker has done these.
+    /// Worker's node → owner: a worker has done these tasks.
     Done {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
         /// The worker. A former owner relays this, so it need not be a client of the sender.
         worker: WorkerId,
-        /// The tasks.
+        /// The ids of the finished tasks.
         tasks: Vec<TaskId>,
     },
-    /// Worker's node → owner: a worker has not done these, and no longer has them.
+    /// Worker's node → owner: a worker has not done these tasks, and no longer has them.
     Failed {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
         /// The worker. A former owner relays this, so it need not be a client of the sender.
         worker: WorkerId,
-        /// The tasks.
+        /// The ids of the returned tasks.
         tasks: Vec<TaskId>,
-        /// The cause.
+        /// The cause, which decides whether the attempt counts as a failure.
         why: FailureKind,
         /// The reason that the worker gave, if any.
         #[bincode(with_serde)]
         reason: Bytes,
     },
-    /// No longer sent.
+    /// No longer sent. The variant stays so that later variants keep their numbers.
     Move(Retired),
-    /// New owner → former owner: it and its replica have a piece.
+    /// New owner → former owner: the new owner and its replica have a piece of a hand-off.
     Moved {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The piece.
+        /// The number of the confirmed piece.
         seq: u64,
     },
-    /// No longer sent.
+    /// No longer sent. The variant stays so that later variants keep their numbers.
     Ids(Retired),
     /// Owner → replica: all queues whose replica belongs to the receiver.
     Replicas(Vec<Compat<Bytes>>),
@@ -229,85 +232,87 @@ pub enum Message {
     Relayed(Relayed),
     /// Pusher's node → owner: tasks in order.
     Tasks {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The number of the task before them, or 0 if they begin with the first uncommitted one.
+        /// The number of the task before this batch, or 0 if the batch begins with the first
+        /// uncommitted task.
         after: u64,
-        /// The tasks.
+        /// The new tasks, in order.
         tasks: Vec<NewEntry>,
-        /// Those of them that come from acked pushes, in order.
+        /// The keys and delays of the tasks that come from acked pushes, in order.
         acked: Trailing<AckedTask>,
     },
     /// Former owner → new owner: a piece of the hand-off of a queue.
     Handoff {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
         /// Increases with every piece of any queue.
         seq: u64,
         /// Whether it is the last piece.
         last: bool,
-        /// Its content.
+        /// The tasks and ids that are handed off.
         piece: Piece,
     },
     /// Reports of progress, and the search for tasks.
     Job(Job),
     /// Node with parked tasks or a waiting hand-off → owner: asks for [`Message::FinishedIds`].
     AskFinished {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
     },
-    /// The answer, in any number of parts.
+    /// Answers [`Message::AskFinished`]. A long answer takes several messages.
     FinishedIds {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// Some of its finished ids.
+        /// Some of the queue's finished ids.
         ids: Vec<FinishedIds>,
     },
-    /// Owner → draining node with a disk: there is no replica, so it must park what it releases.
+    /// Owner → draining node with a disk: the owner has no replica, so the receiver must leave the
+    /// tasks that it hands off on its disk.
     Park,
     /// Client's node → owner or any node: asks for a [`Message::Verdict`].
     Inquire {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
         /// Increases with every inquiry of the sender.
         ticket: u64,
-        /// The question.
+        /// The question about the queue or one of its tasks.
         inquiry: Inquiry,
     },
-    /// The answer.
+    /// Answers [`Message::Inquire`].
     Verdict {
-        /// That of the inquiry.
+        /// The ticket of the inquiry that is answered.
         ticket: u64,
-        /// Its content.
+        /// The result of the inquiry.
         verdict: Verdict,
     },
-    /// Owner → draining node: it has that node's tasks up to this number, but cannot commit them
-    /// without a replica.
+    /// Owner → draining node: the owner has the receiver's tasks up to this number, but cannot
+    /// commit them without a replica.
     Unreplicated {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The number.
+        /// The number of the last task that the owner has.
         number: u64,
     },
     /// Former owner → new owner: more pieces of a hand-off will follow. Since version 15.
     Announce {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The number of its open tasks.
+        /// The number of the queue's open tasks.
         tasks: u64,
-        /// The bytes that they count as.
+        /// The bytes that the queue's open tasks count towards the limits.
         bytes: u64,
     },
     /// New owner or replica → sender of a copy: these tasks need no bodies. Since version 15.
     Has {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
         /// Tasks that the node has, or knows to be finished.
@@ -315,16 +320,16 @@ pub enum Message {
     },
     /// New owner → former owner: asks for some pieces beyond the window. Since version 15.
     AskPieces {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
     },
     /// Draining node → owner: its tasks up to this number cannot wait for room. Since version 15.
     LastTasks {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The number.
+        /// The number of the draining node's last task.
         number: u64,
     },
 }

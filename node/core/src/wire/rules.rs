@@ -13,35 +13,35 @@ use crate::settings::{
     MAX_KEEP, MAX_RULE_NAME_BYTES, MAX_RULES, TopicOrder, TopicRule, WorkQueueRule,
 };
 
-/// Gossip allows no longer name of a node.
+/// The longest name of a node that gossip allows.
 const MAX_NAME_BYTES: usize = 64;
 
 /// The rules of one member.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct MemberRules {
-    /// Its id, which stays the same after restarts.
+    /// The member's id, which stays the same after restarts.
     pub id: [u8; 16],
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// The higher version replaces the lower one.
+    /// The version of the rules. A higher version replaces a lower one.
     pub version: Version,
-    /// For how many milliseconds it has been absent; 0 if it is present. Without this, nodes that
-    /// join one after the other would remember it for ever.
+    /// For how many milliseconds the member has been absent; 0 if it is present. Without this,
+    /// nodes that join one after the other would remember it for ever.
     pub absent_ms: u32,
-    /// The rules.
+    /// The member's rules for topics and queues.
     pub settings: Settings,
 }
 
-/// The positions of a member's topic rules that have `when-full = refuse`, and 65536 higher those
-/// with `notify-expiry`.
+/// Flags of a member's topic rules: the index of each rule with `when-full = refuse`, and 65536
+/// plus the index of each rule with `notify-expiry`.
 pub type Positions = Vec<u32>;
 
-/// What follows the rules of members in a message.
+/// Optional additions at the end of a message with rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode)]
 pub struct RuleNotes {
-    /// For each of the members, unless none has any.
+    /// The flags of each listed member's topic rules. Empty if no member has flags.
     pub positions: Trailing<Positions>,
-    /// The rules that the sender has applied lately.
+    /// Earlier merged rules that the sender has applied until recently.
     pub former: Trailing<FormerRules>,
 }
 
@@ -51,12 +51,12 @@ impl Encode for RuleNotes {
     }
 }
 
-/// An earlier merge of all topic rules, which has kept topics that the current one does not.
+/// An earlier merge of all topic rules, with `keep` for topics that no longer have it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct FormerRules {
-    /// The rules.
+    /// The topic rules of the earlier merge.
     pub topics: Vec<Topic>,
-    /// For how many milliseconds they have not applied.
+    /// How many milliseconds ago these rules were replaced.
     pub age_ms: u32,
 }
 
@@ -65,9 +65,9 @@ pub struct FormerRules {
 pub struct Version {
     /// The epoch of the process.
     pub epoch: u64,
-    /// The process.
+    /// The process that has published the rules.
     pub instance: Instance,
-    /// Rises with each change in this process.
+    /// Rises each time that the process changes its rules.
     pub revision: u64,
 }
 
@@ -76,7 +76,7 @@ pub struct Version {
 pub struct Settings {
     /// The `[[topic]]` rules, sorted by prefix.
     pub topics: Vec<Topic>,
-    /// `kept-size`, in bytes.
+    /// The setting `kept-size`: the memory for last values, in bytes.
     pub kept_size: u64,
     /// The `[[work-queue]]` rules.
     pub queues: Vec<Queue>,
@@ -85,28 +85,28 @@ pub struct Settings {
 /// A `[[topic]]` rule.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct Topic {
-    /// The prefix.
+    /// The prefix of the topics to which the rule applies.
     pub prefix: String,
     /// Whether `order` is `topic`.
     pub has_one_order: bool,
-    /// `keep`.
+    /// The setting `keep`: how many last messages of each topic are stored.
     pub keep: u32,
-    /// `keep-for`, in milliseconds.
+    /// The setting `keep-for`: after how many milliseconds a value expires.
     pub keep_for_ms: Option<u64>,
 }
 
 /// A `[[work-queue]]` rule, without its port.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Queue {
-    /// [`WorkQueueRule::name`].
+    /// The name or pattern of the queues to which the rule applies.
     pub name: String,
-    /// `time`, in milliseconds.
+    /// The setting `time`: how many milliseconds a worker has for a task.
     pub time_ms: u64,
-    /// `attempts`.
+    /// The setting `attempts`: after how many failures a task is a dead letter.
     pub attempts: u8,
-    /// `tasks`.
+    /// The setting `tasks`: the most tasks in a queue.
     pub tasks: Option<u64>,
-    /// `size`, in bytes.
+    /// The setting `size`: the most bytes in a queue.
     pub size: Option<u64>,
 }
 
@@ -126,7 +126,7 @@ impl MemberRules {
         }
     }
 
-    /// Removes from received rules what no configuration allows.
+    /// Cuts received rules down to the limits that a valid configuration has.
     pub(crate) fn make_valid(&mut self) {
         if self.name.len() > MAX_NAME_BYTES {
             self.name = Self::unnamed(self.version.instance).name;
@@ -139,7 +139,7 @@ impl MemberRules {
     }
 }
 
-/// Removes from received topic rules what no configuration allows.
+/// Cuts received topic rules down to the limits that a valid configuration has.
 pub(crate) fn make_valid(topics: &mut Vec<Topic>) {
     topics.retain(|it| it.prefix.len() <= MAX_PREFIX_BYTES && !is_reserved(it.prefix.as_bytes()));
     topics.truncate(MAX_RULES);
@@ -160,7 +160,7 @@ impl Settings {
         }
     }
 
-    /// About how many bytes they take in a message.
+    /// About how many bytes the settings take in a message.
     pub(crate) fn bytes(&self) -> usize {
         let topics = self.topics.iter().map(Topic::bytes);
         let queues = self
@@ -172,7 +172,7 @@ impl Settings {
 }
 
 impl Topic {
-    /// About how many bytes it takes in a message.
+    /// About how many bytes the rule takes in a message.
     pub(crate) fn bytes(&self) -> usize {
         self.prefix.len() + size_of::<Self>()
     }

@@ -31,7 +31,7 @@ pub struct RequestId {
     pub requester: u64,
     /// The request's number at that node, from 1 on.
     pub number: u64,
-    /// Attempts before this one.
+    /// The number of earlier attempts of the request.
     pub attempt: u8,
 }
 
@@ -61,9 +61,9 @@ impl RequestId {
 /// Tells the requesters of one node apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Caller {
-    /// Its connection.
+    /// The requester's connection at its node.
     pub client: ClientId,
-    /// A hash of its envelope, because the connection may be a proxy's.
+    /// A hash of the request's envelope, because the connection may be a proxy's.
     pub envelope: u64,
 }
 
@@ -72,9 +72,9 @@ pub struct Caller {
 pub enum Code {
     /// The service has no worker.
     NoWorker,
-    /// It has reached its deadline.
+    /// The request has reached its deadline.
     Timeout,
-    /// Its worker or a node was lost. It may have been done.
+    /// The worker or a node was lost. The request may have been executed.
     WorkerLost,
     /// Too many requests or bytes are waiting.
     Busy,
@@ -82,7 +82,7 @@ pub enum Code {
     BadRequest,
     /// The client has no permission.
     Denied,
-    /// The worker has failed it.
+    /// The worker has failed the request.
     Failed,
 }
 
@@ -98,7 +98,7 @@ impl Code {
         ("failed", Self::Failed),
     ];
 
-    /// Its name, as requesters see it.
+    /// The name of the error code, as requesters see it.
     pub fn name(self) -> &'static str {
         Self::ALL[self as usize].0
     }
@@ -107,14 +107,14 @@ impl Code {
 /// A worker of a service, in messages from its node to the owner.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Registration {
-    /// The service.
+    /// The name of the service.
     #[bincode(with_serde)]
     pub service: Bytes,
     /// The worker, a client of the sender.
     pub worker: ClientId,
-    /// Its credit: how many requests it can have at a time, or 0 if it takes no more.
+    /// The worker's credit: how many requests it can have at a time, or 0 if it takes no more.
     pub credit: u32,
-    /// Its free credit: how many requests it can take now.
+    /// The worker's free credit: how many requests it can take now.
     pub room: u32,
 }
 
@@ -151,55 +151,55 @@ bincode::impl_borrow_decode!(Patience);
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub enum Message {
-    /// Requester's node → owner of the service.
+    /// Requester's node → owner of the service: a request that needs a worker.
     Ask {
-        /// The request.
+        /// The id of the request.
         id: RequestId,
-        /// Whether another node has forwarded it, because it was not the owner.
+        /// Whether another node has forwarded or returned the request.
         passed_on: bool,
-        /// The time until its deadline.
+        /// The time left until the request's deadline.
         patience: Patience,
-        /// The service that it asks.
+        /// The name of the requested service.
         #[bincode(with_serde)]
         service: Bytes,
-        /// Its frames behind the name of the service.
+        /// The frames of the request after the name of the service.
         body: Body,
     },
-    /// Owner → requester's node: a worker of this node was picked.
+    /// Owner → requester's node: names the node whose worker gets the request.
     Placed {
-        /// [`RequestId::number`].
+        /// The number of the request at its requester's node.
         number: u64,
-        /// [`RequestId::attempt`].
+        /// Which attempt of the request is meant, counted from 0.
         attempt: u8,
-        /// The instance of that node.
+        /// The instance of the worker's node, or 0 if that node has returned the request.
         node: u64,
     },
-    /// Owner → worker's node.
+    /// Owner → worker's node: a request for the worker that the owner has picked.
     Work {
-        /// The request.
+        /// The id of the request.
         id: RequestId,
         /// The worker that the owner has picked.
         worker: ClientId,
-        /// The time until its deadline.
+        /// The time left until the request's deadline.
         patience: Patience,
-        /// The service that it asks.
+        /// The name of the requested service.
         #[bincode(with_serde)]
         service: Bytes,
-        /// Its frames behind the name of the service.
+        /// The frames of the request after the name of the service.
         body: Body,
     },
-    /// Worker's node → requester's node.
+    /// Worker's node → requester's node: the final reply.
     Answer {
-        /// [`RequestId::number`].
+        /// The number of the request at its requester's node.
         number: u64,
         /// The frames of the reply.
         body: Body,
     },
-    /// Owner or worker's node → requester's node.
+    /// Owner or worker's node → requester's node: an attempt has ended without a reply.
     Fail {
-        /// [`RequestId::number`].
+        /// The number of the request at its requester's node.
         number: u64,
-        /// [`RequestId::attempt`].
+        /// Which attempt of the request is meant, counted from 0.
         attempt: u8,
         /// The error code.
         code: Code,
@@ -212,19 +212,19 @@ pub enum Message {
     Registration(Registration),
     /// Worker's node → owner: a worker has done requests, so their credit is free again.
     Room {
-        /// The service.
+        /// The name of the service.
         #[bincode(with_serde)]
         service: Bytes,
-        /// The worker.
+        /// The worker's connection at its node.
         worker: ClientId,
-        /// The number of requests.
+        /// The number of requests that the worker has finished.
         count: u32,
     },
     /// Owner → worker's node: asks for [`Message::Registrations`].
     TellRegistrations,
     /// Worker's node → requester's node: a part of the reply.
     Part {
-        /// [`RequestId::number`].
+        /// The number of the request at its requester's node.
         number: u64,
         /// The frames of this part.
         body: Body,
@@ -236,111 +236,116 @@ pub enum Message {
     AnswerWithin {
         /// The services that the client may answer for.
         scope: Arc<Scope>,
-        /// [`RequestId::number`].
+        /// The number of the request at its requester's node.
         number: u64,
-        /// Whether it ends the reply.
+        /// Whether this is the final part of the reply.
         is_last: bool,
-        /// The frames.
+        /// The frames of the reply.
         body: Body,
     },
     /// Worker's node → requester's node: the worker has failed the request.
     Failed {
-        /// [`RequestId::number`].
+        /// The number of the request at its requester's node.
         number: u64,
-        /// As in [`Message::AnswerWithin`], if the receiver must check it.
+        /// The services that a restricted worker may answer for, if the receiver must check that.
         scope: Option<Arc<Scope>>,
-        /// The reason that it gave.
+        /// The reason that the worker gave.
         text: String,
     },
     /// Requester's node → all nodes: asks for [`Message::Workers`].
     ListWorkers {
-        /// [`RequestId::number`].
+        /// The number of the request at its requester's node.
         number: u64,
-        /// The service.
+        /// The name of the service.
         #[bincode(with_serde)]
         service: Bytes,
     },
-    /// The sender's workers of that service.
+    /// Answers [`Message::ListWorkers`].
     Workers {
-        /// [`RequestId::number`].
+        /// The number of the request at its requester's node.
         number: u64,
-        /// The workers.
+        /// The sender's clients that offer the service.
         workers: Vec<ClientId>,
     },
     /// Requester's node → worker's node: like [`Message::Work`], but no other worker may get it.
     WorkFor {
-        /// The request.
+        /// The id of the request.
         id: RequestId,
-        /// The worker.
+        /// The worker's connection at its node.
         worker: ClientId,
-        /// The time until its deadline.
+        /// The time left until the request's deadline.
         patience: Patience,
-        /// The service that it asks.
+        /// The name of the requested service.
         #[bincode(with_serde)]
         service: Bytes,
-        /// Its frames behind the name of the service.
+        /// The frames of the request after the name of the service.
         body: Body,
     },
-    /// Worker's node → owner: requests wait for a worker, because others have used its credit.
+    /// Worker's node → owner: requests wait for a worker, because local or direct requests have
+    /// used its credit.
     Overbooked {
-        /// The service.
+        /// The name of the service.
         #[bincode(with_serde)]
         service: Bytes,
-        /// The worker.
+        /// The worker's connection at its node.
         worker: ClientId,
     },
-    /// Owner → worker's node: asks for these requests, because another worker is free.
+    /// Owner → worker's node: asks for the requests that wait for an overbooked worker, because
+    /// another worker is free.
     Recall {
-        /// The service.
+        /// The name of the service.
         #[bincode(with_serde)]
         service: Bytes,
         /// The overbooked worker.
         worker: ClientId,
     },
-    /// A [`Message::Ask`] that is not passed on, with its requester.
+    /// Like [`Message::Ask`], but names the requesting socket. Only the requester's node sends this
+    /// form.
     AskBy {
-        /// The request.
+        /// The id of the request.
         id: RequestId,
-        /// Its requester.
+        /// The socket that has sent the request.
         caller: Caller,
-        /// The time until its deadline.
+        /// The time left until the request's deadline.
         patience: Patience,
-        /// The service that it asks.
+        /// The name of the requested service.
         #[bincode(with_serde)]
         service: Bytes,
-        /// Its frames behind the name of the service.
+        /// The frames of the request after the name of the service.
         body: Body,
     },
-    /// A [`Message::Work`] with its requester.
+    /// Like [`Message::Work`], but names the requesting socket.
     WorkBy {
-        /// The request.
+        /// The id of the request.
         id: RequestId,
-        /// Its requester.
+        /// The socket that has sent the request.
         caller: Caller,
         /// The worker that the owner has picked.
         worker: ClientId,
-        /// The time until its deadline.
+        /// The time left until the request's deadline.
         patience: Patience,
-        /// The service that it asks.
+        /// The name of the requested service.
         #[bincode(with_serde)]
         service: Bytes,
-        /// Its frames behind the name of the service.
+        /// The frames of the request after the name of the service.
         body: Body,
     },
-    /// About requests that wait for long.
+    /// About requests that have no deadline, or that a ROUTER socket leaves unanswered.
     Waiting(Waiting),
-    /// Owner → requester's node.
+    /// Owner → requester's node: grants or revokes the right to send requests directly to the
+    /// workers' nodes.
     Shortcut(Shortcut),
-    /// Requester's node → worker's node.
+    /// Requester's node → worker's node: a request that skips the owner.
     Direct(Direct),
     /// Worker's node → requester's node: no worker takes this direct request.
     Declined {
-        /// The request.
+        /// The id of the request.
         id: RequestId,
-        /// Its frames behind the name of the service.
+        /// The frames of the request after the name of the service.
         body: Body,
     },
-    /// Requester's node → owner and worker's node, in either order → requester's node.
+    /// A marker that travels from the requester's node through the owner and the worker's node, in
+    /// either order, and back. Its return shows that earlier requests have arrived.
     Fence(Fence),
 }
 
@@ -356,7 +361,7 @@ impl Message {
         }
     }
 
-    /// Separates a request from its requester.
+    /// Turns `AskBy` into `Ask` and `WorkBy` into `Work`, and returns the caller separately.
     pub fn split_caller(self) -> (Self, Option<Caller>) {
         match self {
             Self::AskBy {
@@ -431,7 +436,7 @@ impl Message {
         }
     }
 
-    /// The memory that it takes while it waits.
+    /// The memory that the message takes while it waits.
     pub(crate) fn cost(&self) -> usize {
         let held = match self {
             Self::Registrations(registrations) => registrations.len() * OVERHEAD_BYTES,

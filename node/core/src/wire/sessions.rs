@@ -3,18 +3,19 @@
 /// A message about a session. These are the only messages without a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// The number of the next message. It begins each link, and asks for an ack.
+    /// Announces the sequence number of the next message, and asks for an ack. Each link begins
+    /// with this message.
     Begin {
         /// Sessions between two processes have rising epochs.
         epoch: u64,
-        /// The number.
+        /// The sequence number of the next message.
         next: u64,
     },
     /// Acks the peer's session up to a sequence number. It is sent back over the peer's link.
     Ack {
         /// The session's epoch.
         epoch: u64,
-        /// The number.
+        /// The sequence number of the last accepted message.
         number: u64,
     },
 }

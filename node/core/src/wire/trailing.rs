@@ -33,7 +33,8 @@ impl<T> DerefMut for Trailing<T> {
 }
 
 impl<T: Encode> Trailing<T> {
-    /// Encodes this list and the next one, which must not be mistaken for it.
+    /// Encodes this list followed by `next`. An empty list takes a byte if `next` has items, so
+    /// that the decoder does not confuse the two.
     pub(in crate::wire) fn encode_before<E: Encoder>(
         &self,
         next: &Trailing<impl Encode>,
@@ -57,7 +58,7 @@ impl<T: Encode> Encode for Trailing<T> {
 
 impl<Context, T: Decode<Context>> Decode<Context> for Trailing<T> {
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
-        // With the tag of an option, a missing list differs from a truncated one.
+        // A leading tag, as in an `Option`, distinguishes an absent list from a truncated list.
         match bool::decode(decoder) {
             Ok(false) | Err(DecodeError::UnexpectedEnd { .. }) => Ok(Self::default()),
             Ok(true) => Vec::decode(decoder).map(Self),

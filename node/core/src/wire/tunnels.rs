@@ -4,8 +4,8 @@ use bincode::{Decode, Encode};
 
 use super::{Body, Frame};
 
-/// Each message begins with the number that the connection has at the receiver: an even one at the
-/// client's node, and the next odd one at the server's node.
+/// A message about one tunnel connection. The first field is the connection's number at the
+/// receiver: even at the client's node, and the next odd number at the server's node.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub enum Message {

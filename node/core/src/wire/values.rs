@@ -1,4 +1,4 @@
-//! Messages between nodes about kept messages.
+//! Messages between nodes about last values.
 
 mod contents;
 mod page;
@@ -15,8 +15,8 @@ use super::partitions::PartitionSet;
 use super::{Body, Frame, Retired};
 use crate::mesh::Instance;
 
-/// Set in the number of a partition to mark the messages of topics with kept messages. They have
-/// streams of their own.
+/// This bit of a partition's number marks the stream of its topics with `keep`, which is numbered
+/// separately.
 pub const KEPT: u16 = 1 << 14;
 
 /// The link version that has added [`Message::Delta`] and the messages after it.
@@ -29,9 +29,9 @@ const HIGHEST: u64 = u64::MAX / 2;
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Record {
-    /// The node that received them from the publisher.
+    /// The node that received the messages from the publisher.
     pub origin: Instance,
-    /// Their partition, and their sequence numbers at the origin.
+    /// The partition of the messages, and their sequence numbers at the origin.
     pub header: Header,
     /// The messages.
     pub body: Body,
@@ -41,7 +41,7 @@ pub struct Record {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Logged {
-    /// The number of its first message in the log.
+    /// The number of the record's first message in the log.
     pub first: u64,
     /// The record.
     pub record: Record,
@@ -50,15 +50,15 @@ pub struct Logged {
 /// The last record that an owner has received from an origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct LastRecord {
-    /// The origin.
+    /// The node that has received the record from its publisher.
     pub origin: Instance,
-    /// The sequence number of its last message.
+    /// The sequence number of the record's last message.
     pub number: u64,
     /// How many nodes received the last finished record.
     pub receivers: u32,
 }
 
-/// The end of a partition's copy.
+/// The state of a partition's log, which the last piece of a copy carries.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct End {
     /// Whether the sender was the owner until now.
@@ -67,19 +67,19 @@ pub struct End {
     pub term: u64,
     /// The number of the last message in the log.
     pub last: u64,
-    /// The kept messages include those of all records up to this number.
+    /// The copy's values include all records of the log up to this number.
     pub stored: u64,
     /// The last record of each origin.
     pub last_records: Vec<LastRecord>,
 }
 
-/// A record with its stamp. Its next messages have the next stamps.
+/// A record with the stamp of its first message. Each further message has the next higher stamp.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Stamped {
-    /// The stamp of its first message.
+    /// The stamp of the record's first message.
     pub stamp: u64,
-    /// The record.
+    /// The record, with its position in the log.
     pub logged: Logged,
 }
 
@@ -89,36 +89,37 @@ pub struct Stamped {
 pub struct Part {
     /// The partition.
     pub partition: u16,
-    /// Pieces count from 0.
+    /// The position of this piece in the copy, from 0.
     pub index: u32,
-    /// The number that the owner repeats in its receipt. Without one, the sender is the owner, and
-    /// the receiver is to store the replica.
+    /// If the copy is offered to the owner: the number that the owner repeats in its receipt.
+    /// `None` if the owner sends the copy to its replica.
     pub offer: Option<u64>,
-    /// Entries and keys.
+    /// The values and idempotency keys in this piece.
     pub contents: Contents,
     /// Records that some subscribers may not have yet, in the order of the log.
     pub unfinished: Vec<Stamped>,
-    /// Set in the last piece.
+    /// The state of the log. Only the last piece of a copy has it.
     pub end: Option<End>,
 }
 
-/// What the receiver of a [`Message::Delta`] must already have.
+/// The data that the receiver of a [`Message::Delta`] must already have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Basis {
-    /// The topics and keys with this digest. The piece has none of them.
+    /// The receiver must have topics and keys with this digest, because the piece omits them all.
     Digest(Digest),
-    /// The replica with all earlier changes. The piece has only the topics that have changed.
+    /// The receiver must have the replica with all earlier changes. The piece has only the topics
+    /// that have changed.
     Replica,
-    /// The previous piece, whose last topic continues in the first topic of this one.
+    /// The receiver must have the previous piece, whose last topic continues in this piece.
     Piece,
 }
 
 /// Identifies the topics and keys of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Digest {
-    /// The hash of their names, ids and stamps.
+    /// The hash of the names, ids and stamps in the copy.
     pub hash: u128,
-    /// The longest silence of a topic with messages.
+    /// The longest time for which a topic with values has had no new message.
     pub silent_ms: u64,
 }
 
@@ -127,7 +128,7 @@ pub struct Digest {
 pub struct Receipt {
     /// The partition.
     pub partition: u16,
-    /// The number of the offer.
+    /// The number under which the receiver has offered its copy.
     pub offer: u64,
     /// Whether the receiver has the replica. Otherwise, it can forget its copy.
     pub is_replica: bool,
@@ -139,37 +140,36 @@ pub struct Receipt {
 pub enum Message {
     /// Owner → replica: a new stream of changes begins.
     Begin {
-        /// Its number. Numbers of one owner rise.
+        /// The number of the stream. Each new stream of an owner has a higher number.
         stream: u64,
     },
-    /// No longer sent.
+    /// No longer sent. The variant stays so that later variants keep their numbers.
     Replicate(Retired),
-    /// No longer sent.
+    /// No longer sent. The variant stays so that later variants keep their numbers.
     State(Retired),
     /// Owner → replica: all subscribers have the records of these partitions up to these numbers.
     Finished(Vec<(u16, u64)>),
     /// Replica → owner: how many records and partitions of the stream it has stored.
     Replicated {
-        /// The stream.
+        /// The number of the owner's stream of changes.
         stream: u64,
-        /// Their number.
+        /// How many records and partitions of the stream the replica has stored.
         count: u64,
     },
     /// Replica → owner: a record does not follow the last one. Asks for the whole partition.
     Incomplete(u16),
-    /// The sender, or a node that has claimed them from it, owns these partitions, since these
-    /// terms.
+    /// Tells a former owner that these partitions have a new owner, with the term of each.
     Superseded(Vec<(u16, u64)>),
-    /// New owner → other nodes: asks for everything about these partitions.
+    /// New owner → other nodes: asks for their copies of these partitions.
     Claim {
         /// The term of the new owner, which is higher than all that it knows.
         term: u64,
-        /// The partitions.
+        /// The partitions that the sender takes over.
         partitions: PartitionSet,
     },
-    /// The answer, after the copies of these partitions.
+    /// Answers [`Message::Claim`], after the sender's copies of the claimed partitions.
     Claimed {
-        /// The term.
+        /// The term of the claim that is answered.
         term: u64,
         /// Partitions that the sender does not hand over, because its ring has another owner for
         /// them.
@@ -177,71 +177,78 @@ pub enum Message {
     },
     /// To an origin: the sender does not own this partition.
     Elsewhere(u16),
-    /// Subscriber's node → all nodes: asks for kept messages.
+    /// Subscriber's node → all nodes: asks for last values.
     Fetch(Fetch),
     /// Owner → replica: records to store.
     Append(Vec<Stamped>),
-    /// Owner → replica, or any node → owner: a copy.
+    /// Owner → replica, or any node → owner: a piece of a partition's copy, to be merged.
     Merge(Part),
-    /// Owner → nodes that have offered copies.
+    /// Owner → a node that has offered copies: the owner and its replica have merged them.
     Merged(Vec<Receipt>),
     /// Owner → former replica: another node gets the replicas of these partitions.
     Dismissed(PartitionSet),
-    /// Owner → replica: asks it to sync everything so far. The numbers of such requests rise.
+    /// Owner → replica: asks to write all changes so far to the disk. Each such request has a
+    /// higher number.
     Sync(u64),
-    /// The answer, with the same number.
+    /// Replica → owner: the [`Message::Sync`] with this number is complete.
     Synced(u64),
-    /// Node with parked copies → owner: asks for the topics that have ended in these partitions.
+    /// Node with parked copies → owner: asks for the deleted and overwritten values in these
+    /// partitions.
     AskFinished(PartitionSet),
-    /// No longer sent.
+    /// No longer sent. The variant stays so that later variants keep their numbers.
     FinishedIds(Retired),
-    /// Owner → draining node with a disk: there is no replica, so it must park what it releases.
+    /// Owner → draining node with a disk: the owner has no replica, so the receiver must leave the
+    /// values that it hands off on its disk.
     Park,
-    /// No longer sent.
+    /// No longer sent. The variant stays so that later variants keep their numbers.
     Locate(Retired),
-    /// No longer sent.
+    /// No longer sent. The variant stays so that later variants keep their numbers.
     Located(Retired),
-    /// No longer sent.
+    /// No longer sent. The variant stays so that later variants keep their numbers.
     Poll(Retired),
-    /// No longer sent.
+    /// No longer sent. The variant stays so that later variants keep their numbers.
     Held(Retired),
-    /// To all nodes: the present stamp of the sender.
+    /// To all nodes: the current reading of the clock with which the sender stamps values.
     Clock(u64),
     /// Entries for topics that the receiver has in a partition. Answers [`Message::AskFinished`].
     Overwritten(u16, Vec<TopicEntries>),
     /// Owner → all nodes: asks whether they have offered their copies of these partitions.
     AskOffered(u64, PartitionSet),
-    /// The answer, with the same number. It follows the last of these copies.
+    /// Answers the [`Message::AskOffered`] with this number, after the last copy that it asked
+    /// about.
     Offered(u64),
-    /// A [`Message::Merge`] without what the receiver probably has.
+    /// A [`Message::Merge`] that omits the data that the receiver probably has.
     Delta(Basis, Box<Part>),
-    /// The answer to an offer with a digest.
+    /// Owner → a node that has offered only the digest of its copy: says whether the owner has the
+    /// same data.
     Compared {
         /// The partition.
         partition: u16,
-        /// The number of the offer.
+        /// The number under which the receiver has offered its copy.
         offer: u64,
         /// Whether the digest has matched. Otherwise, the whole copy must follow.
         is_equal: bool,
     },
-    /// A part of [`Message::Claimed`] with this term. It follows the copies of these partitions.
+    /// A partial answer to the claim with this term: the sender has sent its copies of these
+    /// partitions.
     Granted(u64, PartitionSet),
     /// Owner → other nodes: operations wait for the copies of these partitions, or for their sync.
     Hurry(PartitionSet),
     /// New owner → other nodes: a reader of this prefix waits for the claim with this term.
     Search(u64, Vec<u8>),
-    /// The answer: the sender's copies of these claimed partitions have no such topic.
+    /// Answers [`Message::Search`]: the sender's copies of these partitions have no topic with the
+    /// prefix.
     Searched(u64, Vec<u8>, PartitionSet),
     /// A [`Message::Synced`] that does not count for these partitions.
     SyncedExcept(u64, PartitionSet),
 }
 
-/// A request for the kept messages of topics with a prefix.
+/// A request for the last values of topics with a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Fetch {
-    /// Identifies the answer.
+    /// An id that the answering page repeats.
     pub id: u64,
-    /// The prefix.
+    /// The prefix of the wanted topics.
     pub prefix: Vec<u8>,
     /// The partitions that are still to be read.
     pub partitions: PartitionSet,
@@ -306,26 +313,28 @@ impl Message {
 }
 
 impl Record {
-    /// Its partition.
+    /// The record's partition.
     pub(crate) fn partition(&self) -> u16 {
         self.header.partition & !KEPT
     }
 
-    /// What takes its place in the log if it fails, so that the numbers of its origin have no gap.
+    /// Removes the messages of a refused record. The empty record stays in the log, so that its
+    /// origin's numbers have no gap.
     pub(crate) fn emptied(mut self) -> Self {
         (self.header.messages, self.header.length) = (0, 0);
         self.body = bytes::Bytes::new().into();
         self
     }
 
-    /// Whether it has failed.
+    /// Whether the record was refused, and only holds its place in the log.
     pub(crate) fn is_empty(&self) -> bool {
         self.header.messages == 0
     }
 }
 
 impl Logged {
-    /// Whether its numbers are consistent. Another node sent them, so they can be anything.
+    /// Whether the record's numbers are consistent. Another node sent them, so they can be
+    /// anything.
     pub(crate) fn is_sound(&self) -> bool {
         let header = &self.record.header;
         let is_number = |number| (1..=HIGHEST).contains(&number);
@@ -334,14 +343,14 @@ impl Logged {
 }
 
 impl End {
-    /// Whether its numbers leave room to count on.
+    /// Whether the received numbers are low enough that adding to them cannot overflow.
     pub(crate) fn is_sound(&self) -> bool {
         let numbers = self.last_records.iter().map(|it| it.number);
         numbers.chain([self.last]).all(|it| it <= HIGHEST)
     }
 }
 
-/// Whether this is the number of a partition with that mark.
+/// Whether a stream's number has the bit that marks topics with `keep`.
 pub(crate) fn is_kept(partition: u16) -> bool {
     (KEPT..2 * KEPT).contains(&partition)
 }

@@ -23,20 +23,20 @@ pub(crate) struct Outbound {
     /// Slices, each with the number of messages that end in it.
     out: VecDeque<(Bytes, u64)>,
     tail: BytesMut,
-    /// Messages in the tail.
+    /// The number of messages in `tail`, the slice that is still being filled.
     tail_messages: u64,
-    /// Bytes in both.
+    /// The bytes of all waiting messages.
     bytes: usize,
-    /// Messages that no longer wait.
+    /// The number of messages that were taken out to be written.
     popped: u64,
 }
 
 /// Counts of the messages that a client was given, and of those that wait.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OutboundStats {
-    /// Messages that it was given.
+    /// Messages that the client was given.
     pub messages: u64,
-    /// Messages that wait for it.
+    /// Messages that wait for the client.
     pub waiting: Amount,
 }
 
@@ -85,7 +85,8 @@ impl Outbound {
         was_empty
     }
 
-    /// The next bytes to write: whole messages.
+    /// Removes the next slice to write. A large body is a slice of its own, after the slice with
+    /// its first frames.
     pub(crate) fn pop(&mut self) -> Option<Bytes> {
         if self.out.is_empty() {
             self.close_slice();
@@ -100,7 +101,6 @@ impl Outbound {
         Some(slice)
     }
 
-    /// Bytes that wait.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -140,7 +140,7 @@ mod tests {
         assert_eq!((stats.messages, stats.waiting.messages), (0, 3));
         assert_eq!(stats.waiting.bytes, out.bytes() as u64);
         let counts = std::iter::from_fn(|| out.pop().map(|_| out.stats().messages));
-        // The head of the second is in the first slice.
+        // The first frames of the second message are in the first slice.
         assert_eq!(counts.collect::<Vec<_>>(), [1, 2, 3]);
         assert_eq!(out.stats().waiting, Amount::default());
     }

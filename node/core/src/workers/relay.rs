@@ -14,18 +14,19 @@ use crate::settings::Scope;
 /// them.
 const MAX_REPEATED: usize = 4096;
 
-/// What the relay needs from the workers of a pattern.
+/// The operations that the relay needs from the workers of services or queues.
 pub(crate) trait Pattern {
     type Context;
-    /// What a worker says about one task or request.
+    /// A worker's report about one task or request.
     type Report: Clone;
 
     fn mesh(context: &Self::Context) -> &Mesh;
 
-    /// Whether a client with this scope may make a report. `worker` probably has the work.
+    /// Whether a client with this scope may make a report. `worker` probably has the task or
+    /// request.
     fn is_within(&self, scope: &Scope, worker: Option<ClientId>, report: &Self::Report) -> bool;
 
-    /// The client of this node that has the work.
+    /// The client of this node that has the reported task or request.
     fn holder_of(&self, report: &Self::Report) -> Option<ClientId>;
 
     /// Applies a report to a client of this node. Returns whether the client had the work.
@@ -36,7 +37,7 @@ pub(crate) trait Pattern {
         report: &Self::Report,
     ) -> bool;
 
-    /// Notes that a client's socket has another connection, and tells the node of that one.
+    /// Notes that a client's socket has another connection, and tells that connection's node.
     fn pair(&mut self, context: &mut Self::Context, client: ClientId, other: WorkerId);
 
     /// Remembers a report, to repeat it in new sessions.
@@ -80,15 +81,15 @@ impl<Id: Copy> Recent<Id> {
         self.0.push_back((by.clone(), id));
     }
 
-    /// Those to repeat in a new session to a node: all that did not come from there.
+    /// The reports to repeat in a new session to `peer`: all that did not come from that peer.
     pub(crate) fn for_peer(&self, peer: Instance) -> Vec<(Reporter, Id)> {
         let others = self.0.iter().filter(|(by, _)| by.at.0 != peer);
         others.cloned().collect()
     }
 }
 
-/// Another node relays what a worker has reported there. `worker` is the client here that probably
-/// has the work. Without one, all nodes get these reports.
+/// Applies reports that a worker has made at another node. `worker` is the client here that
+/// probably has the work, or `None` if all nodes get these reports.
 pub(crate) fn handle_reports<P: Pattern>(
     workers: &mut P,
     context: &mut P::Context,
@@ -112,7 +113,7 @@ pub(crate) fn handle_reports<P: Pattern>(
         workers.pair(context, client, by.at);
     }
     if worker.is_some() && !reports.is_empty() {
-        // The worker has a third connection.
+        // The remaining reports must belong to a connection of the worker at a third node.
         reports.iter().for_each(|it| workers.remember(by, it));
         send_to_all(workers, context, by, &reports);
     }

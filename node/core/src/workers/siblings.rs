@@ -18,7 +18,6 @@ pub(crate) struct Siblings {
 }
 
 impl Siblings {
-    /// Notes a connection.
     pub(crate) fn note(&mut self, (node, client): WorkerId) {
         self.connections.insert(node, client);
         self.last = Some(node);
@@ -31,7 +30,6 @@ impl Siblings {
         Some((node, *self.connections.get(&node)?))
     }
 
-    /// All known connections.
     pub(crate) fn all(&self) -> Vec<WorkerId> {
         let connections = self.connections.iter();
         connections.map(|(node, client)| (*node, *client)).collect()

@@ -21,7 +21,7 @@ pub(super) struct Survey {
     pub(super) body: Bytes,
     /// The nodes that have not listed their workers.
     nodes: BTreeSet<Instance>,
-    /// How many workers were asked, have replied, and have neither replied nor failed.
+    /// The number of workers that were asked. Each has replied, has failed, or is still open.
     asked: u32,
     replied: u32,
     open: u32,
@@ -92,7 +92,7 @@ impl Asks {
         self.end_if_complete(context, number);
     }
 
-    /// The request to one worker has ended.
+    /// Passes one worker's outcome to the client that has asked all workers.
     pub(super) fn end_part(&mut self, context: &mut Context, ask: &Ask, outcome: Outcome) {
         let Some((number, survey)) = ask
             .survey
@@ -112,7 +112,8 @@ impl Asks {
         self.end_if_complete(context, number);
     }
 
-    /// Stops waiting for the lists of some nodes. Returns whether the request is to all workers.
+    /// Stops waiting for the worker lists of the nodes that `is_meant` selects. Returns whether
+    /// `number` is a request to all workers.
     pub(super) fn give_up_nodes(
         &mut self,
         context: &mut Context,
@@ -153,7 +154,7 @@ fn write_no_reply(context: &mut Context, ask: &Ask, code: Code, text: &str) {
 }
 
 impl Ask {
-    /// The request to one worker at a node.
+    /// Derives the request for one worker at `node` from a request to all workers.
     fn for_worker(&self, number: u64, node: Instance) -> Self {
         Self {
             id: crate::wire::services::RequestId { number, ..self.id },

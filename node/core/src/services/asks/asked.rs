@@ -20,7 +20,7 @@ const REMEMBERED: usize = 1000;
 /// The outcomes of one service's requests.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AskedStats {
-    /// The service.
+    /// The name of the service.
     pub name: Bytes,
     /// Requests with a reply.
     pub answered: u64,
@@ -41,7 +41,7 @@ struct Counts {
     sample: Sample,
     last: Time,
     last_code: Option<Code>,
-    /// The failures since a worker last replied or failed a request, and since the last success.
+    /// The failures in a row that no worker has answered, even with an error.
     unreplied: Option<Streak>,
     unsuccessful: Option<Streak>,
 }
@@ -95,7 +95,7 @@ impl Counts {
 /// A rate in a sliding window, so that it is 0 soon after the last event.
 #[derive(Clone, Copy, Debug, Default)]
 struct Rate {
-    /// When the window began, its count so far, and the count of the previous window.
+    /// The start of the current window. `before` is the count of the previous window.
     since: Time,
     count: u32,
     before: u32,
@@ -168,7 +168,8 @@ impl Asked {
         }
     }
 
-    /// The services whose requests fail, sorted by name. A rule shows that a service exists.
+    /// The services whose requests fail, sorted by name. A name with a rule counts as a real
+    /// service, not as a typo.
     pub(in crate::services) fn failing(
         &self,
         has_rule: impl Fn(&[u8]) -> bool,
@@ -222,7 +223,7 @@ impl Asked {
 mod tests {
     use super::*;
 
-    /// The trouble at a time, after requests with these outcomes, one every `gap` seconds.
+    /// The finding at second `at`, after requests with these outcomes, one every `gap` seconds.
     fn trouble(outcomes: &[Option<Code>], gap: u64, has_rule: bool, at: u64) -> Option<Trouble> {
         let mut asked = Asked::default();
         for (number, outcome) in (0..).zip(outcomes) {

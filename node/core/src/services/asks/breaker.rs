@@ -14,9 +14,9 @@ const MOST: usize = 10_000;
 struct Breaker {
     /// Failures since the last answer.
     failures: u32,
-    /// When the last of them was counted.
+    /// When the last failure was counted.
     failed_at: Time,
-    /// While it is open: when the next probe may go, and how long the wait for it was.
+    /// While the breaker is open: when the next probe may go, and the length of the current wait.
     open: Option<(Time, Time)>,
     /// The request that tests whether the workers have recovered.
     probe: Option<u64>,
@@ -36,7 +36,7 @@ pub(super) enum Verdict {
     Refuse {
         /// Failures since the last answer.
         failures: u32,
-        /// The time until the next probe; zero while one is in flight.
+        /// The time until the next probe; zero while a probe is in flight.
         wait: Time,
     },
 }
@@ -48,7 +48,8 @@ impl Breakers {
         open.count()
     }
 
-    /// Whether a new request may be sent. `is_open` returns whether another one has no reply yet.
+    /// Whether a new request may be sent. `is_open` tells whether an earlier probe still waits for
+    /// its reply.
     pub(super) fn check(
         &mut self,
         service: &Bytes,
@@ -72,16 +73,15 @@ impl Breakers {
         }
     }
 
-    /// A worker has answered.
+    /// Closes the breaker of a service, because a worker has answered.
     pub(super) fn succeeded(&mut self, service: &Bytes) {
         if !self.breakers.is_empty() {
             self.breakers.remove(service);
         }
     }
 
-    /// A worker was lost, or its reply did not come in time. The breaker opens after `most` such
-    /// failures in a row. One lost worker can have many requests. They count once: those after the
-    /// first were sent before its failure, and arrive soon after it.
+    /// Counts a lost worker or a timeout. The breaker opens after `most` failures in a row. The
+    /// many requests of one lost worker count as one failure.
     pub(super) fn failed(
         &mut self,
         service: &Bytes,
@@ -112,7 +112,7 @@ impl Breakers {
                 breaker.open = Some((now + wait, wait));
                 breaker.probe = None;
             }
-            // The request was sent before the breaker opened.
+            // Too few requests have failed, or this request was sent before the breaker opened.
             _ => {}
         }
     }
@@ -145,7 +145,7 @@ mod tests {
         }
         assert_eq!(breakers.open(), 1);
         assert_eq!(breakers.check(&RISK, 3, at(0.5), |_| true), refusal(3, 0.5));
-        // One tries, the others do not wait for it.
+        // One request passes as a probe, and the others are refused meanwhile.
         assert_eq!(breakers.check(&RISK, 4, at(1.0), |_| true), Verdict::Pass);
         assert_eq!(
             breakers.check(&RISK, 5, at(1.0), |it| it == 4),
@@ -175,7 +175,7 @@ mod tests {
             breakers.succeeded(&RISK);
         }
         assert_eq!(breakers.open(), 0);
-        // 0 is never.
+        // With a limit of 0, the breaker never opens.
         (0..100).for_each(|number| breakers.failed(&RISK, number, at(0.0), 0, at(0.0)));
         assert_eq!(breakers.open(), 0);
     }

@@ -12,15 +12,16 @@ use crate::wire::services::Code;
 /// deployment or the death of a node causes fewer, or ends sooner.
 pub(super) const WITHOUT_REPLY: (u32, Time) = (3, DOWN_WITHOUT_REPLY_AFTER);
 
-/// The same for requests that workers fail, which a single client with bad input also causes.
+/// A service is down when its workers fail this many requests in a row, over at least this time.
+/// The limit is high, because one client with bad input also causes failures.
 pub(super) const FAILED: (u32, Time) = (20, DOWN_WITHOUT_SUCCESS_AFTER);
 
 /// A service whose requests from this node fail.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Failing {
-    /// Its name.
+    /// The service's name.
     pub name: Bytes,
-    /// How it fails.
+    /// How the service fails.
     pub trouble: Trouble,
     /// The error of the last failed request.
     pub code: Code,
@@ -29,11 +30,11 @@ pub struct Failing {
 /// How a service fails.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Trouble {
-    /// It exists, but no request has succeeded for this long.
+    /// The service exists, but no request has succeeded for this long.
     Down(Time),
-    /// Nothing shows that it has ever had a worker.
+    /// Nothing shows that the service has ever had a worker.
     Unknown,
-    /// This part of its requests has failed lately.
+    /// This part of the service's requests has failed lately.
     Partly(f64),
 }
 
@@ -63,7 +64,7 @@ impl Streak {
         now.saturating_sub(self.last) < hold(self.longest_gap)
     }
 
-    /// [`Trouble::Down`], if it has this many failures over this time.
+    /// [`Trouble::Down`], if the streak has `count` failures over `time`, and has not ended.
     pub(super) fn down(&self, (count, time): (u32, Time), now: Time) -> Option<Trouble> {
         let is_down = self.count >= count && self.last - self.first >= time;
         (is_down && self.is_current(now)).then(|| Trouble::Down(now.saturating_sub(self.first)))

@@ -58,7 +58,7 @@ impl Asks {
             self.fail_attempt(context, id.number, id.attempt, Code::WorkerLost, text);
         }
         for id in unsure {
-            // If there is no time for a retry, the deadline is near.
+            // If no time is left for a retry, the request soon ends at its deadline.
             self.retry(context, id.number);
         }
         for number in BTreeSet::from_iter(self.surveys.keys().copied()) {

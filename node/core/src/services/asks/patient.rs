@@ -1,8 +1,8 @@
 //! Requests of programs at an endpoint. As in plain ZeroMQ, they have no deadline and get no error.
 //!
-//! Such a request is parked at its own node while the service has no worker or no room. That node
-//! asks the owner until there is a worker. If it sent the request instead, the death of the owner
-//! would leave open whether a worker has it.
+//! Such a request is called *patient*. It is *pending* at its own node while the service has no
+//! worker or no room. That node asks the owner until there is a worker. If it sent the request
+//! instead, the death of the owner would leave open whether a worker has it.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,34 +21,35 @@ use crate::services::workers::Workers;
 use crate::settings::MAX_DEADLINE;
 use crate::wire::services::{Code, Message, Patience, RequestId};
 
-/// The parked requests of all services.
+/// The requests without a deadline that wait at this node until their service has a worker.
 #[derive(Debug, Default)]
 pub(super) struct Pending {
     services: BTreeMap<Bytes, Line>,
     pub(super) next_tick: Option<Time>,
-    /// The bytes of all patient requests, also of those that were sent.
+    /// The bytes of all requests without a deadline, whether pending or sent.
     pub(super) bytes: usize,
 }
 
-/// The parked requests of one service.
+/// The requests that wait at this node for a worker of one service.
 #[derive(Debug, Default)]
 struct Line {
-    /// The number of the question for a worker.
+    /// The request number with which this node asks the owner whether the service has a worker.
     question: u64,
     requests: BTreeSet<u64>,
-    /// Requests beyond the share of their restricted client. Others do not wait for them.
+    /// Requests beyond the share of their restricted client. Other requests do not wait for them.
     excess: BTreeSet<u64>,
 }
 
-/// What a patient request has in addition to others.
+/// The additional state of a request without a deadline.
 #[derive(Debug)]
 pub(super) struct Patient {
     pub(super) body: Bytes,
-    /// When it was reported as possibly lost.
+    /// When the request was reported as possibly lost.
     reported_at: Option<Time>,
-    /// Whether it may have gone beyond the owner that it was sent to.
+    /// Whether the service's owner may have forwarded the request to another node.
     pub(super) is_passed_on: bool,
-    /// Whether a search could miss that a worker has had it.
+    /// Whether a worker may have run the request without a search finding it. It must not be resent
+    /// then.
     pub(super) may_have_run: bool,
 }
 
@@ -62,7 +63,7 @@ impl Patient {
         }
     }
 
-    /// It is sent.
+    /// Resets the doubts about the previous attempt, because the request is sent anew.
     pub(super) fn note_sent(&mut self) {
         (self.is_passed_on, self.may_have_run) = (false, false);
     }
@@ -77,7 +78,7 @@ impl Pending {
 }
 
 impl Asks {
-    /// For each service with parked requests, when the oldest of them was made.
+    /// For each service with pending requests, when the oldest of them was made.
     pub(in crate::services) fn pending_since(&self) -> BTreeMap<&Bytes, Time> {
         let lines = self.pending.services.iter().filter_map(|(service, line)| {
             let mut asks = line.requests.iter().filter_map(|it| self.open.get(it));
@@ -86,7 +87,8 @@ impl Asks {
         lines.collect()
     }
 
-    /// The client of each request that was made by this time, and is not parked.
+    /// The client of each open request that was made by `time`, except requests that are pending
+    /// for lack of a worker.
     pub(in crate::services) fn running_since(&self, time: Time) -> impl Iterator<Item = ClientId> {
         let asks = self.open.values();
         let running = asks.filter(|it| it.patient.is_none() || it.owner.is_some());
@@ -95,8 +97,8 @@ impl Asks {
             .map(|it| it.client)
     }
 
-    /// The services that this node's clients wait for. A patient client counts only with a single
-    /// request, like a REQ socket: with more, it might never pause, and it takes no refusal.
+    /// The services for which this node's clients wait. A client without deadlines counts only if
+    /// it has a single request. With more, it might never become idle, and it cannot be refused.
     pub(in crate::services) fn awaited_services(&self, context: &Context) -> BTreeSet<Bytes> {
         let is_blocked = |client| {
             context
@@ -109,13 +111,15 @@ impl Asks {
         awaited.map(|it| it.service.clone()).collect()
     }
 
-    /// Whether a patient client may be read. One without requests gets its turn for longer, so that
-    /// a service without workers does not stop the others.
+    /// Whether there is room to read from a client whose requests have no deadline. A client
+    /// without open requests gets twice the limit, so that a service without workers does not block
+    /// other services.
     pub(in crate::services) fn takes_patient(&self, context: &Context, has_requests: bool) -> bool {
         self.pending.bytes < context.limits.bytes * if has_requests { 1 } else { 2 }
     }
 
-    /// Keeps a request that no worker has got, until its service has a worker.
+    /// Holds a request at this node until its service has a worker. No worker has got the request
+    /// yet.
     pub(super) fn add_pending(&mut self, context: &Context, number: u64, is_excess: bool) {
         let Some(ask) = self.open.get_mut(&number) else {
             return;
@@ -144,7 +148,7 @@ impl Asks {
             .get_or_insert(context.now + ASK_FOR_WORKER_EVERY);
     }
 
-    /// Asks the owners whether the services of parked requests have a worker.
+    /// Asks the owners whether the services of pending requests have a worker.
     pub(super) fn ask_for_workers(&mut self, context: &mut Context, workers: &Workers) {
         if self.pending.next_tick.is_none_or(|at| context.now < at) {
             return;
@@ -193,7 +197,8 @@ impl Asks {
         self.pending.next_tick = waits.then(|| context.now + ASK_FOR_WORKER_EVERY);
     }
 
-    /// Sends the parked requests of a service, if this is the answer that it has a worker.
+    /// Handles the answer to the question whether a service has a worker. If so, sends its pending
+    /// requests.
     pub(super) fn take_answer(&mut self, context: &mut Context, question: u64, answer: &Bytes) {
         let mut lines = self.pending.services.iter();
         let asked = lines.find(|(_, line)| line.question == question);
@@ -206,7 +211,8 @@ impl Asks {
         }
     }
 
-    /// Sends at most this many parked requests of a service, and one beyond a client's share.
+    /// Sends up to `most` pending requests of a service, and one request that exceeds its client's
+    /// share.
     pub(super) fn send_pending(&mut self, context: &mut Context, service: &Bytes, most: usize) {
         let Some(line) = self.pending.services.get_mut(service) else {
             return;
@@ -227,14 +233,15 @@ impl Asks {
         let Some(service) = self.open.get(&number).map(|it| &it.service) else {
             return;
         };
-        // A death is known a little before the new ring.
+        // The owner is dead, and the ring with its successor has not arrived yet.
         if !context.mesh.is_live(context.owner_of(service)) {
             return self.add_pending(context, number, false);
         }
         self.send(number, body);
     }
 
-    /// A request may be lost, and cannot be sent again. It is reported unless a worker gets it.
+    /// Starts a timer for a request that may be lost but must not be resent. Unless a worker gets
+    /// the request in time, the node reports it.
     pub(super) fn doubt(&mut self, context: &Context, number: u64) {
         if let Some(ask) = self.open.get_mut(&number)
             && let Some(patient) = &mut ask.patient
@@ -245,7 +252,8 @@ impl Asks {
         }
     }
 
-    /// The time of a doubted request is over. Returns whether it continues to wait.
+    /// The timer of a request has expired. Returns whether the request stays open, which is only
+    /// possible if it has no deadline.
     pub(super) fn outlasts_doubt(&mut self, context: &mut Context, number: u64) -> bool {
         let Some(ask) = self.open.get_mut(&number) else {
             return false;
@@ -259,7 +267,7 @@ impl Asks {
         if ask.owner.is_none() {
             return true;
         }
-        // It may still wait for a busy worker.
+        // The request may still wait for a busy worker.
         if let Some(at) = patient.reported_at {
             return context.now < at + MAX_DEADLINE;
         }

@@ -8,7 +8,7 @@ use crate::mesh::{Time, mix};
 use crate::services::context::Context;
 use crate::services::timers::FIRST_RETRY_WAIT;
 
-/// When requests are retried. Some may be finished by then.
+/// The schedule of retries. A request may end before its retry is due.
 #[derive(Debug, Default)]
 pub(in crate::services) struct Retries {
     due: BinaryHeap<Reverse<(Time, u64)>>,

@@ -26,7 +26,8 @@ use crate::wire::services::{
 pub(super) struct Routes {
     /// The numbers and bodies of the attempts that the current input has made.
     new: VecDeque<(u64, Bytes)>,
-    /// Those that wait for a fence, or for a local worker while the owner is unreachable.
+    /// The attempts that wait for a shortcut to open or close, or for a local worker while the
+    /// owner is unreachable.
     held: BTreeMap<Bytes, BTreeMap<u64, Bytes>>,
     held_bytes: usize,
     /// The last request of each client and service that went to the owner, while it is open.
@@ -37,11 +38,11 @@ pub(super) struct Routes {
 enum Route {
     Owner(Instance),
     Worker(ClientId),
-    /// To another node with workers. See [`Direct::series`].
+    /// Directly to a node with workers. The number is a [`Direct::series`].
     Host(Instance, Option<u64>),
     Hub,
     Hold,
-    /// It asks whether a service has a worker, and this node has one.
+    /// The request only asks whether a service has a worker, and this node can say yes itself.
     Served,
 }
 
@@ -131,7 +132,8 @@ impl Asks {
             return Route::Owner(owner);
         }
         if !workers.serves(subject) {
-            // A search for lost requests, and the order of a retry, depend on the owner.
+            // These requests take no shortcut: searches for lost requests and the order of retries
+            // rely on the owner.
             if ask.patient.is_some() || ask.id.attempt > 0 {
                 return Route::Owner(owner);
             }
@@ -231,7 +233,7 @@ impl Asks {
         }
     }
 
-    /// The owner tells where requests may go without it.
+    /// The owner of a service grants or revokes a shortcut to the workers' nodes.
     pub(in crate::services) fn handle_shortcut(
         &mut self,
         context: &mut Context,
@@ -243,12 +245,12 @@ impl Asks {
         }
     }
 
-    /// A fence of this node has returned.
+    /// A fence has returned to this node, so the requests that were sent before it have arrived.
     pub(in crate::services) fn handle_fence(&mut self, fence: &Fence) {
         self.routes.shortcuts.handle_fence(fence);
     }
 
-    /// Owners have changed, or messages about shortcuts may be lost.
+    /// Closes all shortcuts, because owners have changed or messages may be lost.
     pub(in crate::services) fn close_shortcuts(&mut self, context: &mut Context) {
         self.routes.shortcuts.close_all(context);
     }

@@ -8,14 +8,15 @@ use crate::mesh::Time;
 use crate::services::timers::{MAX_SAMPLE_PERIOD, MIN_SAMPLE_PERIOD};
 use crate::wire::services::Code;
 
-/// The sample covers at least this time and this number of requests, but no older ones than
-/// `MAX_SECONDS`. In a smaller sample, ordinary bad input would often exceed its share by chance.
+/// The sample reaches back until it has this many requests. In a smaller sample, ordinary bad input
+/// would often exceed its share by chance.
 const MIN_REQUESTS: u64 = 100;
 
 /// Requests without a reply are a finding if they exceed this share and reach this number.
 const WITHOUT_REPLY: (f64, u64) = (0.01, 5);
 
-/// The same for all failures. Workers also fail requests because of their content.
+/// Failures of any kind are a finding if they exceed this share and reach this number. The share is
+/// high, because workers also fail requests for their content.
 const FAILED: (f64, u64) = (0.25, 10);
 
 /// The seconds in which requests have ended, the latest first.
@@ -62,8 +63,8 @@ impl Sample {
         if self.sum(of, now) < least || self.share(of, now) <= share {
             return false;
         }
-        // The sample of a quiet service keeps the failures of a deployment for long. With the
-        // second longest gap, one earlier failure does not make them look regular.
+        // The finding lasts longer if failures are far apart. The second longest gap is used, so
+        // that one old failure does not make the burst of a deployment look regular.
         let times = Vec::from_iter(self.seconds(now).filter(|it| of(it) > 0).map(|it| it.at));
         let mut gaps = Vec::from_iter(times.windows(2).map(|it| it[0] - it[1]));
         gaps.sort_unstable();
@@ -102,7 +103,7 @@ pub(super) fn is_without_reply(code: Code) -> bool {
 mod tests {
     use super::*;
 
-    /// Before how many of 300 requests, one every `gap` seconds, too many have failed.
+    /// Simulates 300 requests, one every `gap` seconds. Returns how many of them met a finding.
     fn findings(gap: u64, code: Code, fails: fn(u64) -> bool) -> usize {
         let mut sample = Sample::default();
         let found = (0..300).filter(|number| {

@@ -1,9 +1,10 @@
 //! Finds the requests without a deadline that were lost with a third node, and sends them again.
 //!
-//! Such a request must not run twice. So a node runs none before it has made a claim here, which
-//! makes it known as a host of the service. A search asks all hosts what they have, and raises
-//! their fence: they must claim each earlier request that still arrives. What no host has, has not
-//! run, because its reply would have come first.
+//! Such a request must not run twice. So a worker's node asks the requester's node for *clearance*
+//! before it runs the first, and is then known as a *host* of the service. A search asks all hosts
+//! for their requests, and raises their *fence*: a request up to that number needs a clearance if
+//! it still arrives. A request that no host has cannot have run, because its reply would have come
+//! first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,8 @@ use crate::mesh::Instance;
 use crate::services::context::Context;
 use crate::wire::services::{RequestId, Waiting};
 
-/// The hosts and searches of the services that endpoints of this node call.
+/// For each service that this node's endpoints call: the nodes that may run its requests, and the
+/// current search for lost requests.
 ///
 /// Invariant: no request with a number above `fence` was sent again after a search.
 #[derive(Debug, Default)]
@@ -70,7 +72,8 @@ impl Asks {
         );
     }
 
-    /// A request was passed on, maybe by a node that has yet to learn of a death.
+    /// Node `from` has forwarded a request without a deadline to node `to`, which may already be
+    /// dead.
     pub(in crate::services) fn handle_passed_on(
         &mut self,
         context: &mut Context,
@@ -81,7 +84,8 @@ impl Asks {
         if let Some(ask) = self.attempt(id.number, id.attempt)
             && let Some(patient) = &mut ask.patient
         {
-            // A worker's node that has returned it may go without harm.
+            // If the worker's node has returned the request, the death of that node no longer
+            // matters.
             ask.worker.take_if(|it| *it == from);
             patient.is_passed_on = true;
             if !context.mesh.is_live(to) {
@@ -90,7 +94,7 @@ impl Asks {
         }
     }
 
-    /// Requests that another node has sent to this one may not have arrived.
+    /// Searches for the requests that another node may have lost on their way to node `to`.
     pub(in crate::services) fn handle_interrupted(&mut self, context: &mut Context, to: Instance) {
         let unsure = self.attempts(|ask| {
             ask.worker == Some(to) || ask.patient.as_ref().is_some_and(|it| it.is_passed_on)
@@ -98,7 +102,8 @@ impl Asks {
         self.search(context, unsure.into_iter().map(|it| it.number));
     }
 
-    /// Nodes have gone, or messages to or from them were lost.
+    /// Searches for the requests whose path includes a `lost` node, which has gone or has lost
+    /// messages.
     pub(in crate::services) fn search_after(
         &mut self,
         context: &mut Context,
@@ -113,7 +118,7 @@ impl Asks {
                 patient.may_have_run |= hosts.is_some_and(|it| !it.is_disjoint(lost));
                 let mut way = ask.owner.iter().chain(&ask.worker);
                 if patient.is_passed_on || way.any(|it| lost.contains(it)) {
-                    // The notice of this may be among the lost messages.
+                    // The report that the request was forwarded may be among the lost messages.
                     patient.is_passed_on = true;
                     numbers.insert(*number);
                 }
@@ -126,7 +131,8 @@ impl Asks {
         self.search(context, numbers);
     }
 
-    /// Looks for those of these requests that have no deadline.
+    /// Asks the nodes that could have these requests whether they do. Requests with a deadline are
+    /// skipped.
     pub(super) fn search(&mut self, context: &mut Context, numbers: impl IntoIterator<Item = u64>) {
         let mut services = BTreeSet::new();
         for number in numbers {
@@ -149,7 +155,8 @@ impl Asks {
             let search = searches.open.entry(service.clone()).or_default();
             (searches.fence, search.fence) = (fence, fence);
             search.awaited = searches.hosts.get(&service).cloned().unwrap_or_default();
-            // Local requests need no claim, and those at the owner keep their turn.
+            // This node is asked because local requests run without a clearance. The owner is asked
+            // so that requests that wait there keep their turn.
             search
                 .awaited
                 .extend([context.me, context.owner_of(&service)]);
@@ -160,7 +167,7 @@ impl Asks {
         }
     }
 
-    /// A node has answered a search. After the last one, the missing requests are sent again.
+    /// A node has answered a search. After the last answer, the missing requests are sent again.
     pub(in crate::services) fn handle_found(
         &mut self,
         context: &Context,

@@ -1,10 +1,11 @@
 //! Lets requests skip the owner of their service, at the requester's node.
 //!
 //! The owner grants a shortcut while no request waits, and revokes it when one does or the workers
-//! change. A host returns what no worker can take, so an outdated shortcut loses nothing.
+//! change. A *host*, which is a node with workers, returns the requests that no worker can take, so
+//! an outdated shortcut loses nothing.
 //!
-//! Requests for an only host keep their order. So before they change their path, they wait until a
-//! fence has followed the earlier ones.
+//! Requests for a service with a single host keep their order. So before they change their path,
+//! they wait until a marker, the *fence*, has followed the earlier requests and returned.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,39 +22,45 @@ use crate::wire::services::{Fence, Message, Shortcut};
 #[derive(Debug, Default)]
 pub(super) struct Shortcuts {
     services: BTreeMap<Bytes, Paths>,
-    /// The last number of a series or a fence.
+    /// The counter from which series of direct requests and fences get their numbers.
     last: u64,
-    /// No wait for a fence ends before this time.
+    /// The earliest time at which the opening or closing of a shortcut can time out.
     next_check: Option<Time>,
 }
 
 /// Where the next request goes.
 pub(super) enum Way {
     Owner,
-    /// To this host, with its series if it is the only one.
+    /// Directly to this node. If no other node has workers, the request is part of a numbered
+    /// series.
     Host(Instance, Option<u64>),
-    /// It waits for a fence.
+    /// The request waits until the shortcut has opened or closed, so that it overtakes no earlier
+    /// request.
     Wait,
 }
 
-/// Invariant: a closed shortcut exists only while it has open requests. Their count limits what
-/// the next one sends to a host that hangs.
+/// The shortcut of one service.
+///
+/// Invariant: a closed shortcut exists only while it has open requests. The next shortcut inherits
+/// their count, which limits the requests to a host that hangs.
 #[derive(Debug)]
 struct Paths {
     phase: Phase,
     hosts: Vec<Host>,
-    /// The only host, and the number of the series.
+    /// If a single node has all workers: that node, and the number of the series of requests to it.
     only: Option<(Instance, u64)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Earlier requests may be on their way through the owner.
+    /// The owner has granted the shortcut, but earlier requests may still be on their way through
+    /// the owner.
     Granted,
-    /// A fence follows them.
+    /// New requests wait until a fence has followed the earlier requests through the owner.
     Opening(Wait),
     Open,
-    /// A fence follows the direct requests, which the host may still decline.
+    /// New requests wait until a fence has followed the direct requests, which the worker's node
+    /// may still decline.
     Closing(Wait),
     Closed,
 }
@@ -68,7 +75,7 @@ struct Wait {
 struct Host {
     node: Instance,
     room: u32,
-    /// Its direct requests without an outcome, and all of this shortcut.
+    /// The number of direct requests to this node that have no outcome yet.
     open: u32,
     sent: u64,
 }
@@ -105,8 +112,9 @@ impl Shortcuts {
         self.services.insert(compact(&shortcut.service), paths);
     }
 
-    /// Chooses the way of a request, and counts it if that is to a host. `follows` returns whether
-    /// the last request of its client went to the owner, and is still open.
+    /// Chooses the way of a request, and counts the request if it goes directly to a worker's node.
+    /// `follows` returns whether the last request of its client went to the owner, and is still
+    /// open.
     pub(super) fn choose(
         &mut self,
         context: &mut Context,
@@ -134,7 +142,7 @@ impl Shortcuts {
         }
     }
 
-    /// A direct request has an outcome, or has returned.
+    /// Frees the room of a direct request to `node`, because the request has ended or was declined.
     pub(super) fn release(&mut self, service: &Bytes, node: Instance) {
         let Some(paths) = self.services.get_mut(service) else {
             return;
@@ -148,7 +156,7 @@ impl Shortcuts {
         }
     }
 
-    /// A fence has returned.
+    /// Finishes opening or closing a shortcut, because its fence has returned.
     pub(super) fn handle_fence(&mut self, fence: &Fence) {
         if let Some(paths) = self.services.get_mut(&fence.service) {
             match paths.phase {
@@ -188,7 +196,7 @@ impl Shortcuts {
         self.next_check = Some(self.next_check.map_or(at, |it| it.min(at)));
     }
 
-    /// The next requests of a service go to the owner.
+    /// Closes the shortcut of a service, so that its next requests go to the owner.
     pub(super) fn close(&mut self, context: &mut Context, service: &Bytes) {
         let paths = self.services.get(service);
         if paths.is_some_and(|it| !matches!(it.phase, Phase::Closing(_) | Phase::Closed)) {
@@ -196,7 +204,8 @@ impl Shortcuts {
         }
     }
 
-    /// The same for all services. Fences are sent again.
+    /// Closes all shortcuts. A shortcut that is already closing sends a new fence, because the
+    /// first may be lost.
     pub(super) fn close_all(&mut self, context: &mut Context) {
         let open = self
             .services
@@ -214,7 +223,8 @@ impl Shortcuts {
             && !paths.is_unused()
             && context.mesh.is_live(host)
         {
-            // The host tells the owner its load on the way.
+            // The fence returns through the owner, so that the owner first learns the load of the
+            // workers.
             let path = [host, context.owner_of(service)];
             let wait = self.send_fence(context, service, path, SHORTCUT_CLOSING_TIMEOUT);
             self.set_phase(service, Phase::Closing(wait));
@@ -224,7 +234,8 @@ impl Shortcuts {
         false
     }
 
-    /// Sends a fence through two nodes.
+    /// Sends a fence through `first` and `next` back to this node, behind all earlier requests on
+    /// that path.
     fn send_fence(
         &mut self,
         context: &mut Context,
@@ -270,7 +281,7 @@ impl Paths {
         self.hosts.iter().all(|it| it.open == 0)
     }
 
-    /// Picks a host with room, so that each gets its workers' share.
+    /// Picks the node for a direct request, in proportion to the capacity of its workers.
     fn pick(&mut self, context: &Context) -> Option<Instance> {
         let takes = |node| {
             context.reaches(node) && !context.is_full(node) && !context.mesh.is_peer_draining(node)

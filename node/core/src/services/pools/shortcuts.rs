@@ -11,12 +11,13 @@ use crate::services::context::Context;
 use crate::services::timers::GRANT_SHORTCUT_EVERY;
 use crate::wire::services::{Host, Message, Shortcut};
 
-/// The shortcuts of a service.
+/// The nodes that the owner has allowed to send a service's requests directly to the workers'
+/// nodes.
 #[derive(Debug, Default)]
 pub(super) struct Granted {
-    /// When each node last got one.
+    /// When each node was last granted a shortcut.
     at: BTreeMap<Instance, Time>,
-    /// The nodes that may still have it.
+    /// The nodes that may still use a shortcut, and must be told when it is revoked.
     holders: Vec<Instance>,
 }
 
@@ -36,8 +37,8 @@ impl Granted {
 }
 
 impl Pool {
-    /// A request of a node has got this worker at once. Grants that node a shortcut, if its next
-    /// request is likely to find a worker, too.
+    /// Grants `requester` a shortcut if its next request is likely to find a free worker. Its
+    /// current request has just got the worker `picked`.
     pub(super) fn grant(
         &mut self,
         context: &mut Context,
@@ -65,7 +66,7 @@ impl Pool {
         }
     }
 
-    /// The nodes with workers. Their turns begin after the node `last`.
+    /// The nodes with workers, in round-robin order after the node `last`.
     fn hosts(&self, last: Instance, most_in_flight: u32) -> Vec<Host> {
         let mut nodes = BTreeMap::<Instance, (u32, u32)>::new();
         for ((node, _), worker) in self.workers.iter() {

@@ -1,4 +1,4 @@
-//! What the owner of services does when nodes come and go.
+//! Updates the worker pools of an owner when nodes come and go.
 
 use std::collections::BTreeMap;
 

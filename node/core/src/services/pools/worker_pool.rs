@@ -10,7 +10,7 @@ use crate::mesh::{ClientId, Instance, WorkerId};
 pub(super) struct PooledWorker {
     pub(super) credit: u32,
     free: u32,
-    /// The value of a counter when it last got a request: the lowest has waited longest.
+    /// The value of a counter when the worker last got a request: the lowest has waited longest.
     picked: u64,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct WorkerPool {
     workers: BTreeMap<WorkerId, PooledWorker>,
     /// Workers with free credit, by node: less busy ones first, then those that have waited longer.
     free: BTreeMap<Instance, BTreeSet<(u32, u64, ClientId)>>,
-    /// Workers for which requests may wait at their nodes.
+    /// The workers that have got more requests than their credit. The excess waits at their nodes.
     overbooked: BTreeSet<WorkerId>,
     outstanding: usize,
     picked: u64,
@@ -78,7 +78,7 @@ impl WorkerPool {
         self.workers.remove(&worker).is_some()
     }
 
-    /// Removes the workers of all other nodes. Returns whether there were any.
+    /// Removes the workers of the nodes for which `stays` is false. Returns whether there were any.
     pub(super) fn keep_nodes(&mut self, stays: impl Fn(Instance) -> bool) -> bool {
         let workers = self.workers.keys().copied();
         let gone: Vec<WorkerId> = workers.filter(|(node, _)| !stays(*node)).collect();
@@ -104,8 +104,8 @@ impl WorkerPool {
         }
     }
 
-    /// The overbooked workers, once another one is free. A single worker keeps its requests, and so
-    /// their order.
+    /// Takes the workers with more requests than credit, once another worker is free. A service's
+    /// only worker keeps its requests, which preserves their order.
     pub(super) fn take_overbooked(&mut self) -> BTreeSet<WorkerId> {
         let taken = self
             .has_room()

@@ -21,7 +21,8 @@ const UNASKED: &str =
     "it answers no request: send one reply to each, after all frames up to the empty one";
 
 impl Workers {
-    /// A REP socket has answered its only request, or a ROUTER socket the one in its `first` frame.
+    /// Handles the reply of a REP or ROUTER socket. If the socket can have several requests, the
+    /// `first` frame is the request's id.
     pub(in crate::services) fn finish_unchanged(
         &mut self,
         context: &mut Context,
@@ -40,7 +41,7 @@ impl Workers {
         };
         match id {
             Some(id) => self.finish(context, dialed.unwrap_or(client), id, answer),
-            // Such a socket would take an error for a request.
+            // The error is only logged, because a REP or ROUTER socket would take it for a request.
             None => context
                 .outputs
                 .push_back(Output::Dropped(client, UNASKED.into())),
@@ -109,7 +110,8 @@ impl Workers {
         let body = match answer {
             Ok(body) => body.into(),
             Err(text) => {
-                // A request that may be of another service ends at its deadline instead.
+                // A restricted worker must not fail a request that may be outside its scope. That
+                // request ends at its deadline.
                 if scope.is_none() {
                     context.fail(id, Code::WorkerLost, text);
                 }
@@ -133,7 +135,8 @@ impl Workers {
         true
     }
 
-    /// Like [`Workers::unchecked_scope`], but the client gets an error if that fails.
+    /// Like [`Workers::unchecked_scope`]. If the client may not answer the request, it gets
+    /// `denied`, and the result is `None`.
     fn scope_or_deny(
         &self,
         context: &mut Context,
@@ -148,8 +151,8 @@ impl Workers {
         scope
     }
 
-    /// The scope of a restricted client, unless this node can check it. Fails if the request is
-    /// outside of it.
+    /// Checks whether a client may answer a request. If this node does not know the request's
+    /// service, returns the client's scope for the requester's node to check.
     fn unchecked_scope(
         &self,
         context: &Context,
@@ -169,7 +172,7 @@ impl Workers {
         }
     }
 
-    /// The service of a request that a client of this node has, probably this one.
+    /// The service of a request that a worker of this node has. `client` is searched first.
     pub(super) fn service_of(&self, client: Option<ClientId>, id: RequestId) -> Option<&Bytes> {
         let likely = client.and_then(|it| self.workers.get(&it));
         let mut workers = likely.into_iter().chain(self.workers.values());

@@ -12,13 +12,13 @@ use crate::wire::services::Message;
 /// The owner of a service, the service, and a worker of this node.
 type Served = (Instance, Bytes, ClientId);
 
-/// The number of requests that each worker has done. This message is sent after all others, so that
-/// one can report many requests.
+/// The changes of workers' credit that the owners have yet to learn. They are sent when a link has
+/// nothing else, so that one message covers many requests.
 #[derive(Debug, Default)]
 pub(super) struct FreeCredit {
     done: BTreeMap<Served, u32>,
-    /// Workers whose credit local requests have used. The owner gets their registrations after
-    /// `done`. So it sees each free credit, and local requests cannot starve those that wait there.
+    /// The workers that have got requests without the owner. They are reported after the freed
+    /// credit, so that local requests cannot starve the requests that wait at the owner.
     used: BTreeSet<Served>,
 }
 
@@ -49,14 +49,15 @@ impl FreeCredit {
         self.used.insert(served);
     }
 
-    /// The next such worker of an owner.
+    /// Takes the next worker that has got a request without `owner` knowing.
     pub(super) fn take_used(&mut self, owner: Instance) -> Option<Served> {
         let next = self.used.range((owner, Bytes::new(), ClientId(0))..).next();
         let served = next.filter(|it| it.0 == owner)?.clone();
         self.used.take(&served)
     }
 
-    /// The next such worker of a service. This sends its done requests first.
+    /// Takes the next worker of `service` that has got a request without `owner` knowing. First
+    /// reports the credit that the worker has freed.
     pub(super) fn take_used_of(
         &mut self,
         context: &mut Context,
@@ -84,7 +85,7 @@ impl FreeCredit {
         self.used.retain(stays);
     }
 
-    /// The next message to an owner.
+    /// The next report of freed credit for an owner.
     pub(super) fn take(&mut self, owner: Instance) -> Option<Message> {
         let first = (owner, Bytes::new(), ClientId(0));
         let (served, _) = self.done.range(first..).next()?;

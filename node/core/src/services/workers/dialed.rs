@@ -1,7 +1,7 @@
 //! A ROUTER socket that this node dials. It is one worker with many connections.
 //!
-//! Its replies have no ids, and it may send them late or twice. So only the connection shows whom
-//! a reply is for. The driver opens a new connection whenever an unused one gets a request.
+//! Its replies have no ids, and it may send them late or twice. So only the connection shows whom a
+//! reply is for. The driver opens a new connection whenever an unused connection gets a request.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +15,7 @@ use crate::services::context::Context;
 use crate::services::timers::IDLE_CONNECTION_TIMEOUT;
 use crate::wire::services::{Caller, Code, RequestId};
 
-/// How many connections wait for their requesters' next requests, and for how long. Each costs the
-/// program a file descriptor.
+/// The most idle connections to one ROUTER socket. Each costs the program a file descriptor.
 const MAX_IDLE: usize = 100;
 
 /// The connections to one ROUTER socket.
@@ -33,7 +32,7 @@ pub(super) struct Dialed {
 #[derive(Debug)]
 struct Connection {
     state: State,
-    /// The node and the requester that may use it again.
+    /// The only requester that may reuse the connection, with its node.
     requester: Option<(u64, Caller)>,
     is_usable: bool,
 }
@@ -65,7 +64,7 @@ impl Dialed {
         Some(*client)
     }
 
-    /// Ends the use of the connection over which the reply to a request may still come.
+    /// Retires the connection of an abandoned request, because a late reply may still come over it.
     pub(super) fn abandon(&mut self, id: RequestId, now: Time) {
         let mut all = self.connections.values_mut();
         if let Some(connection) = all.find(|it| it.state == State::Busy(id)) {
@@ -199,7 +198,8 @@ impl Workers {
     pub(super) fn close_surplus(&mut self, context: &mut Context, worker: ClientId) {
         if let Some(dialed) = self.dialed.get_mut(&worker) {
             for client in dialed.surplus(context.now) {
-                // The last one keeps the worker registered until the next one is open.
+                // The last connection stays, so that the worker remains registered until the next
+                // connection opens.
                 if dialed.connections.len() > 1 {
                     dialed.connections.remove(&client);
                     context.outputs.push_back(Output::CloseClient(client));

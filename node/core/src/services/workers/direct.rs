@@ -1,9 +1,9 @@
-//! Takes requests that have skipped the owner of their service. See `asks/shortcuts.rs`.
+//! Takes *direct* requests, which have skipped the owner of their service. See `asks/shortcuts.rs`.
 //!
-//! With several hosts, the owner learns of such a request at once, because it could choose another
-//! worker. An only host keeps one request of each worker to itself for a while, so that requests
-//! which come one at a time cost the owner nothing. With more, the owner would send a burst to a
-//! worker without credit, where no other worker can get it.
+//! If several nodes have workers, the owner learns of a direct request at once, so that it can
+//! choose another worker. If only this node has workers, it delays the report of one request per
+//! worker, so that serial requests cost the owner nothing. With more unreported requests, the owner
+//! would send a burst to a worker without credit.
 
 use bytes::Bytes;
 
@@ -18,9 +18,10 @@ use crate::wire::services::{Direct, Message};
 /// Invariant: the owner never assumes less free credit than there is, unless a message is due.
 #[derive(Debug, Default)]
 pub(super) struct DirectLoad {
-    /// How much of the used credit the owner takes for free.
+    /// The number of the worker's direct requests that the owner does not know about.
     unreported: u32,
-    /// The owner may have picked this worker instead of a better one, because it did not know.
+    /// Whether the owner may pick this worker over an idle one, because it does not know of a
+    /// direct request yet.
     is_contested: bool,
 }
 
@@ -29,7 +30,8 @@ impl DirectLoad {
         self.unreported = 0;
     }
 
-    /// A credit is free, and `load` are left. Returns whether the owner assumes so already.
+    /// A request has ended, and the worker has `load` others. Returns whether the owner already
+    /// counts the credit as free, and so needs no report.
     pub(super) fn end_unreported(&mut self, load: u32) -> bool {
         self.is_contested &= load > 0;
         let was_unreported = self.unreported > 0;
@@ -86,8 +88,8 @@ impl Workers {
         Some((worker?, has_rivals))
     }
 
-    /// Accepts a request of the owner. If a direct one has taken its worker, the owner picks again:
-    /// that worker may be slow, while others are idle.
+    /// Accepts a request of the owner. If a direct request has taken its worker, the owner picks
+    /// again: that worker may be slow, while others are idle.
     pub(super) fn accept_unless_taken(&mut self, context: &mut Context, work: Work) {
         let served = self.service(work.worker, &work.service);
         if !served.is_some_and(|it| std::mem::take(&mut it.direct.is_contested)) {
@@ -98,7 +100,8 @@ impl Workers {
         work.request.send_back(context, work.owner, &work.service);
     }
 
-    /// Tells the owner about all direct requests of a service, before it gets the next ones.
+    /// Tells the owner about all direct requests of a service, so that it knows the load before it
+    /// picks workers again.
     pub(in crate::services) fn report_direct(&mut self, context: &mut Context, service: &Bytes) {
         for client in self.list(service) {
             if let Some(served) = self.service(client, service)

@@ -10,14 +10,17 @@ use crate::mesh::{Instance, Time};
 use crate::services::context::Context;
 use crate::wire::services::{RequestId, Waiting};
 
-/// The gate of each requester's node and service.
+/// The requests that wait for permission to run, by requester's node and service.
 pub(super) type Gates = BTreeMap<(Instance, Bytes), Gate>;
 
-/// Invariant: requests pass in order, and the first that is held has been claimed. Each uses a
-/// worker's credit at the owner, which limits their number.
+/// Holds the requests of one node and service until they may run.
+///
+/// Invariant: requests pass in order, and clearance has been asked for the first held request. Each
+/// uses a worker's credit at the owner, which limits their number.
 #[derive(Debug, Default)]
 pub(super) struct Gate {
-    /// Requests with higher numbers pass. Unset until their node knows of this one.
+    /// Requests with higher numbers run without asking their requester's node. `None` until that
+    /// node has answered once.
     fence: Option<u64>,
     held: VecDeque<Work>,
 }
@@ -36,7 +39,8 @@ impl Workers {
         }
     }
 
-    /// Lets requests pass, up to one that needs a claim.
+    /// Passes held requests to their workers. Stops at the first that needs a clearance, and asks
+    /// the requester's node.
     fn advance(&mut self, context: &mut Context, key: &(Instance, Bytes)) {
         while let Some(gate) = self.gates.get_mut(key)
             && let Some(work) = gate.held.pop_front()
@@ -51,7 +55,7 @@ impl Workers {
         }
     }
 
-    /// Frees the credit of a request that must not run, as for one after its deadline.
+    /// Drops a request that must not run. It is treated as expired, which frees its credit.
     fn discard(&mut self, context: &mut Context, mut work: Work) {
         work.request.until = Time::ZERO;
         if self.service(work.worker, &work.service).is_some() {
@@ -59,7 +63,7 @@ impl Workers {
         }
     }
 
-    /// The requester's node has answered a claim.
+    /// The requester's node has said whether a held request may run.
     pub(in crate::services) fn handle_clearance(
         &mut self,
         context: &mut Context,
@@ -82,8 +86,9 @@ impl Workers {
         }
     }
 
-    /// Raises the fence for a search. Returns the requests of the service that are here, unless a
-    /// worker sends replies through other nodes, which the answer could overtake.
+    /// Answers a search for lost requests with the service's requests at this node. Later arrivals
+    /// up to `fence` need a clearance. Returns `None` if a worker replies through other nodes,
+    /// because the answer could overtake a reply.
     pub(in crate::services) fn handle_search(
         &mut self,
         context: &Context,
@@ -113,7 +118,8 @@ impl Workers {
         Some(found)
     }
 
-    /// Messages to or from a node may be lost, such as a claim or a higher fence.
+    /// Makes the requests of `node` ask for clearance again, because messages to or from it may be
+    /// lost.
     pub(in crate::services) fn reset_gates(&mut self, context: &mut Context, node: Instance) {
         for key in Vec::from_iter(self.gates.keys().filter(|it| it.0 == node).cloned()) {
             self.gates.entry(key.clone()).or_default().fence = None;
@@ -134,7 +140,7 @@ impl Workers {
         }
     }
 
-    /// The number of requests that are held back.
+    /// The number of requests that wait for their requester's node to let them run.
     pub(super) fn held_at_gates(&self) -> usize {
         self.gates.values().map(|it| it.held.len()).sum()
     }

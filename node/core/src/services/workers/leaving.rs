@@ -16,11 +16,14 @@ use crate::services::timers::SLOW_REQUEST_AFTER;
 /// Which workers get no more requests.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Pause {
-    /// Those that a slow request blocks, or that have got one since this time.
+    /// The workers with a slow request, if they have no credit left or have got that request since
+    /// this time.
     SlowSince(Time),
     AllSince(Time),
 }
 
+/// The workers that a drain has paused.
+///
 /// Invariant: a paused worker still offers its service, but no owner has its registration.
 #[derive(Debug, Default)]
 pub(super) struct Leaving {
@@ -43,7 +46,7 @@ impl Leaving {
         paused.map(|it| *it = credit).is_some() || self.has_begun && client.is_internal()
     }
 
-    /// A worker no longer offers a service, or any.
+    /// Forgets that a worker is paused for `service`, or for all services if that is `None`.
     pub(super) fn forget(&mut self, client: ClientId, service: Option<&Bytes>) {
         match self.paused.get_mut(&client).zip(service) {
             Some((paused, service)) => drop(paused.remove(service)),
@@ -97,7 +100,8 @@ impl Workers {
         for (client, worker) in &self.workers {
             let services = worker.services.iter().filter(|it| !needed.contains(it.0));
             let due = services.filter(|it| pause.applies(worker, it.0, context.now));
-            // A request to all workers would fail if it were taken from one of them.
+            // A worker stays while a request to all workers waits for it, because that request
+            // would fail.
             let due = due.filter(|it| !it.1.queue.iter().any(|it| it.is_pinned));
             pausing.extend(due.map(|(service, it)| (*client, service.clone(), it.credit)));
         }
@@ -122,7 +126,8 @@ impl Workers {
         }
     }
 
-    /// The services of this node, except those that a request from before this time may still call.
+    /// The local services whose new requests a drain can refuse. A service stays open while another
+    /// service works on a request from before `time`, because that worker may call it.
     pub(in crate::services) fn closing_services(&self, time: Time) -> BTreeSet<Bytes> {
         let requests = self.workers.values().flat_map(|it| it.in_flight.values());
         let busy = BTreeSet::from_iter(requests.filter(|it| it.since < time).map(|it| &it.service));

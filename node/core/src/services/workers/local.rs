@@ -1,8 +1,8 @@
 //! Gives requests of this node's clients to its own workers, without the owner.
 //!
-//! The owner learns of this afterwards, and may have picked the same worker meanwhile. Its request
-//! then waits here for that worker's next credit, before all local ones. The owner recalls it if
-//! another worker is free sooner.
+//! The owner learns of this afterwards, and may have picked the same worker meanwhile. The owner's
+//! request then waits here for that worker's next credit, before all local ones. The owner recalls
+//! it if another worker is free sooner.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
@@ -27,7 +27,8 @@ pub(super) struct LocalPools(HashMap<Bytes, LocalPool, FixedState>);
 pub(super) struct LocalPool {
     all: BTreeSet<ClientId>,
     idle: VecDeque<ClientId>,
-    /// The last series of direct requests from each node of which one was declined.
+    /// For each requester's node: the last series in which a direct request was declined. The rest
+    /// of that series is declined, too, to keep the order.
     pub(super) declined: BTreeMap<Instance, u64>,
 }
 
@@ -42,7 +43,7 @@ impl LocalPools {
         self.0.get_mut(service)
     }
 
-    /// Forgets the series of nodes that have gone.
+    /// Forgets the declined requests of nodes that have gone.
     pub(super) fn keep_nodes(&mut self, live: impl Fn(Instance) -> bool) {
         for pool in self.0.values_mut() {
             pool.declined.retain(|node, _| live(*node));
@@ -152,7 +153,7 @@ impl Workers {
         }
     }
 
-    /// The owner has another free worker, so it gets the requests that wait for this one.
+    /// Returns the requests that wait for `client` to the owner, which has another free worker.
     pub(in crate::services) fn handle_recall(
         &mut self,
         context: &mut Context,

@@ -79,8 +79,8 @@ impl Workers {
     }
 
     /// A worker registers again. If it had another connection to a node that has gone, it may have
-    /// answered there, and the report may be lost. So requests after their deadline no longer use
-    /// its credit.
+    /// answered there, and the report may be lost. So this frees the credit of its expired
+    /// requests.
     pub(super) fn release_late(
         &mut self,
         context: &mut Context,

@@ -11,7 +11,8 @@ use crate::services::timers::{DEAD_REQUESTER_TIMEOUT, ROUTER_CHECK_EVERY};
 use crate::services::verbs::Sender;
 use crate::wire::services::{RequestId, Waiting};
 
-/// How many requests a worker has beyond its credit. Each may need a connection.
+/// The most overdue requests that a ROUTER socket can have beyond its credit. Each may need a
+/// connection.
 const MAX_OVERDUE: usize = 500;
 
 impl Workers {

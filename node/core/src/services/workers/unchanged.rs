@@ -9,7 +9,7 @@ use crate::mesh::ClientId;
 use crate::services::context::Context;
 use crate::wire::services::Code;
 
-/// What the endpoint or user name of a connection says about its worker.
+/// The service and credit of a REP or ROUTER socket, from its endpoint or user name.
 #[derive(Clone, Debug)]
 pub(in crate::services) struct Offer {
     pub(in crate::services) service: Bytes,
@@ -35,7 +35,7 @@ impl Workers {
         }
     }
 
-    /// Sets whether a connection gets requests. It keeps those that it has.
+    /// Sets whether a connection gets new requests. It can still answer its current requests.
     pub(in crate::services) fn set_serving(
         &mut self,
         context: &mut Context,

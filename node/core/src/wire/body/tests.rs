@@ -1,4 +1,4 @@
-//! Whatever is written is read as it was, and only with the second frame that belongs to it.
+//! Tests that bodies survive encoding, and that a second frame of the wrong size is refused.
 
 use bincode::serde::Compat;
 use zmesh_zmtp::frames::{FrameLimits, Item, item_at};
@@ -90,7 +90,8 @@ fn a_second_frame_that_does_not_fit_is_an_error() {
     }
 }
 
-/// Lists take their memory before they are read: there must be enough for the shortest entries.
+/// The decoder's memory limit depends on the frame's length, and must suffice for a list of the
+/// shortest entries.
 #[test]
 fn long_lists_are_read_whole() {
     for length in [200, 15_000, 40_000] {

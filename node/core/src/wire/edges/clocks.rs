@@ -1,4 +1,4 @@
-//! What the nodes of an edge tell each other about clocks, and store.
+//! The clock readings that the nodes of an edge exchange and store.
 
 use std::num::Saturating;
 
@@ -13,20 +13,21 @@ pub(crate) type Nanos = Saturating<i128>;
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Era {
     pub(crate) node: u64,
-    /// What to add to the uptime of that process to get the hub's time.
+    /// The offset that converts the uptime of the edge's process to the hub's time.
     pub(crate) start: Nanos,
-    /// The hub's time when the period began.
+    /// The hub's time when this era began.
     pub(crate) since: Nanos,
 }
 
 /// The clocks that a node knows.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Readings {
-    /// Its monotonic clock. It is read when the link takes the notice.
+    /// The sender's monotonic clock at the moment when the link takes the notice.
     pub(crate) uptime: Nanos,
-    /// Other processes, and how far their uptimes are ahead.
+    /// Other processes, and how far their uptimes are ahead of the sender's.
     pub(crate) leads: Vec<(u64, Nanos)>,
-    /// The latest measurement, and the uptime of its process then.
+    /// The latest measurement of the hub's clock, and the uptime of the measuring process at that
+    /// moment.
     pub(crate) hub: Option<(Era, Nanos)>,
 }
 

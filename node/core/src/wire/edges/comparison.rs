@@ -1,14 +1,14 @@
-//! How an edge tells its hub which values it has, so that only the others cross.
+//! Lets an edge tell its hub which values it has, so that the hub sends only the other values.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::list;
 
-/// The most values in one comparison. Further ones cross in full.
+/// The most values in one comparison. The hub sends further values even if the edge has them.
 pub(crate) const MAX_VALUES: usize = 1 << 20;
 
-/// The hash of a topic's name. If two topics have the same, one of them crosses in full.
+/// The hash of a topic's name. If two topics collide, the hub sends one of them without comparing.
 pub(crate) type Key = [u8; 4];
 
 /// The hash of a message, or the XOR of several.
@@ -17,7 +17,8 @@ pub(crate) type Digest = [u8; 8];
 /// A step of a comparison. The edge's steps precede a `Subscribe`, and apply until its answer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Compare {
-    /// The edge has so many values with these prefixes, and this sum in each bucket.
+    /// Edge → hub: the number of the edge's values with these prefixes, and the XOR of their
+    /// digests in each bucket.
     Sums {
         salt: Salt,
         #[serde(deserialize_with = "list")]
@@ -26,17 +27,20 @@ pub(crate) enum Compare {
         #[serde(deserialize_with = "list")]
         sums: Vec<Digest>,
     },
-    /// The buckets in which the hub has another sum.
+    /// Hub → edge: the buckets in which the hub's values have a different checksum.
     Differing(#[serde(deserialize_with = "list")] Vec<u16>),
-    /// The edge's values in those buckets, or all of them if it has sent no sums.
+    /// Edge → hub: the hashes of the edge's values in the differing buckets, or of all values if it
+    /// has sent no sums.
     Known(Salt, #[serde(deserialize_with = "list")] Vec<(Key, Digest)>),
-    /// The hub has left out this value, and a later message of its topic follows.
+    /// Hub → edge: the edge's value of this topic was current and is not resent. A later message of
+    /// the topic follows.
     Unchanged(Key),
-    /// Before `Subscribed`: the hub has left out all values of the edge but these.
+    /// Hub → edge, before `Subscribed`: all values that the edge has are current, except for these
+    /// topics.
     Changed(#[serde(deserialize_with = "list")] Vec<Key>),
 }
 
-/// Each comparison has another, so that no collision repeats.
+/// The key of the hashes. Each comparison has a new salt, so that no collision repeats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Salt(pub(crate) u64);
 

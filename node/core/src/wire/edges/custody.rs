@@ -1,28 +1,28 @@
-//! What tells a hub that an edge has lost its data.
+//! The messages from which a hub learns that an edge has lost its data.
 
 use serde::{Deserialize, Serialize};
 
 use crate::mesh::Time;
 
-/// What an edge says about its data.
+/// An edge's statement on whether it may hold the only copy of acked data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Custody {
-    /// It may have acked data that the hub lacks, now or later.
+    /// The edge may have acked data that the hub lacks, now or later.
     pub(crate) is_open: bool,
     /// The sending process, if the edge remembers no earlier contact.
     pub(crate) founder: Option<u64>,
-    /// It cannot store further acked messages.
+    /// The edge cannot store further acked messages.
     pub(crate) is_outbox_full: bool,
 }
 
-/// What the members of a hub tell each other about that.
+/// An edge's last statement about its data, as the members of the hub share it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct KnownCustody {
     /// The names of the edge and of its rule.
     pub(crate) edge: (String, String),
     pub(crate) version: u64,
     pub(crate) custody: Custody,
-    /// For how long a loss is still reported.
+    /// For how much longer findings report that the edge has lost data.
     pub(crate) named_for: Time,
 }
 

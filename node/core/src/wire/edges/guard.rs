@@ -5,13 +5,13 @@ use super::{stamp_in, stamped_key};
 /// Takes the place of the stamp in a key that is a [`Guard`].
 pub(crate) const GUARDED: u64 = u64::MAX;
 
-/// The digests of two values that may be replaced. It travels as the key of a record's first
-/// message.
+/// The digests of the two values at an edge that a value from the hub may replace. The guard
+/// travels as the key of a record's first message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Guard([u32; 2]);
 
 impl Guard {
-    /// `None` stands for a deletion.
+    /// Creates a guard that expects either of two values. `None` stands for a deleted topic.
     pub(crate) fn new(values: [Option<&[u8]>; 2]) -> Self {
         Self(values.map(digest))
     }

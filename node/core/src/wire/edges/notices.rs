@@ -15,45 +15,48 @@ use crate::names::Prefixes;
 /// A node of a hub has heard from an uplink, or closed it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Contact {
-    /// See [`KnownEdge`].
+    /// The name of the edge, or one of its aliases.
     pub(crate) name: String,
     pub(crate) client: String,
     pub(crate) is_alias: bool,
-    /// The instance of the node, and the number of its client.
+    /// The instance of the hub's node, and the uplink's client number there.
     pub(crate) uplink: (u64, u32),
-    /// See [`Epoch::edge`].
+    /// The random id that the edge's nodes share, if known.
     pub(crate) edge: Option<u64>,
-    /// Another edge with this name, which the node knew of at that time.
+    /// The id of another edge with the same name, if the hub's node knows of one.
     pub(crate) namesake: Option<u64>,
     /// For how long the uplink counts as open without a further contact; zero if it is closed.
     pub(crate) lasts: Time,
 }
 
-/// What an edge must know to work offline. Its disks have it, too.
+/// The knowledge that an edge needs to work offline. It is also stored on the edge's disks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Profile {
     pub(crate) topics: Vec<HubRule>,
-    /// The values that it has read from the hub, and those that it has written.
+    /// The prefixes whose last values the edge has read from the hub.
     pub(crate) kept: Prefixes,
     pub(crate) written: Prefixes,
-    /// Some written topics that are not among the kept ones yet. These are never shortened.
+    /// Some topics that the edge has written, but not yet read from the hub. They are never
+    /// shortened to prefixes.
     pub(crate) unconfirmed: Prefixes,
-    /// How far the hub's clock was last ahead, in nanoseconds.
+    /// How far the hub's clock was ahead of the edge's at the last measurement, in nanoseconds.
     pub(crate) offset: Option<i64>,
     /// Whether the values from before the first contact have entered the outbox.
     pub(crate) has_contributed: bool,
-    /// The edge's clock when `kept` last changed. It rises with each change.
+    /// The edge's clock when the prefixes read from the hub last changed. It rises with each
+    /// change.
     pub(crate) kept_at: u64,
-    /// They date the writes of its processes. The oldest come first.
+    /// Measurements of the hub's clock, oldest first. They convert the times of the edge's writes
+    /// to the hub's time.
     pub(crate) eras: Vec<Era>,
 }
 
-/// A message between two members.
+/// A message about uplinks between two members of a hub, or of an edge.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Notice {
-    /// Replaces the sender's last fact of this kind.
+    /// A part of the sender's state, which replaces the previous fact of the same kind.
     Fact(Fact),
-    /// Asks for all facts again.
+    /// Asks the receiver to send all its facts again.
     Repeat,
     ToHub(u64, Step),
     FromHub(u64, Step),
@@ -62,22 +65,27 @@ pub(crate) enum Notice {
     Gap(Prefixes),
     Edges(Vec<KnownEdge>),
     Forget(String),
-    /// The keeper answers with `Flushed` and this number, once the hub has its current writes.
+    /// Asks the node with the outbox of values to answer `Flushed` with this number, once the hub
+    /// has the current writes.
     Flush(u64),
-    /// Also says whether the hub has deferred some.
+    /// Answers the `Flush` with this number. The flag says whether the hub has deferred some
+    /// writes.
     Flushed(u64, bool),
     Carriers(Vec<Carrier>),
     Contacts(Vec<Contact>),
     /// The receiver's sessions up to this number are at a node of the hub that leaves.
     Former(u64),
-    /// What waits at a node of an edge, and at the hub if that node holds the uplink.
+    /// The items that wait for the uplink at the sender. The node with the uplink adds the items
+    /// that wait at the hub.
     Waits(Vec<Wait>),
     EdgeWaits(Vec<EdgeWaits>),
     Published(Vec<Published>),
-    /// The shortest prefixes of the sender's programs, as opposed to those of its edges.
+    /// The shortest prefixes to which the sender's own programs subscribe. Subscriptions of edges
+    /// are left out.
     Subscribers(#[serde(deserialize_with = "list")] Vec<Bytes>),
     Custodies(Vec<KnownCustody>),
-    /// The next groups in the hub's demand were delayed on the uplink.
+    /// The news of the hub's next groups was delayed on the uplink, so these groups may have missed
+    /// recent messages.
     LateGroups,
 }
 
@@ -88,29 +96,31 @@ pub(crate) struct Published {
     pub(crate) origin: u64,
     pub(crate) after: u64,
     pub(crate) last: u64,
-    /// For how long it is still remembered.
+    /// For how much longer the hub remembers this range.
     pub(crate) left: Time,
 }
 
-/// The names of an edge and of its rule, the instance of its node at the hub, and what waits.
+/// The items that wait for one edge's uplink, after the names of the edge and its rule, and the
+/// instance of the hub's node.
 pub(crate) type EdgeWaits = ((String, String), u64, Vec<Wait>);
 
 /// A part of the state of an edge's node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Fact {
-    /// It holds the uplink, under this name of the edge.
+    /// Set if the sender holds the uplink: the edge's name, and the hub's terms.
     Uplink(Option<Box<(String, Terms)>>),
-    /// The subscriptions and the services of its programs.
+    /// The prefixes to which the sender's programs subscribe.
     Wanted(Prefixes),
     Offered(Vec<Bytes>),
     Backlog(Backlog),
-    /// The topics and the values that it gets from the hub.
+    /// The prefixes whose messages the sender gets from the hub.
     Topics(Prefixes),
     Values(Prefixes),
     Profile(Option<Profile>),
-    /// The name that it would give the edge, and its setting `local`.
+    /// The name that the sender would give the edge, and the sender's setting `local`.
     Settings(String, Prefixes),
-    /// The prefixes, groups and subscribers of the hub. Those of the node with the outbox count.
+    /// The prefixes, groups and subscribers for which the hub wants stored messages. Only the list
+    /// of the node with the outbox counts.
     Demand(BTreeSet<Bytes>),
     OutboxFull(bool),
 }

@@ -6,7 +6,8 @@
 
 const CHECK: u64 = (1 << 20) - 1;
 
-/// The key without its stamp.
+/// Encodes the time of an offered value and a checksum of its topic as a key. The bits for the
+/// stamp stay 0.
 pub(crate) fn dated_key(time: u64, name: &[u8]) -> u128 {
     let bits = time & !CHECK | check_of(name);
     u128::from(bits >> 32) << 96 | u128::from(bits as u32)

@@ -1,4 +1,4 @@
-//! What waits for an uplink, for how long, and why.
+//! Describes the items that wait for an uplink: how many, for how long, and why.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,27 +8,27 @@ use crate::mesh::Time;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Wait {
-    /// Whether they wait at the hub, and not at the edge.
+    /// Whether the items wait at the hub. Otherwise, they wait at the edge.
     pub is_to_edge: bool,
-    /// What they are.
+    /// The kind of the waiting items.
     pub item: Item,
-    /// Why they wait.
+    /// Why the items wait.
     pub reason: Reason,
-    /// How many of them are queued. Those on the line may not count.
+    /// The number of queued items. Items in transit may not be counted.
     pub count: u64,
-    /// The age of the oldest.
+    /// The age of the oldest waiting item.
     pub age: Time,
 }
 
-/// What can wait.
+/// A kind of data that can wait for an uplink.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Item {
-    /// Tasks.
+    /// Tasks of work queues.
     Tasks,
     /// Last values.
     Values,
-    /// Other messages, acked or not.
+    /// Published messages that are no last values, whether acked or not.
     Messages,
     /// Requests and replies.
     Requests,
@@ -40,13 +40,13 @@ pub enum Item {
 pub enum Reason {
     /// The uplink is down.
     Offline,
-    /// The uplink carries less than is sent.
+    /// The uplink is too slow for the traffic.
     Line,
-    /// It has crossed, but the hub has not committed it.
+    /// The item has reached the hub, which has not committed it yet.
     Hub,
-    /// The hub does not permit it.
+    /// The hub does not permit the item.
     Refused,
-    /// Its queue at the edge is paused, or on its way to a new owner.
+    /// The item's queue at the edge is paused, or on its way to a new owner.
     Paused,
 }
 
@@ -61,7 +61,7 @@ impl Wait {
 }
 
 impl Item {
-    /// Its name in reports.
+    /// The name of this kind of item in reports.
     pub fn name(self) -> &'static str {
         ["tasks", "values", "messages", "requests"][self as usize]
     }
@@ -71,7 +71,7 @@ impl Reason {
     /// The names of all reasons in reports.
     pub const NAMES: [&str; 5] = ["offline", "line", "hub", "refused", "paused"];
 
-    /// Its name.
+    /// The name of this reason in reports.
     pub fn name(self) -> &'static str {
         Self::NAMES[self as usize]
     }

@@ -1,4 +1,4 @@
-//! What a client's node asks about one task, and the answers.
+//! The questions of a client's node about one task, and their answers.
 
 use bincode::{Decode, Encode};
 
@@ -10,14 +10,14 @@ use super::TaskId;
 pub enum Inquiry {
     /// For the owner: finishes a task if it waits.
     Cancel(TaskId),
-    /// For the owner: which task stands for a committed push?
+    /// Asks the owner for the id of the task that a committed push has created or duplicated.
     Identify {
-        /// See [`AckedTask::key`](super::AckedTask::key).
+        /// The deduplication key of the push.
         key: u128,
         /// The id that the push has unless it was deduplicated.
         task: TaskId,
     },
-    /// For any other node: does it still have tasks that the owner may lack?
+    /// Asks a node other than the owner whether it still has tasks that the owner may lack.
     Leftovers,
 }
 
@@ -27,9 +27,10 @@ pub enum Inquiry {
 pub enum Verdict {
     /// The node cannot tell yet, and has changed nothing.
     Later,
-    /// It has no such task, or no leftovers.
+    /// The node does not have the task. To [`Inquiry::Leftovers`]: it has no tasks that the owner
+    /// may lack.
     Unknown,
-    /// This task stands for the push.
+    /// The id of the task that the push has created or duplicated.
     Task(TaskId),
     /// The task is finished, and no worker has had it.
     Cancelled,

@@ -12,20 +12,20 @@ use crate::settings::Scope;
 /// The id and the delay of a task from an acked push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct AckedTask {
-    /// [`TaskId::number`].
+    /// The number of the task at its pusher's node.
     pub number: u64,
-    /// A hash of the pusher and its id.
+    /// The deduplication key: a hash of the pusher and its id for the push.
     pub key: u128,
     /// How long the task is still held back. Its highest bit marks the task of an edge.
     pub delay_ms: u64,
 }
 
 impl AckedTask {
-    /// Such a task has its key as its id, and its `previous` number belongs to that.
+    /// This bit of `delay_ms` marks a task from an edge. The key is then the task's id, and
+    /// `previous` refers to the edge's numbers.
     pub(crate) const OF_EDGE: u64 = 1 << 63;
 
-    /// With this bit in its number, an entry has the age of a task in place of its delay. Version
-    /// 13 finds no task for it.
+    /// This bit of `number` marks an extra entry, whose `delay_ms` is the age of the task.
     const AGE: u64 = 1 << 63;
 
     pub(crate) fn of_age(number: u64, age: Time) -> Option<Self> {
@@ -37,7 +37,7 @@ impl AckedTask {
         })
     }
 
-    /// The milliseconds that a task has waited before, if a list has them.
+    /// The age of task `number` in milliseconds, if `all` has an entry for its age.
     pub(crate) fn age_in(all: &[Self], number: u64) -> Option<u64> {
         let at = all.binary_search_by_key(&(number | Self::AGE), |it| it.number);
         Some(all[at.ok()?].delay_ms)
@@ -73,92 +73,96 @@ impl TaskId {
     }
 }
 
-/// Something that few tasks of a copy have.
+/// An attribute that few tasks have, and that is therefore sent apart from the task.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Note {
     /// The task is held back for this many more milliseconds.
     Delay(u64),
-    /// Its worker reports progress, with this redelivery mark, or no longer does.
+    /// The task's worker reports progress, with this redelivery mark, or no longer does.
     Progress(Option<u8>),
-    /// A worker has crashed with it, so workers get it alone.
+    /// A worker has crashed while it had the task, so the next worker gets no other task with it.
     Suspect,
-    /// Why it has last failed, for a dead letter or a delayed retry.
+    /// Why the task has last failed, for a dead letter or a delayed retry.
     Reason(#[bincode(with_serde)] Bytes),
     /// The lowest redelivery mark that no worker has.
     FreeMark(u8),
-    /// How often it was retried as a dead letter. A copy with fewer retries has outdated attempts.
+    /// How often the task was retried as a dead letter. A copy with fewer retries has outdated
+    /// attempts.
     Retries(u8),
     /// Follows [`Note::Progress`]: the first report was this many milliseconds ago.
     Running(u64),
-    /// Jobs with a lower mark than this are over, because one has exceeded the time limit.
+    /// Deliveries with a lower redelivery mark are over, because one has exceeded the job's time
+    /// limit.
     ExpiredBelow(u8),
 }
 
 /// A message about the tasks of one worker.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Job {
-    /// Worker's node → owner: restarts the time of tasks.
+    /// Worker's node → owner: restarts the timeout of tasks.
     Working {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
         /// The worker, a client of the sender.
         worker: ClientId,
-        /// The tasks whose progress it has reported.
+        /// The tasks whose progress the worker has reported.
         reported: Vec<ReportedTask>,
-        /// Tasks that it has received after one that it has reported.
+        /// The tasks that wait at the worker behind a task whose progress it has reported.
         waiting: Vec<TaskId>,
     },
     /// Worker's node → all nodes: a worker has reported tasks that no connection has.
     Find {
         /// The worker, a client of the sender.
         worker: ClientId,
-        /// The queues whose tasks it may report, if it is restricted.
+        /// The queues whose tasks the worker may report, if it is restricted.
         scope: Option<Arc<Scope>>,
-        /// The tasks that it has done.
+        /// The tasks that the worker has done.
         done: Vec<TaskId>,
-        /// The others, which it claims.
+        /// The unfinished tasks that the worker wants to have assigned again.
         reclaimed: Vec<ReportedTask>,
     },
     /// Owner → worker's node: these tasks of [`Job::Find`] are done, or belong to the worker again.
     Found {
-        /// Their queue.
+        /// The queue in which the tasks were found.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The worker.
+        /// The worker's connection at its node.
         worker: ClientId,
-        /// The tasks.
+        /// The ids of the found tasks.
         tasks: Vec<TaskId>,
     },
     /// The answer to [`super::Relayed::Ended`]: a connection of the sender had these tasks.
     Applied {
-        /// The connection over which the worker reported them.
+        /// The connection over which the worker reported the tasks.
         worker: ClientId,
-        /// The tasks.
+        /// The tasks whose reports the sender has applied.
         tasks: Vec<TaskId>,
     },
-    /// Worker's node → owner: the marks with which a worker has reported progress. They follow each
-    /// registration and precede each failure, because those have no marks.
+    /// Worker's node → owner: the redelivery marks of the tasks whose progress a worker has
+    /// reported. Sent after each registration and before each failure, because those messages have
+    /// no marks.
     Holding {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
         /// The worker. A former owner relays this, so it need not be a client of the sender.
         worker: WorkerId,
-        /// The tasks.
+        /// The worker's tasks, with their redelivery marks.
         tasks: Vec<ReportedTask>,
     },
-    /// Owner → worker's node: asks for the unwritten tasks of a silent worker.
+    /// Owner → worker's node: asks for the tasks back that are not yet written to a worker that
+    /// reports no outcomes.
     Recall {
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
-        /// The worker.
+        /// The worker's connection at its node.
         worker: ClientId,
     },
     /// Owner → worker's node: a job has exceeded its time limit.
     Expired {
-        /// The worker.
+        /// The worker's connection at its node.
         worker: ClientId,
         /// The task, with the mark that the worker has reported.
         task: ReportedTask,

@@ -14,15 +14,16 @@ use crate::wire::{Frame, Trailing};
 pub struct Piece {
     /// Tasks that are done.
     pub finished: Vec<FinishedIds>,
-    /// Ids of the acked messages and pushes that it has received.
+    /// Ids of the acked messages and pushes that the queue has received.
     pub message_ids: Vec<MessageId>,
     /// Tasks that are not done, in order.
     pub tasks: Vec<Entry>,
-    /// Notes about tasks.
+    /// Rare attributes of tasks, such as delays and reasons of failures.
     pub notes: Trailing<(TaskId, Note)>,
     /// How many milliseconds ago tasks were first due. New and delayed ones have no age yet.
     pub ages: Trailing<(TaskId, u64)>,
-    /// The places in `tasks` of those whose bodies the receiver has. Since version 15.
+    /// The indices of the tasks that are sent without a body, because the receiver has it. Since
+    /// version 15.
     pub omitted: Trailing<u16>,
 }
 
@@ -39,18 +40,18 @@ impl Encode for Piece {
 /// Finished tasks of one origin.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct FinishedIds {
-    /// [`TaskId::origin`].
+    /// The process that has taken the tasks from their pushers, and numbered them.
     pub origin: u64,
-    /// How long ago the last of them was done.
+    /// How long ago the last of these tasks was finished.
     pub age_ms: u64,
     /// The first and the last number of each range.
     pub ranges: Vec<(u64, u64)>,
 }
 
-/// Consecutive numbers of one origin.
+/// A range of task ids of one origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct IdRange {
-    /// [`TaskId::origin`].
+    /// The process that has taken the tasks from their pushers, and numbered them.
     pub origin: u64,
     /// The first number.
     pub first: u64,
@@ -58,16 +59,17 @@ pub struct IdRange {
     pub last: u64,
 }
 
-/// The id of an acked message or push, and the tasks that it has created. They count as one.
+/// The deduplication key of an acked message or push, and the tasks that its attempts have created.
+/// These tasks count as one task.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct MessageId {
     /// A hash of the publisher and its id.
     pub key: u128,
-    /// How long ago the first of these tasks arrived.
+    /// How long ago the first task with this key arrived.
     pub age_ms: u32,
     /// Ignored. This release sends `false`.
     pub is_closed: bool,
-    /// The tasks. If the sender has one of them, it is the first.
+    /// The tasks with this key. If the sender still has one of them, that task comes first.
     pub tasks: Vec<TaskId>,
 }
 
@@ -75,8 +77,8 @@ pub struct MessageId {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Entry {
-    /// The numbers between this one and the task's own belong to other queues. They are finished
-    /// with the task, so that the finished ids of a queue form few ranges.
+    /// The number of the origin's previous task in this queue. The numbers in between belong to
+    /// other queues, and are finished with this task, so that finished ids form few ranges.
     pub previous: u64,
     /// The task.
     pub task: Carried,
@@ -86,7 +88,7 @@ pub struct Entry {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct NewEntry {
-    /// See [`Entry::previous`].
+    /// The number of the origin's previous task in this queue: see [`Entry::previous`].
     pub previous: u64,
     /// The task.
     pub task: Pushed,
@@ -110,7 +112,7 @@ impl IdRange {
 }
 
 impl FinishedIds {
-    /// A task that has just been finished, with the numbers from `first` on that it stands for.
+    /// The finished ids from number `first` up to the task `id`, which has just been finished.
     pub(crate) fn of_task(first: u64, id: TaskId) -> Self {
         Self {
             origin: id.origin,
@@ -169,13 +171,13 @@ impl Piece {
 }
 
 impl Entry {
-    /// An entry that stands only for its own number.
+    /// An entry whose end finishes only the task's own number, and no skipped numbers before it.
     pub(crate) fn alone(task: Carried) -> Self {
         let previous = task.id.number.saturating_sub(1);
         Self { previous, task }
     }
 
-    /// The first number that it stands for.
+    /// The first number that counts as finished when this task is finished.
     pub(crate) fn first(&self) -> u64 {
         self.previous.saturating_add(1).min(self.task.id.number)
     }

@@ -14,12 +14,12 @@ use crate::settings::Scope;
 pub enum Relayed {
     /// The outcomes of tasks.
     Ended {
-        /// The connection over which the worker reported them.
+        /// The connection over which the worker reported the outcomes.
         at: WorkerId,
         /// The connection over which the tasks were probably given. Its node relays tasks that it
         /// has not given. Without a connection, this message goes to all nodes.
         worker: Option<ClientId>,
-        /// The tasks.
+        /// Each task with its reported outcome.
         tasks: Vec<(ReportedTask, Outcome)>,
     },
     /// The answer to [`Relayed::Ended`]: both connections belong to one socket.
@@ -31,35 +31,36 @@ pub enum Relayed {
     },
     /// A worker stops working for a queue.
     Unwork {
-        /// Its connection to the receiver of this message.
+        /// The worker's connection to the receiver of this message.
         worker: ClientId,
-        /// The queue.
+        /// The name of the queue.
         #[bincode(with_serde)]
         queue: Bytes,
     },
     /// Like [`Relayed::Ended`], from a restricted client.
     EndedWithin {
-        /// The queues whose tasks it may finish.
+        /// The queues whose tasks the client may finish.
         scope: Arc<Scope>,
-        /// As there.
+        /// The connection over which the worker reported the outcomes.
         at: WorkerId,
-        /// As there.
+        /// The receiver's connection that probably has the tasks. `None` if this message goes to
+        /// all nodes.
         worker: Option<ClientId>,
-        /// As there.
+        /// Each task with its reported outcome.
         tasks: Vec<(ReportedTask, Outcome)>,
     },
 }
 
-/// What a worker reports about a task.
+/// A worker's report about a task.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Outcome {
-    /// The worker has done it.
+    /// The worker has done the task.
     Done,
-    /// The worker has failed it, for this reason.
+    /// The worker has failed the task, for this reason.
     Failed(#[bincode(with_serde)] Bytes),
-    /// The worker has rejected it, for this reason.
+    /// The worker has rejected the task, for this reason.
     Rejected(#[bincode(with_serde)] Bytes),
-    /// The worker is still working on it.
+    /// The worker is still working on the task.
     Working,
     /// Like [`Outcome::Failed`], with a delay in milliseconds.
     Deferred(u64, #[bincode(with_serde)] Bytes),
@@ -71,6 +72,6 @@ pub enum Outcome {
 pub struct ReportedTask {
     /// The task.
     pub id: TaskId,
-    /// The mark that follows the id.
+    /// The redelivery mark with which the worker has got the task.
     pub mark: u8,
 }

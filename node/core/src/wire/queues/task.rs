@@ -6,7 +6,8 @@ use super::ReportedTask;
 use crate::names::id;
 use crate::wire::{Body, Frame};
 
-/// Set in the attempts of a task that may have been given to a worker although it has not failed.
+/// The redelivery flag in a task's attempts: a worker may have had the task, even if no failure is
+/// counted.
 pub(crate) const AGAIN: u8 = 0x80;
 
 /// A task, unique in the mesh: the process that took it from its pusher, and its number there.
@@ -55,13 +56,14 @@ pub(crate) fn merge(one: u8, other: u8) -> u8 {
 /// The state of a task in messages between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Standing {
-    /// It waits for a worker.
+    /// The task waits for a worker.
     Ready,
-    /// A worker has it.
+    /// A worker has the task.
     Given,
-    /// It is a dead letter, because it failed too often.
+    /// The task is a dead letter, because it failed too often.
     Dead,
-    /// In [`Message::Give`]: it is a suspect, so the worker must have no other task.
+    /// In [`Message::Give`]: the task may have crashed a worker, so its next worker must have no
+    /// other task.
     Alone,
 }
 
@@ -69,13 +71,13 @@ pub enum Standing {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Carried {
-    /// Its id.
+    /// The task's id.
     pub id: TaskId,
-    /// How often it has failed, plus 0x80 if a worker may have had it without a failure.
+    /// How often the task has failed, plus 0x80 if a worker may have had it without a failure.
     pub attempt: u8,
-    /// Its state.
+    /// The task's state.
     pub standing: Standing,
-    /// Its frames with their headers.
+    /// The task's frames with their headers.
     pub body: Body,
 }
 
@@ -90,10 +92,10 @@ impl Carried {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Pushed {
-    /// [`TaskId::number`].
+    /// The number of the task at its pusher's node.
     pub number: u64,
-    /// Another owner may have received it, and given it to a worker.
+    /// Another owner may have received the task, and given it to a worker.
     pub again: bool,
-    /// Its frames with their headers.
+    /// The task's frames with their headers.
     pub body: Body,
 }

@@ -7,10 +7,10 @@ use super::{Caller, Patience, RequestId};
 use crate::mesh::Instance;
 use crate::wire::{Body, Frame};
 
-/// Where a node may send the requests of a service.
+/// The nodes to which a requester's node may send a service's requests without the owner.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Shortcut {
-    /// The service.
+    /// The name of the service.
     #[bincode(with_serde)]
     pub service: Bytes,
     /// All nodes with workers, in the order of their turns. An empty list revokes the shortcut.
@@ -20,43 +20,45 @@ pub struct Shortcut {
 /// A node with workers of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Host {
-    /// The node.
+    /// The process to which the workers are connected.
     pub node: Instance,
-    /// How many direct requests may be in flight there: its workers' credit if it is the only
-    /// host, and otherwise their number.
+    /// How many direct requests may be in flight at the node: its workers' credit if no other node
+    /// has workers, and otherwise one for each worker.
     pub room: u32,
 }
 
-/// A request for any worker of a host that can take it now.
+/// A request that skips the owner, for any worker of the receiver that can take it now.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Direct {
-    /// The request.
+    /// The id of the request.
     pub id: RequestId,
-    /// Its requester.
+    /// The socket that has sent the request.
     pub caller: Caller,
-    /// Set if the receiver is the only host. Then free credit is enough, and the worker need not be
-    /// idle. Once a request of a series is declined, all later ones are, so that none overtakes it.
+    /// Set if the receiver is the only node with workers. Then free credit is enough, and the
+    /// worker need not be idle. Once a request of a series is declined, all later ones are, so that
+    /// none overtakes it.
     pub series: Option<u64>,
-    /// The time until its deadline.
+    /// The time left until the request's deadline.
     pub patience: Patience,
-    /// The service that it asks.
+    /// The name of the requested service.
     #[bincode(with_serde)]
     pub service: Bytes,
-    /// Its frames behind the name of the service.
+    /// The frames of the request after the name of the service.
     pub body: Body,
 }
 
-/// Follows the requests on one path, and then returns to their node.
+/// A marker that follows a node's requests along one path and returns. Later requests can then take
+/// another path without overtaking them.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Fence {
-    /// That node.
+    /// The node that has sent the fence, and waits for its return.
     pub requester: Instance,
-    /// The node after the receiver, unless that is the requester.
+    /// The node to which the receiver forwards the fence. `None` stands for the requester's node.
     pub next: Option<Instance>,
-    /// The service.
+    /// The name of the service.
     #[bincode(with_serde)]
     pub service: Bytes,
-    /// Tells the fences of that node apart.
+    /// Distinguishes the fences of one requester's node.
     pub number: u64,
 }

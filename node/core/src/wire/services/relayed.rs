@@ -12,14 +12,14 @@ use crate::settings::Scope;
 /// A worker's message that arrived at one node, but concerns its connection to another.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Relayed {
-    /// It has answered these requests.
+    /// The worker has answered these requests.
     Answered {
         /// The connection over which the replies came.
         at: WorkerId,
         /// The connection over which the requests were probably given. Its node relays those that
         /// it has not given. Without a connection, this message goes to all nodes.
         worker: Option<ClientId>,
-        /// The requests.
+        /// The ids of the answered requests.
         requests: Vec<RequestId>,
     },
     /// The answer to [`Relayed::Answered`]: both connections belong to one socket.
@@ -29,28 +29,29 @@ pub enum Relayed {
         /// The connection to the sender of this answer.
         sibling: ClientId,
     },
-    /// It no longer offers a service.
+    /// The worker no longer offers a service.
     Unserve {
-        /// Its connection to the receiver of this message.
+        /// The worker's connection to the receiver of this message.
         worker: ClientId,
-        /// The service.
+        /// The name of the service.
         #[bincode(with_serde)]
         service: Bytes,
     },
     /// A Majordomo worker is alive.
     Heartbeat {
-        /// Its connection to the receiver of this message.
+        /// The worker's connection to the receiver of this message.
         worker: ClientId,
     },
     /// Like [`Relayed::Answered`], from a restricted client.
     AnsweredWithin {
-        /// The services that it may answer for.
+        /// The services that the client may answer for.
         scope: Arc<Scope>,
-        /// As there.
+        /// The connection over which the replies came.
         at: WorkerId,
-        /// As there.
+        /// The receiver's connection that probably has the requests. `None` if this message goes to
+        /// all nodes.
         worker: Option<ClientId>,
-        /// As there.
+        /// The ids of the answered requests.
         requests: Vec<RequestId>,
     },
 }

@@ -6,64 +6,67 @@ use bytes::Bytes;
 use super::RequestId;
 use crate::mesh::Instance;
 
-/// A message about such requests. The wire format numbers the variants in this order.
+/// A message about requests that wait for a long time. The wire format numbers the variants in this
+/// order.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Waiting {
     /// Worker's node → requester's node: ROUTER sockets have not answered these requests.
     Unanswered(Vec<RequestId>),
-    /// The answer: nobody waits for these any more.
+    /// Answers [`Waiting::Unanswered`]: no client waits for these requests any more.
     Abandoned(Vec<RequestId>),
-    /// Any node → requester's node: it has passed a request without a deadline on.
+    /// Any node → requester's node: the sender has forwarded a request without a deadline.
     PassedOn {
-        /// The request.
+        /// The id of the request.
         id: RequestId,
-        /// The next node.
+        /// The node to which the request was forwarded.
         to: Instance,
     },
     /// Worker's node → requester's node: asks whether a request without a deadline may run.
     AskClearance {
-        /// The request.
+        /// The id of the request.
         id: RequestId,
-        /// Its service.
+        /// The name of the request's service.
         #[bincode(with_serde)]
         service: Bytes,
     },
-    /// The answer.
+    /// Requester's node → worker's node: says whether a request may run.
     Clearance {
-        /// The request.
+        /// The id of the request.
         id: RequestId,
-        /// Its service.
+        /// The name of the request's service.
         #[bincode(with_serde)]
         service: Bytes,
-        /// Whether it may run.
+        /// Whether the request may run.
         is_granted: bool,
-        /// Requests of this service with higher numbers need no claim.
+        /// The service's requests with higher numbers may run without asking.
         fence: u64,
     },
     /// Requester's node → owner and workers' nodes: asks which of its requests they have.
     Search {
-        /// The service.
+        /// The name of the service.
         #[bincode(with_serde)]
         service: Bytes,
-        /// From now on, requests up to this number need a claim.
+        /// From now on, the receiver must ask before it runs a request up to this number.
         fence: u64,
     },
-    /// The answer.
+    /// Answers [`Waiting::Search`].
     Found {
-        /// The service.
+        /// The name of the service.
         #[bincode(with_serde)]
         service: Bytes,
-        /// That of the search.
+        /// The fence of the search that is answered.
         fence: u64,
-        /// The requests, or `None` if the node cannot tell which ones have run there.
+        /// The requests that the sender has, or `None` if it cannot tell which requests have run
+        /// there.
         requests: Option<Vec<RequestId>>,
     },
-    /// Any node → requester's node: the requests that it has sent to this node may be lost.
+    /// Any node → requester's node: requests that the sender has forwarded to the named node may be
+    /// lost.
     Interrupted(Instance),
 }
 
 impl Waiting {
-    /// The requests that it lists.
+    /// The requests that the message lists.
     pub(super) fn listed(&self) -> &[RequestId] {
         match self {
             Self::Unanswered(requests)

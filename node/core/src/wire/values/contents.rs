@@ -9,15 +9,16 @@ use crate::wire::{Body, Frame};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct Contents {
-    /// The topics. One with hidden entries is listed twice, first with those.
+    /// The topics. A topic that hides overwritten entries for a later merge is listed twice, first
+    /// with the hidden entries.
     pub topics: Vec<TopicEntries>,
     /// The [highest](FinishedIds::highest) number of each origin.
     pub finished: Vec<FinishedIds>,
-    /// The acked messages that may be sent again.
+    /// The idempotency keys of the acked messages that publishers may still resend.
     pub keys: Vec<Key>,
     /// Deletions up to this stamp may be forgotten.
     pub forgotten: u64,
-    /// Counts as `forgotten`. This release sends 0.
+    /// The receiver treats this stamp like `forgotten`. This release sends 0.
     pub converted: u64,
 }
 
@@ -25,13 +26,13 @@ pub struct Contents {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct TopicEntries {
-    /// Its name.
+    /// The topic's name.
     pub name: Vec<u8>,
-    /// For how long it has been silent.
+    /// For how long the topic has had no new message.
     pub silent_ms: u64,
-    /// The stamp of its last entry that was evicted or has expired, or 0.
+    /// The stamp of the topic's last entry that was evicted or has expired, or 0.
     pub forgotten: u64,
-    /// Its entries, oldest first.
+    /// The topic's entries, oldest first.
     pub entries: Vec<StoredEntry>,
 }
 
@@ -39,11 +40,11 @@ pub struct TopicEntries {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[bincode(decode_context = "Frame")]
 pub struct StoredEntry {
-    /// The node that received it from the publisher.
+    /// The node that received the message from the publisher.
     pub origin: Instance,
-    /// Its sequence number at the origin.
+    /// The message's sequence number at the origin.
     pub number: u64,
-    /// Its stamp.
+    /// The stamp that orders the entry among the topic's other entries.
     pub stamp: u64,
     /// The message.
     pub message: Body,
@@ -52,7 +53,7 @@ pub struct StoredEntry {
 /// A range of an origin's sequence numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct FinishedIds {
-    /// The origin.
+    /// The node that has assigned the sequence numbers.
     pub origin: Instance,
     /// The first number.
     pub first: u64,
@@ -67,15 +68,15 @@ pub struct FinishedIds {
 pub struct Key {
     /// The idempotency key.
     pub key: u128,
-    /// The origin of this attempt.
+    /// The node that has received the first attempt from the publisher.
     pub origin: Instance,
-    /// Its sequence number at the origin.
+    /// The sequence number of the first attempt at its origin.
     pub number: u64,
-    /// Its stamp.
+    /// The stamp of the first attempt, which a resend gets, too.
     pub stamp: u64,
-    /// How long ago it was stored.
+    /// How long ago the first attempt was stored.
     pub age_ms: u64,
-    /// The stamp of the entry that it has displaced without hiding it, or 0.
+    /// The stamp of the entry that this message has overwritten for good, or 0.
     pub follows: u64,
 }
 
