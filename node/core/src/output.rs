@@ -175,7 +175,7 @@ pub enum EdgeChange {
     Online,
     /// The edge has lost its last uplink.
     Offline,
-    /// Another edge with the edge's name and rule is connected at the same time.
+    /// Another edge with the same name and rule is connected at the same time.
     Duplicate,
 }
 

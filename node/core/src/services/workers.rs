@@ -93,7 +93,7 @@ struct InFlight {
     until: Time,
     /// When the worker got the request.
     since: Time,
-    /// When the request's requester's node was last known to be alive.
+    /// When the requester's node was last known to be alive.
     requester_seen: Time,
     /// Whether a ROUTER socket has had the request for so long that its credit was freed. A reply
     /// still counts.
