@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::queue::OwnedQueue;
 use super::releases::Releases;
 use super::schedule::{Schedule, Usage};
-use crate::mesh::{Instance, Time};
+use crate::mesh::Instance;
 use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::timers::{DORMANT_AFTER, DORMANT_AFTER_IF_MANY};
@@ -367,6 +367,7 @@ fn usage_of(context: &Context, owned: &OwnedQueue) -> Usage {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::mesh::Time;
     use crate::queues::Limits;
     use crate::wire::queues::{Carried, Entry, Note, Piece, Standing, TaskId};
 

@@ -103,7 +103,7 @@ fn a_task_waits_15_seconds_for_a_lost_worker_only_if_that_has_reported_progress(
 }
 
 #[test]
-fn a_claim_takes_no_task_from_another_worker() {
+fn a_reclaim_takes_no_task_from_another_worker() {
     let mut jobs = Jobs::new();
     let (first, id) = jobs.start_job(jobs.third);
     let second = jobs.worker(jobs.replica, "1");
@@ -123,7 +123,7 @@ fn a_claim_takes_no_task_from_another_worker() {
 }
 
 #[test]
-fn a_claim_takes_no_marked_task_from_another_worker_even_after_a_failover() {
+fn a_reclaim_takes_no_marked_task_from_another_worker_even_after_a_failover() {
     for has_failover in [false, true] {
         let mut jobs = Jobs::new();
         let crashed = jobs.worker(jobs.third, "2");
@@ -188,7 +188,7 @@ fn a_late_done_counts_before_and_after_the_mesh_notices_the_loss() {
 }
 
 #[test]
-fn a_client_without_the_right_neither_claims_nor_finishes_a_task() {
+fn a_client_without_the_right_neither_reclaims_nor_finishes_a_task() {
     let mut jobs = Jobs::new();
     let (worker, id) = jobs.start_job(jobs.third);
     jobs.close(worker);
@@ -249,7 +249,7 @@ fn reports_count_over_any_connection_of_a_socket() {
 }
 
 #[test]
-fn repeated_acks_do_not_crowd_out_a_claim() {
+fn repeated_acks_do_not_crowd_out_a_reclaim() {
     let mut jobs = Jobs::new();
     let (worker, id) = jobs.start_job(jobs.third);
     let other = jobs.worker(jobs.owner, "1");
@@ -294,7 +294,7 @@ fn a_late_worker_does_not_get_the_task_back_from_a_new_owner() {
 }
 
 #[test]
-fn a_late_worker_does_not_end_the_wait_for_a_claim() {
+fn a_late_worker_does_not_end_the_wait_for_a_reclaim() {
     for verb in ["$zmesh.failed", "$zmesh.reject"] {
         let mut jobs = Jobs::new();
         let [(late, stale), (next, _)] = jobs.overtake([jobs.replica, jobs.third]);
@@ -305,7 +305,7 @@ fn a_late_worker_does_not_end_the_wait_for_a_claim() {
 }
 
 #[test]
-fn a_connected_worker_keeps_its_job_without_a_claim_when_the_owner_changes() {
+fn a_connected_worker_keeps_its_job_without_a_reclaim_when_the_owner_changes() {
     for dies in [false, true] {
         let mut jobs = Jobs::new();
         let (worker, id) = jobs.start_job(jobs.third);
