@@ -40,6 +40,7 @@ mod owner;
 mod pieces;
 mod pusher;
 mod replica;
+mod sequences;
 mod stats;
 mod timers;
 mod worker;

@@ -18,13 +18,14 @@ use self::abandoned::AbandonedJobs;
 use self::drops::Drops;
 use self::incoming::Incoming;
 pub(super) use self::line::Line;
-pub(super) use self::outbox::Acks;
 use self::outbox::Outbox;
+pub(super) use self::outbox::{Acks, PeerQueue};
 use self::steps::Steps;
 use self::windows::Windows;
 pub(super) use self::windows::{Permit, Route};
 use super::copy::{Deduplication, QueueCopy, Store};
 use super::disk::{Journal, Parked, Stored};
+use super::sequences::ChangeSeq;
 use super::timers::TICK;
 use super::{DropReason, Limits};
 use crate::mesh::{AGREEMENT_TIMEOUT, Awake, ClientId, Instance, Mesh, Ring, Time};
@@ -235,8 +236,8 @@ impl Context {
         self.seq
     }
 
-    pub(super) fn last_seq(&self) -> u64 {
-        self.seq
+    pub(super) fn last_seq(&self) -> ChangeSeq {
+        ChangeSeq(self.seq)
     }
 
     pub(super) fn next_tick(&self) -> Option<Time> {
@@ -277,7 +278,7 @@ impl Context {
     /// Notifies a pusher's node that its tasks up to this number are committed.
     pub(super) fn ack_committed(&mut self, to: Instance, queue: Bytes, number: u64) {
         if self.mesh.is_live(to) {
-            self.outbox.ack_committed((to, queue), number);
+            self.outbox.ack_committed(PeerQueue::new(to, queue), number);
             self.wake_link(to);
         }
     }
@@ -304,11 +305,11 @@ impl Context {
     }
 
     /// Notifies an owner that its replica here includes a change, once the disk has that, too.
-    pub(super) fn ack_replicated(&mut self, key: (Instance, Bytes), seq: u64) {
+    pub(super) fn ack_replicated(&mut self, key: PeerQueue, seq: ChangeSeq) {
         match &mut self.journal {
             Some(journal) => journal.defer_ack(key, seq),
             None => {
-                self.wake_link(key.0);
+                self.wake_link(key.node);
                 self.outbox.ack_replicated(key, seq);
             }
         }
@@ -318,7 +319,7 @@ impl Context {
     pub(super) fn handle_synced(&mut self) -> impl Iterator<Item = Bytes> + use<> {
         let (acks, queues) = self.journal_mut().handle_synced();
         for (key, seq) in acks {
-            self.wake_link(key.0);
+            self.wake_link(key.node);
             self.outbox.ack_replicated(key, seq);
         }
         queues
@@ -394,7 +395,9 @@ impl Context {
     }
 
     /// The last sequence number whose change is on this node's disk, or needs none.
-    pub(super) fn synced(&self) -> u64 {
-        self.journal.as_ref().map_or(u64::MAX, |it| it.synced())
+    pub(super) fn synced(&self) -> ChangeSeq {
+        self.journal
+            .as_ref()
+            .map_or(ChangeSeq::MAX, |it| it.synced())
     }
 }

@@ -9,6 +9,7 @@ mod former;
 mod held;
 mod index;
 mod notes;
+mod order;
 mod pause;
 mod reader;
 mod sharded;
@@ -24,9 +25,11 @@ pub(super) use self::finished::Finished;
 pub(super) use self::former::Former;
 pub(super) use self::held::{Held, MAX_HELD};
 pub(super) use self::notes::{Notes, TaskNotes, millis_until};
+pub(super) use self::order::Order;
+use self::order::Part;
 pub(super) use self::reader::Reader;
 pub(super) use self::store::Store;
-pub(super) use self::task::{Entered, OVERHEAD_BYTES, Order, State, Task};
+pub(super) use self::task::{Entered, OVERHEAD_BYTES, State, Task};
 pub(super) use self::topics::{Bucket, Lane, Topics, topic_of};
 use super::context::Context;
 use crate::copies::MOST_KEYS;
@@ -71,8 +74,8 @@ impl QueueCopy {
 
     pub(super) fn apply(&mut self, change: &Change, now: Time) {
         match change {
-            Change::Merge(piece) => self.add(piece, false, now),
-            Change::Backlog(piece) => self.add(piece, true, now),
+            Change::Merge(piece) => self.add(piece, Part::Pushed, now),
+            Change::Backlog(piece) => self.add(piece, Part::Merged, now),
             Change::Done(tasks) => {
                 for id in tasks {
                     let first = self
@@ -105,7 +108,7 @@ impl QueueCopy {
         }
     }
 
-    fn add(&mut self, piece: &Piece, is_merged: bool, now: Time) {
+    fn add(&mut self, piece: &Piece, part: Part, now: Time) {
         for ids in &piece.finished {
             self.finished.merge(ids, now);
         }
@@ -121,7 +124,7 @@ impl QueueCopy {
                 Standing::Dead => State::Dead,
                 Standing::Ready | Standing::Given | Standing::Alone => State::Uncommitted,
             };
-            self.store.add(entry, state, Entered::at(now), is_merged);
+            self.store.add(entry, state, Entered::at(now), part);
         }
         for (id, note) in piece.notes.iter() {
             self.store.note(*id, note, now);
@@ -154,7 +157,8 @@ impl QueueCopy {
             } else {
                 State::Uncommitted
             };
-            self.store.add(&task.entry(id), state, task.entered, false);
+            self.store
+                .add(&task.entry(id), state, task.entered, Part::Pushed);
             for note in store.export_notes(id, now) {
                 self.store.note(id, &note, now);
             }

@@ -4,8 +4,12 @@ use bincode::serde::Compat;
 use bytes::Bytes;
 
 use super::Queues;
+use super::context::PeerQueue;
 use super::failure::Failure;
+use super::owner::Asker;
 use super::pusher::Outcome;
+use super::sequences::{ChangeSeq, DeliverySeq, PieceSeq, Ticket};
+use super::worker::WorkerKey;
 use crate::mesh::Instance;
 use crate::wire::queues::{FinishedIds, Inquiry, Job, Message, Verdict};
 
@@ -51,7 +55,7 @@ impl Queues {
                 worker,
                 seq,
                 tasks,
-            } => workers.handle_give(context, from, queue, worker, seq, tasks),
+            } => workers.handle_give(context, from, queue, worker, DeliverySeq(seq), tasks),
             Message::Done {
                 queue,
                 worker,
@@ -73,7 +77,7 @@ impl Queues {
                 queue,
                 ticket,
                 inquiry,
-            } => self.handle_inquiry((from, ticket), &queue, inquiry),
+            } => self.handle_inquiry(Asker::new(from, ticket), &queue, inquiry),
             Message::Verdict { ticket, verdict } => self.handle_verdict(from, ticket, verdict),
             Message::Replicate { .. }
             | Message::Replicated { .. }
@@ -98,16 +102,23 @@ impl Queues {
                 after,
                 seq,
                 change,
-            } => self.handle_change((from, queue), (after, seq), change),
-            Message::Replicated { queue, seq } => owner.handle_ack(context, from, &queue, seq),
+            } => {
+                let key = PeerQueue::new(from, queue);
+                self.handle_change(key, ChangeSeq(after), ChangeSeq(seq), change);
+            }
+            Message::Replicated { queue, seq } => {
+                owner.handle_ack(context, from, &queue, ChangeSeq(seq))
+            }
             Message::Replicas(queues) => self.handle_replicas(from, &queues),
             Message::Handoff {
                 queue,
                 seq,
                 last,
                 piece,
-            } => self.handle_piece((from, seq), &queue, last, piece),
-            Message::Moved { queue, seq } => owner.handle_moved(context, from, &queue, seq),
+            } => self.handle_piece(from, PieceSeq(seq), &queue, last, piece),
+            Message::Moved { queue, seq } => {
+                owner.handle_moved(context, from, &queue, PieceSeq(seq))
+            }
             Message::AskFinished { queue } => owner.tell_finished(context, from, &queue),
             Message::FinishedIds { queue, ids } => self.handle_finished(&queue, ids),
             Message::Park => context.parked.require(),
@@ -115,7 +126,7 @@ impl Queues {
                 queue,
                 tasks,
                 bytes,
-            } => self.handle_announce(from, &queue, (tasks, bytes)),
+            } => self.handle_announce(from, &queue, tasks, bytes),
             Message::Has { queue, ids } => owner.handle_has(from, &queue, ids),
             Message::AskPieces { queue } => owner.handle_ask(context, from, &queue),
             _ => {}
@@ -136,16 +147,15 @@ impl Queues {
     }
 
     fn handle_verdict(&mut self, from: Instance, ticket: u64, verdict: Verdict) {
-        (self.inquiries).handle_verdict(&mut self.context, from, ticket, verdict);
+        (self.inquiries).handle_verdict(&mut self.context, from, Ticket(ticket), verdict);
     }
 
-    fn handle_inquiry(&mut self, (from, ticket): (Instance, u64), queue: &Bytes, inquiry: Inquiry) {
+    fn handle_inquiry(&mut self, asker: Asker, queue: &Bytes, inquiry: Inquiry) {
         let context = &mut self.context;
         if inquiry == Inquiry::Leftovers && self.replicas.has_former(context, queue) {
-            let verdict = Verdict::Later;
-            return context.send(from, Message::Verdict { ticket, verdict });
+            return asker.answer(context, Verdict::Later);
         }
-        (self.owner).handle_inquiry(context, (from, ticket), queue, inquiry);
+        (self.owner).handle_inquiry(context, asker, queue, inquiry);
     }
 
     fn handle_committed(&mut self, queue: &Bytes, number: u64) {
@@ -189,13 +199,15 @@ impl Queues {
                 queue,
                 worker,
                 tasks,
-            } => workers.handle_found(context, (from, queue, worker), tasks),
+            } => workers.handle_found(context, WorkerKey::new(from, queue, worker), tasks),
             Job::Holding {
                 queue,
                 worker,
                 tasks,
             } => owner.handle_holding(context, from, (queue, worker), tasks),
-            Job::Recall { queue, worker } => workers.handle_recall(context, (from, queue, worker)),
+            Job::Recall { queue, worker } => {
+                workers.handle_recall(context, WorkerKey::new(from, queue, worker))
+            }
             Job::Expired { worker, task } => workers.handle_expired(context, worker, task),
             Job::Applied { worker, tasks } => workers.handle_applied(worker, &tasks),
         }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 use super::context::Context;
+use super::sequences::Ticket;
 use super::timers::INQUIRY_TIMEOUT;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Inner, InquiryError, Output, PushId};
@@ -23,8 +24,8 @@ const MAX_CANCELLATIONS_OF_CLIENT: usize = 1000;
 #[derive(Debug, Default)]
 pub(super) struct Inquiries {
     /// By ticket. Each round has a new one, so that late answers match nothing.
-    open: BTreeMap<u64, Open>,
-    last_ticket: u64,
+    open: BTreeMap<Ticket, Open>,
+    last_ticket: Ticket,
     of_clients: HashMap<ClientId, usize, FixedState>,
 }
 
@@ -90,7 +91,7 @@ impl Inquiries {
         &mut self,
         context: &mut Context,
         from: Instance,
-        ticket: u64,
+        ticket: Ticket,
         verdict: Verdict,
     ) {
         let Some(open) = self.open.get_mut(&ticket) else {
@@ -149,11 +150,11 @@ impl Inquiries {
         if asked.is_empty() {
             return self.ask(context, open, Round::OwnerAgain);
         }
-        self.last_ticket += 1;
+        self.last_ticket = self.last_ticket.next();
         for node in &asked {
             let message = Message::Inquire {
                 queue: open.queue.clone(),
-                ticket: self.last_ticket,
+                ticket: self.last_ticket.0,
                 inquiry,
             };
             context.send(*node, message);

@@ -3,6 +3,8 @@
 
 use bytes::Bytes;
 
+use super::copy::Order;
+use super::sequences::ChangeSeq;
 use super::{Cursor, Queues};
 use crate::disk::{Clocks, QueueRows, Restored, Rows};
 use crate::mesh::{Instance, Time, WorkerId};
@@ -108,19 +110,20 @@ impl Queues {
     pub fn handle_retry(&mut self, queue: &Bytes, after: u64, now: Time) -> Retried {
         self.enter(now);
         let context = &mut self.context;
-        let retried = self.owner.retry(context, queue, after);
+        let retried = self.owner.retry(context, queue, Order::from_key(after));
         self.dispatch_local();
         retried
     }
 
     /// The change that includes all earlier ones of a queue, if this node has it.
     pub fn last_change(&self, queue: &[u8]) -> Option<u64> {
-        self.owner.last_change(queue)
+        self.owner.last_change(queue).map(|it| it.0)
     }
 
     /// Whether the replica of a queue includes this change, and the disks of both nodes do.
     pub fn is_replicated(&self, queue: &[u8], change: u64) -> bool {
-        self.owner.is_replicated(&self.context, queue, change)
+        self.owner
+            .is_replicated(&self.context, queue, ChangeSeq(change))
     }
 
     /// The first waiting tasks of a queue, `max` at most.
@@ -174,6 +177,6 @@ impl Queues {
         let (context, owner) = (&mut self.context, &mut self.owner);
         let change = owner.add_backup(context, (queue, stored), (clocks, again), restored);
         self.dispatch_local();
-        change
+        change.map(|it| it.0)
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::Queues;
-use super::copy::{State, millis_until};
+use super::copy::{Order, State, millis_until};
 use super::failure::Failure;
 use crate::mesh::{ClientId, Time, mix};
 use crate::names::Prefixes;
@@ -50,7 +50,7 @@ impl Queues {
             .owner
             .copy_of(queue)
             .into_iter()
-            .flat_map(move |it| it.store.after(after));
+            .flat_map(move |it| it.store.after(Order::from_key(after)));
         tasks
             .filter(|it| it.1.state() != State::Dead)
             .map(|(id, task)| {
@@ -60,7 +60,7 @@ impl Queues {
                 };
                 let (id, previous) = ((id.origin, id.number), task.first().saturating_sub(1));
                 (
-                    task.order,
+                    task.order.key(),
                     task.state() != State::Uncommitted,
                     OutboxTask {
                         id,

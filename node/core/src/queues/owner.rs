@@ -26,6 +26,7 @@ use bytes::Bytes;
 use self::admission::Admission;
 pub(crate) use self::backup::Cursor;
 use self::groups::Groups;
+pub(super) use self::inquiries::Asker;
 use self::inquiries::Unconfirmed;
 use self::queue::{OwnedQueue, Source};
 use self::registry::Registry;

@@ -4,17 +4,25 @@
 use bytes::Bytes;
 
 use super::Queues;
+use super::context::PeerQueue;
 use super::copy::{Held, MAX_HELD};
 use super::disk::{Stored, copies_of};
+use super::sequences::{ChangeSeq, PieceSeq};
 use crate::copies::Amount;
 use crate::mesh::Instance;
 use crate::wire::queues::{Change, FinishedIds, Message, Piece};
 
 impl Queues {
     /// A former owner will hand off more of a queue with these tasks and bytes.
-    pub(super) fn handle_announce(&mut self, from: Instance, queue: &Bytes, size: (u64, u64)) {
+    pub(super) fn handle_announce(
+        &mut self,
+        from: Instance,
+        queue: &Bytes,
+        tasks: u64,
+        bytes: u64,
+    ) {
         // No sum of such amounts overflows.
-        let [items, bytes] = [size.0, size.1].map(|it| it.min(1 << 40) as usize);
+        let [items, bytes] = [tasks, bytes].map(|it| it.min(1 << 40) as usize);
         self.owner
             .expect_copy(&mut self.context, from, queue, Amount { items, bytes });
         self.tell_held(from, queue);
@@ -23,7 +31,8 @@ impl Queues {
     /// A former owner hands off a piece. It repeats one that gets no ack.
     pub(super) fn handle_piece(
         &mut self,
-        (from, seq): (Instance, u64),
+        from: Instance,
+        seq: PieceSeq,
         queue: &Bytes,
         last: bool,
         mut piece: Piece,
@@ -41,8 +50,9 @@ impl Queues {
     /// An owner sends a change, with the sequence number of the previous one and its own.
     pub(super) fn handle_change(
         &mut self,
-        key: (Instance, Bytes),
-        (after, seq): (u64, u64),
+        key: PeerQueue,
+        after: ChangeSeq,
+        seq: ChangeSeq,
         mut change: Change,
     ) {
         let stored = match &mut change {
@@ -50,14 +60,14 @@ impl Queues {
             Change::Merge(it) if it.omitted.is_empty() && self.replicas.is_complete(&key) => {
                 Some(Stored::default())
             }
-            Change::Merge(piece) | Change::Backlog(piece) => self.complete(&key.1, piece),
+            Change::Merge(piece) | Change::Backlog(piece) => self.complete(&key.queue, piece),
             _ => Some(Stored::default()),
         };
         let Some(stored) = stored else {
             return self.replicas.refuse_change(&mut self.context, key);
         };
         if change == Change::Reset {
-            self.tell_held(key.0, &key.1);
+            self.tell_held(key.node, &key.queue);
         }
         let replicas = &mut self.replicas;
         self.context.with_stored(stored, |it| {

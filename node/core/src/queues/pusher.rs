@@ -24,6 +24,7 @@ use self::refusals::Refusals;
 use super::context::Context;
 use super::inquiries::Inquiries;
 use super::{Counts, Limits, Stats};
+use crate::copies::Amount;
 use crate::memory::compact;
 use crate::mesh::{ClientId, Instance};
 use crate::output::{Grouped, Inner, Output, PublishError, PushError, PushId};
@@ -187,7 +188,10 @@ impl Pushes {
                 context.outputs.extend(answer);
                 continue;
             }
-            let source = Source::Publisher(receipt, is_patient);
+            let source = Source::Publisher {
+                receipt,
+                is_patient,
+            };
             self.add(context, source, queue.clone(), &message.body);
             if !queues.contains(&queue) {
                 queues.push(queue);
@@ -199,7 +203,7 @@ impl Pushes {
     /// An acked message must not wait for room at the group's owner.
     pub(super) fn is_group_full(&self, context: &Context, queue: &[u8], is_acked: bool) -> bool {
         let outgoing = self.queues.get(queue);
-        let size = outgoing.map_or((0, 0), Outgoing::size);
+        let size = outgoing.map_or(Amount::default(), Outgoing::size);
         is_acked && outgoing.is_some_and(Outgoing::is_full)
             || (self.budget).is_group_full(size, self.queues.len(), &context.limits)
     }
@@ -273,7 +277,7 @@ impl Pushes {
         let outgoing = self.queues.get(&push.queue);
         let is_resend = outgoing.is_some_and(|it| it.has(push.key));
         let used = outgoing.map(|it| it.used_by(client)).unwrap_or_default();
-        let queue_bytes = outgoing.map_or(0, |it| it.size().1);
+        let queue_bytes = outgoing.map_or(0, |it| it.size().bytes);
         let has_room = is_resend
             || self
                 .budget

@@ -8,8 +8,9 @@ use bincode::serde::Compat;
 use bytes::Bytes;
 
 use self::spares::Spares;
-use super::context::Context;
+use super::context::{Context, PeerQueue};
 use super::copy::{Former, Ids, QueueCopy, Store};
+use super::sequences::ChangeSeq;
 use super::timers::REPLICA_ORPHANED_AFTER;
 use crate::copies::Amount;
 use crate::mesh::{Instance, Time};
@@ -17,10 +18,10 @@ use crate::settings::Scope;
 use crate::wire::queues::{Change, Piece, ReportedTask};
 
 /// The ack of a node that has no replica. The owner then sends everything.
-pub(super) const NO_REPLICA: u64 = 0;
+pub(super) const NO_REPLICA: ChangeSeq = ChangeSeq::ZERO;
 
 /// The ack of a node that has removed its replica on request.
-pub(super) const FORGOTTEN: u64 = u64::MAX;
+pub(super) const FORGOTTEN: ChangeSeq = ChangeSeq::MAX;
 
 /// How many reclaims of one worker are looked up in each replica. A node can have thousands.
 const MAX_RECLAIMS: usize = 256;
@@ -35,7 +36,7 @@ struct Replica {
     /// Whether the owner has sent all its tasks.
     is_complete: bool,
     /// The last change that is included, and when it came.
-    seq: u64,
+    seq: ChangeSeq,
     changed_at: Time,
     /// Its earlier tasks, in case the owner dies before it is complete.
     former: Former,
@@ -46,7 +47,7 @@ struct Replica {
 /// All replicas at this node, by owner and queue.
 #[derive(Debug, Default)]
 pub(super) struct Replicas {
-    queues: BTreeMap<(Instance, Bytes), Replica>,
+    queues: BTreeMap<PeerQueue, Replica>,
     spares: Spares,
 }
 
@@ -79,18 +80,19 @@ impl Replicas {
 
     /// Works on the spare copies, until there is a piece to merge or the step is over.
     pub(super) fn advance_spares(&mut self, context: &mut Context) -> Option<(Bytes, Piece)> {
-        let replica_of =
-            |owner, queue: &Bytes| Some(&self.queues.get(&(owner, queue.clone()))?.copy);
+        let replica_of = |owner, queue: &Bytes| {
+            Some(&self.queues.get(&PeerQueue::new(owner, queue.clone()))?.copy)
+        };
         self.spares.advance(context, replica_of)
     }
 
-    pub(super) fn is_complete(&self, key: &(Instance, Bytes)) -> bool {
+    pub(super) fn is_complete(&self, key: &PeerQueue) -> bool {
         self.queues.get(key).is_some_and(|it| it.is_complete)
     }
 
     /// The copies of a queue no longer reclaim to have any bodies.
     pub(super) fn clear_held(&mut self, queue: &Bytes) {
-        for (_, replica) in self.queues.iter_mut().filter(|((_, it), _)| it == queue) {
+        for (_, replica) in self.queues.iter_mut().filter(|(key, _)| key.queue == queue) {
             replica.copy.store.clear_held();
             replica.former.clear_held();
         }
@@ -100,17 +102,20 @@ impl Replicas {
     /// The ids of all replicas, to forget old ones.
     pub(super) fn ids(&mut self) -> impl Iterator<Item = (&Bytes, Ids<'_>)> {
         let replicas = self.queues.iter_mut();
-        replicas.map(|((_, queue), it)| (queue, it.copy.ids()))
+        replicas.map(|(key, it)| (&key.queue, it.copy.ids()))
     }
 
     /// The replicas of a queue from any owner, each with its former tasks.
     pub(super) fn of_queue(&self, queue: &Bytes) -> Vec<(&QueueCopy, &Former)> {
         let next_owner = |from: u64| {
-            let mut later = self.queues.range((Instance(from), Bytes::new())..);
-            later.next().map(|((owner, _), _)| *owner)
+            let mut later = self
+                .queues
+                .range(PeerQueue::new(Instance(from), Bytes::new())..);
+            later.next().map(|(key, _)| key.node)
         };
         let owners = std::iter::successors(next_owner(0), |it| next_owner(it.0.checked_add(1)?));
-        let replicas = owners.filter_map(|owner| self.queues.get(&(owner, queue.clone())));
+        let replicas =
+            owners.filter_map(|owner| self.queues.get(&PeerQueue::new(owner, queue.clone())));
         replicas.map(|it| (&it.copy, &it.former)).collect()
     }
 
@@ -125,7 +130,7 @@ impl Replicas {
             .queues
             .iter_mut()
             .filter(|(_, it)| it.copy.store.len() > 0);
-        for ((_, queue), replica) in replicas {
+        for (PeerQueue { queue, .. }, replica) in replicas {
             if scope.is_some_and(|it| !it.allows(queue)) {
                 continue;
             }
@@ -137,7 +142,7 @@ impl Replicas {
 
     /// Whether a replica's owner has gone.
     pub(super) fn has_orphans(&self, context: &Context) -> bool {
-        let mut owners = self.queues.keys().map(|(owner, _)| *owner);
+        let mut owners = self.queues.keys().map(|key| key.node);
         owners.any(|owner| !context.mesh.is_live(owner)) || self.spares.merging().next().is_some()
     }
 
@@ -151,14 +156,14 @@ impl Replicas {
     pub(super) fn has_former(&self, context: &Context, queue: &Bytes) -> bool {
         let owner = context.owner_of(queue);
         let mut all = self.queues.iter();
-        all.any(|((of, name), it)| name == queue && *of != owner && it.amount().items > 0)
+        all.any(|(key, it)| key.queue == queue && key.node != owner && it.amount().items > 0)
             || self.spares.is_merging(queue)
     }
 
     /// The number of tasks whose owners cannot be reached, so that these may be their only copies.
     pub(super) fn tasks_at_risk(&self, context: &Context) -> usize {
         let replicas = self.queues.iter();
-        let at_risk = replicas.filter(|((owner, _), _)| !context.mesh.is_reachable(*owner));
+        let at_risk = replicas.filter(|(key, _)| !context.mesh.is_reachable(key.node));
         let merging = self.spares.merging().map(|it| it.1);
         at_risk
             .map(|(_, it)| it.amount())
@@ -169,7 +174,7 @@ impl Replicas {
 
     /// Sends all acks again, because the owner may have missed some with the old link.
     pub(super) fn handle_link_up(&self, context: &mut Context, peer: Instance) {
-        let replicas = self.queues.iter().filter(|((owner, _), _)| *owner == peer);
+        let replicas = self.queues.iter().filter(|(key, _)| key.node == peer);
         replicas.for_each(|(key, replica)| confirm(context, key.clone(), replica.seq));
         context.wake_link(peer);
     }
@@ -183,9 +188,9 @@ impl Replicas {
         queues: &[Compat<Bytes>],
     ) {
         let listed: HashSet<&Bytes> = queues.iter().map(|it| &it.0).collect();
-        self.promote(|(owner, queue), _| *owner == from && !listed.contains(queue));
+        self.promote(|key, _| key.node == from && !listed.contains(&key.queue));
         for Compat(queue) in queues {
-            let key = (from, queue.clone());
+            let key = PeerQueue::new(from, queue.clone());
             if !self.queues.contains_key(&key) {
                 context.ack_replicated(key, NO_REPLICA);
             }
@@ -197,14 +202,14 @@ impl Replicas {
     pub(super) fn handle_change(
         &mut self,
         context: &mut Context,
-        key: (Instance, Bytes),
-        after: u64,
-        seq: u64,
+        key: PeerQueue,
+        after: ChangeSeq,
+        seq: ChangeSeq,
         change: &Change,
     ) {
         let ack = if matches!(change, Change::Forget) {
             let replica = self.queues.remove(&key).unwrap_or_default();
-            context.note_change(key.0, &key.1, change, &replica.copy);
+            context.note_change(key.node, &key.queue, change, &replica.copy);
             self.spares
                 .release(context, key.clone(), replica.copy, replica.former);
             FORGOTTEN
@@ -230,7 +235,7 @@ impl Replicas {
     }
 
     /// A change lacks bodies that this node does not have, so the owner must begin again.
-    pub(super) fn refuse_change(&mut self, context: &mut Context, key: (Instance, Bytes)) {
+    pub(super) fn refuse_change(&mut self, context: &mut Context, key: PeerQueue) {
         let replica = self.queues.entry(key.clone()).or_default();
         if replica.seq != NO_REPLICA || !replica.is_reported {
             (replica.seq, replica.is_reported) = (NO_REPLICA, true);
@@ -240,25 +245,25 @@ impl Replicas {
 
     /// Promotes the replicas of owners that have just gone.
     pub(super) fn promote_of(&mut self, gone: &[Instance]) {
-        self.promote(|(owner, _), _| gone.contains(owner))
+        self.promote(|key, _| gone.contains(&key.node))
     }
 
     /// Promotes the replicas that arrived after their owner was reported dead, once that
     /// owner has stopped. As long as it answers, it may deliver these tasks without a mark.
     pub(super) fn promote_orphans(&mut self, context: &Context) {
         let mesh = &context.mesh;
-        self.promote(|(owner, _), replica| {
+        self.promote(|key, replica| {
             let is_quiet = context.now >= replica.changed_at + REPLICA_ORPHANED_AFTER;
-            is_quiet && !mesh.is_live(*owner) && !mesh.is_answering(*owner)
+            is_quiet && !mesh.is_live(key.node) && !mesh.is_answering(key.node)
         })
     }
 
-    fn promote(&mut self, is_due: impl Fn(&(Instance, Bytes), &Replica) -> bool) {
+    fn promote(&mut self, is_due: impl Fn(&PeerQueue, &Replica) -> bool) {
         let due = self.queues.iter().filter(|(key, it)| is_due(key, it));
-        let due: Vec<(Instance, Bytes)> = due.map(|(key, _)| key.clone()).collect();
+        let due: Vec<PeerQueue> = due.map(|(key, _)| key.clone()).collect();
         for key in due {
             if let Some(replica) = self.queues.remove(&key) {
-                self.spares.promote(key.1, replica.copy, replica.former);
+                self.spares.promote(key.queue, replica.copy, replica.former);
             }
         }
     }
@@ -274,10 +279,9 @@ impl Replica {
             .sum()
     }
 
-    fn apply(&mut self, context: &mut Context, key: &(Instance, Bytes), change: &Change) {
-        let (owner, queue) = key;
+    fn apply(&mut self, context: &mut Context, key: &PeerQueue, change: &Change) {
         self.changed_at = context.now;
-        context.note_change(*owner, queue, change, &self.copy);
+        context.note_change(key.node, &key.queue, change, &self.copy);
         match change {
             Change::Reset => {
                 self.is_complete = false;
@@ -295,8 +299,8 @@ impl Replica {
 /// Acks a replica's changes, unless its owner counts as dead. This node would notice neither that
 /// owner's real death nor that it has the last copy, so the owner must keep its former replica.
 /// Its return begins a session, which repeats the acks.
-fn confirm(context: &mut Context, key: (Instance, Bytes), seq: u64) {
-    if matches!(seq, NO_REPLICA | FORGOTTEN) || context.mesh.is_awaited(key.0) {
+fn confirm(context: &mut Context, key: PeerQueue, seq: ChangeSeq) {
+    if matches!(seq, NO_REPLICA | FORGOTTEN) || context.mesh.is_awaited(key.node) {
         context.ack_replicated(key, seq);
     }
 }

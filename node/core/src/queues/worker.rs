@@ -15,10 +15,12 @@ use bytes::Bytes;
 use self::client::Worker;
 pub(super) use self::leaving::Stage;
 use self::relayed::Relay;
-use self::reports::{Key, Reports, send_failed};
+pub(super) use self::reports::WorkerKey;
+use self::reports::{Reports, send_failed};
 use self::unmatched::Unmatched;
 use super::context::Context;
 use super::failure::Failure;
+use super::sequences::{ArrivalSeq, DeliverySeq};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
 use crate::wire::queues::{
@@ -109,8 +111,8 @@ impl Workers {
     }
 
     /// An owner has an idle worker for the tasks that a silent one does not read.
-    pub(super) fn handle_recall(&mut self, context: &mut Context, key: Key) {
-        let (owner, queue, client) = &key;
+    pub(super) fn handle_recall(&mut self, context: &mut Context, key: WorkerKey) {
+        let (queue, client) = (&key.queue, &key.client);
         let is_closed = self.is_closed(*client, queue);
         let Some(worker) = self.clients.get_mut(client) else {
             return;
@@ -120,7 +122,7 @@ impl Workers {
         };
         // The owner would mark tasks that are missing in a registration, so this comes first.
         let registration = worker.registration(key.clone(), is_closed);
-        self.reports.send_one(context, *owner, registration);
+        self.reports.send_one(context, key.owner, registration);
         for id in &tasks {
             worker.end(*id);
         }
@@ -185,7 +187,7 @@ impl Workers {
         from: Instance,
         queue: Bytes,
         client: ClientId,
-        seq: u64,
+        seq: DeliverySeq,
         tasks: Vec<Carried>,
     ) {
         let is_closed = self.is_closed(client, &queue);
@@ -194,7 +196,7 @@ impl Workers {
         let Some(worker) = worker.filter(|_| !is_closed) else {
             let tasks = tasks.into_iter().map(|task| task.id).collect();
             let unseen = Failure::new(FailureKind::Unseen, "");
-            send_failed(context, (from, queue, client), tasks, unseen);
+            send_failed(context, WorkerKey::new(from, queue, client), tasks, unseen);
             // The worker may still be connected, and take other tasks.
             if let Some(worker) = self.clients.get(&client) {
                 self.reports.update_all(context, client, worker);
@@ -331,14 +333,14 @@ impl Workers {
         client: ClientId,
         id: TaskId,
         failure: Option<Failure>,
-    ) -> Option<u64> {
+    ) -> Option<ArrivalSeq> {
         if failure.is_some() {
             let queue = self.clients.get(&client)?.queue_of(id)?.clone();
-            let key = (context.owner_of(&queue), queue, client);
+            let key = WorkerKey::new(context.owner_of(&queue), queue, client);
             self.send_marks(context, &key, Some(id));
         }
         let (queue, number) = self.clients.get_mut(&client)?.end(id)?;
-        let key = (context.cached_owner_of(&queue), queue, client);
+        let key = WorkerKey::new(context.cached_owner_of(&queue), queue, client);
         match failure {
             Some(failure) => send_failed(context, key, vec![id], failure),
             None => self.reports.note_done(context, key, id),
@@ -350,14 +352,14 @@ impl Workers {
     }
 
     /// Sends an owner the marks of a worker's tasks, or of `only` one of them.
-    fn send_marks(&self, context: &mut Context, key: &Key, only: Option<TaskId>) {
-        if let Some(worker) = self.clients.get(&key.2) {
+    fn send_marks(&self, context: &mut Context, key: &WorkerKey, only: Option<TaskId>) {
+        if let Some(worker) = self.clients.get(&key.client) {
             worker.send_marks(context, key, only);
         }
     }
 
     /// A client has made a report about its task with this number.
-    fn note_progress(&mut self, context: &mut Context, client: ClientId, number: u64) {
+    fn note_progress(&mut self, context: &mut Context, client: ClientId, number: ArrivalSeq) {
         let worker = self.clients.get_mut(&client);
         if worker.is_some_and(|it| it.note_progress(context, client, number)) {
             self.progressed.insert(client);
@@ -399,10 +401,10 @@ impl Workers {
                 tasks.clear();
             }
             let owner = context.owner_of(&queue);
-            let key = (owner, queue.clone(), client);
+            let key = WorkerKey::new(owner, queue.clone(), client);
             self.reports.cancel_update(&key);
             let heard = worker.credits().last_seq(&queue, owner);
-            let registration = Registration::end(queue, client, tasks.clone(), heard);
+            let registration = Registration::end(queue, client, tasks.clone(), heard.0);
             self.reports.send_one(context, owner, registration);
             if !tasks.is_empty() {
                 send_failed(context, key, tasks, Failure::new(why, "its worker went"));
@@ -423,9 +425,16 @@ mod tests {
         let (client, queue, owner) = (ClientId(1), Bytes::from_static(b"q"), Instance(2));
         workers.work(context, client, queue.clone(), 1);
         workers.unwork(context, client, queue.clone());
-        workers.handle_give(context, owner, queue.clone(), client, 7, Vec::new());
+        workers.handle_give(
+            context,
+            owner,
+            queue.clone(),
+            client,
+            DeliverySeq(7),
+            Vec::new(),
+        );
         workers.work(context, client, queue.clone(), 1);
-        let registration = workers.registration((owner, queue, client));
+        let registration = workers.registration(WorkerKey::new(owner, queue, client));
         assert_eq!(registration.heard, 7);
     }
 
@@ -437,7 +446,14 @@ mod tests {
         workers.work(context, client, queue.clone(), 1);
         context.limits.client_bytes = 1;
         workers.refuse(context, client, "unread");
-        workers.handle_give(context, context.me, queue.clone(), client, 1, Vec::new());
+        workers.handle_give(
+            context,
+            context.me,
+            queue.clone(),
+            client,
+            DeliverySeq(1),
+            Vec::new(),
+        );
         let credit = |message| match message {
             Some(Message::Registration(it)) if it.queue == queue => Some(it.credit),
             _ => None,

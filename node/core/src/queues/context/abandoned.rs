@@ -14,24 +14,33 @@ const MAX_JOBS: usize = 1000;
 ///
 /// **Invariant:** it has only the last [`MAX_JOBS`].
 #[derive(Debug, Default)]
-pub(in crate::queues) struct AbandonedJobs(VecDeque<(ReportedTask, Bytes, Time)>);
+pub(in crate::queues) struct AbandonedJobs(VecDeque<AbandonedJob>);
+
+#[derive(Debug)]
+struct AbandonedJob {
+    task: ReportedTask,
+    queue: Bytes,
+    /// When the job exceeds its `time-limit`.
+    deadline: Time,
+}
 
 impl AbandonedJobs {
     pub(in crate::queues) fn add(&mut self, task: ReportedTask, queue: Bytes, deadline: Time) {
         if self.0.len() >= MAX_JOBS {
             self.0.pop_front();
         }
-        self.0.push_back((task, queue, deadline));
+        self.0.push_back(AbandonedJob {
+            task,
+            queue,
+            deadline,
+        });
     }
 
     pub(in crate::queues) fn overdue(
         &self,
         now: Time,
     ) -> impl Iterator<Item = (ReportedTask, &Bytes)> {
-        let overdue = self
-            .0
-            .iter()
-            .filter(move |(_, _, deadline)| *deadline <= now);
-        overdue.map(|(task, queue, _)| (*task, queue))
+        let overdue = self.0.iter().filter(move |it| it.deadline <= now);
+        overdue.map(|it| (it.task, &it.queue))
     }
 }

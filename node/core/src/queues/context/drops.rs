@@ -16,7 +16,13 @@ const MAX_QUEUES: usize = 100;
 pub(in crate::queues) struct Drops {
     counts: Counts,
     /// The time of the last drop, and the tasks that were dropped since a longer break.
-    recent: BTreeMap<DropReason, BTreeMap<Bytes, (Time, u64)>>,
+    recent: BTreeMap<DropReason, BTreeMap<Bytes, RecentDrops>>,
+}
+
+#[derive(Debug)]
+struct RecentDrops {
+    last_at: Time,
+    tasks: u64,
 }
 
 impl Drops {
@@ -27,8 +33,10 @@ impl Drops {
     /// The queues that have dropped tasks lately, and how many.
     pub(in crate::queues) fn recent(&self, why: DropReason, now: Time) -> Vec<(Bytes, u64)> {
         let queues = self.recent.get(&why).into_iter().flatten();
-        let recent = queues.filter(|(_, (at, _))| now < *at + DROP_REPORTED_FOR);
-        recent.map(|(queue, it)| (queue.clone(), it.1)).collect()
+        let recent = queues.filter(|(_, it)| now < it.last_at + DROP_REPORTED_FOR);
+        recent
+            .map(|(queue, it)| (queue.clone(), it.tasks))
+            .collect()
     }
 
     /// An operator has dealt with these causes in a queue.
@@ -44,11 +52,12 @@ impl Drops {
             DropReason::TooOld => self.counts.too_old += tasks,
         }
         let recent = self.recent.entry(why).or_default();
-        recent.retain(|_, it| now < it.0 + DROP_REPORTED_FOR);
+        recent.retain(|_, it| now < it.last_at + DROP_REPORTED_FOR);
         let known = recent.remove(queue);
         let has_room = recent.len() < MAX_QUEUES;
         if has_room {
-            recent.insert(queue.clone(), (now, tasks + known.map_or(0, |it| it.1)));
+            let (last_at, tasks) = (now, tasks + known.as_ref().map_or(0, |it| it.tasks));
+            recent.insert(queue.clone(), RecentDrops { last_at, tasks });
         }
         has_room && known.is_none()
     }

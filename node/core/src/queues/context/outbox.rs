@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use bytes::Bytes;
 
 use crate::mesh::{Instance, Mesh};
+use crate::queues::sequences::ChangeSeq;
 use crate::wire::Trailing;
 use crate::wire::queues::{Message, TaskId};
 
@@ -12,7 +13,20 @@ use crate::wire::queues::{Message, TaskId};
 const LONG_BACKLOG: usize = 1000;
 
 /// The highest number to ack, by node and queue.
-pub(in crate::queues) type Acks = BTreeMap<(Instance, Bytes), u64>;
+pub(in crate::queues) type Acks<N> = BTreeMap<PeerQueue, N>;
+
+/// A queue, and the node with which this node exchanges its tasks: for a replica, the owner.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::queues) struct PeerQueue {
+    pub(in crate::queues) node: Instance,
+    pub(in crate::queues) queue: Bytes,
+}
+
+impl PeerQueue {
+    pub(in crate::queues) fn new(node: Instance, queue: Bytes) -> Self {
+        Self { node, queue }
+    }
+}
 
 /// What waits to be sent.
 ///
@@ -25,9 +39,9 @@ pub(in crate::queues) struct Outbox {
     /// How many of them go before the answer to a barrier.
     ahead: BTreeMap<Instance, usize>,
     /// Acks for owners: changes that this node has replicated.
-    replicated: Acks,
+    replicated: Acks<ChangeSeq>,
     /// Acks for pushers' nodes: tasks that this node has committed.
-    committed: Acks,
+    committed: Acks<u64>,
     /// Given tasks that may not have reached their worker's node yet.
     in_transit: HashSet<TaskId>,
     /// Given tasks behind a long backlog, where no search looks, with the nodes of their workers.
@@ -43,12 +57,12 @@ impl Outbox {
         waiting.push_back(message);
     }
 
-    pub(super) fn ack_committed(&mut self, key: (Instance, Bytes), number: u64) {
+    pub(super) fn ack_committed(&mut self, key: PeerQueue, number: u64) {
         let last = self.committed.entry(key).or_default();
         *last = number.max(*last);
     }
 
-    pub(super) fn ack_replicated(&mut self, key: (Instance, Bytes), seq: u64) {
+    pub(super) fn ack_replicated(&mut self, key: PeerQueue, seq: ChangeSeq) {
         self.replicated.insert(key, seq);
     }
 
@@ -58,8 +72,8 @@ impl Outbox {
         self.messages.retain(|node, _| mesh.is_live(*node));
         self.ahead.retain(|node, _| mesh.is_live(*node));
         self.far_back.retain(|_, node| mesh.is_live(*node));
-        self.replicated.retain(|(node, _), _| live.contains(node));
-        self.committed.retain(|(node, _), _| mesh.is_live(*node));
+        self.replicated.retain(|key, _| live.contains(&key.node));
+        self.committed.retain(|key, _| mesh.is_live(key.node));
     }
 
     /// The next message for a node. Acks come last, because one can replace many.
@@ -73,7 +87,7 @@ impl Outbox {
             }
             return Some(message);
         }
-        if let Some((queue, seq)) = take_ack(&mut self.replicated, to) {
+        if let Some((queue, ChangeSeq(seq))) = take_ack(&mut self.replicated, to) {
             return Some(Message::Replicated { queue, seq });
         }
         let (queue, number) = take_ack(&mut self.committed, to)?;
@@ -151,9 +165,9 @@ fn given(message: &Message) -> impl Iterator<Item = TaskId> {
     tasks.iter().map(|it| it.id)
 }
 
-fn take_ack(acks: &mut Acks, to: Instance) -> Option<(Bytes, u64)> {
-    let (key, _) = acks.range((to, Bytes::new())..).next()?;
-    let key = (key.0 == to).then(|| key.clone())?;
+fn take_ack<N>(acks: &mut Acks<N>, to: Instance) -> Option<(Bytes, N)> {
+    let (key, _) = acks.range(PeerQueue::new(to, Bytes::new())..).next()?;
+    let key = (key.node == to).then(|| key.clone())?;
     let number = acks.remove(&key)?;
-    Some((key.1, number))
+    Some((key.queue, number))
 }

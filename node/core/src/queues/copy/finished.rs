@@ -17,6 +17,12 @@ const MAX_LASTING: usize = 100_000;
 /// How many ranges one message to another node contains at most.
 const BATCH: usize = 16_384;
 
+/// Where an export of all finished ids begins.
+pub(super) const LOWEST_ID: TaskId = TaskId {
+    origin: 0,
+    number: 0,
+};
+
 /// Finished ids. Their times are those of their expiry, because they can be older than this
 /// process.
 #[derive(Debug, Default)]
@@ -84,7 +90,7 @@ impl Finished {
 
     /// All ids, in lists of moderate size.
     pub(in crate::queues) fn export(&self, now: Time) -> Vec<Vec<FinishedIds>> {
-        let first = (!self.is_empty()).then(|| self.export_from((0, 0), BATCH, now));
+        let first = (!self.is_empty()).then(|| self.export_from(LOWEST_ID, BATCH, now));
         let lists = std::iter::successors(first, |it| Some(self.export_from(it.1?, BATCH, now)));
         lists.map(|it| it.0).collect()
     }
@@ -92,10 +98,10 @@ impl Finished {
     /// At most so many ranges from an origin and a number on, and where the next ones begin.
     pub(super) fn export_from(
         &self,
-        (origin, number): (u64, u64),
+        TaskId { origin, number }: TaskId,
         most: usize,
         now: Time,
-    ) -> (Vec<FinishedIds>, Option<(u64, u64)>) {
+    ) -> (Vec<FinishedIds>, Option<TaskId>) {
         let switch = self.switch.filter(|_| origin == pause::ORIGIN);
         let mut list = Vec::from_iter(switch.map(|it| it.export(age(it.expires_at(), now))));
         let mut ranges = self.ids.from((Instance(origin), number));
@@ -109,12 +115,11 @@ impl Finished {
                 }),
             }
         }
-        (
-            list,
-            ranges
-                .next()
-                .map(|(origin, range, _)| (origin.0, *range.start())),
-        )
+        let next = ranges.next().map(|(origin, range, _)| TaskId {
+            origin: origin.0,
+            number: *range.start(),
+        });
+        (list, next)
     }
 
     /// Forgets the origins whose time is over. Returns their age, if there are any.

@@ -1,7 +1,8 @@
 //! Reads a copy piece by piece while it changes. Each piece has the current state of its tasks.
 
-use super::task::PUSHED;
-use super::{Order, QueueCopy, Store, Task};
+use super::finished::LOWEST_ID;
+use super::order::{Order, Part, Position};
+use super::{QueueCopy, Store, Task};
 use crate::copies::{Amount, KeyCursor};
 use crate::mesh::Time;
 use crate::wire::queues::{Piece, TaskId};
@@ -22,15 +23,15 @@ const PIECE_BYTES: usize = 4096;
 #[derive(Clone, Debug)]
 pub(in crate::queues) struct Reader {
     /// The next finished id, unless all are read.
-    finished: Option<(u64, u64)>,
+    finished: Option<TaskId>,
     /// The last task that was read among the merged ones, and among the pushed ones.
     merged: Order,
     pushed: Order,
     /// Tasks with a higher position are left out.
-    until: Option<u64>,
+    until: Option<Position>,
     keys: KeyCursor<u128>,
     /// Tasks with a higher position came too late for `keys`, and take their message ids along.
-    keyed: u64,
+    keyed: Position,
 }
 
 /// A piece that was read.
@@ -48,12 +49,12 @@ impl Reader {
     /// Reads a whole copy.
     pub(in crate::queues) fn new() -> Self {
         Self {
-            finished: Some((0, 0)),
-            merged: 0,
-            pushed: PUSHED,
+            finished: Some(LOWEST_ID),
+            merged: Order::START,
+            pushed: Order::PUSHED_START,
             until: None,
             keys: KeyCursor::default(),
-            keyed: 0,
+            keyed: Position::ZERO,
         }
     }
 
@@ -70,8 +71,8 @@ impl Reader {
     pub(in crate::queues) fn after(store: &Store) -> Self {
         let last = store.last_position();
         Self {
-            merged: last,
-            pushed: PUSHED | last,
+            merged: Order::new(Part::Merged, last),
+            pushed: Order::new(Part::Pushed, last),
             ..Self::of_tasks()
         }
     }
@@ -86,12 +87,12 @@ impl Reader {
     }
 
     pub(in crate::queues) fn is_at_start(&self) -> bool {
-        self.finished == Some((0, 0))
+        self.finished == Some(LOWEST_ID)
     }
 
     /// Reads all finished ids and message ids again.
     pub(in crate::queues) fn rewind_ids(&mut self) {
-        (self.finished, self.keys) = (Some((0, 0)), KeyCursor::default());
+        (self.finished, self.keys) = (Some(LOWEST_ID), KeyCursor::default());
     }
 
     /// Whether it has yet to read a task.
@@ -108,7 +109,7 @@ impl Reader {
     pub(in crate::queues) fn behind(&self, store: &Store) -> impl Iterator<Item = TaskId> {
         let merged = store.iter().take_while(|it| it.1.order <= self.merged);
         let pushed = store
-            .after(PUSHED)
+            .after(Order::PUSHED_START)
             .take_while(|it| it.1.order <= self.pushed);
         merged.chain(pushed).map(|it| it.0)
     }

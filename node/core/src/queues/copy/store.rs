@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::notes::Notes;
+use super::order::{Order, Part, Position};
 use super::table::{Positions, Table};
-use super::task::PUSHED;
-use super::{Entered, Held, Lane, Order, State, Task, Topics};
+use super::{Entered, Held, Lane, State, Task, Topics};
 use crate::copies::Amount;
 use crate::memory::compact;
 use crate::mesh::{Awake, Time, WorkerId};
@@ -47,7 +47,7 @@ pub(in crate::queues) struct Store {
     uncommitted_bytes: usize,
     dead_bytes: usize,
     /// The last position that was used.
-    last: u64,
+    last: Position,
     /// How often a task has changed its position.
     moves: u64,
     /// Only for groups whose members want the messages of a topic together.
@@ -67,7 +67,7 @@ impl Store {
     /// were fewer, all are indexed from now on.
     pub(in crate::queues) fn index_topics(&mut self, most: usize) -> usize {
         let (topics, mut count) = (self.topics.get_or_insert_default(), 0);
-        for task in self.tasks.from(self.indexed.saturating_add(1)).take(most) {
+        for task in self.tasks.from(self.indexed.next()).take(most) {
             topics.change(task, State::Uncommitted, task.state());
             (self.indexed, count) = (task.order, count + 1);
         }
@@ -168,7 +168,7 @@ impl Store {
         }
     }
 
-    pub(super) fn last_position(&self) -> u64 {
+    pub(super) fn last_position(&self) -> Position {
         self.last
     }
 
@@ -216,9 +216,11 @@ impl Store {
     }
 
     /// Committed tasks that are still to be done, and their bytes.
-    pub(in crate::queues) fn open(&self) -> (usize, usize) {
-        let tasks = self.len() - self.dead() - self.uncommitted;
-        (tasks, self.bytes - self.dead_bytes - self.uncommitted_bytes)
+    pub(in crate::queues) fn open(&self) -> Amount {
+        Amount {
+            items: self.len() - self.dead() - self.uncommitted,
+            bytes: self.bytes - self.dead_bytes - self.uncommitted_bytes,
+        }
     }
 
     pub(in crate::queues) fn contains(&self, id: TaskId) -> bool {
@@ -279,15 +281,14 @@ impl Store {
     }
 
     /// Adds a task at the end of the merged ones, or of all. A known one stays as it is.
-    pub(super) fn add(&mut self, entry: &Entry, state: State, entered: Entered, is_merged: bool) {
+    pub(super) fn add(&mut self, entry: &Entry, state: State, entered: Entered, part: Part) {
         let id = entry.task.id;
         if self.contains(id) {
             return;
         }
-        self.last += 1;
+        self.last = self.last.next();
         self.held.add(entry);
-        let part = if is_merged { 0 } else { PUSHED };
-        let task = Task::new(entry, part | self.last, entered);
+        let task = Task::new(entry, Order::new(part, self.last), entered);
         self.bytes += task.cost();
         self.uncommitted += 1;
         self.uncommitted_bytes += task.cost();
@@ -461,12 +462,12 @@ impl Store {
 
     /// The tasks after a position, in order.
     pub(in crate::queues) fn after(&self, order: Order) -> impl Iterator<Item = (TaskId, &Task)> {
-        let tasks = self.tasks.from(order.saturating_add(1));
+        let tasks = self.tasks.from(order.next());
         tasks.map(|task| (task.id, task))
     }
 
     /// All tasks in order.
     pub(in crate::queues) fn iter(&self) -> impl Iterator<Item = (TaskId, &Task)> {
-        self.after(0)
+        self.after(Order::START)
     }
 }

@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use foldhash::fast::FixedState;
 
+use super::Task;
 use super::index::Index;
-use super::{Order, Task};
+use super::order::Order;
 use crate::memory::Shrink;
 use crate::wire::queues::TaskId;
 
@@ -17,7 +18,7 @@ const PAGE: u64 = u64::BITS as u64;
 
 /// The page of a position, and its bit there.
 fn place(order: Order) -> (u64, u64) {
-    (order / PAGE, 1 << (order % PAGE))
+    (order.key() / PAGE, 1 << (order.key() % PAGE))
 }
 
 /// The tasks of one queue.
@@ -156,7 +157,7 @@ impl Positions {
         self.masks.iter().flat_map(|(number, mask)| {
             let without_first = |mask: &u64| Some(mask & (mask - 1)).filter(|it| *it != 0);
             let masks = std::iter::successors(Some(*mask), without_first);
-            masks.map(move |mask| number * PAGE + u64::from(mask.trailing_zeros()))
+            masks.map(move |mask| Order::from_key(number * PAGE + u64::from(mask.trailing_zeros())))
         })
     }
 }
@@ -172,7 +173,7 @@ mod tests {
     use crate::wire::queues::{Carried, Entry, Standing};
 
     fn id(order: Order) -> TaskId {
-        let (origin, number) = (order % 3, order + 1);
+        let (origin, number) = (order.key() % 3, order.key() + 1);
         TaskId { origin, number }
     }
 
@@ -187,6 +188,10 @@ mod tests {
         Task::new(&Entry { previous: 0, task }, order, entered)
     }
 
+    fn orders() -> impl Strategy<Value = Order> {
+        (0u64..700).prop_map(Order::from_key)
+    }
+
     fn bytes_of(table: &Table) -> usize {
         let pages = table.pages.values().map(|it| it.tasks.capacity());
         pages.sum::<usize>() * size_of::<Task>() + table.index.allocation_size()
@@ -195,9 +200,13 @@ mod tests {
     #[test]
     fn a_task_takes_little_memory_and_returns_it() {
         let (mut table, count) = (Table::default(), 100_000);
-        (0..count).for_each(|order| table.insert(task(order)));
+        (0..count)
+            .map(Order::from_key)
+            .for_each(|order| table.insert(task(order)));
         assert!(bytes_of(&table) <= 100 * table.len());
-        let done = (0..count).filter(|order| order % 1000 != 0);
+        let done = (0..count)
+            .filter(|order| order % 1000 != 0)
+            .map(Order::from_key);
         done.for_each(|order| assert!(table.remove(id(order)).is_some()));
         assert!(bytes_of(&table) <= 1000 * table.len());
     }
@@ -205,8 +214,8 @@ mod tests {
     proptest! {
         #[test]
         fn both_behave_like_an_ordered_set(
-            changes in prop::collection::vec((0u64..700, any::<bool>()), 0..3000),
-            start in 0u64..700,
+            changes in prop::collection::vec((orders(), any::<bool>()), 0..3000),
+            start in orders(),
         ) {
             let (mut table, mut positions) = (Table::default(), Positions::default());
             let mut model = BTreeSet::new();

@@ -3,17 +3,12 @@
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+use super::order::{Order, Part, Position};
 use crate::mesh::{Awake, Time, WorkerId};
 use crate::wire::queues::{Carried, Entry, FailureKind, Standing, TaskId};
 
-/// The bit in the [`Order`] of a task that was pushed here, and not merged from another copy.
-pub(super) const PUSHED: Order = 1 << 63;
-
 /// Memory that a task takes in addition to its bytes.
 pub(in crate::queues) const OVERHEAD_BYTES: usize = 128;
-
-/// A task's position in the queue. Tasks from a former owner come before those from pushers' nodes.
-pub(in crate::queues) type Order = u64;
 
 /// The state of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,13 +162,13 @@ impl Task {
     }
 
     /// Rises with each task that arrives or moves.
-    pub(in crate::queues) fn position(&self) -> u64 {
-        self.order & !PUSHED
+    pub(in crate::queues) fn position(&self) -> Position {
+        self.order.position()
     }
 
     /// Whether it comes from another copy, and so precedes the tasks that were pushed here.
     pub(in crate::queues) fn is_merged(&self) -> bool {
-        self.order < PUSHED
+        self.order.part() == Part::Merged
     }
 
     /// Workers that had it and have not done it.

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zmesh_zmtp::frames::frames;
 
-use super::{Order, State, Task};
+use super::order::Order;
+use super::{State, Task};
 use crate::mesh::{WorkerId, mix};
 use crate::pubsub::subject;
 
@@ -79,7 +80,7 @@ impl Topics {
 
     /// The positions of the messages in a lane, in order. Each has another topic.
     pub(super) fn heads(&self, lane: Lane) -> impl Iterator<Item = Order> {
-        let heads = self.heads.range((lane, 0)..=(lane, Order::MAX));
+        let heads = self.heads.range((lane, Order::START)..=(lane, Order::MAX));
         heads.map(|it| it.1)
     }
 
@@ -94,7 +95,9 @@ impl Topics {
     }
 
     fn head(&self, topic: Topic) -> Option<(Lane, Order)> {
-        let mut ready = self.ready.range((topic, 0)..=(topic, Order::MAX));
+        let mut ready = self
+            .ready
+            .range((topic, Order::START)..=(topic, Order::MAX));
         let ((_, order), is_redelivered) = ready.next()?;
         let mut holders = self.holders_of(topic);
         let lane = match (holders.next(), holders.next()) {

@@ -16,8 +16,9 @@ use super::{Replaced, Stored, rows};
 use crate::copies::SyncWaiters;
 use crate::disk::{QueueRows, RecentIds, Rows, TaskRow};
 use crate::mesh::{Instance, Mesh, Time};
-use crate::queues::context::Acks;
+use crate::queues::context::{Acks, PeerQueue};
 use crate::queues::copy::{Finished, QueueCopy, Store};
+use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Change, Note, Piece, TaskId};
 
 /// Each batch adds a row with its finished ids. A queue's rows are replaced by one when there are
@@ -39,7 +40,7 @@ const BACKLOG_POSITIONS: u64 = 1 << 22;
 pub(in crate::queues) struct Journal {
     batches: SyncWaiters<Unsynced>,
     /// The disk has all changes up to this sequence number.
-    synced: u64,
+    synced: ChangeSeq,
     /// How many rows of finished ids each queue has on the disk.
     finished_rows: BTreeMap<Bytes, usize>,
     replaced: Replaced,
@@ -64,9 +65,9 @@ pub(in crate::queues) struct Journal {
 struct Unsynced {
     queues: BTreeMap<Bytes, Changed>,
     /// Acks for owners, which follow the sync.
-    acks: Acks,
+    acks: Acks<ChangeSeq>,
     /// The last sequence number that it includes.
-    seq: u64,
+    seq: ChangeSeq,
     /// A pusher or a hand-off waits for it.
     is_urgent: bool,
 }
@@ -86,7 +87,7 @@ struct Changed {
 pub(in crate::queues) type Copies<'a> = (Vec<&'a QueueCopy>, Vec<&'a Store>);
 
 impl Journal {
-    pub(in crate::queues) fn synced(&self) -> u64 {
+    pub(in crate::queues) fn synced(&self) -> ChangeSeq {
         self.synced
     }
 
@@ -201,7 +202,7 @@ impl Journal {
     }
 
     /// Someone waits for this change of a queue, so its batch is urgent.
-    pub(in crate::queues) fn hurry(&mut self, queue: &Bytes, change: u64) {
+    pub(in crate::queues) fn hurry(&mut self, queue: &Bytes, change: ChangeSeq) {
         if change > self.synced.max(self.batches.writing().seq) {
             self.queue(queue);
             self.batches.next_mut().is_urgent = true;
@@ -209,7 +210,7 @@ impl Journal {
     }
 
     /// Keeps an ack for an owner until the changes so far are synced.
-    pub(in crate::queues) fn defer_ack(&mut self, key: (Instance, Bytes), seq: u64) {
+    pub(in crate::queues) fn defer_ack(&mut self, key: PeerQueue, seq: ChangeSeq) {
         self.batches.next_mut().acks.insert(key, seq);
     }
 
@@ -217,7 +218,7 @@ impl Journal {
     pub(in crate::queues) fn keep_nodes(&mut self, mesh: &Mesh) {
         let live = mesh.live();
         for unsynced in self.batches.both_mut() {
-            unsynced.acks.retain(|(node, _), _| live.contains(node));
+            unsynced.acks.retain(|key, _| live.contains(&key.node));
         }
     }
 
@@ -228,7 +229,7 @@ impl Journal {
     /// Adds all changes up to `seq` to a batch.
     pub(super) fn take_changes<'a>(
         &mut self,
-        seq: u64,
+        seq: ChangeSeq,
         copies_of: impl Fn(&Bytes) -> Copies<'a>,
         batch: &mut Rows,
         recent: &mut RecentIds,
@@ -359,7 +360,7 @@ impl Journal {
     /// The disk has synced the last batch. Returns its acks and its queues.
     pub(in crate::queues) fn handle_synced(
         &mut self,
-    ) -> (Acks, impl Iterator<Item = Bytes> + use<>) {
+    ) -> (Acks<ChangeSeq>, impl Iterator<Item = Bytes> + use<>) {
         let written = self.batches.take_synced();
         self.synced = written.seq;
         (written.acks, written.queues.into_keys())

@@ -5,19 +5,21 @@ use std::ops::Bound::{Included, Unbounded};
 use bytes::Bytes;
 
 use super::QueueOwner;
+use crate::copies::Amount;
 use crate::disk::{Clocks, QueueRows, Restored, Rows};
 use crate::mesh::{Time, mix};
 use crate::names::groups::GROUP;
 use crate::queues::context::Context;
 use crate::queues::copy::{OVERHEAD_BYTES, Order};
 use crate::queues::disk::{task_pieces, task_row};
+use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Piece, TaskId};
 
 /// How often the same task can be brought back while its earlier ids are remembered.
 const MAX_REPEATS: u64 = 1000;
 
 /// The queue and the position of the last task that a page has.
-pub(crate) type Cursor = (Bytes, Order);
+pub(crate) type Cursor = (Bytes, u64);
 
 impl QueueOwner {
     /// Whether no queue here has tasks that belong to another owner.
@@ -43,15 +45,19 @@ impl QueueOwner {
             .all()
             .range::<Bytes, _>((Included(&after.0), Unbounded));
         for (name, owned) in queues {
-            let start = if *name == after.0 { after.1 } else { 0 };
+            let start = if *name == after.0 {
+                Order::from_key(after.1)
+            } else {
+                Order::START
+            };
             let store = owned.store();
             for (id, task) in store.after(start) {
-                let row = task_row(store, id, task.order, times);
+                let row = task_row(store, id, task.order.key(), times);
                 let rows = page.queues.entry(name.clone()).or_default();
                 rows.tasks.push(((id.origin, id.number), row));
                 bytes = bytes.saturating_sub(task.body.len() + OVERHEAD_BYTES);
                 if bytes == 0 {
-                    return Some((name.clone(), task.order));
+                    return Some((name.clone(), task.order.key()));
                 }
             }
         }
@@ -66,14 +72,14 @@ impl QueueOwner {
         (queue, mut stored): (&Bytes, QueueRows),
         (clocks, again): (Clocks, bool),
         restored: &mut Restored,
-    ) -> Option<u64> {
+    ) -> Option<ChangeSeq> {
         let owned = self.queues.get(queue);
         if !context.owns(queue) || context.awaits_tasks(queue) {
             return None;
         }
         let (copy, mut new) = (owned.map(|it| it.copy()), Vec::new());
         let mut capacity = self.admission.capacity_of(context, &self.queues, queue);
-        let mut open = copy.map_or((0, 0), |it| it.store.open());
+        let mut open = copy.map_or(Amount::default(), |it| it.store.open());
         let has_slot = self.queues.get_active(queue).is_some()
             || self.admission.has_slot(context, &self.queues, queue);
         for ((origin, number), row) in stored.take_tasks() {
@@ -94,7 +100,11 @@ impl QueueOwner {
                 false => {
                     if !is_dead {
                         let cost = row.body.len() + OVERHEAD_BYTES;
-                        open = (open.0 + 1, open.1 + cost);
+                        open = open
+                            + Amount {
+                                items: 1,
+                                bytes: cost,
+                            };
                         capacity.take(cost);
                     }
                     new.push(((id.origin, number), row));
@@ -113,7 +123,7 @@ impl QueueOwner {
     }
 
     /// The change that includes all earlier ones of a queue.
-    pub(in crate::queues) fn last_change(&self, queue: &[u8]) -> Option<u64> {
+    pub(in crate::queues) fn last_change(&self, queue: &[u8]) -> Option<ChangeSeq> {
         self.queues.get(queue).map(|it| it.feeds().last_change())
     }
 

@@ -1,5 +1,6 @@
 //! How much a queue may accept from pushers.
 
+use crate::copies::Amount;
 use crate::queues::copy::Store;
 
 /// How much a queue may accept from pushers now.
@@ -33,11 +34,11 @@ impl Capacity {
 
     /// How full a queue is, from 0 to 1, by the limit that it is closest to.
     pub(super) fn usage(&self, store: &Store) -> f64 {
-        let (tasks, bytes) = store.open();
-        let counted = bytes.max(tasks * self.min_task_bytes);
+        let Amount { items, bytes } = store.open();
+        let counted = bytes.max(items * self.min_task_bytes);
         let part = |used: usize, limit: usize| used as f64 / limit.max(1) as f64;
         let of_node = part(counted, counted.saturating_add(self.free)).min(part(bytes, self.share));
-        part(tasks, self.tasks)
+        part(items, self.tasks)
             .max(part(bytes, self.bytes))
             .max(of_node)
             .min(1.0)
@@ -48,9 +49,9 @@ impl Capacity {
     }
 
     /// Whether a queue with these open tasks and bytes is full.
-    pub(super) fn is_full_with(&self, (tasks, bytes): (usize, usize)) -> bool {
+    pub(super) fn is_full_with(&self, Amount { items, bytes }: Amount) -> bool {
         let is_over_share = self.free == 0 && bytes >= self.share;
-        tasks >= self.tasks || bytes >= self.bytes || is_over_share
+        items >= self.tasks || bytes >= self.bytes || is_over_share
     }
 
     /// A new task takes these bytes.

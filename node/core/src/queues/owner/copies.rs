@@ -10,6 +10,7 @@ use crate::queues::context::Context;
 use crate::queues::copy::Held;
 use crate::queues::disk::Stored;
 use crate::queues::replica::Replicas;
+use crate::queues::sequences::{ChangeSeq, PieceSeq};
 use crate::wire::queues::{FinishedIds, IdRange, Message, Piece};
 
 /// How many arriving queues one check searches for one that needs pieces.
@@ -31,11 +32,13 @@ impl QueueOwner {
             || context.mesh.is_peer_draining(from)
             || !context.owns(queue)
             || context.awaits_tasks(queue);
-        let (items, bytes) = self.copy_of(queue).map_or((0, 0), |it| it.store.open());
+        let open = self
+            .copy_of(queue)
+            .map_or(Amount::default(), |it| it.store.open());
         let progress = context.incoming.open(queue, from, context.awake_time());
         progress.precedes |= precedes;
         if amount.items > 0 {
-            progress.reserved = amount.less(Amount { items, bytes });
+            progress.reserved = amount.less(open);
         }
         context.start_ticking();
     }
@@ -46,7 +49,7 @@ impl QueueOwner {
         context: &mut Context,
         from: Instance,
         queue: &Bytes,
-        seq: u64,
+        seq: PieceSeq,
         last: bool,
         mut piece: Piece,
     ) {
@@ -61,7 +64,7 @@ impl QueueOwner {
         self.merge(context, queue, |context, owned| {
             owned.note_sender(from, &piece);
             owned.merge(context, piece, Source::Paced);
-            owned.note_piece(context, (from, seq), tasks);
+            owned.note_piece(context, from, seq, tasks);
         });
         if last {
             context.incoming.close(queue, from, now);
@@ -97,7 +100,7 @@ impl QueueOwner {
         context: &mut Context,
         from: Instance,
         queue: &Bytes,
-        seq: u64,
+        seq: PieceSeq,
     ) {
         let owned = self.queues.get_mut(queue);
         if owned.is_some_and(|it| it.handle_moved(context, from, seq)) {
@@ -236,7 +239,7 @@ impl QueueOwner {
         context: &mut Context,
         from: Instance,
         queue: &Bytes,
-        seq: u64,
+        seq: ChangeSeq,
     ) {
         if self.queues.handle_ack(context, from, queue, seq) {
             self.advance(context, queue);

@@ -15,6 +15,7 @@ use crate::pubsub::PrefixIndex;
 use crate::queues::context::Context;
 use crate::queues::copy::{Order, QueueCopy, State, topic_of};
 use crate::queues::disk::origin_of_moved;
+use crate::queues::sequences::ChangeSeq;
 use crate::queues::timers::{
     GROUP_ABANDONED_AFTER, GROUP_BACKLOG_LIFETIME, GROUP_MOVE_EVERY, GROUP_RETURN_TIMEOUT,
 };
@@ -51,7 +52,7 @@ pub(super) struct Review {
     pub(super) needs_room: bool,
     dropped: usize,
     /// The change with which messages have last left the queue.
-    pub(super) change: u64,
+    pub(super) change: ChangeSeq,
 }
 
 /// Messages by the queue that takes them instead, if there is one.
@@ -122,7 +123,7 @@ impl Groups {
         {
             return None;
         }
-        let backlogs = queues.active().filter(|it| it.store().open().0 > 0);
+        let backlogs = queues.active().filter(|it| it.store().open().items > 0);
         let oldest = backlogs
             .filter(is_abandoned)
             .max_by_key(|it| it.activity().unattended_for(context.awake_time()))?;
@@ -138,7 +139,7 @@ impl Groups {
         needs_room: bool,
     ) -> Option<Review> {
         let begun = self.reviews.remove(queue);
-        let owned = queues.get(queue).filter(|it| it.store().open().0 > 0);
+        let owned = queues.get(queue).filter(|it| it.store().open().items > 0);
         let Some(owned) = owned.filter(|it| self.is_abandoned(context, it)) else {
             begun.inspect(|it| it.report(context, queue));
             return None;
@@ -246,7 +247,9 @@ impl Review {
         let is_replicated = owned.feeds().is_replicated(context, self.change);
         let mut left = match attended_siblings(queues, queue).next() {
             None => usize::MAX,
-            Some(_) if self.change == 0 || is_replicated => context.limits.window_bytes.div_ceil(4),
+            Some(_) if self.change == ChangeSeq::ZERO || is_replicated => {
+                context.limits.window_bytes.div_ceil(4)
+            }
             Some(_) => 0,
         };
         let mut waiting = Vec::new();

@@ -8,13 +8,18 @@ use super::QueueOwner;
 use super::queue::{Cancellation, OwnedQueue};
 use crate::mesh::{Coverage, Instance};
 use crate::queues::context::Context;
+use crate::queues::sequences::Ticket;
 use crate::wire::queues::{Inquiry, Message, Verdict};
 
 /// How many answers may wait for replicas and disks. Further cancellations are put off.
 const MAX_UNCONFIRMED: usize = 10_000;
 
 /// The node that has asked, and its ticket.
-type Asker = (Instance, u64);
+#[derive(Clone, Copy, Debug)]
+pub(in crate::queues) struct Asker {
+    node: Instance,
+    ticket: Ticket,
+}
 
 /// The answers that wait until the replica and the disks have their changes.
 ///
@@ -58,8 +63,8 @@ impl QueueOwner {
         // The task may be on the disk of an absent member.
         let is_absent = context.mesh.coverage() != Coverage::Complete;
         match verdict {
-            Verdict::Unknown if is_absent => answer(context, asker, Verdict::Later),
-            verdict => answer(context, asker, verdict),
+            Verdict::Unknown if is_absent => asker.answer(context, Verdict::Later),
+            verdict => asker.answer(context, verdict),
         }
     }
 
@@ -102,7 +107,7 @@ impl Unconfirmed {
             let Some(verdict) = verdict else {
                 return;
             };
-            answer(context, *asker, verdict);
+            asker.answer(context, verdict);
             waiting.pop_front();
             self.len -= 1;
         }
@@ -110,6 +115,14 @@ impl Unconfirmed {
     }
 }
 
-fn answer(context: &mut Context, (node, ticket): Asker, verdict: Verdict) {
-    context.send(node, Message::Verdict { ticket, verdict });
+impl Asker {
+    pub(in crate::queues) fn new(node: Instance, ticket: u64) -> Self {
+        let ticket = Ticket(ticket);
+        Self { node, ticket }
+    }
+
+    pub(in crate::queues) fn answer(self, context: &mut Context, verdict: Verdict) {
+        let Ticket(ticket) = self.ticket;
+        context.send(self.node, Message::Verdict { ticket, verdict });
+    }
 }

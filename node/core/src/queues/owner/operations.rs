@@ -7,9 +7,10 @@ use bytes::Bytes;
 use super::QueueOwner;
 use super::queue::{OwnedQueue, running, waiting};
 use crate::mesh::{Awake, Time};
+use crate::queues::sequences::ChangeSeq;
 
 use crate::queues::context::Context;
-use crate::queues::copy::{State, Task};
+use crate::queues::copy::{Order, State, Task};
 use crate::queues::{
     DeadTask, DropReason, Operated, Operation, QueueStats, Retried, RunningTask, Stats, WaitingTask,
 };
@@ -45,7 +46,7 @@ impl QueueOwner {
         &self,
         context: &Context,
         queue: &[u8],
-        change: u64,
+        change: ChangeSeq,
     ) -> bool {
         let owned = self.queues.get(queue);
         owned.is_none_or(|it| it.feeds().is_replicated(context, change))
@@ -108,7 +109,7 @@ impl QueueOwner {
         &mut self,
         context: &mut Context,
         queue: &Bytes,
-        after: u64,
+        after: Order,
     ) -> Retried {
         let Some(owned) = self.queues.get_mut(queue) else {
             return Retried::default();
@@ -118,7 +119,7 @@ impl QueueOwner {
             .filter(|it| it.1.order > after)
             .map(|it| (it.0, it.1.order));
         let (ids, orders): (Vec<_>, Vec<_>) = dead.by_ref().take(Retried::MAX_TASKS).unzip();
-        let next = dead.next().and(orders.last().copied());
+        let next = dead.next().and(orders.last().copied()).map(Order::key);
         drop(dead);
         context.drops.acknowledge(queue, &[DropReason::NoRoom]);
         owned.revive(context, &ids);
@@ -212,7 +213,7 @@ impl QueueOwner {
         let mut stats = Stats {
             queues: self.queues.active_len(),
             stray_queues: self.admission.strays(),
-            open_bytes: self.queues.active().map(|it| it.store().open().1).sum(),
+            open_bytes: self.queues.active().map(|it| it.store().open().bytes).sum(),
             counts: self.queues.past_counts(),
             ..Stats::default()
         };

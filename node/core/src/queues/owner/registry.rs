@@ -9,9 +9,11 @@ use bytes::Bytes;
 use super::queue::OwnedQueue;
 use super::releases::Releases;
 use super::schedule::{Schedule, Usage};
+use crate::copies::Amount;
 use crate::mesh::Instance;
 use crate::queues::Counts;
 use crate::queues::context::Context;
+use crate::queues::sequences::ChangeSeq;
 use crate::queues::timers::{DORMANT_AFTER, DORMANT_AFTER_IF_MANY};
 use crate::wire::queues::Message;
 
@@ -155,7 +157,7 @@ impl Registry {
         context: &mut Context,
         from: Instance,
         queue: &Bytes,
-        seq: u64,
+        seq: ChangeSeq,
     ) -> bool {
         self.releases.handle_ack(from, queue, seq);
         let owned = self.queues.get_mut(queue);
@@ -357,9 +359,9 @@ impl Registry {
 }
 
 fn usage_of(context: &Context, owned: &OwnedQueue) -> Usage {
-    let (tasks, bytes) = owned.store().open();
+    let Amount { items, bytes } = owned.store().open();
     Usage {
-        open_bytes: bytes.max(tasks * context.limits.min_task_bytes()),
+        open_bytes: bytes.max(items * context.limits.min_task_bytes()),
         dead_bytes: owned.store().dead_bytes(),
     }
 }

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::mesh::Instance;
-use crate::queues::context::Context;
+use crate::queues::context::{Context, PeerQueue};
 use crate::queues::replica::{FORGOTTEN, NO_REPLICA};
+use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Change, Message};
 
 /// Replicas that nodes must remove but have not acked. A stopping node waits for these acks,
@@ -15,7 +16,7 @@ use crate::wire::queues::{Change, Message};
 /// **Invariant:** each of these nodes is alive, and has no current replica of that queue.
 #[derive(Debug, Default)]
 pub(super) struct Releases {
-    unacked: BTreeSet<(Instance, Bytes)>,
+    unacked: BTreeSet<PeerQueue>,
 }
 
 impl Releases {
@@ -26,7 +27,7 @@ impl Releases {
     /// Tells a node to remove a replica.
     pub(super) fn release(&mut self, context: &mut Context, to: Instance, queue: &Bytes) {
         if context.mesh.is_live(to) {
-            self.unacked.insert((to, queue.clone()));
+            self.unacked.insert(PeerQueue::new(to, queue.clone()));
         }
         context.ask_to_park(to, queue);
         let message = Message::Replicate {
@@ -40,26 +41,26 @@ impl Releases {
 
     /// Tells a node again which replicas to remove.
     pub(super) fn repeat(&mut self, context: &mut Context, peer: Instance) {
-        let unacked = self.unacked.iter().filter(|(to, _)| *to == peer);
-        for (_, queue) in unacked.cloned().collect::<Vec<_>>() {
+        let unacked = self.unacked.iter().filter(|it| it.node == peer);
+        for PeerQueue { queue, .. } in unacked.cloned().collect::<Vec<_>>() {
             self.release(context, peer, &queue);
         }
     }
 
     /// Notes an ack if it says that the node has no replica of a queue.
-    pub(super) fn handle_ack(&mut self, from: Instance, queue: &Bytes, seq: u64) {
+    pub(super) fn handle_ack(&mut self, from: Instance, queue: &Bytes, seq: ChangeSeq) {
         if seq == FORGOTTEN || seq == NO_REPLICA {
-            self.unacked.remove(&(from, queue.clone()));
+            self.unacked.remove(&PeerQueue::new(from, queue.clone()));
         }
     }
 
     pub(super) fn handle_nodes(&mut self, context: &Context) {
         let mesh = &context.mesh;
-        self.unacked.retain(|(peer, _)| mesh.is_live(*peer));
+        self.unacked.retain(|it| mesh.is_live(it.node));
     }
 
     /// A node gets a new replica of a queue, so it keeps that one.
     pub(super) fn cancel(&mut self, node: Instance, queue: &Bytes) {
-        self.unacked.remove(&(node, queue.clone()));
+        self.unacked.remove(&PeerQueue::new(node, queue.clone()));
     }
 }

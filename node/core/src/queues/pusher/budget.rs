@@ -6,6 +6,7 @@ use super::Outcome;
 use super::acked::Waiter;
 use super::outgoing::{Push, Source};
 use super::shares::{Shares, Usage};
+use crate::copies::Amount;
 use crate::mesh::ClientId;
 use crate::output::{Inner, Output, PublishError, PushError, Receipt};
 use crate::queues::Limits;
@@ -130,7 +131,7 @@ impl Budget {
     /// limit, each may still have an equal share, so that slow groups do not stop others.
     pub(super) fn is_group_full(
         &self,
-        (tasks, bytes): (usize, usize),
+        Amount { items, bytes }: Amount,
         queues: usize,
         limits: &Limits,
     ) -> bool {
@@ -140,7 +141,7 @@ impl Budget {
             0 => MAX_GROUPED_BYTES,
             times => (limits.uncommitted_bytes / queues.max(1)) >> (times - 1).min(63),
         };
-        tasks >= MAX_GROUPED_TASKS || bytes >= share.min(MAX_GROUPED_BYTES)
+        items >= MAX_GROUPED_TASKS || bytes >= share.min(MAX_GROUPED_BYTES)
     }
 
     pub(super) fn add(&mut self, push: &mut Push) {
@@ -154,7 +155,7 @@ impl Budget {
                     pusher.used.add(bytes);
                 }
             }
-            Source::Publisher(receipt, _) => {
+            Source::Publisher { receipt, .. } => {
                 self.grouped_bytes += bytes;
                 self.awaited += usize::from(receipt.is_some());
             }
@@ -214,7 +215,7 @@ impl Budget {
                 }
                 client
             }
-            Source::Publisher(receipt, _) => {
+            Source::Publisher { receipt, .. } => {
                 self.grouped_bytes -= bytes;
                 self.awaited -= usize::from(receipt.is_some());
                 let error = has_failed.then_some(PublishError::Late);

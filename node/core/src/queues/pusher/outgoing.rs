@@ -9,6 +9,7 @@ use foldhash::fast::FixedState;
 use super::acked::{Acked, Waiter};
 use super::budget::Used;
 use super::shares::Name;
+use crate::copies::Amount;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Receipt;
 use crate::queues::context::Context;
@@ -38,7 +39,10 @@ pub(super) enum Source {
     Acked(ClientId, Box<Acked>),
     /// A publisher whose message is for a group. It has a receipt if the message is acked, and
     /// may be patient.
-    Publisher(Option<Receipt>, bool),
+    Publisher {
+        receipt: Option<Receipt>,
+        is_patient: bool,
+    },
 }
 
 #[derive(Debug)]
@@ -105,8 +109,11 @@ impl Outgoing {
     }
 
     /// The number of its tasks, and their bytes.
-    pub(super) fn size(&self) -> (usize, usize) {
-        (self.tasks.len(), self.bytes)
+    pub(super) fn size(&self) -> Amount {
+        Amount {
+            items: self.tasks.len(),
+            bytes: self.bytes,
+        }
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -119,7 +126,10 @@ impl Outgoing {
             return Vec::new();
         }
         let receipts = self.tasks.iter_mut().filter_map(|it| match &mut it.source {
-            Source::Publisher(receipt, false) => receipt.take(),
+            Source::Publisher {
+                receipt,
+                is_patient: false,
+            } => receipt.take(),
             _ => None,
         });
         receipts.collect()
@@ -150,8 +160,12 @@ impl Outgoing {
 
     /// The number of the last task whose client does not wait for it.
     pub(super) fn newest_without_ack(&self) -> Option<u64> {
-        let is_plain =
-            |it: &&Push| matches!(it.source, Source::Pusher(_) | Source::Publisher(None, _));
+        let is_plain = |it: &&Push| {
+            matches!(
+                it.source,
+                Source::Pusher(_) | Source::Publisher { receipt: None, .. }
+            )
+        };
         self.tasks.iter().rfind(is_plain).map(|it| it.task.number)
     }
 

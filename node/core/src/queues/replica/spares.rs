@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::copies::Amount;
 use crate::mesh::Instance;
-use crate::queues::context::{Context, Line};
+use crate::queues::context::{Context, Line, PeerQueue};
 use crate::queues::copy::{Former, QueueCopy, Reader, Store};
 use crate::wire::queues::{Change, Piece};
 
@@ -56,7 +56,7 @@ impl Spares {
     pub(super) fn release(
         &mut self,
         context: &Context,
-        (owner, queue): (Instance, Bytes),
+        PeerQueue { node: owner, queue }: PeerQueue,
         copy: QueueCopy,
         former: Former,
     ) {

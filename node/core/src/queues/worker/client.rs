@@ -17,14 +17,15 @@ use self::in_flight::{InFlight, Tasks};
 use self::isolation::Isolation;
 use self::progress::{Progress, send_working};
 use self::silent::Silent;
-use super::reports::Key;
 use crate::mesh::{ClientId, Instance, Time, WorkerId};
 use crate::names::groups::GROUP;
 use crate::output::Output;
 use crate::pubsub::plain;
 use crate::queues::Limits;
 use crate::queues::context::Context;
+use crate::queues::sequences::{ArrivalSeq, DeliverySeq};
 use crate::queues::timers::MIN_PROGRESS_TIMEOUT;
+use crate::queues::worker::reports::WorkerKey;
 use crate::wire::queues::{
     Carried, FailureKind, Job, Message, Registration, ReportedTask, TaskId, mark,
 };
@@ -39,7 +40,7 @@ pub(super) struct Worker {
     credits: Credits,
     in_flight: Tasks,
     /// The number of tasks that it was given.
-    given: u64,
+    given: ArrivalSeq,
     backlog: Backlog,
     silent: Silent,
     /// Other connections of its socket.
@@ -150,11 +151,8 @@ impl Worker {
     }
 
     /// Its registration with an owner. If the node `is_closed`, it takes no tasks.
-    pub(super) fn registration(
-        &self,
-        (owner, queue, client): Key,
-        is_closed: bool,
-    ) -> Registration {
+    pub(super) fn registration(&self, key: WorkerKey, is_closed: bool) -> Registration {
+        let queue = key.queue;
         let credit = self.credits.get(&queue);
         let takes_none = is_closed || self.is_blocked(&queue);
         Registration {
@@ -163,9 +161,9 @@ impl Worker {
             silent: self.silent.is_of(&queue) || credit.is_none() && self.has_unwritten(&queue),
             leaves: takes_none && credit.is_some(),
             holding: self.holding(&queue),
-            heard: self.credits.last_seq(&queue, owner),
+            heard: self.credits.last_seq(&queue, key.owner).0,
             queue,
-            worker: client,
+            worker: key.client,
         }
     }
 
@@ -195,7 +193,7 @@ impl Worker {
         context: &Context,
         owner: Instance,
         queue: &Bytes,
-        seq: u64,
+        seq: DeliverySeq,
     ) -> bool {
         // This is noted even if the worker takes no tasks: its registration may be lost, and it may
         // take tasks again later.
@@ -216,7 +214,7 @@ impl Worker {
         if queue.starts_with(GROUP) {
             task.body = plain(&task.body).into();
         }
-        self.given += 1;
+        self.given = self.given.next();
         let in_flight = self.in_flight.entry(task.id);
         let in_flight = in_flight.or_insert_with(|| InFlight::new(queue, self.given, now));
         let is_silent = self.silent.is_of(queue);
@@ -237,7 +235,7 @@ impl Worker {
     }
 
     /// It no longer has a task. Returns the task's queue and number.
-    pub(super) fn end(&mut self, id: TaskId) -> Option<(Bytes, u64)> {
+    pub(super) fn end(&mut self, id: TaskId) -> Option<(Bytes, ArrivalSeq)> {
         let in_flight = self.in_flight.get_mut(&id)?;
         let ended = (in_flight.queue.clone(), in_flight.number);
         in_flight.times = in_flight.times.saturating_sub(1);
@@ -252,7 +250,7 @@ impl Worker {
     /// It has a task that it received over an earlier connection, so before all others.
     pub(super) fn reclaim(&mut self, queue: &Bytes, task: ReportedTask, now: Time) {
         self.in_flight.entry(task.id).or_insert_with(|| {
-            let mut reclaimed = InFlight::new(queue, 0, now);
+            let mut reclaimed = InFlight::new(queue, ArrivalSeq::RECLAIMED, now);
             (reclaimed.times, reclaimed.reported) = (1, Some(task.mark));
             reclaimed.note_mark(task.mark);
             reclaimed
@@ -332,7 +330,7 @@ impl Worker {
     }
 
     /// The number of the first task that is held.
-    pub(super) fn first_held(&self) -> Option<u64> {
+    pub(super) fn first_held(&self) -> Option<ArrivalSeq> {
         let held = self.in_flight.values().filter(|it| it.is_held);
         held.map(|it| it.number).min()
     }
@@ -364,7 +362,7 @@ impl Worker {
         context: &mut Context,
         client: ClientId,
         task: ReportedTask,
-    ) -> Option<u64> {
+    ) -> Option<ArrivalSeq> {
         let in_flight = self.in_flight.get_mut(&task.id)?;
         if in_flight.is_held {
             // It still runs an earlier delivery, maybe from another connection.
@@ -384,8 +382,8 @@ impl Worker {
     }
 
     /// Sends an owner the marks of its tasks, or of `only` one of them.
-    pub(super) fn send_marks(&self, context: &mut Context, key: &Key, only: Option<TaskId>) {
-        let (owner, queue, client) = key;
+    pub(super) fn send_marks(&self, context: &mut Context, key: &WorkerKey, only: Option<TaskId>) {
+        let queue = &key.queue;
         let in_flight = &self.in_flight;
         let ids = only.map_or_else(|| Vec::from_iter(in_flight.keys().copied()), |id| vec![id]);
         let reported = |id: TaskId| {
@@ -399,10 +397,10 @@ impl Worker {
         if !tasks.is_empty() {
             let holding = Job::Holding {
                 queue: queue.clone(),
-                worker: (context.me, *client),
+                worker: (context.me, key.client),
                 tasks,
             };
-            context.send(*owner, Message::Job(holding));
+            context.send(key.owner, Message::Job(holding));
         }
     }
 
@@ -412,7 +410,7 @@ impl Worker {
         &mut self,
         context: &mut Context,
         client: ClientId,
-        number: u64,
+        number: ArrivalSeq,
     ) -> bool {
         if self.in_flight.is_empty() {
             return false;

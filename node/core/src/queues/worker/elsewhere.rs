@@ -4,12 +4,13 @@
 use bytes::Bytes;
 
 use super::Workers;
-use super::reports::send_failed;
+use super::reports::{WorkerKey, send_failed};
 use crate::mesh::{ClientId, Instance, Mesh, WorkerId};
 use crate::names::groups::GROUP;
 use crate::output::{Inner, Output};
 use crate::queues::context::Context;
 use crate::queues::failure::Failure;
+use crate::queues::sequences::ArrivalSeq;
 use crate::settings::Scope;
 use crate::wire::queues::{Message, Outcome, Relayed, ReportedTask, TaskId};
 use crate::workers::relay;
@@ -95,21 +96,22 @@ impl Workers {
     pub(in crate::queues) fn handle_found(
         &mut self,
         context: &mut Context,
-        (owner, queue, client): (Instance, Bytes, ClientId),
+        key: WorkerKey,
         tasks: Vec<TaskId>,
     ) {
+        let (queue, client) = (&key.queue, key.client);
         for id in tasks {
             let Some((task, outcome)) = self.unmatched.take(client, id) else {
                 continue;
             };
             if let Some(failure) = Failure::of(&outcome) {
-                send_failed(context, (owner, queue.clone(), client), vec![id], failure);
+                send_failed(context, key.clone(), vec![id], failure);
             } else if outcome == Outcome::Working
                 && let Some(worker) = self.clients.get_mut(&client)
             {
-                worker.reclaim(&queue, task, context.now);
+                worker.reclaim(queue, task, context.now);
                 self.reports.update(context, client, queue.clone());
-                self.note_progress(context, client, 0);
+                self.note_progress(context, client, ArrivalSeq::RECLAIMED);
             }
         }
     }

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use zmesh_partition::Partition;
 
 use super::Workers;
-use super::reports::Key;
 use crate::mesh::{ClientId, Instance, Ring};
 use crate::queues::context::Context;
+use crate::queues::worker::reports::WorkerKey;
 use crate::wire::queues::Registration;
 
 /// How many messages may wait to be written to a silent worker. Other workers cannot get them in
@@ -138,11 +138,11 @@ impl Workers {
     }
 
     /// The current registration of a worker with an owner.
-    pub(super) fn registration(&self, (owner, queue, client): Key) -> Registration {
-        let is_closed = self.is_closed(client, &queue);
-        match self.clients.get(&client) {
-            Some(worker) => worker.registration((owner, queue, client), is_closed),
-            None => Registration::end(queue, client, Vec::new(), 0),
+    pub(super) fn registration(&self, key: WorkerKey) -> Registration {
+        let is_closed = self.is_closed(key.client, &key.queue);
+        match self.clients.get(&key.client) {
+            Some(worker) => worker.registration(key, is_closed),
+            None => Registration::end(key.queue, key.client, Vec::new(), 0),
         }
     }
 
@@ -152,7 +152,7 @@ impl Workers {
         for (client, worker) in &self.clients {
             let queues = worker.credits().queues();
             let queues = queues.filter(|queue| context.owner_of(queue) == owner);
-            keys.extend(queues.map(|queue| (owner, queue.clone(), *client)));
+            keys.extend(queues.map(|queue| WorkerKey::new(owner, queue.clone(), *client)));
         }
         let registrations = keys.iter().map(|key| self.registration(key.clone()));
         let registrations = registrations.collect();
@@ -171,14 +171,14 @@ impl Workers {
                     .owner(Partition::of_topic(queue))
                     .unwrap_or(context.me);
                 if owner != former {
-                    moved.push((former, queue.clone(), *client));
+                    moved.push(WorkerKey::new(former, queue.clone(), *client));
                 }
             }
         }
         for key in moved {
-            self.reports.update(context, key.2, key.1.clone());
+            self.reports.update(context, key.client, key.queue.clone());
             // The former owner gives the worker no more tasks, and forgets those that it has.
-            let former = key.0;
+            let former = key.owner;
             let registration = Registration {
                 credit: 0,
                 ..self.registration(key)

@@ -12,7 +12,22 @@ use crate::queues::failure::Failure;
 use crate::wire::queues::{Message, Registration, TaskId};
 
 /// An owner, one of its queues, and a worker of that queue.
-pub(super) type Key = (Instance, Bytes, ClientId);
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::queues) struct WorkerKey {
+    pub(super) owner: Instance,
+    pub(super) queue: Bytes,
+    pub(super) client: ClientId,
+}
+
+impl WorkerKey {
+    pub(in crate::queues) fn new(owner: Instance, queue: Bytes, client: ClientId) -> Self {
+        Self {
+            owner,
+            queue,
+            client,
+        }
+    }
+}
 
 /// Finished tasks and changed registrations.
 ///
@@ -21,9 +36,9 @@ pub(super) type Key = (Instance, Bytes, ClientId);
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     /// Registrations that have changed. Their messages are built when the link is ready for them.
-    changed: BTreeSet<Key>,
+    changed: BTreeSet<WorkerKey>,
     /// Finished tasks that have not been reported to their owners.
-    done: BTreeMap<Key, Vec<TaskId>>,
+    done: BTreeMap<WorkerKey, Vec<TaskId>>,
 }
 
 impl Reports {
@@ -31,8 +46,8 @@ impl Reports {
         !self.done.is_empty()
     }
 
-    pub(super) fn note_done(&mut self, context: &mut Context, key: Key, id: TaskId) {
-        context.wake_link(key.0);
+    pub(super) fn note_done(&mut self, context: &mut Context, key: WorkerKey, id: TaskId) {
+        context.wake_link(key.owner);
         self.done.entry(key).or_default().push(id);
     }
 
@@ -46,7 +61,7 @@ impl Reports {
         } = message
             && worker.0 == context.me
         {
-            let key = (owner, queue.clone(), worker.1);
+            let key = WorkerKey::new(owner, queue.clone(), worker.1);
             self.done.entry(key).or_default().extend(tasks);
         }
     }
@@ -54,7 +69,7 @@ impl Reports {
     /// Notifies an owner that a registration has changed.
     pub(super) fn update(&mut self, context: &mut Context, client: ClientId, queue: Bytes) {
         let owner = context.owner_of(&queue);
-        self.changed.insert((owner, queue, client));
+        self.changed.insert(WorkerKey::new(owner, queue, client));
         context.wake_link(owner);
     }
 
@@ -66,27 +81,27 @@ impl Reports {
     }
 
     /// A worker has gone, so a change of its registration no longer matters.
-    pub(super) fn cancel_update(&mut self, key: &Key) {
+    pub(super) fn cancel_update(&mut self, key: &WorkerKey) {
         self.changed.remove(key);
     }
 
     /// The next message with finished tasks for an owner.
     pub(super) fn take_done(&mut self, context: &Context, owner: Instance) -> Option<Message> {
-        let first = (owner, Bytes::new(), ClientId(0));
+        let first = WorkerKey::new(owner, Bytes::new(), ClientId(0));
         let (key, _) = self
             .done
             .range(first..)
             .next()
-            .filter(|it| it.0.0 == owner)?;
+            .filter(|it| it.0.owner == owner)?;
         self.done_message(context, key.clone())
     }
 
     /// The next changed registration for an owner, once [`Reports::take_done`] has nothing for it.
-    pub(super) fn take_changed(&mut self, to: Instance) -> Option<Key> {
-        let first = (to, Bytes::new(), ClientId(0));
+    pub(super) fn take_changed(&mut self, to: Instance) -> Option<WorkerKey> {
+        let first = WorkerKey::new(to, Bytes::new(), ClientId(0));
         let key = self.changed.range(first..).next();
         let key = key
-            .filter(|key| key.0 == to && !self.done.contains_key(key))?
+            .filter(|key| key.owner == to && !self.done.contains_key(key))?
             .clone();
         self.changed.remove(&key);
         Some(key)
@@ -94,7 +109,8 @@ impl Reports {
 
     /// Sends one registration at once.
     pub(super) fn send_one(&mut self, context: &mut Context, owner: Instance, one: Registration) {
-        if let Some(done) = self.done_message(context, (owner, one.queue.clone(), one.worker)) {
+        let key = WorkerKey::new(owner, one.queue.clone(), one.worker);
+        if let Some(done) = self.done_message(context, key) {
             context.send(owner, done);
         }
         context.send(owner, Message::Registration(one));
@@ -116,26 +132,23 @@ impl Reports {
     /// Nodes have joined or left. Finished tasks stay finished, so the new owners are notified of
     /// them.
     pub(super) fn handle_nodes(&mut self, context: &mut Context) {
-        self.changed
-            .retain(|(owner, ..)| context.mesh.is_live(*owner));
-        for ((owner, queue, client), tasks) in std::mem::take(&mut self.done) {
-            let owner = match context.mesh.is_live(owner) {
-                true => owner,
-                false => context.owner_of(&queue),
-            };
-            let done = self.done.entry((owner, queue, client)).or_default();
-            done.extend(tasks);
-            context.wake_link(owner);
+        self.changed.retain(|it| context.mesh.is_live(it.owner));
+        for (mut key, tasks) in std::mem::take(&mut self.done) {
+            if !context.mesh.is_live(key.owner) {
+                key.owner = context.owner_of(&key.queue);
+            }
+            context.wake_link(key.owner);
+            self.done.entry(key).or_default().extend(tasks);
         }
     }
 
-    fn done_message(&mut self, context: &Context, key: Key) -> Option<Message> {
+    fn done_message(&mut self, context: &Context, key: WorkerKey) -> Option<Message> {
         // A death is known a little before the ring that names the next owner.
-        if !context.mesh.is_live(key.0) {
+        if !context.mesh.is_live(key.owner) {
             return None;
         }
         let tasks = self.done.remove(&key)?;
-        let (_, queue, client) = key;
+        let WorkerKey { queue, client, .. } = key;
         Some(Message::Done {
             queue,
             worker: (context.me, client),
@@ -147,16 +160,16 @@ impl Reports {
 /// Failures do not wait.
 pub(super) fn send_failed(
     context: &mut Context,
-    (owner, queue, client): Key,
+    key: WorkerKey,
     tasks: Vec<TaskId>,
     failure: Failure,
 ) {
     let message = Message::Failed {
-        queue,
-        worker: (context.me, client),
+        queue: key.queue,
+        worker: (context.me, key.client),
         tasks,
         why: failure.why,
         reason: failure.reason,
     };
-    context.send(owner, message);
+    context.send(key.owner, message);
 }

@@ -1,8 +1,8 @@
 //! Moves merged tasks to their places. Each origin's tasks must follow their numbers.
 
 use super::Store;
-use crate::queues::copy::task::PUSHED;
-use crate::queues::copy::{Order, State};
+use crate::queues::copy::State;
+use crate::queues::copy::order::{Order, Part};
 use crate::wire::queues::TaskId;
 
 impl Store {
@@ -13,8 +13,8 @@ impl Store {
     /// Moves a task from another copy before those that were pushed here. If its origin's tasks are
     /// out of order now, it returns the one that comes too early.
     pub(in crate::queues) fn move_forward(&mut self, id: TaskId) -> Option<TaskId> {
-        if self.tasks.index().get(id)? >= PUSHED {
-            self.move_to_end(id, 0);
+        if self.tasks.index().get(id)?.part() == Part::Pushed {
+            self.move_to_end(id, Part::Merged);
         }
         let mut later = self.tasks.index().from(id);
         let (_, order) = later.next()?;
@@ -29,19 +29,19 @@ impl Store {
         let index = self.tasks.index();
         let previous = index.before(id).filter(|it| Some(*it) > index.get(id));
         previous
-            .inspect(|it| self.move_to_end(id, it & PUSHED))
+            .inspect(|it| self.move_to_end(id, it.part()))
             .is_some()
     }
 
     /// Makes a task the last of the merged ones, or with [`PUSHED`] the last of all.
-    fn move_to_end(&mut self, id: TaskId, part: Order) {
+    fn move_to_end(&mut self, id: TaskId, part: Part) {
         let Some(state) = self.state(id) else {
             return;
         };
         self.set(id, State::Uncommitted);
-        self.last += 1;
+        self.last = self.last.next();
         self.moves += 1;
-        self.tasks.move_to(id, part | self.last);
+        self.tasks.move_to(id, Order::new(part, self.last));
         self.set(id, state);
     }
 }

@@ -8,6 +8,7 @@ use super::operations::is_waiting;
 use crate::mesh::{Instance, Time};
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Store};
+use crate::queues::sequences::{ChangeSeq, PieceSeq};
 use crate::queues::timers::{HANDOFF_RETURN_DELAY, HANDOFF_STALLED_AFTER};
 use crate::wire::queues::{Message, TaskId};
 
@@ -25,13 +26,13 @@ pub(super) struct Arrival {
 #[derive(Debug)]
 struct UnackedPiece {
     from: Instance,
-    seq: u64,
+    seq: PieceSeq,
     at: Time,
     /// The sender has since stated that it has the ring of this node.
     has_same_ring: bool,
     tasks: Vec<TaskId>,
     /// The change that the replica must include.
-    change: u64,
+    change: ChangeSeq,
 }
 
 impl Arrival {
@@ -78,9 +79,10 @@ impl Arrival {
     /// A piece of a hand-off was just merged, with this `change`.
     pub(super) fn note_piece(
         &mut self,
-        (from, seq): (Instance, u64),
+        from: Instance,
+        seq: PieceSeq,
         tasks: Vec<TaskId>,
-        change: u64,
+        change: ChangeSeq,
         now: Time,
     ) {
         self.unacked.push_back(UnackedPiece {
@@ -94,12 +96,18 @@ impl Arrival {
     }
 
     /// A new replica has all pieces when it includes this change.
-    pub(super) fn wait_for(&mut self, change: u64) {
+    pub(super) fn wait_for(&mut self, change: ChangeSeq) {
         self.unacked.iter_mut().for_each(|it| it.change = change);
     }
 
     /// Acks the pieces up to the change that the replica has acked.
-    pub(super) fn ack(&mut self, context: &mut Context, queue: &Bytes, acked: u64, is_alone: bool) {
+    pub(super) fn ack(
+        &mut self,
+        context: &mut Context,
+        queue: &Bytes,
+        acked: ChangeSeq,
+        is_alone: bool,
+    ) {
         let is_due = |it: &UnackedPiece, context: &Context| {
             it.change <= acked && (!is_alone || context.mesh.may_ack_alone(it.from))
         };
@@ -110,7 +118,7 @@ impl Arrival {
                 context.send(from, Message::Park);
             }
             let queue = queue.clone();
-            context.send(from, Message::Moved { queue, seq });
+            context.send(from, Message::Moved { queue, seq: seq.0 });
         }
     }
 }

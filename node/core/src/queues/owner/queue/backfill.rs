@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use crate::copies::Amount;
 use crate::queues::context::{Context, Permit};
 use crate::queues::copy::{Reader, Task};
+use crate::queues::sequences::ChangeSeq;
 
 /// **Invariant:** each task of the queue was sent to the replica, or the reader will read it.
 #[derive(Debug, Default)]
@@ -20,7 +21,7 @@ pub(super) struct Backfill {
 
 #[derive(Debug)]
 struct UnackedPiece {
-    change: u64,
+    change: ChangeSeq,
     amount: Amount,
     permit: Permit,
 }
@@ -53,7 +54,7 @@ impl Backfill {
         self.acked = self.acked + amount;
     }
 
-    pub(super) fn note_sent(&mut self, change: u64, amount: Amount, permit: Permit) {
+    pub(super) fn note_sent(&mut self, change: ChangeSeq, amount: Amount, permit: Permit) {
         self.unacked.push_back(UnackedPiece {
             change,
             amount,
@@ -61,7 +62,7 @@ impl Backfill {
         });
     }
 
-    pub(super) fn handle_ack(&mut self, context: &mut Context, change: u64) {
+    pub(super) fn handle_ack(&mut self, context: &mut Context, change: ChangeSeq) {
         let count = self.unacked.partition_point(|it| it.change <= change);
         for piece in self.unacked.drain(..count) {
             self.acked = self.acked + piece.amount;

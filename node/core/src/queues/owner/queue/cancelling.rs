@@ -8,6 +8,7 @@ use super::operations::is_waiting;
 use crate::mesh::Time;
 use crate::queues::context::Context;
 use crate::queues::copy::{QueueCopy, State, Task, TaskNotes};
+use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Change, MessageId, Piece, TaskId, Verdict, failures};
 
 /// An answer that holds once the replica and the disks have a change.
@@ -15,9 +16,9 @@ use crate::wire::queues::{Change, MessageId, Piece, TaskId, Verdict, failures};
 pub(in crate::queues::owner) struct Cancellation {
     task: TaskId,
     verdict: Verdict,
-    change: u64,
+    change: ChangeSeq,
     /// The first change of the replica at that time.
-    replica: Option<u64>,
+    replica: Option<ChangeSeq>,
 }
 
 impl Cancellation {

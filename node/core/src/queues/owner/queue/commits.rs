@@ -12,6 +12,7 @@ use crate::names::{MESSAGES_OUTBOX, VALUES_OUTBOX};
 use crate::queues::context::Context;
 use crate::queues::copy::{QueueCopy, State, key_in};
 use crate::queues::owner::capacity::Capacity;
+use crate::queues::sequences::ChangeSeq;
 use crate::queues::timers::{COMMIT_CONFIRMED_AFTER, GONE_PUSHER_LIFETIME};
 use crate::wire::queues::{
     AGAIN, AckedTask, Carried, Change, Entry, IdRange, Message, MessageId, NewEntry, Note, Piece,
@@ -27,7 +28,17 @@ pub(super) struct Commits {
     origins: BTreeMap<Instance, Origin>,
     /// Tasks without an ack, in order, each with the change that the replica must include.
     /// The last id is that in the queue. It differs for the task of an edge, and for a duplicate.
-    unacked: VecDeque<(TaskId, u64, TaskId)>,
+    unacked: VecDeque<UnackedTask>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct UnackedTask {
+    /// The id under which the pusher's node has sent the task, and expects the ack.
+    pushed: TaskId,
+    /// The ack waits until the replica and the disk have this change.
+    change: ChangeSeq,
+    /// The id in the queue. It differs from `pushed` for the task of an edge, and for a duplicate.
+    id: TaskId,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -41,7 +52,9 @@ struct Origin {
     last: u64,
     /// The last number whose ack it has, and the one that follows at this time if it still answers.
     confirmed: u64,
-    next_confirmed: (u64, Time),
+    /// Becomes `confirmed` at `confirm_at`, if the pusher's node stays in contact until then.
+    next_confirmed: u64,
+    confirm_at: Time,
     /// It was asked for all uncommitted tasks.
     is_asked: bool,
     gone_since: Option<Time>,
@@ -56,7 +69,7 @@ impl Commits {
     /// The number of unacked tasks that `node` has pushed and still holds.
     pub(super) fn held_by(&self, node: Instance) -> usize {
         let released = self.origins.get(&node).map_or(0, |it| it.released);
-        let pushed = self.unacked.iter().map(|it| it.0);
+        let pushed = self.unacked.iter().map(|it| it.pushed);
         pushed
             .filter(|it| it.origin == node.0 && it.number > released)
             .count()
@@ -69,8 +82,8 @@ impl Commits {
     }
 
     /// A new replica has all tasks when it includes this change.
-    pub(super) fn wait_for(&mut self, seq: u64) {
-        self.unacked.iter_mut().for_each(|it| it.1 = seq);
+    pub(super) fn wait_for(&mut self, seq: ChangeSeq) {
+        self.unacked.iter_mut().for_each(|it| it.change = seq);
     }
 
     /// Repeats the last answers to a node, because its new link may have missed them.
@@ -94,7 +107,7 @@ impl Commits {
 
     /// The tasks without an ack.
     pub(super) fn tasks(&self) -> impl Iterator<Item = TaskId> {
-        self.unacked.iter().map(|it| it.2)
+        self.unacked.iter().map(|it| it.id)
     }
 
     /// The last tasks of nodes that are cut off. These may have missed the acks, and then send the
@@ -139,7 +152,8 @@ impl Commits {
             let age = AckedTask::age_in(acked, number);
             let (acked, pushed) = (at.ok().map(|at| acked[at]), TaskId { origin, number });
             let id = acked.and_then(AckedTask::own_id).unwrap_or(pushed);
-            self.unacked.push_back((pushed, 0, id));
+            let change = ChangeSeq::ZERO;
+            self.unacked.push_back(UnackedTask { pushed, change, id });
             if copy.store.contains(id) || copy.finished.contains(id) {
                 continue;
             }
@@ -170,7 +184,7 @@ impl Commits {
         // The replica may still lack the tasks that were here before.
         copy.send_early(
             context,
-            self.unacked.range(first..).map(|it| it.2),
+            self.unacked.range(first..).map(|it| it.id),
             Change::Merge,
         );
         if !piece.tasks.is_empty() {
@@ -178,7 +192,7 @@ impl Commits {
         }
         let seq = copy.feeds().last_change();
         let new = self.unacked.range_mut(first..);
-        new.for_each(|it| it.1 = seq);
+        new.for_each(|it| it.change = seq);
         true
     }
 
@@ -190,7 +204,7 @@ impl Commits {
             .iter()
             .find(|id| copy.store.contains(**id));
         if let Some((last, twin)) = self.unacked.back_mut().zip(twin) {
-            last.2 = *twin;
+            last.id = *twin;
         }
     }
 
@@ -199,13 +213,13 @@ impl Commits {
         &mut self,
         context: &mut Context,
         copy: &mut ReplicatedCopy,
-        acked: u64,
+        acked: ChangeSeq,
         capacity: &mut Capacity,
     ) {
         let store = copy.states();
         let (origins, unacked) = (&mut self.origins, &mut self.unacked);
         let mut numbers: BTreeMap<Instance, u64> = BTreeMap::new();
-        let mut try_commit = |&(pushed, change, id): &(TaskId, u64, TaskId), is_last: bool| {
+        let mut try_commit = |&UnackedTask { pushed, change, id }: &UnackedTask, is_last: bool| {
             if change > acked {
                 return false;
             }
@@ -227,10 +241,10 @@ impl Commits {
         for (node, origin) in origins.iter().filter(|(_, it)| it.committed < it.last) {
             let mut is_open = true;
             unacked.retain(|it| {
-                if it.0.origin != node.0 {
+                if it.pushed.origin != node.0 {
                     return true;
                 }
-                is_open = is_open && it.0.number <= origin.last && try_commit(it, true);
+                is_open = is_open && it.pushed.number <= origin.last && try_commit(it, true);
                 !is_open
             });
         }
@@ -248,7 +262,7 @@ impl Commits {
         &mut self,
         context: &mut Context,
         copy: &ReplicatedCopy,
-        synced: u64,
+        synced: ChangeSeq,
     ) {
         // Their clients go on pushing, so the queue needs a limit, with room for its backlog.
         let is_full = copy.store().bytes() / 2 > context.limits.queue_bytes;
@@ -299,11 +313,12 @@ impl Commits {
     /// Notes which acks have arrived, and forgets nodes that have been gone for long.
     pub(super) fn expire(&mut self, context: &Context) {
         self.origins.retain(|node, origin| {
-            let next = (origin.committed, context.now + COMMIT_CONFIRMED_AFTER);
+            let next_at = context.now + COMMIT_CONFIRMED_AFTER;
             if context.mesh.is_apart_from(*node) {
-                origin.next_confirmed = (origin.confirmed, next.1);
-            } else if origin.next_confirmed.1 <= context.now {
-                origin.confirmed = std::mem::replace(&mut origin.next_confirmed, next).0;
+                (origin.next_confirmed, origin.confirm_at) = (origin.confirmed, next_at);
+            } else if origin.confirm_at <= context.now {
+                origin.confirmed = origin.next_confirmed;
+                (origin.next_confirmed, origin.confirm_at) = (origin.committed, next_at);
             }
             let since = origin.gone_since.unwrap_or(context.now);
             origin.gone_since = (!context.mesh.is_live(*node)).then_some(since);

@@ -14,6 +14,7 @@ use crate::mesh::{Instance, WorkerId};
 use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::copy::State;
+use crate::queues::sequences::DeliverySeq;
 use crate::wire::queues::{Job, Message, Registration, ReportedTask, TaskId};
 
 /// Who works for a queue.
@@ -116,7 +117,7 @@ impl Consumers {
 
         let mut lost: Vec<TaskId> = had.difference(&holding).copied().collect();
         for (id, number) in before.tasks().filter(|(id, _)| !holding.contains(id)) {
-            match before.is_link_new || number <= registration.heard {
+            match before.is_link_new || number <= DeliverySeq(registration.heard) {
                 true => lost.push(id),
                 // The task is still in flight.
                 false => worker.give(id, number, Load::of(copy.store(), id)),
@@ -125,7 +126,7 @@ impl Consumers {
         let mut held: Vec<TaskId> = holding.into_iter().collect();
         held.sort_unstable();
         for id in held {
-            let number = before.number(id).unwrap_or(0);
+            let number = before.number(id).unwrap_or(DeliverySeq::ZERO);
             worker.give(id, number, Load::of(copy.store(), id));
             let Some(task) = copy.store().get(id) else {
                 // A former owner may still hand it off.
@@ -209,7 +210,9 @@ impl Consumers {
     pub(super) fn reclaim(&mut self, worker_id: WorkerId, id: TaskId, load: Load) {
         match self.pool.get(&worker_id).map(|it| it.number(id)) {
             Some(Some(_)) => {}
-            Some(None) => self.pool.change(&worker_id, |it| it.give(id, 0, load)),
+            Some(None) => self
+                .pool
+                .change(&worker_id, |it| it.give(id, DeliverySeq::ZERO, load)),
             None => drop(self.leaving.entry(worker_id).or_default().tasks.insert(id)),
         }
     }

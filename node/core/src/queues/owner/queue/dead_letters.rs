@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use super::replicated::ReplicatedCopy;
+use crate::copies::Amount;
 use crate::queues::DropReason;
 use crate::queues::context::Context;
 use crate::queues::copy::Store;
@@ -26,26 +27,26 @@ pub(super) fn displaced(
     context: &Context,
     store: &Store,
     capacity: &Capacity,
-    before: (usize, usize),
+    before: Amount,
 ) -> usize {
     let (limits, open) = (&context.limits, store.open());
     let excess = |dead: usize, allowance: usize, limit: usize, open: usize| {
         let free = limit.saturating_sub(open);
         dead.saturating_sub(allowance).saturating_sub(free)
     };
-    let tasks = excess(store.dead(), limits.dead_tasks, capacity.tasks, open.0);
+    let tasks = excess(store.dead(), limits.dead_tasks, capacity.tasks, open.items);
     let bytes = excess(
         store.dead_bytes(),
         limits.dead_bytes,
         capacity.bytes,
-        open.1,
+        open.bytes,
     );
-    let mut bytes = bytes.min(open.1 - before.1);
+    let mut bytes = bytes.min(open.bytes - before.bytes);
     let for_bytes = store.dead_tasks().take_while(|(_, task)| {
         let left = bytes.saturating_sub(task.cost());
         std::mem::replace(&mut bytes, left) > 0
     });
-    for_bytes.count().max(tasks.min(open.0 - before.0))
+    for_bytes.count().max(tasks.min(open.items - before.items))
 }
 
 /// Finishes so many of the oldest dead letters. If they were only forgotten, each outdated copy

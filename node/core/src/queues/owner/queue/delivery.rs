@@ -13,6 +13,7 @@ use crate::mesh::WorkerId;
 use crate::queues::Counts;
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Store};
+use crate::queues::sequences::DeliverySeq;
 use crate::wire::queues::{BATCH_IDS, Carried, Change, Message, Piece, Standing, TaskId, batches};
 
 /// How many old tasks one call drops on its way. The checks of the queue drop the others.
@@ -46,7 +47,7 @@ pub(super) fn give(
             continue;
         }
         // Sequence numbers never repeat, so a worker that returns has only received lower ones.
-        let (number, load) = (context.next_seq(), Load::of(copy.store(), id));
+        let (number, load) = (DeliverySeq(context.next_seq()), Load::of(copy.store(), id));
         workers.give(&worker_id, id, number, load);
         copy.states()
             .set(id, State::Given(Some(worker_id), context.awake_time()));
@@ -74,7 +75,7 @@ pub(super) fn give(
                 queue: copy.name().clone(),
                 worker: worker_id.1,
                 // A worker's node that has received this has received all lower numbers.
-                seq: seq.unwrap_or(0),
+                seq: seq.unwrap_or(DeliverySeq::ZERO).0,
                 tasks,
             };
             context.send(worker_id.0, message);

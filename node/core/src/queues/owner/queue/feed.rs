@@ -8,6 +8,7 @@ use super::backfill::Backfill;
 use crate::mesh::{Instance, Time};
 use crate::queues::context::{Context, Route};
 use crate::queues::copy::{Held, QueueCopy, Reader, Store};
+use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Change, Message, Piece};
 
 /// The replica of a queue, and the former ones.
@@ -21,7 +22,7 @@ pub(in crate::queues::owner) struct Feeds {
     /// Since when there is no complete replica, although there is another node.
     missing_since: Option<Time>,
     /// The sequence number of the last change.
-    last: u64,
+    last: ChangeSeq,
 }
 
 /// The changes that a replica gets.
@@ -29,14 +30,14 @@ pub(in crate::queues::owner) struct Feeds {
 struct Feed {
     to: Instance,
     /// The first change, the last one, and the last one that was acked.
-    first: u64,
-    seq: u64,
-    acked: u64,
+    first: ChangeSeq,
+    seq: ChangeSeq,
+    acked: ChangeSeq,
     /// The change with which the replica is complete.
-    begun: u64,
+    begun: ChangeSeq,
     /// Acks below this change confirm nothing. A node of link version 14 drops a replica that was
     /// never complete when it begins again.
-    trusted_from: u64,
+    trusted_from: ChangeSeq,
     backfill: Option<Box<Backfill>>,
     /// The tasks whose bodies its node has.
     held: Held,
@@ -59,14 +60,14 @@ impl Feeds {
         self.former.remove(&to);
         self.current = Some(Feed {
             to,
-            first: context.last_seq() + 1,
-            seq: 0,
-            acked: 0,
-            begun: u64::MAX,
+            first: context.last_seq().next(),
+            seq: ChangeSeq::ZERO,
+            acked: ChangeSeq::ZERO,
+            begun: ChangeSeq::MAX,
             trusted_from: if context.knows_backlogs(to) {
-                0
+                ChangeSeq::ZERO
             } else {
-                u64::MAX
+                ChangeSeq::MAX
             },
             backfill: None,
             held: Held::default(),
@@ -87,14 +88,14 @@ impl Feeds {
 
     /// Sends a change to the current replica.
     pub(super) fn send(&mut self, context: &mut Context, queue: &Bytes, change: Change) {
-        let seq = context.next_seq();
+        let seq = ChangeSeq(context.next_seq());
         self.last = seq;
         if let Some(feed) = &mut self.current {
             let change = feed.adapt(context, change);
             let message = Message::Replicate {
                 queue: queue.clone(),
-                after: std::mem::replace(&mut feed.seq, seq),
-                seq,
+                after: std::mem::replace(&mut feed.seq, seq).0,
+                seq: seq.0,
                 change,
             };
             context.send(feed.to, message);
@@ -102,7 +103,12 @@ impl Feeds {
     }
 
     /// Notes an ack. Returns `false` if it belongs to a replica before the current one.
-    pub(super) fn handle_ack(&mut self, context: &mut Context, from: Instance, seq: u64) -> bool {
+    pub(super) fn handle_ack(
+        &mut self,
+        context: &mut Context,
+        from: Instance,
+        seq: ChangeSeq,
+    ) -> bool {
         match &mut self.current {
             Some(feed) if feed.to == from && (feed.first..=feed.seq).contains(&seq) => {
                 feed.acked = feed.acked.max(seq);
@@ -133,7 +139,7 @@ impl Feeds {
     pub(super) fn fill_from(&mut self, reader: Reader) {
         if let Some(feed) = &mut self.current {
             feed.backfill.get_or_insert_default().reader = Some(reader);
-            feed.begun = u64::MAX;
+            feed.begun = ChangeSeq::MAX;
         }
     }
 
@@ -207,27 +213,31 @@ impl Feeds {
     }
 
     /// The change with which the current replica has begun.
-    pub(super) fn first_change(&self) -> Option<u64> {
+    pub(super) fn first_change(&self) -> Option<ChangeSeq> {
         self.current.as_ref().map(|feed| feed.first)
     }
 
     /// The sequence number of the last change.
-    pub(in crate::queues::owner) fn last_change(&self) -> u64 {
+    pub(in crate::queues::owner) fn last_change(&self) -> ChangeSeq {
         self.last
     }
 
     /// Whether the replica is complete and has this change, and the disks of both nodes have it.
-    pub(in crate::queues::owner) fn is_replicated(&self, context: &Context, change: u64) -> bool {
+    pub(in crate::queues::owner) fn is_replicated(
+        &self,
+        context: &Context,
+        change: ChangeSeq,
+    ) -> bool {
         (self.current.is_none() || self.is_complete()) && self.acked_change(context) >= change
     }
 
     /// The last change that the replica has acked and this node's disk has, if there are these.
-    pub(super) fn acked_change(&self, context: &Context) -> u64 {
-        let acked = self.current.as_ref().map_or(u64::MAX, |feed| {
+    pub(super) fn acked_change(&self, context: &Context) -> ChangeSeq {
+        let acked = self.current.as_ref().map_or(ChangeSeq::MAX, |feed| {
             if feed.acked >= feed.trusted_from {
                 feed.acked
             } else {
-                0
+                ChangeSeq::ZERO
             }
         });
         acked.min(context.synced())

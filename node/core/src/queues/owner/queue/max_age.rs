@@ -39,7 +39,9 @@ impl Sweep {
         drop_tasks(context, copy, front);
         if now >= self.due_at {
             let part = Vec::from_iter(copy.store().after(self.after).take(SWEPT_TASKS));
-            self.after = part.get(SWEPT_TASKS - 1).map_or(0, |it| it.1.order);
+            self.after = part
+                .get(SWEPT_TASKS - 1)
+                .map_or(Order::START, |it| it.1.order);
             self.due_at = now + MAX_AGE_SWEEP_EVERY;
             let old = part.into_iter().filter(is_old).map(|it| it.0).collect();
             drop_tasks(context, copy, old);

@@ -8,6 +8,7 @@ use crate::queues::context::Context;
 use crate::queues::copy::Held;
 use crate::queues::owner::releases::Releases;
 use crate::queues::replica::NO_REPLICA;
+use crate::queues::sequences::{ChangeSeq, PieceSeq};
 use crate::wire::queues::{Change, Piece, TaskId};
 
 impl OwnedQueue {
@@ -75,11 +76,13 @@ impl OwnedQueue {
     pub(in crate::queues::owner) fn note_piece(
         &mut self,
         context: &Context,
-        piece: (Instance, u64),
+        from: Instance,
+        seq: PieceSeq,
         tasks: Vec<TaskId>,
     ) {
         let change = self.feeds().last_change();
-        self.arrival.note_piece(piece, tasks, change, context.now);
+        self.arrival
+            .note_piece(from, seq, tasks, change, context.now);
     }
 
     /// Whether its workers or an operator wait for pieces that the sender's window holds back.
@@ -159,7 +162,7 @@ impl OwnedQueue {
         &mut self,
         context: &mut Context,
         from: Instance,
-        seq: u64,
+        seq: PieceSeq,
     ) -> bool {
         let was_awaited = self
             .handoff
@@ -210,7 +213,7 @@ impl OwnedQueue {
         context: &mut Context,
         releases: &mut Releases,
         from: Instance,
-        seq: u64,
+        seq: ChangeSeq,
     ) -> bool {
         if seq == NO_REPLICA && self.feeds().replica() == Some(from) {
             // The node has continued with its replica, and may have delivered the tasks.

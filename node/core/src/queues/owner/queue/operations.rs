@@ -40,7 +40,7 @@ impl OwnedQueue {
             exists,
             is_partial: count == MAX_REMOVED || !self.is_whole(context),
             owner: Some(context.me),
-            change: self.feeds().last_change(),
+            change: self.feeds().last_change().0,
         }
     }
 

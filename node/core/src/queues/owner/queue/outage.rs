@@ -87,7 +87,7 @@ impl Outage {
 
     /// In an outage: when a task that fails now gets its next turn.
     pub(super) fn next_turn(&self, store: &Store, now: Time) -> Option<Time> {
-        let tasks = u32::try_from(store.open().0).unwrap_or(u32::MAX);
+        let tasks = u32::try_from(store.open().items).unwrap_or(u32::MAX);
         let spacing =
             (OUTAGE_RETRY_ROUND / tasks.max(1)).clamp(MIN_OUTAGE_SPACING, MAX_OUTAGE_SPACING);
         let last = store.last_later().unwrap_or(now).max(now);
@@ -177,7 +177,7 @@ impl Outage {
             Some(since) if now >= since + rule.max_outage() => {
                 return self.end(copy.states(), workers, now);
             }
-            Some(_) => copy.store().open().0 == 0,
+            Some(_) => copy.store().open().items == 0,
             None if self.is_calm() => return,
             None => now >= self.failed_at + MAX_FAILURE_GAP + rule.time,
         };

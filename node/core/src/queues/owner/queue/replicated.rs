@@ -10,6 +10,7 @@ use crate::mesh::{Instance, Time};
 use crate::queues::context::Context;
 use crate::queues::copy::{Held, Ids, QueueCopy, Reader, Store};
 use crate::queues::owner::releases::Releases;
+use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{BATCH_IDS, Change, FinishedIds, Note, Piece, TaskId, batches};
 
 /// The owner's copy of a queue.
@@ -282,7 +283,7 @@ impl ReplicatedCopy {
         context: &mut Context,
         releases: &mut Releases,
         from: Instance,
-        seq: u64,
+        seq: ChangeSeq,
     ) -> bool {
         let is_current = self.feeds.handle_ack(context, from, seq);
         if is_current && self.feeds.is_complete() {

@@ -6,6 +6,15 @@ use crate::names::groups::GROUP;
 use crate::queues::context::Context;
 use crate::queues::{QueueStats, Stats};
 
+/// Sorts queues for operators. A queue with a greater urgency needs attention sooner.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::queues::owner) struct Urgency {
+    is_stopped: bool,
+    unattended: usize,
+    is_unreplicated: bool,
+    tasks: usize,
+}
+
 impl OwnedQueue {
     /// Ready tasks, if there are no workers and the queue is not paused.
     fn unattended(&self) -> usize {
@@ -24,15 +33,15 @@ impl OwnedQueue {
     }
 
     /// Greater for queues that need attention sooner.
-    pub(in crate::queues::owner) fn urgency(&self) -> (bool, usize, bool, usize) {
+    pub(in crate::queues::owner) fn urgency(&self) -> Urgency {
         let is_stopped = self.is_paused() || self.outage_since().is_some();
         let is_unreplicated = self.feeds().missing_since().is_some();
-        (
+        Urgency {
             is_stopped,
-            self.unattended(),
+            unattended: self.unattended(),
             is_unreplicated,
-            self.store().len(),
-        )
+            tasks: self.store().len(),
+        }
     }
 
     /// Adds its sizes and counts to those of the node.

@@ -7,6 +7,7 @@ use crate::copies::Amount;
 use crate::mesh::{Instance, Time};
 use crate::queues::context::{Context, Permit, Route};
 use crate::queues::copy::{Held, Reader};
+use crate::queues::sequences::PieceSeq;
 use crate::queues::timers::{
     HANDOFF_ASK_FINISHED_EVERY, HANDOFF_REPEAT_AFTER, MAX_HANDOFF_REPEAT_AFTER,
 };
@@ -23,7 +24,7 @@ pub(super) struct Transfer {
     /// The last piece is sent.
     is_sent: bool,
     is_announced: bool,
-    unacked: BTreeMap<u64, UnackedPiece>,
+    unacked: BTreeMap<PieceSeq, UnackedPiece>,
     /// The acked tasks that are still here.
     acked: Amount,
     /// The tasks whose bodies the next owner has.
@@ -124,7 +125,7 @@ impl Transfer {
             .windows
             .take(Route::Owner(self.to), read.weight, now);
         self.unacked.insert(
-            seq,
+            PieceSeq(seq),
             UnackedPiece {
                 start,
                 amount: read.amount,
@@ -148,8 +149,8 @@ impl Transfer {
             return;
         }
         self.is_announced = true;
-        let (queue, (items, bytes)) = (copy.name().clone(), copy.store().open());
-        let all = Amount { items, bytes } + context.incoming.reserved(&queue);
+        let queue = copy.name().clone();
+        let all = copy.store().open() + context.incoming.reserved(&queue);
         let (tasks, bytes) = (all.items as u64, all.bytes as u64);
         context.send(
             self.to,
@@ -162,7 +163,7 @@ impl Transfer {
     }
 
     /// Returns whether the piece was unacked.
-    pub(super) fn handle_ack(&mut self, context: &mut Context, seq: u64) -> bool {
+    pub(super) fn handle_ack(&mut self, context: &mut Context, seq: PieceSeq) -> bool {
         let Some(piece) = self.unacked.remove(&seq) else {
             return false;
         };

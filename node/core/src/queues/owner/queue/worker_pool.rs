@@ -9,6 +9,7 @@ use foldhash::fast::FixedState;
 pub(super) use self::record::Record;
 use crate::mesh::{ClientId, Instance, Time, WorkerId};
 use crate::queues::copy::{State, Store};
+use crate::queues::sequences::DeliverySeq;
 use crate::wire::queues::{ReportedTask, TaskId};
 
 /// How many bytes of a queue's tasks a worker has at a time. With more, other workers would have to
@@ -38,7 +39,7 @@ impl Load {
 pub(super) struct Worker {
     pub(super) credit: u32,
     /// Its tasks, each with the number under which it was given.
-    tasks: HashMap<TaskId, (u64, Load), FixedState>,
+    tasks: HashMap<TaskId, (DeliverySeq, Load), FixedState>,
     /// The marks with which it has reported some of them.
     marks: HashMap<TaskId, u8, FixedState>,
     /// The bytes of all its tasks.
@@ -71,7 +72,7 @@ impl Worker {
     }
 
     /// Its tasks, each with the number under which it was given.
-    pub(super) fn tasks(&self) -> impl Iterator<Item = (TaskId, u64)> {
+    pub(super) fn tasks(&self) -> impl Iterator<Item = (TaskId, DeliverySeq)> {
         self.tasks.iter().map(|(id, (number, _))| (*id, *number))
     }
 
@@ -89,7 +90,7 @@ impl Worker {
     }
 
     /// The number under which a task was given.
-    pub(super) fn number(&self, id: TaskId) -> Option<u64> {
+    pub(super) fn number(&self, id: TaskId) -> Option<DeliverySeq> {
         self.tasks.get(&id).map(|(number, _)| *number)
     }
 
@@ -108,7 +109,7 @@ impl Worker {
         }
     }
 
-    pub(super) fn give(&mut self, id: TaskId, number: u64, load: Load) {
+    pub(super) fn give(&mut self, id: TaskId, number: DeliverySeq, load: Load) {
         self.end(id);
         self.bytes += load.bytes;
         self.suspects += usize::from(load.is_suspect);
@@ -165,7 +166,7 @@ pub(in crate::queues::owner) struct WorkerPool {
     workers: BTreeMap<WorkerId, Worker>,
     /// Workers with credit left, ordered by the number of their tasks and the time since the last
     /// one.
-    free: BTreeSet<(usize, u64, WorkerId)>,
+    free: BTreeSet<Rank>,
     /// How many workers want the messages of a topic to stay together.
     sticky: usize,
     /// The number of tasks that were given.
@@ -258,7 +259,9 @@ impl WorkerPool {
     /// The workers with credit left. Those with the fewest tasks come first, and among them the one
     /// that has waited longest.
     pub(super) fn free(&self) -> impl Iterator<Item = (WorkerId, &Worker)> {
-        self.free.iter().map(|it| (it.2, &self.workers[&it.2]))
+        self.free
+            .iter()
+            .map(|it| (it.worker_id, &self.workers[&it.worker_id]))
     }
 
     /// The first of them that takes a new task.
@@ -267,7 +270,13 @@ impl WorkerPool {
     }
 
     /// A worker gets a task under this number.
-    pub(super) fn give(&mut self, worker_id: &WorkerId, id: TaskId, number: u64, load: Load) {
+    pub(super) fn give(
+        &mut self,
+        worker_id: &WorkerId,
+        id: TaskId,
+        number: DeliverySeq,
+        load: Load,
+    ) {
         self.picked += 1;
         let picked = self.picked;
         let was_settled = self.sticky > 0 && !self.changed.contains(worker_id);
@@ -333,9 +342,21 @@ impl WorkerPool {
 
 /// The tasks of a silent worker are only in transit, and say nothing about its load. So silent
 /// workers take turns.
-fn rank(worker_id: WorkerId, worker: &Worker) -> (usize, u64, WorkerId) {
+fn rank(worker_id: WorkerId, worker: &Worker) -> Rank {
     let load = if worker.silent { 0 } else { worker.tasks.len() };
-    (load, worker.picked, worker_id)
+    Rank {
+        load,
+        picked: worker.picked,
+        worker_id,
+    }
+}
+
+/// Orders the workers with credit left. The lowest rank gets the next task.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    load: usize,
+    picked: u64,
+    worker_id: WorkerId,
 }
 
 #[cfg(test)]
@@ -360,7 +381,7 @@ mod tests {
         let numbered = sizes.iter().zip(pool.picked + 1..);
         let pick = |(bytes, number): (&usize, u64)| {
             let worker_id = pool.choose(load(*bytes))?;
-            pool.give(&worker_id, task(number), number, load(*bytes));
+            pool.give(&worker_id, task(number), DeliverySeq(number), load(*bytes));
             Some(worker_id.1.0)
         };
         numbered.map(pick).collect()

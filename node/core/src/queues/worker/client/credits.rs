@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::in_flight::Tasks;
 use crate::mesh::Instance;
+use crate::queues::sequences::DeliverySeq;
 
 /// Queues of one worker. Further ones are refused.
 const MAX_QUEUES: usize = 1000;
@@ -25,7 +26,7 @@ pub(in crate::queues::worker) struct Credits {
     sticky: BTreeSet<Bytes>,
     /// For each queue, the last owners that gave it tasks, and the last sequence number from each.
     /// An owner that was declared dead by mistake returns, and must learn what has arrived.
-    last_seqs: BTreeMap<Bytes, Vec<(Instance, u64)>>,
+    last_seqs: BTreeMap<Bytes, Vec<(Instance, DeliverySeq)>>,
 }
 
 impl Credits {
@@ -62,7 +63,7 @@ impl Credits {
     }
 
     /// Notes the sequence number of the last tasks from an owner.
-    pub(super) fn note_seq(&mut self, queue: &Bytes, owner: Instance, seq: u64) {
+    pub(super) fn note_seq(&mut self, queue: &Bytes, owner: Instance, seq: DeliverySeq) {
         let last_seqs = self.last_seqs.entry(queue.clone()).or_default();
         last_seqs.retain(|(of, _)| *of != owner);
         if last_seqs.len() >= MAX_OWNERS {
@@ -72,10 +73,14 @@ impl Credits {
     }
 
     /// The last sequence number from an owner, or 0 if it gave no tasks.
-    pub(in crate::queues::worker) fn last_seq(&self, queue: &Bytes, owner: Instance) -> u64 {
+    pub(in crate::queues::worker) fn last_seq(
+        &self,
+        queue: &Bytes,
+        owner: Instance,
+    ) -> DeliverySeq {
         let mut last_seqs = self.last_seqs.get(queue).into_iter().flatten();
         let last = last_seqs.find(|(of, _)| *of == owner);
-        last.map_or(0, |(_, seq)| *seq)
+        last.map_or(DeliverySeq::ZERO, |(_, seq)| *seq)
     }
 
     /// Unregisters from a queue. Returns whether it was registered.

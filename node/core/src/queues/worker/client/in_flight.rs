@@ -6,6 +6,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 use crate::mesh::Time;
+use crate::queues::sequences::ArrivalSeq;
 use crate::queues::timers::MIN_PROGRESS_TIMEOUT;
 use crate::wire::queues::{Carried, TaskId, mark};
 
@@ -17,7 +18,7 @@ pub(super) type Tasks = HashMap<TaskId, InFlight, FixedState>;
 pub(super) struct InFlight {
     pub(super) queue: Bytes,
     /// Increases with each task.
-    pub(super) number: u64,
+    pub(super) number: ArrivalSeq,
     /// How often the client has received it, without a delivery that is held.
     pub(super) times: u32,
     /// The redelivery marks that its id had, one bit for each.
@@ -42,7 +43,7 @@ pub(super) struct InFlight {
 }
 
 impl InFlight {
-    pub(super) fn new(queue: &Bytes, number: u64, now: Time) -> Self {
+    pub(super) fn new(queue: &Bytes, number: ArrivalSeq, now: Time) -> Self {
         Self {
             queue: queue.clone(),
             number,

@@ -16,7 +16,7 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::queues::context::Context;
 use crate::queues::failure::Failure;
 use crate::queues::timers::{FIRST_ISOLATION_WAIT, MAX_ISOLATION_HOLD};
-use crate::queues::worker::reports::send_failed;
+use crate::queues::worker::reports::{WorkerKey, send_failed};
 use crate::wire::queues::{Carried, FailureKind, Standing, TaskId, mark};
 
 /// The tasks that wait because of a suspect.
@@ -144,7 +144,7 @@ impl Isolation {
             false
         });
         for (queue, tasks) in returned {
-            let key = (context.owner_of(&queue), queue, client);
+            let key = WorkerKey::new(context.owner_of(&queue), queue, client);
             send_failed(context, key, tasks, Failure::new(FailureKind::Unseen, ""));
         }
     }

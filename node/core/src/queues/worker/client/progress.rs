@@ -9,6 +9,7 @@ use super::credits::Credits;
 use super::in_flight::Tasks;
 use crate::mesh::{ClientId, Time};
 use crate::queues::context::Context;
+use crate::queues::sequences::ArrivalSeq;
 use crate::queues::timers::MAX_PROGRESS_INTERVAL;
 use crate::wire::queues::{Job, Message, ReportedTask, TaskId};
 
@@ -22,7 +23,7 @@ const PER_TASK_TIME: u32 = 10;
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     /// The number of the earliest task.
-    since: Option<u64>,
+    since: Option<ArrivalSeq>,
     next_at: Time,
 }
 
@@ -36,7 +37,7 @@ impl Progress {
     }
 
     /// Notes a report about the task with this number. Returns whether no other one is unsent.
-    pub(super) fn note(&mut self, number: u64) -> bool {
+    pub(super) fn note(&mut self, number: ArrivalSeq) -> bool {
         let before = self.since;
         self.since = Some(before.map_or(number, |it| it.min(number)));
         before.is_none()
