@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use smallvec::SmallVec;
 
 use super::ranges::Ranges;
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 
 /// The origin of a task or message, and its sequence number there.
@@ -111,6 +112,9 @@ impl Ids {
             }
         }
         self.origins.retain(|it| it.ranges.len() > 0);
+        invariant("a set of ids counts its ranges", || {
+            self.ranges == self.origins.iter().map(|it| it.ranges.len()).sum::<usize>()
+        });
         used_at
     }
 

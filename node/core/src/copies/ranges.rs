@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::invariants::invariant;
+
 /// The first and the last number of each range.
 ///
 /// Invariant: no two ranges touch, and there are lower ones only below a highest one.
@@ -73,6 +75,10 @@ impl Ranges {
                 .filter(|it| it.0 < first),
         };
         self.lower.extend(lower);
+        invariant("a gap separates the highest range from the others", || {
+            let below = self.lower.values().next_back();
+            below.is_none_or(|last| self.highest.is_some_and(|it| last + 1 < it.0))
+        });
     }
 
     fn take(&mut self, first: u64) {

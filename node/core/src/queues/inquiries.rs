@@ -8,6 +8,7 @@ use foldhash::fast::FixedState;
 use super::context::Context;
 use super::sequences::Ticket;
 use super::timers::INQUIRY_TIMEOUT;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Inner, InquiryError, Output, PushId};
 use crate::wire::queues::{Inquiry, Message, Verdict};
@@ -123,6 +124,9 @@ impl Inquiries {
     /// Ends the late inquiries, and repeats those that no node will answer. A former owner that
     /// lives is still awaited, because only it knows whether it has cancelled the task.
     pub(super) fn check(&mut self, context: &mut Context) {
+        invariant("each open inquiry counts for its client", || {
+            self.of_clients.values().sum::<usize>() == self.open.len()
+        });
         let now = context.now;
         let is_late = |it: &Open| it.since + INQUIRY_TIMEOUT <= now;
         let is_gone = |node: &Instance| !context.mesh.is_live(*node);

@@ -25,6 +25,7 @@ use super::context::Context;
 use super::inquiries::Inquiries;
 use super::{Counts, Limits, Stats};
 use crate::copies::Amount;
+use crate::invariants::invariant;
 use crate::memory::compact;
 use crate::mesh::{ClientId, Instance};
 use crate::output::{Grouped, Inner, Output, PublishError, PushError, PushId};
@@ -352,6 +353,9 @@ impl Pushes {
         }
         self.committed += committed.len() as u64;
         self.budget.release(context, committed, outcome);
+        invariant("the budget counts the uncommitted tasks", || {
+            self.queues.is_empty() == (self.budget.len() == 0)
+        });
         self.send(context, queue);
     }
 

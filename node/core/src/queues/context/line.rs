@@ -4,6 +4,8 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
+use crate::invariants::invariant;
+
 /// **Invariant:** both fields have the same names, each once.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Line {
@@ -21,6 +23,9 @@ impl Line {
         if self.names.insert(queue.clone()) {
             self.order.push_back(queue.clone());
         }
+        invariant("a queue waits in a line only once", || {
+            self.order.len() == self.names.len()
+        });
     }
 
     pub(in crate::queues) fn pop(&mut self) -> Option<Bytes> {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::line::Line;
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::queues::timers::WINDOW_TARGET_DELAY;
 
@@ -106,6 +107,9 @@ impl Windows {
                 .saturating_sub(permit.weight / 2)
                 .max(min_size(max)),
         };
+        invariant("a window stays within its limits", || {
+            (min_size(max)..=max.max(1)).contains(&window.size)
+        });
         self.release(permit);
     }
 

@@ -11,6 +11,7 @@ use super::order::{Order, Part, Position};
 use super::table::{Positions, Table};
 use super::{Entered, Held, Lane, State, Task, Topics};
 use crate::copies::Amount;
+use crate::invariants::invariant;
 use crate::memory::compact;
 use crate::mesh::{Awake, Time, WorkerId};
 use crate::wire::queues::{AGAIN, Entry, FailureKind, IdRange, Note, TaskId};
@@ -418,6 +419,9 @@ impl Store {
         self.bytes -= task.cost();
         self.uncommitted -= 1;
         self.uncommitted_bytes -= task.cost();
+        invariant("an empty store counts no bytes", || {
+            self.len() > 0 || self.bytes + self.dead_bytes + self.uncommitted_bytes == 0
+        });
         Some(task)
     }
 

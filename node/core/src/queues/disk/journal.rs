@@ -15,6 +15,7 @@ use super::stored::is_disputed;
 use super::{Replaced, Stored, rows};
 use crate::copies::SyncWaiters;
 use crate::disk::{QueueRows, RecentIds, Rows, TaskRow};
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::queues::context::{Acks, PeerQueue};
 use crate::queues::copy::{Finished, QueueCopy, Store};
@@ -281,6 +282,10 @@ impl Journal {
     }
 
     pub(super) fn note_batch(&mut self) {
+        invariant("a batch begins only after the sync of the last", || {
+            let writing = self.batches.writing();
+            writing.acks.is_empty() && writing.queues.is_empty()
+        });
         self.batches.note_batch();
     }
 
@@ -362,6 +367,9 @@ impl Journal {
         &mut self,
     ) -> (Acks<ChangeSeq>, impl Iterator<Item = Bytes> + use<>) {
         let written = self.batches.take_synced();
+        invariant("the disk syncs changes in order", || {
+            written.seq >= self.synced
+        });
         self.synced = written.seq;
         (written.acks, written.queues.into_keys())
     }

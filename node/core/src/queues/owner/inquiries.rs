@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::QueueOwner;
 use super::queue::{Cancellation, OwnedQueue};
+use crate::invariants::invariant;
 use crate::mesh::{Coverage, Instance};
 use crate::queues::context::Context;
 use crate::queues::sequences::Ticket;
@@ -112,6 +113,9 @@ impl Unconfirmed {
             self.len -= 1;
         }
         self.queues.remove(queue);
+        invariant("the unconfirmed answers are counted", || {
+            self.queues.is_empty() == (self.len == 0)
+        });
     }
 }
 

@@ -10,6 +10,7 @@ use super::queue::OwnedQueue;
 use super::releases::Releases;
 use super::schedule::{Schedule, Usage};
 use crate::copies::Amount;
+use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::queues::Counts;
 use crate::queues::context::Context;
@@ -166,6 +167,9 @@ impl Registry {
 
     /// Nodes have joined or left.
     pub(super) fn handle_nodes(&mut self, context: &Context) {
+        invariant("the registry counts its dormant queues", || {
+            self.active().count() == self.active_len()
+        });
         self.releases.handle_nodes(context);
     }
 
@@ -351,6 +355,9 @@ impl Registry {
             assert_eq!(owned.store().len(), 0, "no task is dropped unnoticed");
             self.dormant -= usize::from(owned.activity().is_dormant());
             self.schedule.remove(owned.watch());
+            invariant("an owner without queues uses no budget", || {
+                !self.queues.is_empty() || self.usage().open_bytes + self.usage().dead_bytes == 0
+            });
             context.note_dropped(queue);
             self.past.add(owned.clear(context));
             owned.close(context, &mut self.releases);

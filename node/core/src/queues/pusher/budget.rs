@@ -7,6 +7,7 @@ use super::acked::Waiter;
 use super::outgoing::{Push, Source};
 use super::shares::{Shares, Usage};
 use crate::copies::Amount;
+use crate::invariants::invariant;
 use crate::mesh::ClientId;
 use crate::output::{Inner, Output, PublishError, PushError, Receipt};
 use crate::queues::Limits;
@@ -189,6 +190,9 @@ impl Budget {
         for push in pushes {
             self.release_one(context, push, outcome, fullness);
         }
+        invariant("without tasks, no bytes count and no client waits", || {
+            self.tasks > 0 || self.bytes + self.grouped_bytes + self.awaited == 0
+        });
         if self.fullness(&context.limits) < fullness {
             let pushers = BTreeSet::from_iter(self.pushers.keys().copied()).into_iter();
             context.outputs.extend(pushers.map(Output::Client));

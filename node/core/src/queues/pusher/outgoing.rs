@@ -10,6 +10,7 @@ use super::acked::{Acked, Waiter};
 use super::budget::Used;
 use super::shares::Name;
 use crate::copies::Amount;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Receipt;
 use crate::queues::context::Context;
@@ -170,6 +171,9 @@ impl Outgoing {
     }
 
     pub(super) fn add(&mut self, push: Push) {
+        invariant("the numbers of pushed tasks rise", || {
+            self.newest() < Some(push.task.number)
+        });
         self.bytes += push.cost();
         if let Source::Acked(client, acked) = &push.source {
             self.keys.insert(acked.key, push.task.number);
@@ -217,6 +221,10 @@ impl Outgoing {
                 }
             }
         }
+        invariant("committed tasks leave the window and the indexes", || {
+            let left = self.bytes + self.sent + self.sent_bytes + self.keys.len() + self.used.len();
+            !self.tasks.is_empty() || left == 0
+        });
         committed
     }
 

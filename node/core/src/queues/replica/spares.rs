@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::copies::Amount;
+use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::queues::context::{Context, Line, PeerQueue};
 use crate::queues::copy::{Former, QueueCopy, Reader, Store};
@@ -146,6 +147,9 @@ impl Spares {
         context: &mut Context,
         replica_of: impl Fn(Instance, &Bytes) -> Option<&'a QueueCopy>,
     ) -> Option<(Bytes, Piece)> {
+        invariant("spare copies wait for their turns", || {
+            self.turns.is_empty() == self.queues.is_empty()
+        });
         while !context.steps.is_spent() {
             let queue = self.turns.pop()?;
             let spares = self.queues.get_mut(&queue)?;

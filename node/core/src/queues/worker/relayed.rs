@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use foldhash::HashSet;
 
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance};
 use crate::queues::context::Context;
 use crate::wire::queues::{Job, Message, Outcome, Relayed, ReportedTask, TaskId};
@@ -82,6 +83,9 @@ impl Relay {
         let key = (key.0 == to).then(|| key.clone())?;
         let tasks = self.waiting.remove(&key)?;
         self.count -= tasks.len();
+        invariant("the waiting outcomes are counted and limited", || {
+            self.waiting.is_empty() == (self.count == 0) && self.count <= MAX_WAITING
+        });
         let (_, by, worker) = key;
         let at = by.at;
         let relayed = match by.scope {

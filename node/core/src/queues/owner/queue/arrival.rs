@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::operations::is_waiting;
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::queues::context::Context;
 use crate::queues::copy::{State, Store};
@@ -108,6 +109,9 @@ impl Arrival {
         acked: ChangeSeq,
         is_alone: bool,
     ) {
+        invariant("only the owner acks a piece, and after its sync", || {
+            context.owns(queue) && acked <= context.synced()
+        });
         let is_due = |it: &UnackedPiece, context: &Context| {
             it.change <= acked && (!is_alone || context.mesh.may_ack_alone(it.from))
         };

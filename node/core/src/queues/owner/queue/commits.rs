@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 use bytes::Bytes;
 
 use super::replicated::ReplicatedCopy;
+use crate::invariants::invariant;
 use crate::memory::Shrink;
 use crate::mesh::{Instance, Time};
 use crate::names::groups::GROUP;
@@ -216,6 +217,12 @@ impl Commits {
         acked: ChangeSeq,
         capacity: &mut Capacity,
     ) {
+        invariant("no task is acked before its sync", || {
+            acked <= context.synced()
+        });
+        invariant("no task is acked without a required replica", || {
+            !context.mesh.needs_replica() || copy.feeds().replica().is_some()
+        });
         let store = copy.states();
         let (origins, unacked) = (&mut self.origins, &mut self.unacked);
         let mut numbers: BTreeMap<Instance, u64> = BTreeMap::new();

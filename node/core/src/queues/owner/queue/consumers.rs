@@ -10,6 +10,7 @@ use super::outage::Outage;
 use super::replicated::ReplicatedCopy;
 use super::sticky::Sticky;
 use super::worker_pool::{Load, Record, Worker, WorkerPool};
+use crate::invariants::invariant;
 use crate::mesh::{Instance, WorkerId};
 use crate::queues::Counts;
 use crate::queues::context::Context;
@@ -258,6 +259,9 @@ impl Consumers {
     /// A leaving worker no longer has these tasks.
     fn take_from_leaving(&mut self, worker_id: &WorkerId, tasks: &[TaskId]) {
         if let Some(leaving) = self.leaving.get_mut(worker_id) {
+            invariant("a leaving worker is not in the pool", || {
+                self.pool.get(worker_id).is_none()
+            });
             for id in tasks {
                 leaving.tasks.remove(id);
             }

@@ -9,6 +9,7 @@ use super::retry::{MAX_EXAMINED, MAX_SEARCHED, Retry};
 use super::sticky::Sticky;
 use super::worker_pool::{Load, WorkerPool};
 use super::{marks, max_age};
+use crate::invariants::invariant;
 use crate::mesh::WorkerId;
 use crate::queues::Counts;
 use crate::queues::context::Context;
@@ -48,6 +49,9 @@ pub(super) fn give(
         }
         // Sequence numbers never repeat, so a worker that returns has only received lower ones.
         let (number, load) = (DeliverySeq(context.next_seq()), Load::of(copy.store(), id));
+        invariant("only a ready task is delivered", || {
+            copy.store().state(id) == Some(State::Ready)
+        });
         workers.give(&worker_id, id, number, load);
         copy.states()
             .set(id, State::Given(Some(worker_id), context.awake_time()));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::backfill::Backfill;
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::queues::context::{Context, Route};
 use crate::queues::copy::{Held, QueueCopy, Reader, Store};
@@ -57,6 +58,7 @@ impl Feeds {
 
     /// Begins a replica with the next change.
     pub(super) fn begin(&mut self, context: &Context, to: Instance) {
+        invariant("a queue has one current replica", || self.current.is_none());
         self.former.remove(&to);
         self.current = Some(Feed {
             to,
@@ -83,6 +85,12 @@ impl Feeds {
     }
 
     pub(super) fn take_former(&mut self) -> BTreeSet<Instance> {
+        invariant("former replicas stay until the next is complete", || {
+            self.current.is_none() || self.is_complete()
+        });
+        invariant("the current replica is never released", || {
+            self.replica().is_none_or(|it| !self.former.contains(&it))
+        });
         std::mem::take(&mut self.former)
     }
 

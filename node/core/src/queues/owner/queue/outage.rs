@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::replicated::ReplicatedCopy;
 use super::worker_pool::WorkerPool;
+use crate::invariants::invariant;
 use crate::mesh::{Awake, Time, WorkerId};
 use crate::output::Output;
 use crate::queues::context::Context;
@@ -167,6 +168,9 @@ impl Outage {
         copy: &mut ReplicatedCopy,
         workers: &mut WorkerPool,
     ) {
+        invariant("an active outage has an episode and no streak", || {
+            !self.is_active || self.episode.is_some() && self.streak.tasks.is_empty()
+        });
         let (rule, now) = (context.rule(copy.name()), context.now);
         if copy.content().finished.is_paused() {
             // The whole time of an outage is left when the queue is resumed.

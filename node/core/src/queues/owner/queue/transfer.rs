@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::replicated::ReplicatedCopy;
 use crate::copies::Amount;
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::queues::context::{Context, Permit, Route};
 use crate::queues::copy::{Held, Reader};
@@ -216,6 +217,7 @@ impl Transfer {
     /// Forgets some acked tasks. Returns whether these were the last.
     pub(super) fn forget_some(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) -> bool {
         assert!(!context.owns(copy.name()), "an owner forgets no task");
+        invariant("tasks stay until all pieces are acked", || self.is_acked());
         let tasks = self
             .reader
             .behind(copy.store())

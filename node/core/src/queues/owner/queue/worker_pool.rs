@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use foldhash::fast::FixedState;
 
 pub(super) use self::record::Record;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Time, WorkerId};
 use crate::queues::copy::{State, Store};
 use crate::queues::sequences::DeliverySeq;
@@ -125,6 +126,9 @@ impl Worker {
             }
             self.bytes -= load.bytes;
             self.suspects -= usize::from(load.is_suspect);
+            invariant("a worker without tasks has no load", || {
+                !self.tasks.is_empty() || self.bytes + self.suspects + self.marks.len() == 0
+            });
         }
     }
 
@@ -225,6 +229,9 @@ impl WorkerPool {
         self.free.remove(&rank(*worker_id, &worker));
         self.version += 1;
         self.sticky -= usize::from(worker.sticky);
+        invariant("a removed worker is neither free nor sticky", || {
+            self.free.len().max(self.sticky) <= self.workers.len()
+        });
         self.changed.remove(worker_id);
         Some(worker)
     }
@@ -281,6 +288,7 @@ impl WorkerPool {
         let picked = self.picked;
         let was_settled = self.sticky > 0 && !self.changed.contains(worker_id);
         self.change(worker_id, |worker| {
+            invariant("a delivery fits its worker's credit", || worker.takes(load));
             worker.picked = picked;
             worker.give(id, number, load);
         });

@@ -7,6 +7,7 @@ use zmesh_zmtp::frames::last_frame;
 
 use super::in_flight::{Tasks, mark_unwritten};
 use super::silent::Silent;
+use crate::invariants::invariant;
 use crate::memory::Shrink;
 use crate::mesh::Instance;
 use crate::wire::queues::{Carried, TaskId};
@@ -151,5 +152,8 @@ impl Backlog {
             }
         }
         self.waiting.shrink();
+        invariant("an empty backlog counts no bytes", || {
+            !self.waiting.is_empty() || self.waiting_bytes == 0
+        });
     }
 }
