@@ -24,6 +24,11 @@
 //! A client's node also sends `inquiries` about single tasks to their owner.
 //!
 //! The roles only communicate with messages, also within a node. They share only the `context`.
+//! `timers` lists all that time can do to a task.
+//!
+//! A *job* is one run of a task at a worker. A task is *marked* if a worker may have had it before:
+//! its id then ends in a *redelivery mark*, a number that tells its deliveries apart. A worker that
+//! has lost its connection *reclaims* its task by reporting progress with that mark.
 
 mod clients;
 mod context;
@@ -67,7 +72,8 @@ use crate::wire::queues::{Job, Message};
 
 /// The work queues of one node. It passes each input to the roles that are concerned.
 ///
-/// **Invariant:** an input with a time also handles all messages between the roles of this node.
+/// **Invariant:** each method that takes `now` handles all messages between this node's roles
+/// before it returns.
 #[derive(Debug)]
 pub struct Queues {
     context: Context,
@@ -80,7 +86,7 @@ pub struct Queues {
 }
 
 impl Queues {
-    /// Creates a core that knows no other node.
+    /// Creates the work queues of a node that knows no other node yet.
     pub fn new(me: Instance, limits: Limits) -> Self {
         Self {
             context: Context::new(me, limits),
@@ -117,18 +123,20 @@ impl Queues {
         self.context.now = now;
     }
 
-    /// Notes the unacked messages on the links. Their tasks do not time out.
+    /// Notes the messages that peers have not acked yet. A task in such a message does not time
+    /// out, because it may not have reached its worker.
     pub(crate) fn note_in_transit<'a>(&mut self, unacked: impl Iterator<Item = &'a Message>) {
         let context = &mut self.context;
         context.outbox.note_in_transit(&context.mesh, unacked);
     }
 
-    /// A message may not have reached a node that has gone. [`Queues::handle_mesh`] follows.
+    /// A peer has gone without acking this message. If the message reports tasks as done, the next
+    /// owner gets the report. [`Queues::handle_mesh`] must follow.
     pub(crate) fn note_lost(&mut self, to: Instance, message: &Message) {
         self.workers.note_lost(&self.context, to, message);
     }
 
-    /// The deadline has passed.
+    /// Does the work that is due at [`Queues::next_deadline`].
     pub fn handle_timeout(&mut self, now: Time) {
         self.enter(now);
         self.context.steps.begin(now);
@@ -138,7 +146,8 @@ impl Queues {
         while let Some(queue) = self.context.steps.next_queue() {
             self.owner.resume(&mut self.context, &queue);
         }
-        // Spare copies have an allowance of their own, so that neither kind of work starves.
+        // Promoting and dropping replicas gets a step of its own, so that the work on owned queues
+        // cannot starve it.
         self.context.steps.begin(now);
         self.advance_spares();
         self.dispatch_local();
@@ -148,7 +157,7 @@ impl Queues {
         if self.context.now >= self.next_expiry {
             self.expire();
         }
-        // This comes first, so that the tasks of this node's workers do not time out.
+        // This node's workers report their progress before the owner looks for late tasks.
         self.workers.check(&mut self.context);
         self.inquiries.check(&mut self.context);
         self.dispatch_local();
@@ -181,7 +190,8 @@ impl Queues {
         }
     }
 
-    /// Merges the parked tasks again, if that is due.
+    /// Merges the parked tasks back into their queues, if a node has gone or parking is no longer
+    /// needed.
     fn promote_parked(&mut self, has_node_gone: bool) {
         let (context, spares) = (&mut self.context, self.replicas.spares_mut());
         for (queue, copy) in context.parked.take_due(&context.mesh, has_node_gone) {
@@ -209,8 +219,8 @@ impl Queues {
         self.owner.mark_cut_off(context);
         self.workers.mark_cut_off(context);
         if !gone.is_empty() && mesh.live().is_empty() && mesh.knows_disks() {
-            // The others have left their tasks on their disks. They can start again beyond a
-            // network partition and deliver them, and this node would not notice.
+            // The other nodes have left their tasks on their disks. They can start again beyond a
+            // network partition and deliver these tasks, and this node would not notice.
             self.owner.mark_all(context);
             self.workers.mark_all();
         }
@@ -263,7 +273,8 @@ impl Queues {
         message.or_else(|| self.workers.take_message(&mut self.context, peer))
     }
 
-    /// Notes which messages wait for the link to a node now, with all acks and reports.
+    /// A peer's barrier has arrived. Notes the messages, acks and reports that wait for its link
+    /// now, because they must precede the answer.
     pub(crate) fn begin_flush(&mut self, peer: Instance) {
         let messages = Vec::from_iter(std::iter::from_fn(|| self.take_message(peer)));
         self.context.outbox.begin_flush(peer, messages);
@@ -286,8 +297,8 @@ impl Queues {
         self.owner.note_same_ring(&self.context, peer);
     }
 
-    /// Whether a time limit waits for the ack of a message: tasks in transit do not time out, and
-    /// an ack that nobody asks for takes a good part of a second.
+    /// Whether the link should ask for an immediate ack of this message. That is so for deliveries
+    /// of a queue with a short `time`, because a task cannot time out before the ack.
     pub(crate) fn awaits_ack(&self, message: &Message) -> bool {
         matches!(message, Message::Give { queue, .. } if self.context.rule(queue).time < SHORT_TASK_TIME)
     }
@@ -305,7 +316,7 @@ impl Queues {
         self.pushes.committed()
     }
 
-    /// Whether it has tasks without a complete replica.
+    /// Whether this node owns tasks without a complete replica.
     pub(crate) fn has_only_copies(&self) -> bool {
         self.owner.has_only_copies()
     }

@@ -11,13 +11,13 @@ use crate::mesh::{Instance, Time};
 /// The origin of a task or message, and its sequence number there.
 pub(crate) type Id = (Instance, u64);
 
-/// The origin in the ids that nodes make up, for messages that must not rank by their own.
-/// These ids form no ranges, so no set contains them.
+/// A placeholder origin. A node gives a message a made-up id with this origin if the real id must
+/// not decide the message's order. Made-up ids form no ranges, so [`Ids`] ignores them.
 pub(crate) const STAND_IN: Instance = Instance(0);
 
 /// A set of ids in one queue or partition. An origin's numbers have few gaps, so it stays small.
 ///
-/// Invariant: each origin has a range, and `ranges` counts those of all.
+/// Invariant: each origin has a range, and `ranges` counts the ranges of all origins.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ids {
     /// Sorted by origin.
@@ -29,7 +29,7 @@ pub(crate) struct Ids {
 struct Numbers {
     origin: Instance,
     ranges: Ranges,
-    /// When one of these ids was last in use.
+    /// When an id of this origin was last in use.
     used_at: Time,
 }
 
@@ -71,7 +71,7 @@ impl Ids {
         })
     }
 
-    /// The same, from the range with this id on.
+    /// Like [`Self::iter`], but skips the ranges that end before this id.
     pub(crate) fn from(
         &self,
         (origin, number): Id,
@@ -89,7 +89,8 @@ impl Ids {
         origins.filter_map(|it| Some((it.origin, it.ranges.iter().next_back()?.1)))
     }
 
-    /// Forgets the origins that were last used at this time or earlier.
+    /// Forgets the origins that were last used at `until` or earlier, unless `stays` holds for
+    /// them.
     pub(crate) fn forget_until_except(
         &mut self,
         until: Time,
@@ -118,7 +119,7 @@ impl Ids {
         used_at
     }
 
-    /// When any of the ids was last used.
+    /// The latest time at which any id of the set was used.
     pub(crate) fn newest(&self) -> Option<Time> {
         self.origins.iter().map(|it| it.used_at).max()
     }

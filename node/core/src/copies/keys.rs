@@ -7,19 +7,22 @@ use std::ops::Range;
 use crate::memory::Shrink;
 use crate::mesh::Time;
 
-/// How long a resend is recognized. After that, a client may use its id for another message.
+/// Starts when a node first sees an idempotency key. Until it ends, a message with the same key is
+/// a resend. Afterwards, a client may use its id for another message.
 pub(crate) const KEY_LIFETIME: Time = Time::from_secs(120);
 
-/// How many keys a node remembers at most: of tasks, of values, and of delivered messages.
+/// How many idempotency keys a node remembers at most. Tasks, values and delivered messages each
+/// have this limit.
 pub(crate) const MOST_KEYS: usize = 1_000_000;
 
-/// Keys in the order of their times.
+/// Idempotency keys, sorted by their times, so that the oldest keys expire first.
 ///
 /// Invariant: `new` is sorted by time.
 #[derive(Debug, Default)]
 pub(crate) struct KeyOrder<K> {
     new: VecDeque<(Time, K)>,
-    /// Only keys from other copies arrive out of order, so only they pay for a tree.
+    /// Keys that arrived out of order. They come only from other copies, so most keys avoid the
+    /// cost of a tree.
     merged: BTreeSet<(Time, K)>,
     /// How many keys have left `new`.
     popped: u64,
@@ -32,7 +35,7 @@ pub(crate) enum KeyCursor<K> {
     Start,
     /// The last of the merged keys that was read.
     Merged(Time, K),
-    /// The numbers of the other keys that are left.
+    /// The unread part of `KeyOrder::new`, as indexes that also count the keys popped from it.
     New(Range<u64>),
     End,
 }
@@ -61,7 +64,7 @@ impl<K: Copy + Ord> KeyOrder<K> {
         Some(oldest)
     }
 
-    /// The next key. A cursor reads each key that stays from its start to its end.
+    /// The next key for a cursor. The cursor misses no key that is present during its whole pass.
     pub(crate) fn next(&self, cursor: &mut KeyCursor<K>) -> Option<K> {
         let after = match cursor {
             KeyCursor::Start => Unbounded,

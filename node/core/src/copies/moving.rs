@@ -12,20 +12,21 @@ pub struct Amount {
     pub bytes: usize,
 }
 
-/// What is left of the moves of a node's tasks, or of its values.
+/// How much of a node's tasks, or of its values, must still reach other nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Moving {
-    /// It owns this data, and the node where the replica belongs has not confirmed it yet.
+    /// This node owns the data, and the node where the replica belongs has not confirmed it yet.
     pub unreplicated: Amount,
     /// This data belongs to another owner, which has not confirmed two copies of it yet.
     pub handing_off: Amount,
-    /// It has this data as a replica. A draining node keeps it until the next replica has it.
+    /// The data that this node has as a replica. A draining node keeps it until the next replica
+    /// has it.
     pub replicas: Amount,
 }
 
 impl Amount {
-    /// What is left without another amount.
+    /// Subtracts another amount, but not below zero.
     pub(crate) fn less(self, other: Self) -> Self {
         Self {
             items: self.items.saturating_sub(other.items),

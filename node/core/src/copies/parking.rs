@@ -1,11 +1,11 @@
-//! Whether this node must keep on its disk what it has handed off: see `Mesh::parks`.
+//! Whether this node must keep on its disk the data that it has handed off: see `Mesh::parks`.
 
 use crate::mesh::{Mesh, Time};
 
 /// Invariant: an owner's request to park holds for as long as this node leaves or has failed.
 #[derive(Debug, Default)]
 pub(crate) struct Parking {
-    /// An owner has asked for it. Its view of the members can be ahead of this node's.
+    /// An owner has asked this node to park. That owner may have a newer view of the members.
     is_required: bool,
     ask_at: Time,
 }

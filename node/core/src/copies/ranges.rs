@@ -6,10 +6,11 @@ use crate::invariants::invariant;
 
 /// The first and the last number of each range.
 ///
-/// Invariant: no two ranges touch, and there are lower ones only below a highest one.
+/// Invariant: no two ranges touch, and `lower` is empty while `highest` is `None`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ranges {
-    /// Most sets have one range, and most changes extend the highest. Neither needs the tree.
+    /// The highest range is outside the tree, because most sets have only one range, and most
+    /// insertions extend the highest range.
     highest: Option<(u64, u64)>,
     lower: BTreeMap<u64, u64>,
 }
@@ -46,7 +47,7 @@ impl Ranges {
         range.filter(|it| first <= it.1)
     }
 
-    /// Returns whether any of the numbers is new.
+    /// Adds the numbers from `first` to `last`. Returns whether any of them is new.
     pub(super) fn insert(&mut self, first: u64, mut last: u64) -> bool {
         while let Some((start, end)) = self.overlap(first.saturating_sub(1), last.saturating_add(1))
         {

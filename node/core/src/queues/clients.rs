@@ -50,12 +50,14 @@ impl Queues {
         self.pushes.may_read(client, &self.context.limits)
     }
 
-    /// A client wants its pushes to a full queue refused, so that it can still be read.
+    /// A client wants its pushes to a full queue refused, so that the node can go on reading its
+    /// connection.
     pub(crate) fn handle_refusals_wanted(&mut self, client: ClientId) {
         self.pushes.refuse_when_full(client);
     }
 
-    /// A client will not resend its first refused push to a queue.
+    /// A client gives up its first refused push to a queue, so its later pushes need not wait for
+    /// the resend.
     pub(crate) fn handle_resume(&mut self, client: ClientId, queue: &[u8]) {
         self.pushes.resume(client, queue);
     }
@@ -106,17 +108,20 @@ impl Queues {
         self.pushes.budget().is_awaited_by(client) || self.inquiries.is_awaited_by(client)
     }
 
-    /// Whether a restricted pusher may be read. The driver must ask again after a while.
+    /// Whether a restricted pusher is within its share of the budget, and so may be read. No output
+    /// tells when that changes, so the driver must ask again after a while.
     pub(crate) fn has_share(&self, client: ClientId) -> bool {
         self.pushes.has_share(client, &self.context.limits)
     }
 
-    /// Sets the name under which the tasks of a restricted client count, or removes it.
+    /// Sets or removes the name of a restricted client. All connections with one name share a
+    /// budget for uncommitted tasks.
     pub(crate) fn handle_share(&mut self, client: ClientId, name: Option<&str>) {
         self.pushes.set_name(client, name);
     }
 
-    /// Replaces the names of restricted clients.
+    /// Replaces the queue names that restricted clients may use, which decide whose share a queue
+    /// takes.
     pub(crate) fn handle_shares(&mut self, shares: Shares) {
         self.owner.set_shares(&mut self.context, shares);
     }
@@ -249,7 +254,8 @@ impl Queues {
         self.workers.groups_with_jobs(&self.context, now)
     }
 
-    /// Asks which groups have a credit, although their members do not ack.
+    /// Notes which groups have durable subscribers. These groups keep their backlog as long as
+    /// groups whose members ack.
     pub(crate) fn note_durable_groups(&mut self, is_durable: impl Fn(&[u8]) -> bool) {
         self.owner.note_durable_groups(is_durable);
     }

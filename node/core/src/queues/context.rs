@@ -35,7 +35,7 @@ use crate::settings::{RuleSet, Shares, WorkQueueRule};
 use crate::wire::queues::{BACKLOG_PROTOCOL, Change, Message, TaskId};
 use crate::wire::{PartitionSet, Trailing};
 
-/// What each role gets with an input.
+/// The state that all roles share. Each role gets it with every input.
 ///
 /// **Invariant:** sequence numbers never repeat, and the driver is woken for whatever is sent. With
 /// a disk, a replica's acks wait in the journal until that is synced.
@@ -48,8 +48,8 @@ pub(super) struct Context {
     pub(super) mesh: Mesh,
     rules: RuleSet<WorkQueueRule>,
     pub(super) shares: Shares,
-    /// The partitions that have come to this node since the members last agreed, and until when
-    /// it waits for that.
+    /// The partitions that this node has gained since the members last agreed on the ring. Their
+    /// queues deliver nothing until the members agree, or until `arriving_until`.
     arriving: PartitionSet,
     arriving_until: Awake,
     /// The last queue that was looked up, and its owner.
@@ -63,16 +63,16 @@ pub(super) struct Context {
     next_tick: Option<Time>,
     /// The last sequence number. Changes, given tasks and pieces of hand-offs share these numbers.
     seq: u64,
-    /// Only a node with a disk has one.
+    /// The changes that the disk has yet to sync. `None` at a node without a disk.
     pub(super) journal: Option<Box<Journal>>,
     pub(super) abandoned: AbandonedJobs,
     pub(super) parked: Parked,
     pub(super) drops: Drops,
     /// At an edge: the queues that may have new tasks for the hub.
     pub(super) advanced: Option<BTreeSet<Bytes>>,
-    /// At an edge: the queues whose tasks stay there.
+    /// At an edge: the queues whose tasks are not sent to the hub.
     pub(super) local: Option<Prefixes>,
-    /// The least age of the finished ids that were forgotten lately, by queue.
+    /// For each queue that has forgotten finished ids lately, the age of the youngest of these ids.
     forgotten_age: BTreeMap<Bytes, Time>,
 }
 
@@ -106,7 +106,8 @@ impl Context {
     }
 
     pub(super) fn set_rules(&mut self, rules: &[WorkQueueRule]) {
-        // This limits the jobs that report no progress.
+        // `time-limit` only starts with a report of progress. Capping `time` applies the limit to
+        // jobs without reports, too.
         let limited = |rule: &WorkQueueRule| WorkQueueRule {
             time: rule.time.min(rule.jobs.time_limit.unwrap_or(Time::MAX)),
             ..rule.clone()
@@ -162,8 +163,8 @@ impl Context {
             || self.is_merging(queue)
     }
 
-    /// The same, or the rest of a copy is known to be on its way. The tasks that have arrived can
-    /// be delivered meanwhile.
+    /// Whether earlier tasks of a queue may still come: the queue [is arriving](Self::is_arriving),
+    /// or a hand-off is incomplete. In the second case, the tasks that are here can be delivered.
     pub(super) fn awaits_tasks(&self, queue: &[u8]) -> bool {
         self.is_arriving(queue) || self.incoming.precedes(queue)
     }
@@ -178,13 +179,14 @@ impl Context {
         self.mesh.is_live(node) && self.mesh.supports(node, BACKLOG_PROTOCOL)
     }
 
-    /// Whether a queue has just come to this node, which has delivered nothing of it since.
+    /// Whether this node has just become the owner of a queue, and holds its deliveries back until
+    /// the members agree on the ring.
     pub(super) fn is_new_owner(&self, queue: &[u8]) -> bool {
         self.is_rebalancing() && self.arriving.contains(Partition::of_topic(queue).get())
     }
 
-    /// Whether the next owner of a queue may have delivered the tasks that arrive from this one. It
-    /// waits for a live one, up to a limit.
+    /// Whether `owner` has lost a queue to a successor that may already be delivering the same
+    /// tasks. A successor waits for a live former owner, but only for a limited time.
     pub(super) fn is_succeeded(&mut self, owner: Instance, queue: &Bytes) -> bool {
         self.cached_owner_of(queue) != owner
             && (self.awake_time() >= self.arriving_until || !self.mesh.is_live(owner))
@@ -253,7 +255,8 @@ impl Context {
         self.next_tick.get_or_insert(self.now + TICK);
     }
 
-    /// Sends a message, unless its node has gone. In that case the next owner gets the whole state.
+    /// Sends a message, unless the receiver has gone. Dropping the message is safe, because the
+    /// receiver's successor gets the whole state.
     pub(super) fn send(&mut self, to: Instance, message: Message) {
         if self.mesh.is_live(to) {
             self.wake_link(to);
@@ -296,7 +299,7 @@ impl Context {
         );
     }
 
-    /// A queue drops these acked tasks.
+    /// Counts acked tasks that a queue drops. The first drop in a while also causes an output.
     pub(super) fn note_drop(&mut self, queue: &Bytes, why: DropReason, tasks: usize) {
         if tasks > 0 && self.drops.add(queue, why, tasks as u64, self.now) {
             let dropped = Output::TasksDropped(queue.clone(), why);
@@ -330,7 +333,8 @@ impl Context {
         journal.expect("only a node with a disk stores anything")
     }
 
-    /// Keeps tasks on the disk that are about to leave a store, because other nodes have them.
+    /// Parks tasks that have been handed off: they stay on the disk, although they are about to
+    /// leave the store `from`.
     pub(super) fn park(&mut self, queue: &Bytes, from: (&Store, &Deduplication), tasks: &[TaskId]) {
         if !tasks.is_empty() {
             self.parked.add(queue, from, tasks, self.now);
@@ -338,7 +342,8 @@ impl Context {
         }
     }
 
-    /// Merges a piece, of which the disk has these tasks and message ids already.
+    /// Runs the `merge` of a piece. Meanwhile, the journal skips the tasks and message ids in
+    /// `stored`, because the disk has them already.
     pub(super) fn with_stored<T>(
         &mut self,
         stored: Stored,
@@ -354,7 +359,8 @@ impl Context {
         result
     }
 
-    /// A change is about to be applied to a copy of an owner's queue.
+    /// Tells the journal of a change that is about to be applied to `copy`, and parks handed-off
+    /// tasks if necessary.
     pub(super) fn note_change(
         &mut self,
         owner: Instance,
@@ -375,7 +381,8 @@ impl Context {
         }
     }
 
-    /// A copy of a queue is dropped with its finished ids.
+    /// A copy of a queue is dropped with its finished ids, so the disk must rewrite the queue's
+    /// ids.
     pub(super) fn note_dropped(&mut self, queue: &Bytes) {
         if let Some(journal) = &mut self.journal {
             journal.note_dropped(queue);
@@ -389,12 +396,14 @@ impl Context {
         self.note_dropped(queue);
     }
 
-    /// The least age of the finished ids that were forgotten since the last call.
+    /// For each queue that has forgotten finished ids since the last call, the age of the youngest
+    /// of these ids.
     pub(super) fn take_forgotten(&mut self) -> BTreeMap<Bytes, Time> {
         std::mem::take(&mut self.forgotten_age)
     }
 
-    /// The last sequence number whose change is on this node's disk, or needs none.
+    /// The last change that this node's disk has synced. Without a disk, all changes count as
+    /// synced.
     pub(super) fn synced(&self) -> ChangeSeq {
         self.journal
             .as_ref()

@@ -1,7 +1,7 @@
 //! One node's copy of a queue: its tasks, and the ids of those that are finished.
 //!
-//! The owner and its replica apply the same [`Change`]s. Only the owner decides what follows from
-//! a change (`merge`), so the replica cannot keep another task than the owner does.
+//! The owner and its replica apply the same [`Change`]s. Only the owner decides what follows from a
+//! change (`merge`), so the replica always keeps the same tasks as the owner.
 
 mod deduplication;
 mod finished;
@@ -67,7 +67,7 @@ impl QueueCopy {
         self.store.len() == 0 && self.finished.is_empty() && self.deduplication.is_empty()
     }
 
-    /// About the memory that it takes.
+    /// The approximate memory that the copy takes.
     pub(super) fn bytes(&self) -> usize {
         self.store.bytes() + self.deduplication.len() * MESSAGE_ID_BYTES
     }
@@ -102,7 +102,7 @@ impl QueueCopy {
                     _ => {}
                 }
             }
-            // These concern the replica as a whole.
+            // These changes concern the replica as a whole, and no task.
             Change::Reset | Change::Seen(_) | Change::Forget => {}
             Change::Add(retired) => match *retired {},
         }
@@ -129,7 +129,7 @@ impl QueueCopy {
         for (id, note) in piece.notes.iter() {
             self.store.note(*id, note, now);
         }
-        // The age of a new task begins at the end of its delay, unless the sender knows better.
+        // The age of a new task begins at the end of its delay, unless the piece states its age.
         let delays = piece.notes.iter().filter_map(|(id, note)| match note {
             Note::Delay(ms) => Some((*id, Entered::at(now + Time::from_millis(*ms)))),
             _ => None,
@@ -168,7 +168,8 @@ impl QueueCopy {
         }
     }
 
-    /// Notes a worker's reclaim, unless progress of the task is known.
+    /// Treats a worker's reclaim as its first report of progress, unless the task has such a
+    /// report. The task then waits for that worker if this replica takes over.
     pub(super) fn note_reclaim(&mut self, task: ReportedTask, now: Time) {
         if self.store.notes().of(task.id).is_first_report(task.mark) {
             self.store
@@ -184,7 +185,7 @@ impl QueueCopy {
         tasks.filter_map(|id| self.deduplication.key_of(id))
     }
 
-    /// Adds one of its tasks to a piece, with its notes.
+    /// Adds a task of this copy to a piece, with the task's notes and age.
     pub(super) fn export(&self, id: TaskId, task: &Task, piece: &mut Piece, now: Time) {
         piece.tasks.push(task.entry(id));
         piece
@@ -200,14 +201,15 @@ impl QueueCopy {
         self.message_id(self.deduplication.key_of(id)?, now)
     }
 
-    /// A message id, for another copy.
+    /// Exports the message id with this key. The tasks that this copy has are listed first.
     fn message_id(&self, key: u128, now: Time) -> Option<MessageId> {
         let mut id = self.deduplication.get(key, now)?;
         id.tasks.sort_by_key(|task| !self.store.contains(*task));
         Some(id)
     }
 
-    /// Whether a message with this id adds nothing, because it has a task here or is done.
+    /// Whether a message with this key is a duplicate, because its task is in this copy or
+    /// finished.
     pub(super) fn has_message(&self, key: u128) -> bool {
         let tasks = self.deduplication.tasks(key);
         let is_known = |id: &TaskId| self.store.contains(*id) || self.finished.contains(*id);
@@ -243,8 +245,8 @@ pub(super) fn forget_old(context: &mut Context, mut copies: Vec<(&Bytes, Ids<'_>
     }
 }
 
-/// How much each may keep, so that all stay within a limit. Small ones leave the rest of their
-/// share to the others.
+/// How many ids each copy may keep, so that the sum of all `sizes` stays within `limit`. Small
+/// copies leave the rest of their share to the others.
 fn fair_share(sizes: impl Iterator<Item = usize> + Clone, limit: usize) -> usize {
     if sizes.clone().sum::<usize>() <= limit {
         return limit;

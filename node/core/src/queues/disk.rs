@@ -1,4 +1,5 @@
-//! The queues on this node's disk. It has one copy of each queue: the union of those in memory.
+//! The queues on this node's disk. The disk has one copy of each queue: the union of the queue's
+//! copies in memory.
 
 mod journal;
 mod parked;
@@ -25,7 +26,7 @@ use crate::disk::{Clocks, MessageIdRow, QueueRows, RecentIds, Rows};
 use crate::mesh::Time;
 
 impl Queues {
-    /// This node has a disk.
+    /// Starts the journal, because this node has a disk.
     pub(crate) fn open_disk(&mut self) {
         self.context.journal = Some(Box::default());
     }
@@ -40,17 +41,19 @@ impl Queues {
         self.owner.keep_groups(time, now);
     }
 
-    /// For how long they still do.
+    /// For how much longer groups without members keep their messages after a restart or a restore.
     pub(crate) fn keeps_groups(&self, now: Time) -> Time {
         self.owner.keeps_groups(now)
     }
 
-    /// The least age of the finished ids that were forgotten since the last call, by queue.
+    /// For each queue that has forgotten finished ids since the last call, the age of the youngest
+    /// of these ids.
     pub(crate) fn take_forgotten(&mut self) -> BTreeMap<Bytes, Time> {
         self.context.take_forgotten()
     }
 
-    /// Merges so many rows of a queue from this node's disk. Returns whether these were its last.
+    /// Merges up to `most` rows of a queue from this node's disk. Returns whether all its rows are
+    /// merged now.
     pub(crate) fn restore(
         &mut self,
         queue: &Bytes,
@@ -66,7 +69,8 @@ impl Queues {
         }
         let is_complete = stored.tasks.is_empty() && ids.is_empty();
         if is_complete {
-            // Its rows of finished ids are not counted yet.
+            // The journal has not counted the queue's stored rows of finished ids, so it must
+            // replace them.
             context.note_dropped(queue);
         }
         if is_complete && !self.replicas.spares().is_merging(queue) {
@@ -85,12 +89,13 @@ impl Queues {
         journal.take_changes(seq, copies, batch, recent, now);
     }
 
-    /// The replaced tasks among those changes.
+    /// The tasks that the batch from [`Self::take_changes`] erases, and that live on under other
+    /// ids.
     pub(crate) fn take_replaced(&mut self) -> Replaced {
         self.context.journal_mut().take_replaced()
     }
 
-    /// The disk takes a batch with all changes so far. It must have synced the one before.
+    /// The disk begins to write a batch with all changes so far. The previous batch must be synced.
     pub(crate) fn note_batch(&mut self) {
         self.context.journal_mut().note_batch();
     }

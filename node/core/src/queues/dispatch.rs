@@ -14,7 +14,8 @@ use crate::mesh::Instance;
 use crate::wire::queues::{FinishedIds, Inquiry, Job, Message, Verdict};
 
 impl Queues {
-    /// Handles the messages between the roles of this node, and fills the windows.
+    /// Handles the messages between the roles of this node, and sends pieces of copies while their
+    /// windows have room.
     pub(super) fn dispatch_local(&mut self) {
         let me = self.context.me;
         loop {
@@ -93,7 +94,7 @@ impl Queues {
         }
     }
 
-    /// The messages between the copies of a queue.
+    /// Dispatches the messages between the copies of a queue.
     fn dispatch_copy(&mut self, from: Instance, message: Message) {
         let (context, owner) = (&mut self.context, &mut self.owner);
         match message {
@@ -137,7 +138,8 @@ impl Queues {
         (self.pushes).release(&mut self.context, queue, number, Outcome::Unreplicated);
     }
 
-    /// A node has a new link to this one.
+    /// A peer has begun a new session to this node. Its earlier answers may be lost, so the roles
+    /// repeat their questions.
     fn handle_linked_back(&mut self, from: Instance) {
         let context = &mut self.context;
         self.workers.send_registrations(context, from);

@@ -20,7 +20,7 @@ impl Failure {
         Self { why, reason }
     }
 
-    /// The failure in a worker's report, if it is one.
+    /// The failure in a worker's report, unless the worker reports success or progress.
     pub(super) fn of(outcome: &Outcome) -> Option<Self> {
         let (why, reason) = match outcome {
             Outcome::Failed(reason) => (FailureKind::Failed, reason.clone()),
@@ -38,12 +38,13 @@ impl FailureKind {
         matches!(self, Self::Failed | Self::Deferred(_) | Self::Rejected)
     }
 
-    /// Whether it uses up one of the task's attempts.
+    /// Whether this failure uses up one of the task's attempts.
     pub(super) fn is_counted(self) -> bool {
         self.is_reported() || matches!(self, Self::Stuck | Self::CrashedAlone)
     }
 
-    /// The delay that the worker or the rule asks for, if a task has these failures now.
+    /// The delay that the worker or the rule asks for, for a task that has now failed this many
+    /// times.
     pub(super) fn delay(self, rule: &JobRule, id: TaskId, failures: u8) -> Option<Time> {
         match self {
             Self::Deferred(ms) => Some(Time::from_millis(ms)),
@@ -52,7 +53,7 @@ impl FailureKind {
     }
 }
 
-/// How long a task waits after these failures, by its rule. Its id decides the jitter.
+/// How long a task waits after this many failures, by its rule. Its id decides the jitter.
 pub(super) fn backoff(rule: &JobRule, id: TaskId, failures: u8) -> Time {
     let random = mix(mix(id.origin ^ id.number) ^ u64::from(failures));
     rule.delay_after(failures, random as u16)

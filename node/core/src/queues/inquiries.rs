@@ -13,18 +13,20 @@ use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Inner, InquiryError, Output, PushId};
 use crate::wire::queues::{Inquiry, Message, Verdict};
 
-/// Limits of open inquiries. Those for ids have no limit for each client, because one ack can
-/// commit all its pushes.
+/// Limits of open inquiries. Only cancellations are limited for each client: one ack can commit all
+/// pushes of a client, and each push may then need an inquiry for its id.
 const MAX_OPEN: usize = 100_000;
 const MAX_CANCELLATIONS_OF_CLIENT: usize = 1000;
 
 /// The open inquiries of this node's clients.
 ///
-/// **Invariant:** each gets exactly one answer. "Unknown" is only passed on if the owner repeats it
-/// after all other nodes have denied having leftovers, because a task can be on its way to it.
+/// **Invariant:** each inquiry gets exactly one answer. A task can be on its way to the owner. So a
+/// client only gets "unknown" if the owner repeats that answer after all other nodes have stated
+/// that they have nothing left of the queue.
 #[derive(Debug, Default)]
 pub(super) struct Inquiries {
-    /// By ticket. Each round has a new one, so that late answers match nothing.
+    /// The open inquiries. Each round of questions has a new ticket, so that late answers match
+    /// nothing.
     open: BTreeMap<Ticket, Open>,
     last_ticket: Ticket,
     of_clients: HashMap<ClientId, usize, FixedState>,
@@ -38,7 +40,8 @@ struct Open {
     inquiry: Inquiry,
     since: Time,
     round: Round,
-    /// The nodes whose answers are missing. Without any, it begins again at the next check.
+    /// The nodes whose answers are missing. If the set is empty, the inquiry begins again at the
+    /// next check.
     asked: BTreeSet<Instance>,
 }
 
@@ -163,7 +166,8 @@ impl Inquiries {
             };
             context.send(*node, message);
         }
-        // Nothing was sent to an owner that is only in the ring, and it may be back by the check.
+        // A dead owner that is still in the ring got no question. It must not count as asked,
+        // because it may be back by the next check and would never answer.
         (open.round, open.asked) = (round, asked);
         open.asked.retain(|it| context.mesh.is_live(*it));
         self.open.insert(self.last_ticket, open);

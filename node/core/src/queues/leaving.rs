@@ -46,7 +46,8 @@ impl Queues {
         }
         let has_sent = self.pushes.is_idle() && !context.outbox.has_messages();
         let has_handed_off = has_sent && self.has_moved_copies() && self.workers.have_reported();
-        // A node that is alone waits for its jobs, too. They may need it for calls and pushes.
+        // A node that is alone waits for its jobs, too. The jobs may need the node for calls and
+        // pushes.
         (has_handed_off || context.mesh.live().is_empty()) && !self.workers.is_any_awaited()
     }
 
@@ -68,26 +69,28 @@ impl Queues {
         self.workers.is_any_silent()
     }
 
-    /// Marks the tasks that clients have pushed so far.
+    /// Notes which tasks clients have pushed so far, so that the drain can wait for their commits.
     pub(crate) fn mark_pushed(&mut self) {
         self.pushes.mark();
     }
 
-    /// From the next check on, these tasks no longer wait for room in their queues.
+    /// From the next check on, the `last` tasks of this draining node no longer wait for room in
+    /// their queues.
     pub(crate) fn hurry(&mut self, last: LastTasks, now: Time) {
         self.enter(now);
         self.pushes.set_last(last);
         self.context.start_ticking();
     }
 
-    /// Whether any of them is uncommitted, and would be lost with this node.
+    /// Whether any task from before [`Self::mark_pushed`] is uncommitted, and would be lost with
+    /// this node.
     pub(crate) fn has_marked(&self) -> bool {
         let mesh = &self.context.mesh;
         let is_in_vain = mesh.live().is_empty() && !mesh.stops_on_disk();
         !is_in_vain && self.pushes.marked().next().is_some()
     }
 
-    /// The clients that have pushed these uncommitted tasks.
+    /// The PUSH sockets whose uncommitted tasks hold up the drain of this node.
     pub fn stuck_pushers(&self) -> BTreeSet<ClientId> {
         self.pushes.marked().flatten().collect()
     }

@@ -1,39 +1,42 @@
-//! The limits of work queues at a node, and the times that owners and workers' nodes agree on.
+//! The limits of work queues at a node.
 
 use super::copy::OVERHEAD_BYTES;
 
-/// The limits of the queue core.
+/// The limits of work queues at one node.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Tasks of one queue, without dead letters. Further tasks stay at their pushers' nodes.
     pub queue_tasks: usize,
-    /// The bytes of these tasks, plus 128 for each.
+    /// The bytes of the tasks of one queue, plus 128 for each.
     pub queue_bytes: usize,
-    /// Queues that a node owns.
+    /// How many queues a node may own.
     pub queues: usize,
-    /// Queues without tasks and workers. Beyond this, the oldest are forgotten at once.
+    /// How many queues without tasks and workers a node keeps. Beyond this, it forgets the oldest
+    /// at once.
     pub unused_queues: usize,
     /// Bytes of the tasks of all queues. Further tasks stay at their pushers, but each queue may
     /// always have an equal share, so the total can exceed this limit.
     pub all_bytes: usize,
-    /// If memory is short, only this part of `all_bytes` is divided into shares. It also limits
-    /// the number of tasks, because a small one can take several times the bytes that it counts as.
+    /// If memory is short, only this part of `all_bytes` is divided into the queues' shares. It
+    /// also limits the number of tasks, because a small task can take several times the bytes that
+    /// it counts as.
     pub shared_bytes: usize,
-    /// Dead letters of one queue that have room of their own. Further ones take that of tasks, and
-    /// new tasks evict them.
+    /// How many dead letters of one queue have room of their own. Further dead letters take the
+    /// room of tasks, and new tasks evict them.
     pub dead_tasks: usize,
-    /// The same for the bytes of the dead letters of one queue.
+    /// How many bytes of one queue's dead letters have room of their own. New tasks can evict the
+    /// excess.
     pub dead_bytes: usize,
-    /// The same for those of all queues.
+    /// How many bytes of the dead letters of all queues have room of their own.
     pub all_dead_bytes: usize,
-    /// Uncommitted tasks of one pusher. It is not read while it has this many. For a client with
-    /// notices, the limit applies to each queue, and further pushes are refused.
+    /// Uncommitted tasks of one pusher. The node stops reading from a pusher that has this many.
+    /// For a client with notices, the limit applies to each queue, and further pushes are refused.
     pub pusher_tasks: usize,
     /// Bytes of the uncommitted tasks of one pusher.
     pub pusher_bytes: usize,
     /// Bytes of the uncommitted tasks of all pushers.
     pub uncommitted_bytes: usize,
-    /// Bytes that wait for one worker.
+    /// How many bytes may wait to be written to one worker.
     pub client_bytes: usize,
     /// Unacked bytes of hand-offs to one node, and likewise of new replicas there. The sizes of
     /// pieces and steps follow from it.

@@ -1,5 +1,5 @@
-//! What operators do with a queue. Removed tasks count as finished, so no other copy brings them
-//! back.
+//! The commands with which operators inspect and change a queue. Removed tasks count as finished,
+//! so no other copy brings them back.
 
 use bytes::Bytes;
 
@@ -33,15 +33,17 @@ pub enum Operation {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Operated {
-    /// The number of tasks that it has changed.
+    /// The number of tasks that the operation has changed.
     pub tasks: usize,
     /// Whether this node owns the queue, and has it.
     pub exists: bool,
-    /// It must be repeated, because the queue is moving or has more tasks than one call removes.
+    /// The operation must be repeated, because the queue is moving or has more tasks than one call
+    /// removes.
     pub is_partial: bool,
     /// The queue's owner in this node's view.
     pub owner: Option<Instance>,
-    /// It survives this node's death once [`Queues::is_replicated`] holds for this change.
+    /// The operation survives this node's death once [`Queues::is_replicated`] holds for this
+    /// change.
     pub change: u64,
 }
 
@@ -49,14 +51,14 @@ pub struct Operated {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Retried {
-    /// Their number.
+    /// The number of retried dead letters.
     pub tasks: usize,
-    /// The position after which there are more.
+    /// Where the next call must continue, if more dead letters are left.
     pub next: Option<u64>,
 }
 
 impl Retried {
-    /// How many one call takes, so that it delays messages only for a moment.
+    /// How many dead letters one call retries, so that it delays messages only for a moment.
     pub const MAX_TASKS: usize = 10_000;
 }
 
@@ -64,15 +66,15 @@ impl Retried {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WaitingTask {
-    /// The task.
+    /// The id of the task.
     pub id: TaskId,
-    /// How often it has failed.
+    /// How often the task has failed.
     pub attempts: u8,
-    /// The reason of its last failure, if this owner knows it.
+    /// The reason of the task's last failure, if this owner knows it.
     pub reason: Bytes,
-    /// How long it is still held back.
+    /// How long the task is still held back.
     pub delay: Time,
-    /// Its frames with their headers.
+    /// The task's frames with their headers.
     pub body: Bytes,
 }
 
@@ -80,19 +82,19 @@ pub struct WaitingTask {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RunningTask {
-    /// The task.
+    /// The id of the task.
     pub id: TaskId,
-    /// How often it has failed.
+    /// How often the task has failed.
     pub attempts: u8,
-    /// The reason of its last failure, if this owner knows it.
+    /// The reason of the task's last failure, if this owner knows it.
     pub reason: Bytes,
-    /// Its worker, unless the task waits for that to return.
+    /// The worker that has the task. `None` if it is unknown, or the task waits for a lost worker.
     pub worker: Option<WorkerId>,
-    /// How long it has been in flight.
+    /// How long the task has been in flight.
     pub age: Time,
-    /// Whether its worker reports progress.
+    /// Whether the task's worker reports progress.
     pub reports_progress: bool,
-    /// Its frames with their headers.
+    /// The task's frames with their headers.
     pub body: Bytes,
 }
 
@@ -115,7 +117,7 @@ impl Queues {
         retried
     }
 
-    /// The change that includes all earlier ones of a queue, if this node has it.
+    /// The number of the latest change of a queue, if this node has the queue.
     pub fn last_change(&self, queue: &[u8]) -> Option<u64> {
         self.owner.last_change(queue).map(|it| it.0)
     }
@@ -131,7 +133,7 @@ impl Queues {
         self.owner.waiting_tasks(queue, max, now)
     }
 
-    /// The same, without delayed tasks.
+    /// The first waiting tasks of a queue that are not delayed, `max` at most.
     pub fn ready_tasks(&self, queue: &[u8], max: usize, now: Time) -> Vec<WaitingTask> {
         self.owner.ready_tasks(queue, max, now)
     }
@@ -147,13 +149,14 @@ impl Queues {
             .running_tasks(queue, max, (now, self.context.mesh.awake_time(now)))
     }
 
-    /// Whether each queue here is at its owner, and none is on its way.
+    /// Whether this node owns all queues of which it has tasks, and has no replica left to take
+    /// over.
     pub(crate) fn is_settled(&self) -> bool {
         self.owner.is_settled(&self.context) && !self.replicas.has_orphans(&self.context)
     }
 
-    /// Adds the tasks after a cursor to a page, up to these bytes. Returns the next cursor, unless
-    /// these were the last.
+    /// Adds about `bytes` of the tasks after a cursor to a page of a backup. Returns the next
+    /// cursor, or `None` at the end.
     pub(crate) fn read_backup(
         &self,
         after: &Cursor,

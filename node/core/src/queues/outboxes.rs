@@ -20,7 +20,7 @@ impl Queues {
         self.context.advanced = Some(BTreeSet::new());
     }
 
-    /// These queues.
+    /// The queues that may have got new tasks for the hub since the last call.
     pub(crate) fn take_advanced(&mut self) -> BTreeSet<Bytes> {
         self.context
             .advanced
@@ -34,7 +34,7 @@ impl Queues {
         self.owner.may_deliver(&self.context, queue)
     }
 
-    /// Without any queue, nothing else advances the time that [`Self::may_deliver`] depends on.
+    /// Sets the time for [`Self::may_deliver`]. A node without queues has no tick that would do so.
     pub(crate) fn note_time(&mut self, now: Time) {
         self.enter(now);
     }
@@ -83,7 +83,8 @@ impl Queues {
         self.pushes.is_group_full(&self.context, queue, true)
     }
 
-    /// Like [`Self::handle_grouped`], for messages of an outbox: they wait for room.
+    /// Like [`Self::handle_grouped`], for messages of an outbox: they wait for room in a full
+    /// group, and are not dropped.
     pub(crate) fn handle_patient(&mut self, messages: &[Grouped], now: Time) {
         self.enter(now);
         self.pushes
@@ -103,14 +104,15 @@ impl Queues {
         self.owner.copy_of(queue).map_or(0, |it| it.store.moves())
     }
 
-    /// Each queue with that number, and that of its dead letters.
+    /// Each queue's name, its number of tasks without dead letters, and its number of dead letters.
     pub(crate) fn sizes(&self) -> impl Iterator<Item = (&Bytes, usize, usize)> {
         self.owner
             .named_copies()
             .map(|(name, it)| (name, it.store.len() - it.store.dead(), it.store.dead()))
     }
 
-    /// Each queue with ready tasks: that number, and for how long the oldest of them has waited.
+    /// Each queue with ready tasks: its name, its number of tasks without dead letters, and for how
+    /// long its oldest ready task has waited.
     pub(crate) fn longest_waits(&self, now: Time) -> impl Iterator<Item = (&Bytes, u64, Time)> {
         self.owner.named_copies().filter_map(move |(name, it)| {
             let count = it.store.len() - it.store.dead();
@@ -156,7 +158,7 @@ impl Queues {
         self.dispatch_local();
     }
 
-    /// Adds a task of this node itself, whatever the limits.
+    /// Adds a task that this node has created itself. The limits of the queue do not apply.
     pub(crate) fn append_to_outbox(&mut self, queue: &Bytes, body: Bytes, delay: Time, now: Time) {
         self.enter(now);
         let id = TaskId {

@@ -50,7 +50,8 @@ pub(super) struct QueueOwner {
     admission: Admission,
     groups: Groups,
     unconfirmed: Unconfirmed,
-    /// The last queue for which it has asked a former owner for pieces.
+    /// The last queue for which this node has asked a former owner for pieces, so that the queues
+    /// take turns.
     asked: Bytes,
 }
 
@@ -89,8 +90,9 @@ impl QueueOwner {
         moving
     }
 
-    /// The tasks that no next owner has acked. Some acked ones may have ended here, so a queue with
-    /// tasks counts at least one. This node's uncommitted pushes have their own count.
+    /// The number of tasks that no next owner has acked, without this node's own uncommitted
+    /// pushes. It is an estimate, because acked tasks may have ended here, so a queue with tasks
+    /// counts at least 1.
     pub(super) fn tasks_left(&self, me: Instance) -> usize {
         let counts = self
             .queues
@@ -115,7 +117,7 @@ impl QueueOwner {
         self.queues.all().values().map(OwnedQueue::copy)
     }
 
-    /// The ids of all queues, to forget old ones.
+    /// The finished ids and message ids of all queues, to forget old ones.
     pub(super) fn ids(&mut self) -> impl Iterator<Item = (&Bytes, Ids<'_>)> {
         self.queues.iter_mut().map(|(name, it)| (name, it.ids()))
     }
@@ -174,7 +176,8 @@ impl QueueOwner {
         }
     }
 
-    /// Acks what the replica has, as far as there is room, and gives tasks to workers.
+    /// Commits the tasks that the replica has, as far as the queue has room, and gives tasks to
+    /// workers.
     pub(super) fn advance(&mut self, context: &mut Context, queue: &Bytes) {
         let mut capacity = self.admission.capacity_of(context, &self.queues, queue);
         if let Some(owned) = self.queues.get_mut(queue) {
@@ -194,7 +197,8 @@ impl QueueOwner {
         }
     }
 
-    /// Marks the tasks that a replica or a pusher's node may have passed on without this node.
+    /// Marks tasks as redelivered if another owner may have got them, from a replica or a pusher's
+    /// node that is cut off from this node.
     pub(super) fn mark_cut_off(&mut self, context: &mut Context) {
         for (_, owned) in self.queues.iter_mut() {
             owned.mark_cut_off(context);
@@ -248,8 +252,8 @@ impl QueueOwner {
         self.admission.ask_refused(context, &self.queues);
     }
 
-    /// Acked messages must not wait for room in a group. This is repeated at each check, so a lost
-    /// or overtaken report does no harm.
+    /// Tells the publishers' nodes that a group is full, because acked messages must not wait for
+    /// room. Each check repeats the report, so a lost or overtaken report does no harm.
     fn report_full_group(&self, context: &mut Context, queue: &Bytes) {
         let has_publishers = queue.starts_with(GROUP) || queue == MESSAGES_OUTBOX;
         let owned = self.queues.get(queue).filter(|_| has_publishers);
@@ -291,7 +295,8 @@ impl QueueOwner {
             }
             gone.extend(tasks);
         }
-        // This comes last, so that there is always a replica of each message.
+        // The messages leave this queue only after they have entered the other queues, so that the
+        // replica's node always has each message.
         if let Some(owned) = self.queues.get_mut(queue) {
             owned.forget(context, &gone);
             if !gone.is_empty() {

@@ -1,5 +1,5 @@
-//! Receives the pieces of copies. A task that this node has in another copy needs neither the link,
-//! nor memory or a row for a second body.
+//! Receives the pieces of copies. If this node has a task in another copy, its body is not sent,
+//! allocated or written to the disk again.
 
 use bytes::Bytes;
 
@@ -21,14 +21,14 @@ impl Queues {
         tasks: u64,
         bytes: u64,
     ) {
-        // No sum of such amounts overflows.
+        // Cap the received sizes, so that their sums cannot overflow.
         let [items, bytes] = [tasks, bytes].map(|it| it.min(1 << 40) as usize);
         self.owner
             .expect_copy(&mut self.context, from, queue, Amount { items, bytes });
         self.tell_held(from, queue);
     }
 
-    /// A former owner hands off a piece. It repeats one that gets no ack.
+    /// A former owner hands off a piece. It repeats any piece that gets no ack.
     pub(super) fn handle_piece(
         &mut self,
         from: Instance,
@@ -56,7 +56,7 @@ impl Queues {
         mut change: Change,
     ) {
         let stored = match &mut change {
-            // New tasks are in no other copy.
+            // A complete replica gets only newly pushed tasks, so the other copies need no search.
             Change::Merge(it) if it.omitted.is_empty() && self.replicas.is_complete(&key) => {
                 Some(Stored::default())
             }
@@ -97,8 +97,8 @@ impl Queues {
         }
     }
 
-    /// Gives a piece the bodies that this node has. Returns what the disk has of the piece, or
-    /// `None` if an omitted body is missing.
+    /// Fills in the bodies of a piece from this node's copies. Returns the part of the piece that
+    /// the disk already has, or `None` if an omitted body is missing.
     fn complete(&mut self, queue: &Bytes, piece: &mut Piece) -> Option<Stored> {
         let (copies, stores) = copies_of(queue, &self.owner, &self.replicas, &self.context.parked);
         let mut omitted = std::mem::take(&mut piece.omitted.0).into_iter().peekable();
@@ -134,7 +134,8 @@ impl Queues {
             })
     }
 
-    /// Merges and drops spare copies, as far as this step allows.
+    /// Merges promoted replicas into this node's queues and drops released replicas, as far as this
+    /// step allows.
     pub(super) fn advance_spares(&mut self) {
         let (context, owner) = (&mut self.context, &mut self.owner);
         for (queue, amount) in self.replicas.spares_mut().take_promoted() {

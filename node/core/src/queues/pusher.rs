@@ -48,7 +48,7 @@ pub(super) struct Pushes {
     is_withdrawn: bool,
     /// The number of the last task at [`Pushes::mark`].
     marked: u64,
-    /// Set near the end of a drain.
+    /// Which tasks may exceed the limits of their queues. It is set near the end of a drain.
     last: Option<LastTasks>,
 }
 
@@ -68,13 +68,14 @@ impl Pushes {
         self.budget.len() == 0 || !self.is_withdrawn && self.budget.are_all_awaited()
     }
 
-    /// Marks the tasks that are uncommitted now.
+    /// Notes which tasks are uncommitted now, so that a drain can wait for just these tasks.
     pub(super) fn mark(&mut self) {
         let newest = self.queues.values().filter_map(Outgoing::newest);
         self.marked = newest.max().unwrap_or(0);
     }
 
-    /// For each marked task that is still uncommitted, its PUSH socket, if it comes from one.
+    /// For each task from before [`Self::mark`] that is still uncommitted, its PUSH socket, if it
+    /// comes from one.
     pub(super) fn marked(&self) -> impl Iterator<Item = Option<ClientId>> {
         let queues = self.queues.values();
         queues
@@ -125,7 +126,7 @@ impl Pushes {
         self.committed
     }
 
-    /// Adds its sizes and counts to those of the node.
+    /// Adds the sizes and counts of pushed tasks to those of the node.
     pub(super) fn add_to(&self, stats: &mut Stats) {
         stats.taken += self.committed;
         stats.uncommitted += self.len();
@@ -172,7 +173,8 @@ impl Pushes {
         wrong
     }
 
-    /// Adds published messages for groups. Patient ones wait for room in a full group.
+    /// Adds published messages for groups. A full group drops them, unless `is_patient` lets them
+    /// wait for room.
     pub(super) fn handle_grouped(
         &mut self,
         context: &mut Context,
@@ -201,7 +203,8 @@ impl Pushes {
         queues.iter().for_each(|queue| self.send(context, queue));
     }
 
-    /// An acked message must not wait for room at the group's owner.
+    /// Whether a group refuses a new message. An acked message is also refused if the owner has
+    /// reported the group as full, because its publisher must not wait for room.
     pub(super) fn is_group_full(&self, context: &Context, queue: &[u8], is_acked: bool) -> bool {
         let outgoing = self.queues.get(queue);
         let size = outgoing.map_or(Amount::default(), Outgoing::size);
@@ -217,7 +220,8 @@ impl Pushes {
         all: Vec<AckedPush>,
     ) {
         let (mut queues, now) = (Vec::new(), context.now);
-        // A pusher is not read at its limits, but what was read before still counts.
+        // The node stops reading from a pusher at its limits, but pushes that were already read can
+        // exceed them.
         let is_edge = all.first().is_some_and(|it| it.previous.is_some());
         let refusal = self.refusal(context, client, is_edge);
         let has_refusals = self.refusals.are_wanted_by(client);
@@ -235,7 +239,8 @@ impl Pushes {
                 is_tracked: push.is_tracked,
             };
             let outgoing = self.queues.get_mut(&push.queue);
-            // The owner would forget the id if the queue stayed full for long.
+            // A resend joins the uncommitted task here. The owner could not deduplicate it if the
+            // queue stayed full until the id has expired.
             if let Some(acked) = outgoing.and_then(|it| it.find(push.key)) {
                 if let Some((replaced, needs_answer)) = acked.add_waiter(waiter) {
                     self.budget.end_wait(replaced.client);
@@ -262,7 +267,8 @@ impl Pushes {
         context.start_ticking();
     }
 
-    /// An edge that has used its share is paused, not refused: a refusal would break its uplink.
+    /// Why all pushes of a client are refused now, if they are. An edge that has used its share is
+    /// paused, not refused: a refusal would break its uplink.
     fn refusal(&self, context: &Context, client: ClientId, is_edge: bool) -> Option<PushError> {
         if self.is_withdrawn {
             Some(PushError::Leaving)
@@ -273,7 +279,8 @@ impl Pushes {
         }
     }
 
-    /// Decides about the push of a client whose limits apply to each queue.
+    /// Whether to accept a push of a client that has asked for refusals. Its limits apply to each
+    /// queue separately.
     fn admit(&mut self, context: &Context, client: ClientId, push: &AckedPush) -> bool {
         let outgoing = self.queues.get(&push.queue);
         let is_resend = outgoing.is_some_and(|it| it.has(push.key));
@@ -389,8 +396,9 @@ impl Pushes {
         }
     }
 
-    /// A node has a new link to this one. Its answers may be lost, and it cannot repeat those for
-    /// queues that it has forgotten since.
+    /// A peer has begun a new session to this node. Its answers may be lost, and it cannot repeat
+    /// those for queues that it has forgotten since. So the last task of each of its queues is
+    /// resent.
     pub(super) fn handle_linked_back(&mut self, context: &mut Context, peer: Instance) {
         for (queue, outgoing) in &mut self.queues {
             outgoing.repeat_last_for(context, queue, peer);
@@ -415,9 +423,9 @@ impl Pushes {
 /// Why this node need not keep some tasks any longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// Their clients get acks.
+    /// The owner has committed the tasks, so their clients get acks.
     Committed,
-    /// Only their owner has them, and this node drains. Their clients get `timeout`.
+    /// Only the owner has the tasks, and this node drains. Their clients get `timeout`.
     Unreplicated,
 }
 

@@ -23,13 +23,14 @@ pub(super) const NO_REPLICA: ChangeSeq = ChangeSeq::ZERO;
 /// The ack of a node that has removed its replica on request.
 pub(super) const FORGOTTEN: ChangeSeq = ChangeSeq::MAX;
 
-/// How many reclaims of one worker are looked up in each replica. A node can have thousands.
+/// How many reclaims of one worker are looked up in each replica. A node can have thousands of
+/// replicas.
 const MAX_RECLAIMS: usize = 256;
 
 /// The replica of one queue.
 ///
-/// **Invariant:** it includes its owner's changes up to `seq` without a gap, and acks no others.
-/// While it is rebuilt, it keeps all earlier tasks.
+/// **Invariant:** the replica includes its owner's changes up to `seq` without a gap, and acks no
+/// others. While it is rebuilt, it keeps all earlier tasks.
 #[derive(Debug, Default)]
 struct Replica {
     copy: QueueCopy,
@@ -38,9 +39,10 @@ struct Replica {
     /// The last change that is included, and when it came.
     seq: ChangeSeq,
     changed_at: Time,
-    /// Its earlier tasks, in case the owner dies before it is complete.
+    /// The tasks from before the last reset, in case the owner dies before the replica is complete
+    /// again.
     former: Former,
-    /// Whether the owner has got an ack for it, if only [`NO_REPLICA`].
+    /// Whether this node has sent the owner any ack for the replica, even if only [`NO_REPLICA`].
     is_reported: bool,
 }
 
@@ -78,7 +80,8 @@ impl Replicas {
         &mut self.spares
     }
 
-    /// Works on the spare copies, until there is a piece to merge or the step is over.
+    /// Works on the promoted and released replicas, until there is a piece to merge or the step is
+    /// over.
     pub(super) fn advance_spares(&mut self, context: &mut Context) -> Option<(Bytes, Piece)> {
         let replica_of = |owner, queue: &Bytes| {
             Some(&self.queues.get(&PeerQueue::new(owner, queue.clone()))?.copy)
@@ -90,7 +93,7 @@ impl Replicas {
         self.queues.get(key).is_some_and(|it| it.is_complete)
     }
 
-    /// The copies of a queue no longer reclaim to have any bodies.
+    /// Makes the replicas of a queue forget which bodies they have had, so that senders omit none.
     pub(super) fn clear_held(&mut self, queue: &Bytes) {
         for (_, replica) in self.queues.iter_mut().filter(|(key, _)| key.queue == queue) {
             replica.copy.store.clear_held();
@@ -99,13 +102,13 @@ impl Replicas {
         self.spares.clear_held(queue);
     }
 
-    /// The ids of all replicas, to forget old ones.
+    /// The finished ids and message ids of all replicas, to forget old ones.
     pub(super) fn ids(&mut self) -> impl Iterator<Item = (&Bytes, Ids<'_>)> {
         let replicas = self.queues.iter_mut();
         replicas.map(|(key, it)| (&key.queue, it.copy.ids()))
     }
 
-    /// The replicas of a queue from any owner, each with its former tasks.
+    /// The replicas of a queue from any owner, each with its tasks from before a reset.
     pub(super) fn of_queue(&self, queue: &Bytes) -> Vec<(&QueueCopy, &Former)> {
         let next_owner = |from: u64| {
             let mut later = self
@@ -179,8 +182,8 @@ impl Replicas {
         context.wake_link(peer);
     }
 
-    /// An owner lists the replicas that belong here. Its other ones are promoted, because it may
-    /// have considered this node dead, and have no other replica.
+    /// An owner lists the replicas that belong here. This node promotes its other replicas from
+    /// that owner, because the owner may have considered this node dead, and have no other replica.
     pub(super) fn handle_list(
         &mut self,
         context: &mut Context,
@@ -226,7 +229,8 @@ impl Replicas {
             } else if replica.seq != NO_REPLICA || replica.is_reported {
                 return;
             }
-            // Without a replica, this node considered the owner dead, and has continued with it.
+            // If the ack is `NO_REPLICA`, this node has considered the owner dead, and has promoted
+            // its replica. The owner must learn that once.
             replica.is_reported = true;
             replica.seq
         };
@@ -248,8 +252,8 @@ impl Replicas {
         self.promote(|key, _| gone.contains(&key.node))
     }
 
-    /// Promotes the replicas that arrived after their owner was reported dead, once that
-    /// owner has stopped. As long as it answers, it may deliver these tasks without a mark.
+    /// Promotes the replicas that arrived after their owner was reported dead, once that owner has
+    /// stopped. As long as it answers, it may deliver these tasks without a redelivery mark.
     pub(super) fn promote_orphans(&mut self, context: &Context) {
         let mesh = &context.mesh;
         self.promote(|key, replica| {
@@ -296,9 +300,9 @@ impl Replica {
     }
 }
 
-/// Acks a replica's changes, unless its owner counts as dead. This node would notice neither that
-/// owner's real death nor that it has the last copy, so the owner must keep its former replica.
-/// Its return begins a session, which repeats the acks.
+/// Acks a replica's changes, unless its owner counts as dead. Without the ack, that owner keeps its
+/// former replica. That is necessary, because this node would not notice if the owner really died.
+/// The owner's return begins a session, which repeats the acks.
 fn confirm(context: &mut Context, key: PeerQueue, seq: ChangeSeq) {
     if matches!(seq, NO_REPLICA | FORGOTTEN) || context.mesh.is_awaited(key.node) {
         context.ack_replicated(key, seq);

@@ -14,13 +14,13 @@ use crate::workers::OutboundStats;
 pub struct Counts {
     /// Tasks that were given to a worker, counted each time.
     pub given: u64,
-    /// Of these, tasks that may have been given before.
+    /// Deliveries of tasks that a worker may have had before.
     pub again: u64,
     /// Tasks that were done.
     pub done: u64,
     /// Tasks that failed too often.
     pub dead: u64,
-    /// Of these, tasks that were removed to make room for others.
+    /// Dead letters that were dropped to make room.
     pub dead_dropped: u64,
     /// Messages that were dropped because their group was too slow, or had had no members for long.
     pub unclaimed: u64,
@@ -59,13 +59,13 @@ pub struct Stats {
     pub unattended: usize,
     /// Bytes of all tasks.
     pub bytes: usize,
-    /// Those of them that count against the budget.
+    /// The bytes of committed tasks that are still to be done. They count against the budget.
     pub open_bytes: usize,
-    /// That budget.
+    /// The node's budget for tasks, in bytes.
     pub limit_bytes: usize,
     /// Queues that this node owns.
     pub queues: usize,
-    /// Those of them that have only got tasks of one frame, and never a worker.
+    /// Queues that have only got tasks of one frame, and never a worker.
     pub stray_queues: usize,
     /// Queues without a complete replica.
     pub unreplicated: usize,
@@ -80,7 +80,7 @@ pub struct Stats {
 /// A queue, as its owner knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueStats {
-    /// Its name.
+    /// The name of the queue.
     pub name: Bytes,
     /// Tasks that wait for a worker.
     pub ready: usize,
@@ -96,29 +96,29 @@ pub struct QueueStats {
     pub bytes: usize,
     /// The node with the replica, and whether the replica is complete.
     pub replica: Option<(Instance, bool)>,
-    /// Since when it is not complete, although there is another node.
+    /// Since when the queue has no complete replica, although there is another node.
     pub unreplicated_since: Option<Time>,
-    /// How many of this node and the one with the replica have a disk.
+    /// How many of the queue's two nodes, the owner and the replica's node, have a disk.
     pub disks: u8,
-    /// Whether an operator has paused it.
+    /// Whether an operator has paused the queue.
     pub is_paused: bool,
-    /// Whether it takes no more tasks.
+    /// Whether the queue takes no more tasks.
     pub is_full: bool,
-    /// Whether it has only got tasks of one frame, and never a worker.
+    /// Whether the queue has only got tasks of one frame, and never a worker.
     pub is_stray: bool,
-    /// For how long its oldest ready task has waited.
+    /// For how long the queue's oldest ready task has waited.
     pub oldest: Option<Time>,
-    /// The `warn-after` of its rule, if the rule sets it.
+    /// The `warn-after` of the queue's rule, if the rule sets it.
     pub warn_after: Option<Time>,
-    /// Set if its tasks have only failed for its `warn-after`.
+    /// Set if tasks have failed for as long as `warn-after`, and none was done meanwhile.
     pub failing: Option<FailingTasks>,
-    /// Since when all its tasks fail.
+    /// When the current outage began, in which all tasks of the queue fail.
     pub outage_since: Option<Time>,
     /// Node and client of each worker, its credit, and the number of its tasks.
     pub workers: Vec<(Instance, ClientId, u32, usize)>,
-    /// Those of them that fail all tasks, which others then do.
+    /// The broken workers: they fail all tasks, which other workers then do.
     pub broken: Vec<WorkerId>,
-    /// The outcomes of its tasks.
+    /// The outcomes of the queue's tasks.
     pub counts: Counts,
 }
 
@@ -134,13 +134,13 @@ pub struct FailingTasks {
 /// A dead letter: a task that failed too often.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadTask {
-    /// The task.
+    /// The id of the task.
     pub id: TaskId,
-    /// How often it has failed.
+    /// How often the task has failed.
     pub attempts: u8,
-    /// Its frames with their headers.
+    /// The task's frames with their headers.
     pub body: Bytes,
-    /// The reason that its last worker gave, or nothing if this owner knows none.
+    /// The reason that the task's last worker gave, or nothing if this owner knows none.
     pub reason: Bytes,
 }
 
@@ -176,7 +176,7 @@ impl Queues {
         self.owner.refused_queues()
     }
 
-    /// One queue.
+    /// The statistics of the queue with this name, if this node has it.
     pub fn queue(&self, name: &[u8]) -> Option<QueueStats> {
         self.owner.queue(&self.context, name)
     }
@@ -196,7 +196,7 @@ impl Queues {
         self.owner.dead_tasks(name, max)
     }
 
-    /// One of them.
+    /// The dead letter with this id, if the queue has it.
     pub fn dead_task(&self, name: &[u8], id: TaskId) -> Option<DeadTask> {
         self.owner.dead_task(name, id)
     }
@@ -226,7 +226,7 @@ impl Queues {
         stats
     }
 
-    /// The tasks that are not yet where they belong.
+    /// The tasks that have yet to reach their next owner or their replica.
     pub fn moving(&self) -> Moving {
         let mut moving = self.owner.moving();
         moving.replicas = self.replicas.amount();
@@ -245,7 +245,7 @@ impl Queues {
         self.owner.copies().map(|it| it.store.len()).sum()
     }
 
-    /// About the memory of all queues and replicas at a node.
+    /// The approximate memory of all queues and replicas at a node.
     pub(crate) fn held_bytes(&self) -> usize {
         self.owner.copies().map(QueueCopy::bytes).sum::<usize>() + self.replicas.bytes()
     }

@@ -41,7 +41,8 @@ pub(super) struct Workers {
     unmatched: Unmatched,
     /// Workers whose progress the owners do not know yet.
     progressed: BTreeSet<ClientId>,
-    /// Workers with tasks that are held back.
+    /// Workers with tasks that are held back, so that a task suspected of crashing workers runs
+    /// alone.
     isolating: BTreeSet<ClientId>,
     stage: Stage,
     /// The node has not caught up after a pause, so its workers get no tasks.
@@ -100,7 +101,8 @@ impl Workers {
         worker.map(|it| it.backlog().stats()).unwrap_or_default()
     }
 
-    /// Does everything whose time has come.
+    /// Runs the timers of the workers: passes on held tasks, sends progress, and repeats searches
+    /// for reported tasks.
     pub(super) fn check(&mut self, context: &mut Context) {
         self.check_held(context);
         self.progressed.retain(|client| {
@@ -110,7 +112,8 @@ impl Workers {
         self.unmatched.check(context);
     }
 
-    /// An owner has an idle worker for the tasks that a silent one does not read.
+    /// An owner asks for the unwritten tasks of a slow worker that does not ack, because another
+    /// worker is idle.
     pub(super) fn handle_recall(&mut self, context: &mut Context, key: WorkerKey) {
         let (queue, client) = (&key.queue, &key.client);
         let is_closed = self.is_closed(*client, queue);
@@ -120,7 +123,8 @@ impl Workers {
         let Some(tasks) = worker.recall(queue) else {
             return;
         };
-        // The owner would mark tasks that are missing in a registration, so this comes first.
+        // Register while the worker still has the tasks. The owner would treat tasks that are
+        // missing in a registration as lost, and mark them as redelivered.
         let registration = worker.registration(key.clone(), is_closed);
         self.reports.send_one(context, key.owner, registration);
         for id in &tasks {
@@ -129,7 +133,8 @@ impl Workers {
         send_failed(context, key, tasks, Failure::new(FailureKind::Unseen, ""));
     }
 
-    /// Keeps held tasks from timing out, because their worker has not seen them.
+    /// Keeps tasks that this node holds back from timing out, because their worker has not seen
+    /// them.
     fn check_held(&mut self, context: &mut Context) {
         for client in std::mem::take(&mut self.isolating) {
             if let Some(first) = self.clients.get(&client).and_then(Worker::first_held) {
@@ -145,7 +150,8 @@ impl Workers {
         has_reports || !self.isolating.is_empty()
     }
 
-    /// A message may not have reached a node that has gone.
+    /// A peer has gone without acking this message. Any tasks that it reports as done are reported
+    /// to the next owner.
     pub(super) fn note_lost(&mut self, context: &Context, to: Instance, message: &Message) {
         self.reports.take_back(context, to, message);
     }
@@ -170,11 +176,13 @@ impl Workers {
             return Some(message);
         }
         let key = self.reports.take_changed(to)?;
-        // They wait in the context, so they follow the registration.
+        // The marks are queued in the outbox, so they are sent after the registration that is
+        // returned here.
         self.send_marks(context, &key, None);
         let mut registration = self.registration(key);
         if context.owner_of(&registration.queue) != to {
-            // The queue has moved since. A former owner that has workers cannot finish its drain.
+            // The queue has moved, so unregister the worker. A former owner that has workers cannot
+            // finish its drain.
             registration.credit = 0;
         }
         Some(Message::Registration(registration))
@@ -220,8 +228,8 @@ impl Workers {
         self.release_held(context, client);
     }
 
-    /// Marks the unwritten tasks that others may have delivered, because this node was paused or
-    /// has lost contact to their owner.
+    /// Marks unwritten tasks as redelivered if other nodes may have delivered them, because this
+    /// node was paused or has lost contact to their owner.
     pub(super) fn mark_cut_off(&mut self, context: &Context) {
         let was_away = context.mesh.was_away();
         for worker in self.clients.values_mut() {
@@ -351,7 +359,7 @@ impl Workers {
         Some(number)
     }
 
-    /// Sends an owner the marks of a worker's tasks, or of `only` one of them.
+    /// Sends an owner the redelivery marks of a worker's tasks, or of `only` one of them.
     fn send_marks(&self, context: &mut Context, key: &WorkerKey, only: Option<TaskId>) {
         if let Some(worker) = self.clients.get(&key.client) {
             worker.send_marks(context, key, only);
@@ -367,7 +375,8 @@ impl Workers {
         }
     }
 
-    /// Passes on the held tasks that a worker may get now.
+    /// Passes on the tasks that were held back for a suspect to run alone, if the worker may get
+    /// them now.
     fn release_held(&mut self, context: &mut Context, client: ClientId) {
         let Some(worker) = self.clients.get_mut(&client) else {
             return;

@@ -1,5 +1,5 @@
-//! Jobs with a time limit that have lost their tasks. A worker that was cut off may still run such
-//! a job when its task is gone, and an id alone names neither a queue nor a limit.
+//! Remembers the time limits of jobs that the owner no longer waits for. A worker that was cut off
+//! may report such a job when its task is gone, and the id alone names neither queue nor limit.
 
 use std::collections::VecDeque;
 
@@ -10,9 +10,9 @@ use crate::wire::queues::ReportedTask;
 
 const MAX_JOBS: usize = 1000;
 
-/// Each job with its queue and the end of its time limit.
+/// The jobs with a `time-limit` that the owner no longer waits for, oldest first.
 ///
-/// **Invariant:** it has only the last [`MAX_JOBS`].
+/// **Invariant:** only the last [`MAX_JOBS`] jobs are remembered.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct AbandonedJobs(VecDeque<AbandonedJob>);
 

@@ -8,14 +8,15 @@ use crate::mesh::Time;
 use crate::queues::timers::DROP_REPORTED_FOR;
 use crate::queues::{Counts, DropReason};
 
-/// How many queues are named for each reason. The counters include the others.
+/// For each reason, at most this many queues with drops are reported by name. The counters cover
+/// all queues.
 const MAX_QUEUES: usize = 100;
 
-/// The drops of one node. They outlive their queues.
+/// The acked tasks that this node has dropped. The record stays even if their queue is removed.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Drops {
     counts: Counts,
-    /// The time of the last drop, and the tasks that were dropped since a longer break.
+    /// The queues that have dropped tasks within [`DROP_REPORTED_FOR`], by reason.
     recent: BTreeMap<DropReason, BTreeMap<Bytes, RecentDrops>>,
 }
 
@@ -39,13 +40,13 @@ impl Drops {
             .collect()
     }
 
-    /// An operator has dealt with these causes in a queue.
+    /// Stops reporting a queue's drops with these causes, because an operator has dealt with them.
     pub(in crate::queues) fn acknowledge(&mut self, queue: &[u8], causes: &[DropReason]) {
         let recent = self.recent.iter_mut().filter(|it| causes.contains(it.0));
         recent.for_each(|it| _ = it.1.remove(queue));
     }
 
-    /// Returns whether this is news.
+    /// Counts dropped tasks. Returns whether the queue is newly listed for this reason.
     pub(super) fn add(&mut self, queue: &Bytes, why: DropReason, tasks: u64, now: Time) -> bool {
         match why {
             DropReason::NoRoom => self.counts.dead_dropped += tasks,

@@ -22,11 +22,12 @@ pub(in crate::queues) struct Incoming {
 /// How much of one copy has arrived.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Progress {
-    /// Its tasks come first. That is not so for an outdated copy of a queue that is in service.
+    /// The copy's tasks must be delivered before newly pushed tasks. This is false for an outdated
+    /// copy of a queue that is already in service here.
     pub(in crate::queues) precedes: bool,
-    /// The room that the queue keeps free for it.
+    /// The room that the queue keeps free for the rest of the copy.
     pub(in crate::queues) reserved: Amount,
-    /// The highest number of each origin that has arrived.
+    /// For each origin, the highest task number that has arrived.
     arrived: BTreeMap<u64, u64>,
 }
 
@@ -35,7 +36,8 @@ impl Incoming {
         self.queues.is_empty()
     }
 
-    /// More of a copy will follow.
+    /// Notes that a node will send more of its copy of a queue, and restarts the wait for that
+    /// node.
     pub(in crate::queues) fn open(
         &mut self,
         queue: &Bytes,
@@ -83,7 +85,8 @@ impl Incoming {
         let (before, awaited_until) = (self.awaited_until.len(), &mut self.awaited_until);
         awaited_until.retain(|it, until| {
             if !mesh.is_live(*it) {
-                // The node with its replica needs a moment to announce the rest.
+                // The sender has died. The node with its replica needs a moment to announce the
+                // remaining tasks.
                 *until = (now + AGREEMENT_TIMEOUT).min(*until);
             }
             *it == mesh.me() || now < *until
@@ -106,7 +109,7 @@ impl Incoming {
             .is_some_and(|it| it.contains_key(&node))
     }
 
-    /// All queues with their senders, beginning after this one.
+    /// All arriving queues with their senders, in round-robin order beginning after `last`.
     pub(in crate::queues) fn in_turn(
         &self,
         last: &Bytes,
@@ -132,18 +135,19 @@ impl Incoming {
         self.preceding(queue).any(|it| it.arrived.is_empty())
     }
 
-    /// The room that a queue keeps free. Several copies of it have mostly the same tasks.
+    /// The room that a queue keeps free for arriving copies. Only the largest copy counts, because
+    /// the copies have mostly the same tasks.
     pub(in crate::queues) fn reserved(&self, queue: &[u8]) -> Amount {
         let all = self.preceding(queue).map(|it| it.reserved);
         all.max_by_key(|it| it.bytes).unwrap_or_default()
     }
 
-    /// The same for all queues.
+    /// The room that all queues together keep free for arriving copies.
     pub(in crate::queues) fn all_reserved(&self) -> Amount {
         self.queues.keys().map(|it| self.reserved(it)).sum()
     }
 
-    /// A merge has added these tasks to a queue.
+    /// A merge has added tasks to a queue, so the queue reserves that much less room.
     pub(in crate::queues) fn note_added(&mut self, queue: &[u8], added: Amount) {
         for it in self
             .queues

@@ -6,6 +6,8 @@ use bytes::Bytes;
 
 use crate::invariants::invariant;
 
+/// A first-in, first-out list of queue names.
+///
 /// **Invariant:** both fields have the same names, each once.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Line {
@@ -18,7 +20,7 @@ impl Line {
         self.order.is_empty()
     }
 
-    /// A queue that waits already keeps its place.
+    /// Adds a queue at the end of the line. A queue that waits already keeps its place.
     pub(in crate::queues) fn push(&mut self, queue: &Bytes) {
         if self.names.insert(queue.clone()) {
             self.order.push_back(queue.clone());

@@ -28,7 +28,7 @@ impl PeerQueue {
     }
 }
 
-/// What waits to be sent.
+/// The messages and acks that wait to be sent.
 ///
 /// **Invariant:** the messages for a node keep their order.
 /// At most one ack of each kind waits for each node and queue.
@@ -36,7 +36,7 @@ impl PeerQueue {
 pub(in crate::queues) struct Outbox {
     /// Messages for each node, including those of this node to itself.
     messages: BTreeMap<Instance, VecDeque<Message>>,
-    /// How many of them go before the answer to a barrier.
+    /// For each node, how many waiting messages must be sent before the answer to its barrier.
     ahead: BTreeMap<Instance, usize>,
     /// Acks for owners: changes that this node has replicated.
     replicated: Acks<ChangeSeq>,
@@ -44,7 +44,9 @@ pub(in crate::queues) struct Outbox {
     committed: Acks<u64>,
     /// Given tasks that may not have reached their worker's node yet.
     in_transit: HashSet<TaskId>,
-    /// Given tasks behind a long backlog, where no search looks, with the nodes of their workers.
+    /// Tasks whose deliveries wait behind more than [`LONG_BACKLOG`] messages, each with its
+    /// worker's node. They are listed here, because the search for tasks in transit stops at that
+    /// depth.
     far_back: HashMap<TaskId, Instance>,
 }
 
@@ -76,7 +78,7 @@ impl Outbox {
         self.committed.retain(|key, _| mesh.is_live(key.node));
     }
 
-    /// The next message for a node. Acks come last, because one can replace many.
+    /// The next message for a node. Acks come last, because a later ack replaces the earlier acks.
     pub(in crate::queues) fn take_message(&mut self, to: Instance) -> Option<Message> {
         if let Some(message) = self.messages.get_mut(&to).and_then(VecDeque::pop_front) {
             self.ahead
@@ -99,7 +101,8 @@ impl Outbox {
         })
     }
 
-    /// Takes back all messages for a node. They go before the answer to its barrier.
+    /// Queues these messages for a node, and notes that they must precede the answer to its
+    /// barrier.
     pub(in crate::queues) fn begin_flush(&mut self, to: Instance, messages: Vec<Message>) {
         self.ahead.insert(to, messages.len());
         messages.into_iter().for_each(|it| self.push(to, it));
@@ -135,8 +138,8 @@ impl Outbox {
         self.messages.get(&to).is_some_and(|it| !it.is_empty())
     }
 
-    /// Whether the link to a node has not taken all pieces of hand-offs yet. A repetition would
-    /// only add to its backlog.
+    /// Whether pieces of a hand-off may still wait for the link to a node. Repeating pieces would
+    /// then only add to the link's backlog.
     pub(in crate::queues) fn is_handing_off(&self, to: Instance) -> bool {
         let waiting = self.messages.get(&to).into_iter().flatten();
         let is_piece = |it: &Message| matches!(it, Message::Handoff { .. });

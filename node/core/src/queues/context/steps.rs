@@ -9,7 +9,8 @@ use crate::queues::timers::STEP_EVERY;
 /// Turning to a queue takes about as long as the work on this many tasks.
 const VISIT_TASKS: usize = 8;
 
-/// All inputs between two timeouts share the allowance of one step.
+/// Limits on how many tasks the node works in one step. All inputs between two timeouts share this
+/// allowance.
 ///
 /// **Invariant:** a step is due while any queue waits.
 #[derive(Debug)]
@@ -34,7 +35,7 @@ impl Steps {
         self.due
     }
 
-    /// Begins a step.
+    /// Begins a step with a full allowance.
     pub(in crate::queues) fn begin(&mut self, now: Time) {
         self.left = self.tasks;
         self.due = (!self.waiting.is_empty()).then_some(now + STEP_EVERY);
@@ -58,7 +59,7 @@ impl Steps {
         self.spend(VISIT_TASKS);
     }
 
-    /// Work is left.
+    /// Schedules another step, because work is left.
     pub(in crate::queues) fn ask(&mut self, now: Time) {
         self.due.get_or_insert(now + STEP_EVERY);
     }

@@ -12,7 +12,8 @@ use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::queues::timers::WINDOW_TARGET_DELAY;
 
-/// Where pieces go. The acks of a hand-off wait for a replica, so the two cannot share a window.
+/// The receiver of pieces, and its role. Each role has its own window, because the acks of a
+/// hand-off wait for pieces that go to a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::queues) enum Route {
     Owner(Instance),
@@ -28,12 +29,14 @@ pub(in crate::queues) struct Permit {
     sent_at: Time,
 }
 
+/// The windows that limit the unacked pieces on each route.
+///
 /// **Invariant:** the `used` of a window is the weight of its permits.
 #[derive(Debug)]
 pub(in crate::queues) struct Windows {
     max_bytes: usize,
     routes: BTreeMap<Route, Window>,
-    /// The queue whose turn it is.
+    /// The waiting queue that may send the next piece on this route.
     turn: Option<(Route, Bytes)>,
 }
 
@@ -85,7 +88,7 @@ impl Windows {
         self.turn.as_ref().map(|it| it.1.clone())
     }
 
-    /// A piece is sent.
+    /// Takes room in a window for a piece that is being sent.
     pub(in crate::queues) fn take(&mut self, route: Route, weight: usize, now: Time) -> Permit {
         self.window(route).used += weight;
         Permit {
@@ -95,7 +98,8 @@ impl Windows {
         }
     }
 
-    /// A piece is acked.
+    /// Frees the room of an acked piece. The window grows if the ack was fast, and shrinks
+    /// otherwise.
     pub(in crate::queues) fn ack(&mut self, permit: Permit, now: Time) {
         let (max, time) = (self.max_bytes, now.saturating_sub(permit.sent_at));
         let window = self.window(permit.route);
@@ -113,7 +117,7 @@ impl Windows {
         self.release(permit);
     }
 
-    /// Nobody waits for the ack of a piece any more.
+    /// Frees the room of a piece whose ack is no longer awaited.
     pub(in crate::queues) fn release(&mut self, permit: Permit) {
         self.window(permit.route).used -= permit.weight;
     }

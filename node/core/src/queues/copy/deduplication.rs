@@ -4,8 +4,9 @@
 //! A task belongs to an id only if it is listed here, not because its body has this id. After two
 //! minutes, a publisher may use the id for another message.
 //!
-//! Two attempts on two sides of a network partition meet only after it. So ids are held beyond
-//! their time meanwhile. They then match no new message, only an id of about the same age.
+//! If a client sends a message on both sides of a network partition, the two tasks meet only when
+//! it heals. So expired ids are *held* meanwhile. A held id matches no new message, only an id of
+//! about the same age from another copy.
 
 use std::collections::BTreeSet;
 
@@ -20,14 +21,15 @@ use crate::pubsub::{Mark, marked};
 use crate::queues::timers::{MESSAGE_ID_CLOCK_OFFSET, SAME_MESSAGE_WITHIN};
 use crate::wire::queues::{MessageId, TaskId};
 
-/// How many tasks one id lists. It gets another one only if the queue lacks the first, as on the
-/// other side of a network partition.
+/// How many tasks one message id lists at most. A resend creates a further task only at an owner
+/// that lacks the first task, such as on the other side of a network partition.
 const MAX_TASKS: usize = 64;
 
-/// A node holds ids only while it has at most this many, because a lost host looks like a cut.
+/// During a network partition, a node keeps expired message ids only while it has at most this many
+/// ids. A host that is lost for good looks like a partition that never ends.
 pub(super) const MOST_HELD: usize = 100_000;
 
-/// How many ids one call forgets. The others match no new message while they wait.
+/// How many expired message ids one call forgets. The remaining expired ids match no new message.
 const MAX_EXPIRED: usize = 20_000;
 
 /// The ids of a queue's recent messages, each with its tasks.
@@ -35,9 +37,9 @@ const MAX_EXPIRED: usize = 20_000;
 pub(in crate::queues) struct Deduplication {
     ids: Sharded<Tasks>,
     keys: Index<u128>,
-    /// The ids with several tasks.
+    /// The message ids that have several tasks.
     shared: BTreeSet<u128>,
-    /// It can also list earlier uses of an id.
+    /// The message ids, oldest first. An id that a client has reused can be listed several times.
     by_age: KeyOrder<u128>,
     /// The ids that were created up to this time have expired.
     expired: Time,
@@ -87,12 +89,12 @@ impl Deduplication {
         self.ids.is_empty()
     }
 
-    /// The id that a task belongs to.
+    /// The message id that a task belongs to.
     pub(super) fn key_of(&self, task: TaskId) -> Option<u128> {
         self.keys.get(task)
     }
 
-    /// The tasks of an id.
+    /// The tasks that a message id has created.
     pub(in crate::queues) fn tasks(&self, key: u128) -> &[TaskId] {
         self.ids.get(key).map_or(&[], |it| &it.tasks)
     }
@@ -104,11 +106,12 @@ impl Deduplication {
             .is_some_and(|it| it.created > self.expired)
     }
 
-    /// Adds an id, or more tasks of a known one. Moving does not make an id younger.
+    /// Adds a message id, or more tasks of a known id. The id keeps the age that it had in the
+    /// other copy.
     pub(in crate::queues) fn merge(&mut self, other: &MessageId, now: Time) {
         let created = now + MESSAGE_ID_CLOCK_OFFSET - Time::from_millis(other.age_ms.into());
         let is_old = |created: Time| created + KEY_LIFETIME <= now + MESSAGE_ID_CLOCK_OFFSET;
-        // Ages end at these limits.
+        // Senders cap ages at these limits, so the real age of such an id is unknown.
         let is_unknown = [KEY_LIFETIME, MESSAGE_ID_CLOCK_OFFSET]
             .contains(&(now + MESSAGE_ID_CLOCK_OFFSET - created));
         if is_old(created) && now >= self.held_until || is_unknown {
@@ -118,7 +121,8 @@ impl Deduplication {
             && is_old(known.min(created))
             && known.abs_diff(created) >= SAME_MESSAGE_WITHIN
         {
-            // These are two messages, and the id stands for the later one.
+            // The client has reused its id for a second message. Only the later message is
+            // remembered.
             if created < known {
                 return;
             }
@@ -141,7 +145,7 @@ impl Deduplication {
             .extend((id.tasks.len() > 1).then_some(other.key));
     }
 
-    /// One id, for another copy.
+    /// Exports a message id with its tasks and its age, for another copy.
     pub(in crate::queues) fn get(&self, key: u128, now: Time) -> Option<MessageId> {
         self.ids.get(key).map(|it| MessageId {
             key,
@@ -155,7 +159,7 @@ impl Deduplication {
         self.by_age.next(cursor)
     }
 
-    /// The ids with several tasks.
+    /// The message ids that have several tasks.
     pub(in crate::queues) fn shared(&self) -> impl Iterator<Item = u128> {
         self.shared.iter().copied()
     }
@@ -187,7 +191,7 @@ impl Deduplication {
         }
     }
 
-    /// Forgets this many ids.
+    /// Forgets this many of the oldest message ids.
     pub(super) fn forget_oldest(&mut self, count: usize) {
         self.forget(count, Time::MAX);
     }

@@ -10,8 +10,8 @@ use crate::mesh::{Instance, Time};
 use crate::queues::timers::FINISHED_ID_LIFETIME;
 use crate::wire::queues::{FinishedIds, IdRange, TaskId};
 
-/// An edge can resend a task after any time. So its ids stay, in a queue with at most so many
-/// ranges.
+/// An edge can resend a task after any time. So the finished ids of edges do not expire while their
+/// queue has at most this many ranges.
 const MAX_LASTING: usize = 100_000;
 
 /// How many ranges one message to another node contains at most.
@@ -23,8 +23,8 @@ pub(super) const LOWEST_ID: TaskId = TaskId {
     number: 0,
 };
 
-/// Finished ids. Their times are those of their expiry, because they can be older than this
-/// process.
+/// The ids of a queue's finished tasks. Each origin is stored with its time of expiry, because its
+/// last use can be before the start of this process.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Finished {
     ids: Ids,
@@ -40,7 +40,8 @@ impl Finished {
         self.switch.is_some_and(Switch::is_paused)
     }
 
-    /// What must be merged to pause or resume the queue at this time of the wall clock.
+    /// Encodes a command to pause or resume the queue as finished ids, which the caller must merge.
+    /// `wall` is the time of the wall clock.
     pub(in crate::queues) fn switch(&self, pauses: bool, wall: Time) -> FinishedIds {
         Switch::next(self.switch, pauses, wall).export(Time::ZERO)
     }
@@ -54,14 +55,15 @@ impl Finished {
         self.ids.contains((Instance(id.origin), id.number))
     }
 
-    /// A task is done now. It stands for the numbers from `first` to its own.
+    /// Records a task as finished, together with its origin's numbers from `first` on. Those
+    /// numbers went to other queues, and including them avoids gaps between the ranges.
     pub(in crate::queues) fn insert(&mut self, first: u64, id: TaskId, now: Time) {
         let origin = Instance(id.origin);
         self.ids
             .insert(origin, first..=id.number, now + FINISHED_ID_LIFETIME);
     }
 
-    /// Adds the ids from another copy. Moving does not make them younger.
+    /// Adds the finished ids from another copy. They keep the age that they had there.
     pub(in crate::queues) fn merge(&mut self, other: &FinishedIds, now: Time) {
         let expires_at = now + FINISHED_ID_LIFETIME.saturating_sub(Time::from_millis(other.age_ms));
         for (first, last) in &other.ranges {
@@ -95,7 +97,7 @@ impl Finished {
         lists.map(|it| it.0).collect()
     }
 
-    /// At most so many ranges from an origin and a number on, and where the next ones begin.
+    /// Exports at most `most` ranges from an id on. Also returns where the remaining ranges begin.
     pub(super) fn export_from(
         &self,
         TaskId { origin, number }: TaskId,
@@ -122,7 +124,7 @@ impl Finished {
         (list, next)
     }
 
-    /// Forgets the origins whose time is over. Returns their age, if there are any.
+    /// Forgets the finished ids that have expired. Returns their age, if there were any.
     pub(super) fn expire(&mut self, now: Time) -> Option<Time> {
         let before = self.len();
         self.ids
@@ -131,7 +133,7 @@ impl Finished {
         (self.len() < before || switch.is_some()).then_some(FINISHED_ID_LIFETIME)
     }
 
-    /// Forgets this many ranges. Returns their least age.
+    /// Forgets this many of the oldest ranges. Returns the age of the youngest forgotten range.
     pub(super) fn forget_oldest(&mut self, count: usize, now: Time) -> Time {
         age(self.ids.forget_oldest(count), now)
     }

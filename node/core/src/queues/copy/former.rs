@@ -1,9 +1,10 @@
-//! The tasks that a replica had before it began again.
+//! The tasks that a replica had before its owner began to rebuild it.
 
 use super::{QueueCopy, Store};
 use crate::wire::queues::TaskId;
 
-/// One store for each beginning. Incomplete ones count too, because they have committed tasks.
+/// The earlier tasks of a replica: one store for each time that the owner has reset it. Even an
+/// incomplete store stays, because it has committed tasks.
 ///
 /// **Invariant:** no store is empty, and a task leaves when the owner sends it again. So a replica
 /// has each task once.
@@ -15,13 +16,14 @@ impl Former {
         &self.0
     }
 
-    /// Takes all tasks out of a copy.
+    /// Moves all tasks of a replica's copy here, because the owner resets the replica.
     pub(in crate::queues) fn take_from(&mut self, copy: &mut QueueCopy) {
         self.0
             .extend(Some(std::mem::take(&mut copy.store)).filter(|it| it.len() > 0));
     }
 
-    /// Gives the latest store to a copy without tasks. Returns whether it has done so.
+    /// Moves the latest of the former stores into `copy`, if the copy has no tasks. Returns whether
+    /// a store was moved.
     pub(in crate::queues) fn refill(&mut self, copy: &mut QueueCopy) -> bool {
         let store = self.0.pop_if(|_| copy.store.len() == 0);
         store.map(|it| copy.store = it).is_some()

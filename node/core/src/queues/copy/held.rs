@@ -1,4 +1,4 @@
-//! The ids of tasks whose bodies a node has already, so that another one need not send them.
+//! The ids of tasks whose bodies a node has already, so that other nodes need not send them.
 //!
 //! This is only a hint. A receiver that lacks an omitted body refuses the piece, and withdraws its
 //! hint.
@@ -45,7 +45,7 @@ impl Held {
         ranges_of(&self.ids)
     }
 
-    /// Takes the bodies of these tasks out of a piece.
+    /// Removes from a piece the bodies of the tasks that its receiver already has.
     pub(in crate::queues) fn omit(&self, piece: &mut Piece) {
         for (at, Entry { task, .. }) in (0..=u16::MAX).zip(&mut piece.tasks) {
             let id = (Instance(task.id.origin), task.id.number);

@@ -11,7 +11,8 @@ use crate::wire::queues::TaskId;
 /// The most entries of a chunk.
 const CHUNK: usize = 256;
 
-/// The part of a number that an entry stores. Each byte counts in a backlog of small tasks.
+/// The bits of a task's number that an entry stores. Its chunk has the other bits. Each byte counts
+/// in a backlog of small tasks.
 const LOW_BITS: u64 = (1 << 24) - 1;
 
 /// Some numbers of one origin that have the same high bits, each with its value.
@@ -28,6 +29,8 @@ struct Entry<V: Copy> {
     value: V,
 }
 
+/// A sorted map from task ids to small values.
+///
 /// **Invariant:** the numbers of an origin rise through its chunks. No chunk or origin is empty.
 #[derive(Debug, Default)]
 pub(super) struct Index<V: Copy> {
@@ -93,7 +96,7 @@ impl<V: Copy> Index<V> {
         Some(value)
     }
 
-    /// The ids of one origin from this one on.
+    /// The entries with the origin of `id`, in order from `id` on.
     pub(super) fn from(&self, id: TaskId) -> impl Iterator<Item = (TaskId, V)> {
         let entries = self
             .origins
@@ -108,7 +111,7 @@ impl<V: Copy> Index<V> {
         entries.map(move |(number, value)| (TaskId { number, ..id }, value))
     }
 
-    /// The value of the same origin's last id before this one.
+    /// The value of the entry that precedes `id` and has the same origin.
     pub(super) fn before(&self, id: TaskId) -> Option<V> {
         let chunks = self.origins.get(&id.origin)?;
         let (chunk, Ok(at) | Err(at)) = find(chunks, id.number);

@@ -1,5 +1,5 @@
-//! What few tasks of a queue have: a delay, reports of progress, or earlier workers. It is stored
-//! apart, so that it takes no memory in the others.
+//! Notes are the state that few tasks have: a delay, reports of progress, or earlier workers. They
+//! are stored apart, so that the other tasks take no memory for them.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::command::MAX_DELAY;
 use crate::mesh::Time;
 use crate::wire::queues::{Note, TaskId};
 
-/// The notes of one queue.
+/// The delays, reports of progress and redelivery marks of the tasks in one queue.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Notes(BTreeMap<TaskId, TaskNotes>);
 
@@ -25,7 +25,8 @@ pub(in crate::queues) struct TaskNotes {
 }
 
 impl TaskNotes {
-    /// Whether no progress is known, and no later worker than the one with this mark.
+    /// Whether a report with this redelivery mark counts as the job's first report of progress: no
+    /// progress is known, the job is not over, and no later worker has got the task.
     pub(in crate::queues) fn is_first_report(self, mark: u8) -> bool {
         self.progress.is_none()
             && mark.saturating_add(1) >= self.free_mark
@@ -33,8 +34,8 @@ impl TaskNotes {
             && !self.precedes_retry(mark)
     }
 
-    /// Whether a report is from before the task was a dead letter. Each later delivery has a mark,
-    /// and reserves it.
+    /// Whether a report with this redelivery mark is from before the task was retried as a dead
+    /// letter. Each delivery since the retry has reserved its mark, so any other mark is old.
     pub(in crate::queues) fn precedes_retry(self, mark: u8) -> bool {
         self.retries > 0 && self.progress != Some(mark) && !(1..=self.free_mark).contains(&mark)
     }
@@ -72,7 +73,7 @@ impl Notes {
             Note::ExpiredBelow(mark) => notes.expired_below = mark,
             Note::Suspect => notes.is_suspect = true,
             Note::FreeMark(mark) => notes.free_mark = mark,
-            // Marks begin again with a retry.
+            // Redelivery marks begin again when a dead letter is retried, so no mark has expired.
             Note::Retries(count) => (notes.retries, notes.expired_below) = (count, 0),
             Note::Reason(_) => {}
         }
@@ -105,7 +106,7 @@ impl Notes {
     }
 }
 
-/// The time until then, rounded up, so that no task comes early.
+/// The milliseconds until `at`, rounded up, so that no task comes early.
 pub(in crate::queues) fn millis_until(at: Time, now: Time) -> u64 {
     at.saturating_sub(now).as_nanos().div_ceil(1_000_000) as u64
 }

@@ -6,7 +6,7 @@
 use crate::mesh::Time;
 use crate::wire::queues::FinishedIds;
 
-/// The [`FinishedIds::origin`] of these commands.
+/// The [`FinishedIds::origin`] of the commands to pause or resume a queue. No task has this origin.
 pub(super) const ORIGIN: u64 = 0;
 
 /// The last command to pause or resume a queue. Of two commands, the greater one wins.

@@ -7,30 +7,32 @@ use crate::copies::{Amount, KeyCursor};
 use crate::mesh::Time;
 use crate::wire::queues::{Piece, TaskId};
 
-/// What a task, a message id and a range of finished ids count as in a piece, besides bodies. These
-/// weights stand for the work of merging them, so that a window limits that, too.
+/// The weights of a task, a message id and a range of finished ids in a piece, in addition to
+/// bodies. They stand for the work of merging, so that a window limits that work, too.
 const TASK_BYTES: usize = 512;
 const KEY_BYTES: usize = 256;
 const RANGE_BYTES: usize = 64;
 
-/// The same for a piece itself, which may create its queue.
+/// The least weight of a piece, because even an empty piece may make its receiver create a queue.
 const PIECE_BYTES: usize = 4096;
 
 /// How far a copy has been read. The finished ids come first, so that the receiver does not deliver
-/// such tasks. The message ids follow, so that it recognizes resends, and then the tasks in order.
+/// finished tasks. The message ids follow, so that it recognizes resends, and then the tasks in
+/// order.
 ///
 /// **Invariant:** positions only rise, so a task that moves or arrives is never behind the reader.
 #[derive(Clone, Debug)]
 pub(in crate::queues) struct Reader {
     /// The next finished id, unless all are read.
     finished: Option<TaskId>,
-    /// The last task that was read among the merged ones, and among the pushed ones.
+    /// The last task that was read in each part of the queue: merged tasks, and pushed tasks.
     merged: Order,
     pushed: Order,
     /// Tasks with a higher position are left out.
     until: Option<Position>,
     keys: KeyCursor<u128>,
-    /// Tasks with a higher position came too late for `keys`, and take their message ids along.
+    /// The store's last position when the reader began with the message ids. That pass misses the
+    /// ids of later tasks, so each later task takes its message id along.
     keyed: Position,
 }
 
@@ -38,9 +40,9 @@ pub(in crate::queues) struct Reader {
 #[derive(Debug)]
 pub(in crate::queues) struct Read {
     pub(in crate::queues) piece: Piece,
-    /// Its tasks.
+    /// The number and the bytes of the tasks in the piece.
     pub(in crate::queues) amount: Amount,
-    /// What it takes of a window.
+    /// The room that the piece takes in a window.
     pub(in crate::queues) weight: usize,
     pub(in crate::queues) is_last: bool,
 }
@@ -95,7 +97,7 @@ impl Reader {
         (self.finished, self.keys) = (Some(LOWEST_ID), KeyCursor::default());
     }
 
-    /// Whether it has yet to read a task.
+    /// Whether the reader has yet to read this task.
     pub(in crate::queues) fn will_read(&self, task: &Task) -> bool {
         let last = if task.is_merged() {
             self.merged
@@ -105,7 +107,7 @@ impl Reader {
         task.order > last && self.until.is_none_or(|it| task.position() <= it)
     }
 
-    /// The tasks that it has read.
+    /// The tasks that the reader has already read.
     pub(in crate::queues) fn behind(&self, store: &Store) -> impl Iterator<Item = TaskId> {
         let merged = store.iter().take_while(|it| it.1.order <= self.merged);
         let pushed = store
@@ -114,7 +116,7 @@ impl Reader {
         merged.chain(pushed).map(|it| it.0)
     }
 
-    /// The next piece. Only its last item can take it beyond these bytes.
+    /// Reads the next piece. Only the last item of the piece can take it beyond `bytes`.
     pub(in crate::queues) fn read(&mut self, copy: &QueueCopy, bytes: usize, now: Time) -> Read {
         let (mut piece, mut amount, mut weight) = (Piece::default(), Amount::default(), 0);
         if let Some(from) = self.finished {

@@ -13,7 +13,9 @@ const SHARDS: usize = 64;
 
 type Shard<V> = HashMap<u128, V, FixedState>;
 
-/// **Invariant:** it has no shard, one, or [`SHARDS`].
+/// A hash map that splits into shards when it is large, so that no rehash takes long.
+///
+/// **Invariant:** the number of shards is 0, 1 or [`SHARDS`].
 #[derive(Debug, Default)]
 pub(super) struct Sharded<V> {
     shards: Vec<Shard<V>>,

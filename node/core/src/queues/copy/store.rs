@@ -16,11 +16,11 @@ use crate::memory::compact;
 use crate::mesh::{Awake, Time, WorkerId};
 use crate::wire::queues::{AGAIN, Entry, FailureKind, IdRange, Note, TaskId};
 
-/// How many workers of a task are remembered.
+/// How many of the workers that have failed a task are remembered.
 const MAX_TRIED: usize = 8;
 
-/// How many tasks at the front are compared by their age. One that was delayed is ahead of older
-/// ones.
+/// How many tasks at the front are searched for the longest wait. The first task need not have
+/// waited longest, because it may have been delayed.
 const COMPARED: usize = 16;
 
 /// How many failed tasks become ready at once when an outage ends.
@@ -33,7 +33,7 @@ const FIRST_RETRIES: usize = 4096;
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Store {
     tasks: Table,
-    /// Ready tasks that no worker has had, and the others.
+    /// The ready tasks: `fresh` if no worker has had them, and otherwise `redelivered`.
     fresh: Positions,
     redelivered: Positions,
     later: BTreeSet<(Time, TaskId)>,
@@ -49,23 +49,27 @@ pub(in crate::queues) struct Store {
     dead_bytes: usize,
     /// The last position that was used.
     last: Position,
-    /// How often a task has changed its position.
+    /// How often any task has changed its position in the queue.
     moves: u64,
-    /// Only for groups whose members want the messages of a topic together.
+    /// An index by topic. It exists only in groups whose members want the messages of a topic
+    /// together.
     topics: Option<Box<Topics>>,
-    /// They have the tasks up to this position.
+    /// The index by topic includes the tasks up to this position.
     indexed: Order,
-    /// Failed tasks often have the same reason, and then share it.
+    /// The reason of the last failure. Tasks often fail for the same reason, and then share its
+    /// memory.
     last_reason: Bytes,
-    /// The tasks that it has had since it was last empty or handed some off.
+    /// The tasks that the store has had since it was last empty or handed tasks off. Other nodes
+    /// need not send their bodies.
     held: Held,
-    /// Failed tasks that wait until this time at most are due already.
+    /// Set when an outage ends: failed tasks whose retries are planned up to this time are due at
+    /// once.
     later_until: Time,
 }
 
 impl Store {
-    /// Indexes so many more messages of a group by their topics, and returns how many. If there
-    /// were fewer, all are indexed from now on.
+    /// Adds up to `most` further messages of a group to the index by topic, and returns how many.
+    /// Once the index has caught up, it includes each new message at once.
     pub(in crate::queues) fn index_topics(&mut self, most: usize) -> usize {
         let (topics, mut count) = (self.topics.get_or_insert_default(), 0);
         for task in self.tasks.from(self.indexed.next()).take(most) {
@@ -82,7 +86,7 @@ impl Store {
         self.topics.as_deref()
     }
 
-    /// The lanes that may have another next message than at the last call.
+    /// The lanes of the index by topic whose next messages may have changed since the last call.
     pub(in crate::queues) fn take_changed_lanes(&mut self) -> Option<BTreeSet<Lane>> {
         self.topics.as_mut().map(|it| it.take_changed())
     }
@@ -114,7 +118,7 @@ impl Store {
         self.fresh.len() + self.redelivered.len() > 0
     }
 
-    /// Makes at most so many failed and delayed tasks ready whose time has come. Returns how many.
+    /// Makes up to `most` failed or delayed tasks ready whose time has come. Returns how many.
     pub(in crate::queues) fn end_pauses(&mut self, most: usize, now: Time) -> usize {
         for count in 0..most {
             let later = self
@@ -151,7 +155,8 @@ impl Store {
             .min()
     }
 
-    /// Ends the wait of all failed tasks. [`Store::end_pauses`] does the rest of a long line.
+    /// Ends the wait of all failed tasks. If there are many, later calls of [`Store::end_pauses`]
+    /// make the rest ready.
     pub(in crate::queues) fn end_later(&mut self, now: Time) {
         self.later_until = self.last_later().unwrap_or_default();
         self.end_pauses(FIRST_RETRIES, now);
@@ -162,7 +167,8 @@ impl Store {
         self.later.last().map(|it| it.0)
     }
 
-    /// The time for which a ready task waits begins now.
+    /// Notes that a ready task waits for a worker from now on, so that earlier delays do not count
+    /// as waiting.
     pub(in crate::queues) fn note_due(&mut self, id: TaskId, now: Time) {
         if let Some(task) = self.tasks.get_mut(id) {
             task.set_due_since(now);
@@ -184,7 +190,7 @@ impl Store {
         self.delayed.len()
     }
 
-    /// Tasks that a worker has, or may return to.
+    /// The number of tasks that a worker has, or that are reserved for a lost worker.
     pub(in crate::queues) fn given(&self) -> usize {
         self.given.len() + self.reserved.len()
     }
@@ -241,13 +247,13 @@ impl Store {
         &self.notes
     }
 
-    /// Adds a note to a task, if that is here.
+    /// Adds a note to a task, if the store has the task.
     pub(super) fn note(&mut self, id: TaskId, note: &Note, now: Time) {
         let Some(task) = self.tasks.get_mut(id) else {
             return;
         };
         self.notes.add(id, note, now);
-        // The index of a ready task depends on `tried`.
+        // A ready task must not get `tried`, because that field decides which index lists the task.
         if task.state() != State::Ready && matches!(note, Note::Suspect | Note::Reason(_)) {
             task.tried.get_or_insert_default();
             if let Note::Reason(reason) = note {
@@ -256,7 +262,7 @@ impl Store {
         }
     }
 
-    /// Sets why a task that a worker has tried has last failed.
+    /// Sets the reason of a task's last failure. Does nothing if no worker has tried the task.
     pub(in crate::queues) fn set_reason(&mut self, id: TaskId, reason: &Bytes) {
         if let Some(tried) = self.tasks.get_mut(id).and_then(|it| it.tried.as_mut()) {
             if *reason != self.last_reason {
@@ -281,7 +287,8 @@ impl Store {
         self.get(id).map(Task::state)
     }
 
-    /// Adds a task at the end of the merged ones, or of all. A known one stays as it is.
+    /// Adds a task at the end of a part of the queue. A task that the store already has stays as it
+    /// is.
     pub(super) fn add(&mut self, entry: &Entry, state: State, entered: Entered, part: Part) {
         let id = entry.task.id;
         if self.contains(id) {
@@ -316,7 +323,8 @@ impl Store {
         &self.held
     }
 
-    /// Some tasks that it had may be neither here nor finished.
+    /// Forgets which tasks the store has had, so that other nodes send all bodies again. This is
+    /// necessary when tasks have left unfinished.
     pub(in crate::queues) fn clear_held(&mut self) {
         self.held = Held::default();
     }
@@ -332,7 +340,7 @@ impl Store {
         self.tasks.index().highest()
     }
 
-    /// Changes the state of a task. One with a delay becomes delayed instead of ready.
+    /// Changes the state of a task. A task with a delay becomes delayed instead of ready.
     pub(in crate::queues) fn set(&mut self, id: TaskId, state: State) {
         let Some(task) = self.tasks.get_mut(id) else {
             return;
@@ -391,7 +399,8 @@ impl Store {
         }
     }
 
-    /// A worker has not done a task, which is not ready yet.
+    /// Notes that a worker has had a task and has not done it. The task must not be ready during
+    /// this call.
     pub(in crate::queues) fn note_tried(&mut self, id: TaskId, by: Option<WorkerId>, now: Time) {
         let Some(task) = self.tasks.get_mut(id) else {
             return;
@@ -425,8 +434,8 @@ impl Store {
         Some(task)
     }
 
-    /// The next tasks for workers, in order: some that other workers have had, and the first one
-    /// that any worker can take.
+    /// The candidates for the next delivery, in order: up to `max` tasks that workers have had
+    /// before, and then the first task that no worker has had.
     pub(in crate::queues) fn next_ready(
         &self,
         max: usize,
@@ -442,7 +451,7 @@ impl Store {
         self.at(self.fresh.iter())
     }
 
-    /// The tasks that a worker has, or may return to.
+    /// The tasks that a worker has, or that are reserved for a lost worker.
     pub(in crate::queues) fn in_flight(&self) -> impl Iterator<Item = TaskId> {
         self.given.iter().chain(&self.reserved).map(|(_, id)| *id)
     }

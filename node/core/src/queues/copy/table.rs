@@ -39,7 +39,7 @@ struct Page {
 }
 
 impl Page {
-    /// How many tasks come before a bit.
+    /// The index in `tasks` for a bit of the mask: the number of set bits below it.
     fn rank(&self, bit: u64) -> usize {
         (self.mask & (bit - 1)).count_ones() as usize
     }
@@ -107,7 +107,8 @@ impl Table {
             self.pages.shrink();
             self.numbers.remove(&number);
         } else if page.tasks.len() * 8 <= page.tasks.capacity() {
-            // A dead letter must not keep the memory of its former neighbours.
+            // A task that stays for long, such as a dead letter, must not keep a whole page
+            // allocated.
             page.tasks.shrink_to_fit();
         }
 

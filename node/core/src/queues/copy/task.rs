@@ -13,16 +13,16 @@ pub(in crate::queues) const OVERHEAD_BYTES: usize = 128;
 /// The state of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::queues) enum State {
-    /// It is not committed yet, so no worker gets it.
+    /// The task is not committed yet, so no worker gets it.
     Uncommitted,
     Ready,
-    /// A worker has failed it. It becomes [`State::Ready`] again at this time.
+    /// A worker has failed the task, which becomes [`State::Ready`] again at this time.
     Later(Time),
-    /// Its pusher, its last worker or a rule has delayed it until this time.
+    /// The pusher, the last worker or a rule has delayed the task until this time.
     Delayed(Time),
-    /// Its worker was lost for this reason, and can reclaim it again until this time.
+    /// The task's worker was lost for this reason, and can reclaim the task until this time.
     Reserved(Awake, FailureKind),
-    /// The worker that has it, if known, and since when.
+    /// A worker has the task: which worker, if known, and when the task's `time` last started.
     Given(Option<WorkerId>, Awake),
     Dead,
 }
@@ -30,9 +30,9 @@ pub(in crate::queues) enum State {
 /// Workers that had a task and have not done it.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Tried {
-    /// The last of them, in order. Other workers are preferred.
+    /// The last workers that have failed the task, in order. A retry prefers other workers.
     pub(super) by: SmallVec<[WorkerId; 1]>,
-    /// When the first of them failed.
+    /// When a worker first failed the task.
     pub(in crate::queues) since: Time,
     /// Why the task has last failed.
     pub(super) reason: Bytes,
@@ -52,31 +52,32 @@ impl Entered {
         Self(Self::at(now).0.saturating_sub_unsigned(ms))
     }
 
-    /// The time since then, unless it is still to come.
+    /// The milliseconds since the task was first due, or `None` if it is not due yet.
     pub(in crate::queues) fn age_ms(self, now: Time) -> Option<u64> {
         u64::try_from(Self::at(now).0.saturating_sub(self.0)).ok()
     }
 
-    /// The same moment on another clock, which shows these milliseconds now.
+    /// Converts this moment to another clock, which shows `shown` milliseconds at `now`.
     pub(in crate::queues) fn on_clock(self, shown: u64, now: Time) -> u64 {
         shown.saturating_add_signed(self.0.saturating_sub(Self::at(now).0))
     }
 }
 
-/// A backlog consists of these, so what few tasks have is boxed.
+/// A task in a queue. A backlog has millions of them, so fields that few tasks need are boxed.
 #[derive(Debug)]
 pub(in crate::queues) struct Task {
     pub(super) id: TaskId,
     pub(in crate::queues) order: Order,
-    /// How many numbers before its own it stands for: see [`Entry::previous`]. With fewer, the
-    /// finished ids only have a gap.
+    /// How many numbers before the task's own are finished together with it: see
+    /// [`Entry::previous`]. Capping this count is safe, because it only leaves a gap in the
+    /// finished ids.
     earlier: u32,
     pub(in crate::queues) attempt: u8,
     is_ready: bool,
-    /// Its state with [`Task::given_at`] or [`Task::due_since`]. Most ready and uncommitted tasks
-    /// have none.
+    /// The task's state, with [`Task::given_at`] or [`Task::due_since`]. Most ready and uncommitted
+    /// tasks have `None`, which saves memory.
     state: Option<Box<(State, Option<Since>)>>,
-    /// The workers that had it and have not done it, if any.
+    /// The workers that had the task and have not done it, if any.
     pub(in crate::queues) tried: Option<Box<Tried>>,
     pub(in crate::queues) entered: Entered,
     pub(in crate::queues) body: Bytes,
@@ -104,7 +105,8 @@ impl Task {
         }
     }
 
-    /// The first number that it stands for.
+    /// The first number of the range that counts as finished with this task: see
+    /// [`Entry::previous`].
     pub(in crate::queues) fn first(&self) -> u64 {
         self.id.number - u64::from(self.earlier)
     }
@@ -128,7 +130,7 @@ impl Task {
         self.state = is_rare.then(|| Box::new((state, given_at.map(Since::Given))));
     }
 
-    /// Since when it is in flight. Reports do not restart this time.
+    /// Since when the task is in flight. Reports do not restart this time.
     pub(in crate::queues) fn given_at(&self) -> Option<Awake> {
         match self.state.as_ref()?.1? {
             Since::Given(at) => Some(at),
@@ -136,7 +138,7 @@ impl Task {
         }
     }
 
-    /// Since when it is ready, if it was delayed, failed or dead before.
+    /// Since when the task is ready, if it was delayed, failed or dead before.
     fn due_since(&self) -> Option<Time> {
         match self.state.as_ref()?.1? {
             Since::Due(at) => Some(at),
@@ -150,7 +152,7 @@ impl Task {
         }
     }
 
-    /// The time since it was first due, at any owner.
+    /// The time since the task was first due, at any owner.
     pub(in crate::queues) fn age(&self, now: Time) -> Time {
         Time::from_millis(self.entered.age_ms(now).unwrap_or(0))
     }
@@ -161,17 +163,18 @@ impl Task {
         since_due.unwrap_or(self.age(now))
     }
 
-    /// Rises with each task that arrives or moves.
+    /// The task's position within its part of the queue. A task that arrives or moves later gets a
+    /// higher position.
     pub(in crate::queues) fn position(&self) -> Position {
         self.order.position()
     }
 
-    /// Whether it comes from another copy, and so precedes the tasks that were pushed here.
+    /// Whether the task comes from another copy, and so precedes the tasks that were pushed here.
     pub(in crate::queues) fn is_merged(&self) -> bool {
         self.order.part() == Part::Merged
     }
 
-    /// Workers that had it and have not done it.
+    /// Workers that had the task and have not done it.
     pub(in crate::queues) fn tried_by(&self) -> &[WorkerId] {
         self.tried.as_ref().map_or(&[], |tried| &tried.by)
     }
@@ -186,7 +189,7 @@ impl Task {
         OVERHEAD_BYTES + self.body.len()
     }
 
-    /// Whether a worker has it, or may have had it.
+    /// Whether a worker has the task, or may have had it.
     pub(in crate::queues) fn may_be_delivered(&self) -> bool {
         self.attempt > 0 || matches!(self.state(), State::Given(..) | State::Reserved(..))
     }

@@ -16,14 +16,14 @@ pub(in crate::queues) type Bucket = u8;
 /// The hash of a topic. It is the same at all nodes.
 type Topic = u64;
 
-/// Where the next message of a topic waits for a member.
+/// A line in which the next message of a topic waits. The lane decides which member may get it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::queues) enum Lane {
-    /// A member has had it before.
+    /// A member has had the message before.
     Redelivered,
-    /// No member has a message of its topic.
+    /// No member has a message of the topic, so the member for this bucket gets the next message.
     Idle(Bucket),
-    /// Only this member has messages of its topic.
+    /// Only this member has messages of the topic, so it must get the next message, too.
     Held(WorkerId),
 }
 
@@ -34,22 +34,23 @@ pub(in crate::queues) fn topic_of(body: &[u8]) -> &[u8] {
     subject(topic.unwrap_or_default())
 }
 
-/// The ready messages of each topic, and who has its other ones.
+/// The ready messages of each topic, and the members that have messages of the topic in flight.
 ///
 /// **Invariant:** `heads` has the first ready message of each topic that need not wait.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Topics {
-    /// With whether a member has had the message.
+    /// The ready messages by topic. The value tells whether a member has had the message before.
     ready: BTreeMap<(Topic, Order), bool>,
-    /// How many messages each member has. `None` is an unknown member, or a delay.
+    /// How many messages of each topic each member has. `None` counts delayed messages, and
+    /// messages at an unknown member.
     holders: BTreeMap<(Topic, Option<WorkerId>), u32>,
     heads: BTreeSet<(Lane, Order)>,
-    /// The lanes whose heads have changed since the last delivery.
+    /// The lanes whose next messages have changed since the last delivery.
     changed: BTreeSet<Lane>,
 }
 
 impl Topics {
-    /// The state of a message changes.
+    /// Updates the index for a message whose state changes.
     pub(super) fn change(&mut self, task: &Task, before: State, after: State) {
         let topic = hash(task);
         if let Some(head) = self.head(topic) {
@@ -78,13 +79,14 @@ impl Topics {
         std::mem::take(&mut self.changed)
     }
 
-    /// The positions of the messages in a lane, in order. Each has another topic.
+    /// The positions of the messages in a lane, in order. A lane has at most one message of each
+    /// topic.
     pub(super) fn heads(&self, lane: Lane) -> impl Iterator<Item = Order> {
         let heads = self.heads.range((lane, Order::START)..=(lane, Order::MAX));
         heads.map(|it| it.1)
     }
 
-    /// The member that has other messages of this one's topic.
+    /// The member that has other messages with the same topic as `task`.
     pub(in crate::queues) fn holder_of(&self, task: &Task) -> Option<WorkerId> {
         self.holders_of(hash(task)).next().flatten()
     }
@@ -110,7 +112,8 @@ impl Topics {
     }
 }
 
-/// For whom the later messages of a topic must wait, while one is in this state.
+/// Whether a message in this state holds back the later messages of its topic, and if so, which
+/// member has it. `Some(None)` means a delay or an unknown member.
 fn holder_in(state: State) -> Option<Option<WorkerId>> {
     match state {
         State::Given(worker_id, _) => Some(worker_id),

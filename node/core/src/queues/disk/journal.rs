@@ -23,17 +23,18 @@ use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Change, Note, Piece, TaskId};
 
 /// Each batch adds a row with its finished ids. A queue's rows are replaced by one when there are
-/// this many, plus one for every so many ranges.
+/// this many, plus one for every `RANGES_PER_ROW` ranges.
 const MIN_FINISHED_ROWS: usize = 32;
 const RANGES_PER_ROW: usize = 256;
 
-/// A batch erases this many tasks, and one more for each that it writes, so that it keeps up.
+/// A batch erases this many tasks, and one more for each task that it writes, so that erasures keep
+/// up with new tasks.
 const MIN_ERASURES: usize = 4096;
 
 /// How many positions a queue reserves at a time for the rows of a backlog.
 const BACKLOG_POSITIONS: u64 = 1 << 22;
 
-/// The journal of a node with a disk.
+/// Tracks which changes of the queues the disk has yet to sync, and holds their acks back.
 ///
 /// **Invariant:** each new task and finished id after `synced` is in one of the `batches`. An ack
 /// stays with the batch that has its change, and only leaves when that is synced.
@@ -45,19 +46,20 @@ pub(in crate::queues) struct Journal {
     /// How many rows of finished ids each queue has on the disk.
     finished_rows: BTreeMap<Bytes, usize>,
     replaced: Replaced,
-    /// What the disk has of the piece that is being merged.
+    /// The tasks and message ids of the piece being merged that the disk has already.
     stored: Stored,
     /// Tasks that have left a copy. Their rows are erased unless another copy has them.
     removed: BTreeMap<Bytes, VecDeque<TaskId>>,
     /// Queues whose rows of finished ids must be replaced, once their tasks are erased.
     forgetful: HashSet<Bytes, FixedState>,
-    /// Tasks whose rows have the state of only one of their copies.
+    /// Tasks whose copies at this node differ. The row has the state of one copy, so it must be
+    /// rewritten when the task leaves any copy.
     disputed: HashSet<TaskId, FixedState>,
-    /// The positions for merged tasks, which precede the tasks that are pushed while they arrive.
-    /// The next batch fills an empty range.
+    /// For each queue, the row positions reserved for merged tasks, so that these sort before tasks
+    /// that are pushed during the merge. An empty range makes the next batch reserve new positions.
     positions: BTreeMap<Bytes, Range<u64>>,
     rewrites: Rewrites,
-    /// The last batch has left erasures or rewrites.
+    /// Some erasures or rewrites did not fit into the last batch, so the next batch is urgent.
     is_behind: bool,
 }
 
@@ -67,16 +69,16 @@ struct Unsynced {
     queues: BTreeMap<Bytes, Changed>,
     /// Acks for owners, which follow the sync.
     acks: Acks<ChangeSeq>,
-    /// The last sequence number that it includes.
+    /// The last change that the batch includes.
     seq: ChangeSeq,
-    /// A pusher or a hand-off waits for it.
+    /// A pusher or a hand-off waits for the batch.
     is_urgent: bool,
 }
 
 /// The changes of one queue.
 #[derive(Debug, Default)]
 struct Changed {
-    /// In the order of their first change.
+    /// The tasks whose rows must be written or erased, in the order of their first change.
     tasks: Vec<TaskId>,
     listed: HashSet<TaskId, FixedState>,
     finished: Finished,
@@ -84,7 +86,7 @@ struct Changed {
     message_ids: HashSet<u128, FixedState>,
 }
 
-/// All copies of a queue in memory, and all stores with its tasks. The owner's come first.
+/// All copies of a queue in memory, and all stores with its tasks. The owned copy comes first.
 pub(in crate::queues) type Copies<'a> = (Vec<&'a QueueCopy>, Vec<&'a Store>);
 
 impl Journal {
@@ -176,7 +178,8 @@ impl Journal {
         }
     }
 
-    /// Another copy of a queue is arriving.
+    /// Another copy of a queue is arriving. Reserves row positions, so that its tasks stay ahead of
+    /// newly pushed tasks after a restart.
     pub(in crate::queues) fn reserve_positions(&mut self, queue: &Bytes) {
         self.positions.entry(queue.clone()).or_default();
     }
@@ -289,7 +292,7 @@ impl Journal {
         self.batches.note_batch();
     }
 
-    /// The removed tasks that a batch looks at. Their queues become a part of it.
+    /// Takes as many removed tasks as one batch may erase, and adds their queues to the batch.
     fn take_removed(&mut self, batch: &mut Unsynced) -> BTreeMap<Bytes, Vec<TaskId>> {
         let written: usize = batch.queues.values().map(|it| it.tasks.len()).sum();
         let (mut left, mut taken) = (MIN_ERASURES + written, BTreeMap::new());
@@ -328,7 +331,8 @@ impl Journal {
         rows::task_row(store, id, position, (batch.header.clocks, now))
     }
 
-    /// Adds a row with the new finished ids of a queue, or one with all that replaces the others.
+    /// Adds a row with the new finished ids of a queue, or replaces all such rows by one row with
+    /// all finished ids.
     fn take_finished(
         &mut self,
         queue: &Bytes,
@@ -338,7 +342,8 @@ impl Journal {
         batch: &mut Rows,
         now: Time,
     ) {
-        // The row of a finished task must not outlast its id.
+        // Finished ids must stay on the disk until the rows of their tasks are erased. Otherwise, a
+        // restart would bring the tasks back.
         let may_replace = !self.removed.contains_key(queue);
         let has_forgotten = may_replace && self.forgetful.remove(queue);
         if changed.finished.is_empty() && !has_forgotten {

@@ -1,7 +1,8 @@
 //! Tasks that this node has handed off, but must keep on its disk: see `Mesh::parks`.
 //!
-//! Their owners tell which of them are finished. The others are merged again when a node has gone,
-//! because it may have had the last copy in memory, and when enough nodes have disks.
+//! The owners tell which parked tasks are finished. The other tasks are merged into their queues
+//! again when enough nodes have disks, or when a node has gone, because it may have had the last
+//! copy in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,9 +20,9 @@ use crate::wire::queues::{BATCH_IDS, Change, FinishedIds, TaskId};
 /// **Invariant:** a task only leaves when its owner reports it as finished, or to be merged again.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Parked {
-    /// The tasks with their message ids. Without these, a resend would be a second task.
+    /// The tasks with their message ids. Without the ids, a resend would be a second task.
     queues: BTreeMap<Bytes, QueueCopy>,
-    /// Queues with more finished tasks than one step has dropped.
+    /// Queues with more finished tasks than one call could drop. Their owners are asked again soon.
     behind: BTreeSet<Bytes>,
     parking: Parking,
 }
@@ -74,7 +75,7 @@ impl Parked {
         self.queues.keys().cloned().collect()
     }
 
-    /// An owner has sent finished ids.
+    /// Drops the parked tasks that their owner reports as finished.
     pub(in crate::queues) fn handle_finished(
         &mut self,
         journal: &mut Journal,

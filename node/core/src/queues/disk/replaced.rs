@@ -1,5 +1,5 @@
-//! Tasks that live on under another id. A full disk writes erasures first, so without this it would
-//! have neither of the two rows.
+//! Tracks tasks that live on under another id. A full disk writes erasures first, so it could
+//! otherwise erase the old row before it has the new row.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ pub(in crate::queues) fn origin_of_moved(owner: Instance) -> u64 {
     mix(owner.0)
 }
 
-/// The erased tasks of a batch, each with what may have taken its place.
+/// The erased tasks of a batch, each with a task that may have taken its place.
 ///
 /// **Invariant:** a task stays listed while the batch has yet to add one of its successors.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,7 +29,7 @@ enum Successor {
 }
 
 impl Replaced {
-    /// These unfinished tasks leave a copy of an owner's queue.
+    /// Notes the possible successors of unfinished tasks that leave a copy of an owner's queue.
     pub(super) fn note(
         &mut self,
         owner: Instance,
@@ -51,14 +51,14 @@ impl Replaced {
         self.0.extend(later.0);
     }
 
-    /// The tasks that may only be erased together with the additions of these rows.
+    /// The tasks that must not be erased ahead of `rows`, because these rows add their successors.
     pub(crate) fn waiting_for(&mut self, rows: &Rows) -> BTreeSet<(u64, u64)> {
         let forms = |id: TaskId| [Successor::Task(id), Successor::Origin(id.origin)];
         let tasks = rows.queues.values().flat_map(|it| &it.tasks);
         let added = tasks.filter(|it| it.1.is_some() && !self.0.is_empty());
         let added = added.map(|&((origin, number), _)| TaskId { origin, number });
         let mut unwritten = BTreeSet::from_iter(added.flat_map(forms));
-        // A successor can be replaced in turn, which is noted later.
+        // A successor can itself be replaced. That entry comes later in the list, so go backwards.
         for (id, successor) in self.0.iter().rev() {
             if unwritten.contains(successor) {
                 unwritten.extend(forms(*id));

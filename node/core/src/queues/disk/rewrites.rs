@@ -8,10 +8,12 @@ use bytes::Bytes;
 use crate::queues::copy::Store;
 use crate::wire::queues::TaskId;
 
-/// What the rewritten rows of a batch may take. Each queue gets at least one.
+/// How many bytes of rewritten rows a batch may have. Each queue still gets at least one row.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// **Invariant:** each queue has a task.
+/// The tasks whose rows must be rewritten, by queue.
+///
+/// **Invariant:** each listed queue has a task.
 #[derive(Debug, Default)]
 pub(super) struct Rewrites(BTreeMap<Bytes, BTreeSet<TaskId>>);
 
@@ -33,7 +35,8 @@ impl Rewrites {
         self.0.entry(queue.clone()).or_default().insert(id);
     }
 
-    /// Takes the tasks of a queue for these bytes. Those that have left need no row.
+    /// Takes about `bytes` of a queue's tasks to rewrite. Tasks that have left all stores are
+    /// skipped.
     pub(super) fn take(
         &mut self,
         queue: &Bytes,

@@ -37,7 +37,7 @@ pub(in crate::queues) fn task_row(
     })
 }
 
-/// Takes the next part of a stored queue: its finished ids, so many tasks, or so many message ids.
+/// Takes the next part of a stored queue: its finished ids, and up to `most` tasks or message ids.
 pub(super) fn take_pieces(
     stored: &mut QueueRows,
     ids: &mut VecDeque<MessageIdRow>,
@@ -58,7 +58,8 @@ pub(super) fn take_pieces(
     pieces
 }
 
-/// Stored tasks as pieces of a copy. They are marked, because a worker may have had them.
+/// Stored tasks as pieces of a copy. They are marked as redelivered, because a worker may have had
+/// them.
 pub(in crate::queues) fn task_pieces(
     tasks: impl IntoIterator<Item = ((u64, u64), TaskRow)>,
     clocks: Clocks,

@@ -17,7 +17,7 @@ pub(in crate::queues) struct Stored {
 }
 
 impl Stored {
-    /// For a piece that comes from this node.
+    /// Counts the whole piece as stored, because it comes from a replica or the disk of this node.
     pub(in crate::queues) fn all(piece: &Piece) -> Self {
         Self {
             tasks: piece.ids().collect(),
@@ -25,7 +25,7 @@ impl Stored {
         }
     }
 
-    /// What this node's copies of the queue have in the same state.
+    /// Finds the tasks and message ids of a piece that this node's copies have in the same state.
     pub(in crate::queues) fn of(
         piece: &Piece,
         copies: &[&QueueCopy],
@@ -68,7 +68,8 @@ pub(super) fn is_disputed(stores: &[&Store], id: TaskId, now: Time) -> bool {
             .is_some_and(|first| states.any(|it| !it.equals(first, now)))
 }
 
-/// What can change in the row of a task. Its mark does not count, because a restart marks all.
+/// The fields of a task's row that can change. The redelivery flag is left out, because a restart
+/// sets it for all tasks.
 #[derive(Clone, Copy)]
 struct RowState {
     failures: u8,

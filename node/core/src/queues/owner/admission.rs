@@ -20,24 +20,28 @@ use crate::wire::queues::{Message, Registration};
 /// How many refused queues are remembered, to ask for them later.
 pub(super) const MAX_REFUSED: usize = 100_000;
 
-/// An edge's acked messages take at most this fraction of the tasks' budget. An offline edge must
+/// An edge's acked messages take at most the tasks' budget divided by this. An offline edge must
 /// still have room for tasks and values.
 const OUTBOX_SHARE: usize = 2;
 
 /// Decides which queues and how many tasks this owner accepts.
 ///
-/// **Invariant:** what it refuses stays at its sender, which is asked again when there is room, for
-/// up to [`MAX_REFUSED`] queues. `shared` has one count for each share in the [`Context`].
+/// **Invariant:** refused tasks and registrations stay at their sender, which is asked again when
+/// there is room, for up to [`MAX_REFUSED`] queues. `shared` has one count for each share in the
+/// [`Context`].
 #[derive(Debug)]
 pub(super) struct Admission {
-    /// Bytes that tasks may still take, without those of tasks removed since the last check.
+    /// Bytes that new tasks may still take. The room of removed tasks is only added at the next
+    /// check.
     free_bytes: usize,
-    /// The same for the last tasks of draining nodes, which may exceed the budget.
+    /// Bytes that the last tasks of draining nodes may still take. These tasks may exceed the
+    /// budget.
     reserve_bytes: usize,
-    /// Replaces the budget while the node exceeds that: see [`Admission::note_eviction`].
+    /// The effective budget for tasks. It can be above the configured budget while the node has
+    /// taken over more than that: see [`Admission::note_eviction`].
     ceiling_bytes: usize,
-    /// The room for tasks and dead letters together, which includes all that the node has taken
-    /// over, and what new tasks have taken since the last check.
+    /// The room for tasks and dead letters together, which grows by the tasks taken over from other
+    /// nodes. `new_bytes` counts the tasks committed since the last check.
     room_bytes: usize,
     new_bytes: usize,
     /// Queues that were refused, and the nodes that have tasks or workers for them.
@@ -61,7 +65,7 @@ impl Admission {
         }
     }
 
-    /// The number of queues that wait for a slot.
+    /// The number of queues that are refused because the node has too many queues.
     pub(super) fn refused(&self) -> usize {
         self.refused.len()
     }
@@ -70,7 +74,7 @@ impl Admission {
         self.refused.keys()
     }
 
-    /// The number of stray queues.
+    /// The number of stray queues, which have only got tasks of one frame, and never a worker.
     pub(super) fn strays(&self) -> usize {
         self.strays.len()
     }
@@ -79,7 +83,8 @@ impl Admission {
         self.strays.contains(queue)
     }
 
-    /// Replaces the names of restricted clients. Their queues are counted at the next check.
+    /// Replaces the queue names that restricted clients may use. Their queues are counted at the
+    /// next check.
     pub(super) fn set_shares(&mut self, context: &mut Context, shares: Shares) {
         self.shared = vec![0; shares.len()];
         context.shares = shares;
@@ -108,7 +113,7 @@ impl Admission {
         true
     }
 
-    /// Whether the node accepts a registration. One without a credit creates no queue.
+    /// Whether the node accepts a registration. A registration without a credit creates no queue.
     pub(super) fn accepts_worker(
         &mut self,
         context: &mut Context,
@@ -130,7 +135,7 @@ impl Admission {
     /// A queue has come from another copy, which is never refused.
     pub(super) fn note_arrived(&mut self, queue: &Bytes, store: &Store) {
         if store.len() > 0 && store.iter().all(|(_, it)| it.body.is_empty()) {
-            // Its workers would register with this owner, too.
+            // The queue counts as stray until a worker registers with this owner.
             self.strays.insert(queue);
         }
     }
@@ -157,7 +162,8 @@ impl Admission {
             return Capacity::UNLIMITED;
         }
         let (rule, limits) = (context.rule(queue), &context.limits);
-        // For other queues, all those of a restricted client count as one.
+        // When the budget is divided for an unrestricted queue, all queues of a restricted client
+        // count as one queue.
         let extra = match context.shares.find(queue) {
             Some(_) => 0,
             None => self.shared.iter().map(|it| it.saturating_sub(1)).sum(),
@@ -185,7 +191,8 @@ impl Admission {
         }
     }
 
-    /// Whether the node's limits, and not its own, hold a queue back.
+    /// Whether a queue's uncommitted tasks wait only because of the node's budget, and not because
+    /// of the queue's own limits.
     pub(super) fn lacks_room(&self, context: &Context, queues: &Registry, queue: &[u8]) -> bool {
         let store = queues.get(queue).map(|it| it.store());
         store
@@ -201,13 +208,14 @@ impl Admission {
             })
     }
 
-    /// Whether a queue waits because the node has too many.
+    /// Whether a new queue is refused because the node has too many queues.
     pub(super) fn lacks_slots(&self, context: &Context, queues: &Registry) -> bool {
         !self.refused.is_empty() && queues.free_slots(context) == 0
     }
 
-    /// A backlog is about to be dropped. New tasks get its room even if the node still exceeds its
-    /// budget then. Otherwise, they would also evict for all that the node has taken over.
+    /// An abandoned group's backlog is about to be dropped. New tasks get its room even if the node
+    /// still exceeds its budget then. Otherwise, one new task would cause evictions until all
+    /// excess from a failover is gone.
     pub(super) fn note_eviction(&mut self, context: &Context, queues: &Registry) {
         self.ceiling_bytes = self.ceiling_bytes.max(queues.open_bytes(context));
     }
@@ -266,8 +274,8 @@ impl Admission {
         false
     }
 
-    /// Whether there is room for another queue. The names of a restricted client take no more slots
-    /// than they leave to others.
+    /// Whether there is room for another queue. The queues of a restricted client take no more
+    /// slots than they leave to others.
     pub(super) fn has_slot(&self, context: &Context, queues: &Registry, queue: &[u8]) -> bool {
         let share = context.shares.find(queue);
         let taken = share.map_or(0, |share| self.shared[share]);
@@ -296,8 +304,8 @@ impl Admission {
         }
     }
 
-    /// New tasks at a full node evict dead letters beyond the allowance, from the queues with the
-    /// most.
+    /// If new tasks have taken the node beyond its room, evicts dead letters from the queues with
+    /// the most. Dead letters within `all_dead_bytes` stay.
     pub(super) fn limit_dead_letters(&mut self, context: &mut Context, queues: &mut Registry) {
         let (limits, new) = (context.limits, std::mem::take(&mut self.new_bytes));
         let stores = || queues.active().map(|it| it.store());

@@ -15,10 +15,11 @@ use crate::queues::disk::{task_pieces, task_row};
 use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Piece, TaskId};
 
-/// How often the same task can be brought back while its earlier ids are remembered.
+/// How often a finished task can be restored from a backup under a new id, while the queue
+/// remembers its earlier ids.
 const MAX_REPEATS: u64 = 1000;
 
-/// The queue and the position of the last task that a page has.
+/// The queue and the position of the last task in a page of a backup.
 pub(crate) type Cursor = (Bytes, u64);
 
 impl QueueOwner {
@@ -30,8 +31,8 @@ impl QueueOwner {
         })
     }
 
-    /// Adds the tasks after a cursor to a page, up to these bytes. Returns the next cursor, unless
-    /// these were the last.
+    /// Adds about `bytes` of the tasks after a cursor to a page of a backup. Returns the next
+    /// cursor, or `None` at the end.
     pub(in crate::queues) fn read_backup(
         &self,
         after: &Cursor,
@@ -84,7 +85,8 @@ impl QueueOwner {
             || self.admission.has_slot(context, &self.queues, queue);
         for ((origin, number), row) in stored.take_tasks() {
             let is_finished = |id| copy.is_some_and(|it| it.finished.contains(id));
-            // The new ids are derived, so that a repeated restore finds the tasks present.
+            // The new ids are derived from the old ids, so that a repeated restore finds the tasks
+            // present.
             let mut ids = (0..MAX_REPEATS).map(|times| TaskId {
                 origin: origin ^ mix(times) ^ mix(0),
                 number,
@@ -122,7 +124,7 @@ impl QueueOwner {
         self.last_change(queue)
     }
 
-    /// The change that includes all earlier ones of a queue.
+    /// The number of the latest change of a queue, if this node has the queue.
     pub(in crate::queues) fn last_change(&self, queue: &[u8]) -> Option<ChangeSeq> {
         self.queues.get(queue).map(|it| it.feeds().last_change())
     }

@@ -6,18 +6,18 @@ use crate::queues::copy::Store;
 /// How much a queue may accept from pushers now.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Capacity {
-    /// Tasks of the queue, and their bytes.
+    /// How many open tasks the queue may have, and how many bytes they may take.
     pub(super) tasks: usize,
     pub(super) bytes: usize,
     /// Free bytes of the whole node.
     pub(super) free: usize,
-    /// The same for the last tasks of draining nodes, for which no other limit applies.
+    /// The free bytes for the last tasks of draining nodes, to which no other limit applies.
     pub(super) reserve: usize,
     /// Bytes that each queue may always have, so that queues without workers do not stop others.
     pub(super) share: usize,
-    /// The least bytes that a task takes of the free ones.
+    /// The least bytes that a task takes of the node's free bytes.
     pub(super) min_task_bytes: usize,
-    /// How many of these bytes new tasks have taken.
+    /// How many of the node's free bytes new tasks have taken from this capacity.
     pub(super) taken: usize,
 }
 

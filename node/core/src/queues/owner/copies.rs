@@ -1,4 +1,5 @@
-//! What the owner exchanges with the other copies of its queues: hand-offs and replicas.
+//! The messages that the owner exchanges with the other copies of its queues: hand-offs and
+//! replicas.
 
 use bytes::Bytes;
 
@@ -13,11 +14,12 @@ use crate::queues::replica::Replicas;
 use crate::queues::sequences::{ChangeSeq, PieceSeq};
 use crate::wire::queues::{FinishedIds, IdRange, Message, Piece};
 
-/// How many arriving queues one check searches for one that needs pieces.
+/// At most this many arriving queues are examined in a check, to find a queue that needs pieces.
 const MAX_SEARCHED: usize = 4096;
 
 impl QueueOwner {
-    /// A node, which can be this one, has more of a copy with about these open tasks.
+    /// Notes that more of a copy will arrive from a node, which can be this node. Reserves room for
+    /// the copy's open tasks, which are about `amount`.
     pub(in crate::queues) fn expect_copy(
         &self,
         context: &mut Context,
@@ -72,8 +74,9 @@ impl QueueOwner {
         self.advance(context, queue);
     }
 
-    /// Merges the finished ids of each replica at this node that knows better than a piece. The
-    /// hand-off of that replica's owner would bring them only after workers have got the tasks.
+    /// If a replica at this node knows that a task of the piece is finished, merges that replica's
+    /// finished ids first. The hand-off from the replica's owner would bring them only after a
+    /// worker has got the task again.
     pub(in crate::queues) fn adopt_finished(
         &mut self,
         context: &mut Context,
@@ -94,7 +97,7 @@ impl QueueOwner {
         }
     }
 
-    /// The next owner and its replica have a piece.
+    /// The next owner acks a piece of a hand-off: that node and its replica have the piece.
     pub(in crate::queues) fn handle_moved(
         &mut self,
         context: &mut Context,
@@ -109,8 +112,8 @@ impl QueueOwner {
         }
     }
 
-    /// Merges a piece of a replica without an owner, or of this node's disk. These do not know
-    /// whether workers have had their tasks.
+    /// Merges a piece of a replica without an owner, or of this node's disk. All its tasks are
+    /// marked as redelivered, because replicas and disks do not record deliveries.
     pub(in crate::queues) fn merge_own(
         &mut self,
         context: &mut Context,
@@ -133,7 +136,8 @@ impl QueueOwner {
         }
     }
 
-    /// All such pieces are merged. The next step replicates the queue, or hands it off.
+    /// All pieces from this node's own replicas and disk are merged. The next step replicates the
+    /// queue, or hands it off.
     pub(in crate::queues) fn end_own_merge(&mut self, context: &mut Context, queue: &Bytes) {
         context
             .incoming
@@ -147,7 +151,7 @@ impl QueueOwner {
         });
     }
 
-    /// Sends the next owner or the replica of a queue what their windows admit.
+    /// Sends pieces of a queue to its next owner or its replica, as far as their windows admit.
     pub(in crate::queues) fn send_pieces(&mut self, context: &mut Context, queue: &Bytes) {
         if let Some(owned) = self.queues.get_mut(queue) {
             owned.send_pieces(context);
@@ -168,7 +172,7 @@ impl QueueOwner {
         }
     }
 
-    /// A node has the bodies of these tasks.
+    /// A node reports that it has the bodies of these tasks, so pieces for that node can omit them.
     pub(in crate::queues) fn handle_has(
         &mut self,
         from: Instance,
@@ -187,7 +191,8 @@ impl QueueOwner {
             .for_each(|it| it.clear_held());
     }
 
-    /// Asks for the pieces of one queue. More at a time would defeat the window.
+    /// Asks a former owner for more pieces of one queue whose workers are waiting. These pieces
+    /// bypass the window, so each check asks for only one queue.
     pub(super) fn ask_for_pieces(&mut self, context: &mut Context) {
         let wanted = context
             .incoming
@@ -209,7 +214,8 @@ impl QueueOwner {
         }
     }
 
-    /// An owner waits for pieces. If the queue has gone elsewhere, an empty one ends its wait.
+    /// The next owner asks for pieces. If this node has nothing left of the queue, an empty last
+    /// piece ends that owner's wait.
     pub(in crate::queues) fn handle_ask(
         &mut self,
         context: &mut Context,
@@ -233,7 +239,7 @@ impl QueueOwner {
         }
     }
 
-    /// A replica includes all changes up to this one.
+    /// A replica acks all changes of a queue up to `seq`.
     pub(in crate::queues) fn handle_ack(
         &mut self,
         context: &mut Context,
@@ -246,12 +252,13 @@ impl QueueOwner {
         }
     }
 
-    /// There is a new link to a node.
+    /// A new session to a peer begins, so the queues repeat the messages that may be lost.
     pub(in crate::queues) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
         self.queues.handle_link_up(context, peer);
     }
 
-    /// A node has a new link to this one.
+    /// A peer has begun a new session to this node. Its acks may be lost, so this node repeats its
+    /// list of replicas, its requests to remove replicas, and its unacked pieces.
     pub(in crate::queues) fn handle_linked_back(&mut self, context: &mut Context, peer: Instance) {
         self.queues.handle_linked_back(context, peer);
     }

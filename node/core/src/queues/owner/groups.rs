@@ -21,41 +21,45 @@ use crate::queues::timers::{
 };
 use crate::wire::queues::{BATCH_IDS, Entry, Piece, Standing, TaskId, batches};
 
-/// Up to so many messages move every second. A prefix that was given up can collect for a day.
+/// An abandoned prefix with at most this many messages passes them on every [`GROUP_MOVE_EVERY`].
+/// It can go on getting new messages for a day, and these should not wait for long.
 const SHORT_BACKLOG: usize = 1000;
 
 /// Decides what becomes of the messages of groups without members.
 ///
 /// **Invariant:** a message is only dropped if no other prefix of its group has members for it, and
-/// none may be behind a network partition. It is then counted. Moved tasks never share an id.
+/// no member may be behind a network partition. Each dropped message is counted. Moved tasks never
+/// share an id.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     /// The last number of a task that has moved to another queue of its group.
     last_moved: u64,
     /// When this node was last cut off from another one.
     split_at: Option<Time>,
-    /// Until then, groups without members keep their messages.
+    /// Until this time, groups without members keep their messages.
     keep_until: Time,
     /// See [`Counts::unclaimed`](crate::queues::Counts::unclaimed).
     unclaimed: u64,
     reviews: BTreeMap<Bytes, Review>,
-    /// The groups without members whose last ones were durable subscribers.
+    /// The groups without members whose last members were durable subscribers.
     durable: BTreeSet<Bytes>,
 }
 
-/// A look at all messages of a group. A long backlog takes several checks.
+/// One pass over the messages of a group without members, which moves or drops them. A long backlog
+/// takes several checks.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Review {
-    /// The last message that it has looked at.
+    /// The last message that the review has looked at.
     after: Order,
-    /// Other queues wait for the room of these messages.
+    /// Other queues wait for the room of the group's messages.
     pub(super) needs_room: bool,
     dropped: usize,
     /// The change with which messages have last left the queue.
     pub(super) change: ChangeSeq,
 }
 
-/// Messages by the queue that takes them instead, if there is one.
+/// Messages of an abandoned prefix, by the queue of the same group that takes them over. `None` has
+/// the messages that no queue takes.
 type Fallbacks = BTreeMap<Option<Bytes>, Vec<TaskId>>;
 
 impl Groups {
@@ -68,12 +72,13 @@ impl Groups {
         self.keep_until = self.keep_until.max(now + time.min(GROUP_RETURN_TIMEOUT));
     }
 
-    /// For how long they still do.
+    /// For how much longer groups without members keep their messages after a restart or a restore.
     pub(super) fn time_left(&self, now: Time) -> Time {
         self.keep_until.saturating_sub(now)
     }
 
-    /// A durable subscriber registers like a member without a credit. Only its node knows better.
+    /// Notes which groups without members had durable subscribers. The caller must tell, because a
+    /// durable subscriber registers just like a member that does not ack.
     pub(super) fn note_durable(&mut self, queues: &Registry, is_durable: impl Fn(&[u8]) -> bool) {
         let groups = queues.all().range(Bytes::from_static(GROUP)..);
         let groups = groups.take_while(|it| it.0.starts_with(GROUP));
@@ -97,7 +102,8 @@ impl Groups {
             && context.owns(owned.name())
     }
 
-    /// Whether the members may still be starting, or on the other side of a network partition.
+    /// Whether the members of groups may still be starting, or on the other side of a network
+    /// partition.
     fn may_return(&self, now: Time) -> bool {
         now < self.keep_until
             || self
@@ -130,7 +136,8 @@ impl Groups {
         Some(oldest.name().clone())
     }
 
-    /// The review of a group that has had no members for long, if one is due or under way.
+    /// Begins or continues a pass over the messages of a group that has had no members for long.
+    /// Returns `None` if no pass is due.
     pub(super) fn review(
         &mut self,
         context: &mut Context,
@@ -157,7 +164,8 @@ impl Groups {
         }))
     }
 
-    /// Keeps a review for the next check, unless it is over.
+    /// Stores an unfinished pass over a group's messages for the next check. A finished pass
+    /// reports its drops.
     pub(super) fn end_review(&mut self, context: &mut Context, owned: &OwnedQueue, review: Review) {
         match owned.store().after(review.after).next() {
             None => review.report(context, owned.name()),
@@ -165,12 +173,12 @@ impl Groups {
         }
     }
 
-    /// The groups with a review under way.
+    /// The abandoned groups whose messages are being moved or dropped over several checks.
     pub(super) fn in_review(&self) -> impl Iterator<Item = &Bytes> {
         self.reviews.keys()
     }
 
-    /// Whether the time for the return of a member is over.
+    /// Whether a group has been without members for so long that its backlog is dropped.
     fn has_ended(&self, context: &Context, owned: &OwnedQueue) -> bool {
         let time = match owned.activity().has_acks() || self.durable.contains(owned.name()) {
             true => GROUP_BACKLOG_LIFETIME,
@@ -199,8 +207,8 @@ impl Groups {
         is_due
     }
 
-    /// Tasks for another queue of their group, which has the same owner and replica. They get
-    /// new ids, because that queue's finished ids may include the old numbers.
+    /// Copies tasks into pieces for another queue of their group, which has the same owner and
+    /// replica. They get new ids, because that queue's finished ids may include the old numbers.
     pub(super) fn renumber(
         &mut self,
         context: &Context,
@@ -235,8 +243,8 @@ impl Groups {
 }
 
 impl Review {
-    /// The next waiting messages. If they may move, that is one window, and only when the replica
-    /// has the last one.
+    /// The next waiting messages to move or drop. If other prefixes have members, a call takes a
+    /// quarter of a window, and only after the replica has acked the previous move.
     pub(super) fn next(
         &mut self,
         context: &Context,
@@ -284,13 +292,13 @@ fn attended_siblings<'a>(queues: &'a Registry, queue: &Bytes) -> impl Iterator<I
     others.map(|(name, _)| name)
 }
 
-/// Splits messages by the queue of the same group for the longest other prefix that matches
-/// them and has members.
+/// Finds a new queue for each message: that of the longest other prefix of the same group that
+/// matches the message and has members.
 fn by_fallback(queues: &Registry, owned: &OwnedQueue, tasks: &[TaskId]) -> Fallbacks {
     let (queue, store) = (owned.name(), owned.store());
     let all = name(parts(queue).unwrap_or_default().0, b"");
     let others = Vec::from_iter(attended_siblings(queues, queue));
-    // There can be many prefixes and many messages.
+    // An index avoids comparing each of many messages with each of many prefixes.
     let mut index = PrefixIndex::default();
     for (number, name) in (0..).zip(&others) {
         index.insert(&name[all.len()..], number);
@@ -298,7 +306,7 @@ fn by_fallback(queues: &Registry, owned: &OwnedQueue, tasks: &[TaskId]) -> Fallb
     let mut by_fallback = Fallbacks::new();
     for (id, task) in tasks.iter().filter_map(|id| Some((*id, store.get(*id)?))) {
         let found = index.find(topic_of(&task.body));
-        // The last one is the longest, because they are sorted.
+        // The last match is the longest prefix, because the prefixes are sorted.
         let last = index.ids(found).last();
         let fallback = last.and_then(|number| others.get(*number as usize));
         let fallback = fallback.copied().cloned();

@@ -15,16 +15,17 @@ use crate::wire::queues::{Inquiry, Message, Verdict};
 /// How many answers may wait for replicas and disks. Further cancellations are put off.
 const MAX_UNCONFIRMED: usize = 10_000;
 
-/// The node that has asked, and its ticket.
+/// The node that has sent an inquiry, and the ticket that the answer must name.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::queues) struct Asker {
     node: Instance,
     ticket: Ticket,
 }
 
-/// The answers that wait until the replica and the disks have their changes.
+/// The answers to cancellations that wait until the replica and the disks have their changes.
 ///
-/// **Invariant:** those of a queue are in the order of their changes, and `len` counts all.
+/// **Invariant:** the answers of a queue are in the order of their changes, and `len` counts all
+/// answers.
 #[derive(Debug, Default)]
 pub(super) struct Unconfirmed {
     queues: BTreeMap<Bytes, VecDeque<(Asker, Cancellation)>>,
@@ -69,7 +70,8 @@ impl QueueOwner {
         }
     }
 
-    /// Sends the answers that no change of their queue will release.
+    /// Sends the waiting answers to cancellations that no ack will trigger, such as those of a
+    /// queue that has moved away.
     pub(super) fn check_unconfirmed(&mut self, context: &mut Context) {
         for queue in Vec::from_iter(self.unconfirmed.queues.keys().cloned()) {
             let owned = self.queues.get_mut(&queue);
@@ -90,7 +92,8 @@ impl Unconfirmed {
         self.len += 1;
     }
 
-    /// Sends the answers whose changes are safe. If the queue has gone, its next owner must answer.
+    /// Sends the answers whose changes have reached the replica and the disks. If the queue has
+    /// gone, its next owner must answer.
     pub(super) fn release(
         &mut self,
         context: &mut Context,

@@ -12,7 +12,8 @@ use crate::queues::copy::{State, Store};
 use crate::settings::Scope;
 use crate::wire::queues::{Job, Message, ReportedTask, TaskId};
 
-/// The tasks of [`Job::Find`], each with its mark if it is reclaimed.
+/// The tasks that a [`Job::Find`] asks for. A reclaimed task has its redelivery mark, and a done
+/// task has `None`.
 type Sought = BTreeMap<TaskId, Option<u8>>;
 
 impl QueueOwner {
@@ -25,13 +26,14 @@ impl QueueOwner {
         reported: &[ReportedTask],
         waiting: &[TaskId],
     ) {
-        // A former owner's tasks are on their way, and the next report reaches them.
+        // A former owner ignores the report. Its tasks are moving to the next owner, which gets the
+        // worker's next report.
         if let Some(owned) = self.queues.get_mut(queue).filter(|_| context.owns(queue)) {
             owned.handle_working(context, worker_id, reported, waiting);
         }
     }
 
-    /// A worker's node or a former owner names the marks of a worker's tasks.
+    /// A worker's node or a former owner names the redelivery marks of a worker's tasks.
     pub(in crate::queues) fn handle_holding(
         &mut self,
         context: &mut Context,
@@ -42,7 +44,8 @@ impl QueueOwner {
         if let Some(owned) = self.queues.get_mut(&queue) {
             owned.handle_holding(context, worker, &tasks, from != worker.0);
         }
-        // A failure may follow, which is passed on, too.
+        // A former owner passes the marks on, because the next owner needs them for any failure
+        // that follows.
         let to = context.owner_of(&queue);
         if from == worker.0 && to != context.me {
             let holding = Job::Holding {
@@ -54,7 +57,8 @@ impl QueueOwner {
         }
     }
 
-    /// A worker has reported tasks that no connection has. Answers with those that are here.
+    /// A worker has reported tasks that its connection does not have. Finishes or reassigns the
+    /// tasks that this owner has, and names them to the worker's node.
     pub(in crate::queues) fn handle_find(
         &mut self,
         context: &mut Context,
@@ -119,8 +123,8 @@ impl QueueOwner {
     }
 }
 
-/// The sought tasks of a store that a worker may have had. It searches the smaller of the two,
-/// because a node can have thousands of queues.
+/// The sought tasks of a store that a worker may have had. The search iterates over the smaller of
+/// the two collections, because a node can have thousands of queues.
 fn delivered(store: &Store, sought: &Sought) -> Vec<TaskId> {
     let is_delivered = |id: &TaskId| store.get(*id).is_some_and(|it| it.may_be_delivered());
     if store.len() >= sought.len() {

@@ -1,4 +1,4 @@
-//! What operators see of an owner's queues, and how they change them.
+//! How operators inspect and change the queues of an owner.
 
 use std::cmp::Reverse;
 
@@ -77,7 +77,7 @@ impl QueueOwner {
         };
         let tasks = store.iter();
         let tasks = tasks.filter(|it| !matches!(it.1.state(), State::Delayed(_)));
-        // The count ends the search before the delayed tasks that follow.
+        // Stop after the last ready task, so that a long tail of delayed tasks is not searched.
         waiting(tasks, now).take(max.min(store.ready())).collect()
     }
 
@@ -134,7 +134,7 @@ impl QueueOwner {
         tasks.take(max).map(dead_letter).collect()
     }
 
-    /// One of them.
+    /// The dead letter with this id, if the queue has it.
     pub(in crate::queues) fn dead_task(&self, name: &[u8], id: TaskId) -> Option<DeadTask> {
         let task = self.queues.get_active(name)?.store().get(id)?;
         (task.state() == State::Dead).then(|| dead_letter((id, task)))
@@ -146,7 +146,8 @@ impl QueueOwner {
         queues.map(|it| self.stats_of(context, it)).collect()
     }
 
-    /// The queues whose health this node judges.
+    /// The queues whose health this node judges: the active queues of which no task has moved to a
+    /// next owner.
     fn in_service(&self) -> impl Iterator<Item = &OwnedQueue> {
         self.queues.active().filter(|it| it.moved_tasks() == 0)
     }
@@ -186,13 +187,13 @@ impl QueueOwner {
         queues
     }
 
-    /// The queues that wait for a slot.
+    /// The queues that this node refuses, because it has too many queues.
     pub(in crate::queues) fn refused_queues(&self) -> impl Iterator<Item = &Bytes> {
         let refused = self.admission.refused_queues();
         refused.filter(|it| self.queues.get_active(it).is_none())
     }
 
-    /// One queue.
+    /// The statistics of the queue with this name, if this node has it.
     pub(in crate::queues) fn queue(&self, context: &Context, name: &[u8]) -> Option<QueueStats> {
         Some(self.stats_of(context, self.queues.get_active(name)?))
     }
@@ -208,7 +209,7 @@ impl QueueOwner {
         }
     }
 
-    /// The counters and sizes of its queues.
+    /// The counters and sizes of this owner's queues.
     pub(in crate::queues) fn stats(&self) -> Stats {
         let mut stats = Stats {
             queues: self.queues.active_len(),

@@ -1,8 +1,8 @@
 //! One queue at its owner. It passes each input to the parts that are concerned.
 //!
 //! `commits` accepts a task into the `replicated` copy, `delivery` gives it to one of the
-//! `consumers`, and `redelivery` takes it back if that one fails. A queue comes with an `arrival`
-//! and a `merge`, and goes with a `handoff`. `moving` has the inputs for these.
+//! `consumers`, and `redelivery` takes it back if that worker fails. A queue comes with an
+//! `arrival` and a `merge`, and goes with a `handoff`. `moving` has the inputs for these.
 
 mod activity;
 mod arrival;
@@ -61,7 +61,7 @@ use crate::wire::queues::{AckedTask, NewEntry, Piece, Registration, ReportedTask
 
 /// A queue at the node that owns it, or that still has to hand it off.
 ///
-/// **Invariant:** its parts agree, as [`OwnedQueue::assert_invariants`] states.
+/// **Invariant:** the parts of the queue agree, as [`OwnedQueue::assert_invariants`] states.
 #[derive(Debug)]
 pub(super) struct OwnedQueue {
     copy: ReplicatedCopy,
@@ -74,7 +74,8 @@ pub(super) struct OwnedQueue {
     sweep: Sweep,
     chores: Chores,
     watch: Watch,
-    /// Without those of dead letters.
+    /// The outcomes of the queue's tasks, except dead letters and expired jobs, which `redelivery`
+    /// counts.
     counts: Counts,
 }
 
@@ -127,7 +128,7 @@ impl OwnedQueue {
         &mut self.activity
     }
 
-    /// Its name, and its entry in the schedule.
+    /// The queue's name, and its entry in the schedule of checks.
     pub(super) fn watch(&mut self) -> (&Bytes, &mut Watch) {
         (self.copy.name(), &mut self.watch)
     }
@@ -136,21 +137,21 @@ impl OwnedQueue {
         self.redelivery.has_failed_early(id)
     }
 
-    /// Whether nothing in it waits for a time to pass, or for another node.
+    /// Whether nothing in the queue waits for a time to pass, or for another node.
     pub(super) fn is_idle(&self) -> bool {
         let waits = self.commits.len() > 0 || self.arrival.has_unacked();
         self.store().len() == 0 && !waits && self.handoff.is_staying()
     }
 
-    /// Whether it has no workers, tasks or pause. Dead letters only count during a hand-off, or if
-    /// the node does not need its slot.
+    /// Whether the queue has no workers and no tasks, and is not paused. Dead letters are ignored
+    /// if a new queue needs the slot, except during a hand-off.
     pub(super) fn is_empty(&self, is_slot_needed: bool) -> bool {
         let store = self.store();
         let only_dead = is_slot_needed && self.handoff.is_staying() && store.len() == store.dead();
         (store.len() == 0 || only_dead) && self.workers().is_empty() && !self.is_paused()
     }
 
-    /// Whether an operator has stopped its deliveries.
+    /// Whether an operator has stopped the queue's deliveries.
     pub(super) fn is_paused(&self) -> bool {
         self.copy().finished.is_paused()
     }
@@ -164,12 +165,13 @@ impl OwnedQueue {
         }
     }
 
-    /// Whether it was handed off, and no worker's node reports its tasks here any more.
+    /// Whether the queue was handed off, and no worker's node reports its tasks here any more.
     pub(super) fn is_vacated(&self) -> bool {
         self.handoff.is_complete(&self.copy) && self.workers().is_empty() && self.commits.len() == 0
     }
 
-    /// Whether only an input or the end of a delay can change much in it.
+    /// Whether checks may skip the queue, because nothing urgent can happen in it before the next
+    /// input or the end of a delay.
     pub(super) fn may_rest(&self, context: &Context) -> bool {
         let (store, name) = (self.store(), self.name());
         let is_moving =
@@ -207,7 +209,8 @@ impl OwnedQueue {
         self.commits.note_last(from, number);
     }
 
-    /// Acks what the replica has, as far as there is room, and gives tasks to workers.
+    /// Commits the tasks that the replica has, as far as the queue has room, and gives tasks to
+    /// workers.
     pub(super) fn advance(&mut self, context: &mut Context, capacity: &mut Capacity) {
         self.chores.advance(context, &mut self.copy);
         self.fill_replica(context);
@@ -288,7 +291,7 @@ impl OwnedQueue {
         self.copy.finish(context, tasks);
     }
 
-    /// Lets any worker fail these tasks.
+    /// Puts tasks in flight without a worker, so that a failure from any sender applies to them.
     pub(super) fn give_to_nobody(&mut self, tasks: &[TaskId], now: Awake) {
         tasks
             .iter()
@@ -343,14 +346,15 @@ impl OwnedQueue {
         self.activity.attend(context.awake_time());
     }
 
-    /// Notes whether it has a replica and workers now.
+    /// Notes whether the queue has a replica and workers now.
     pub(super) fn observe(&mut self, context: &Context) {
         self.copy.observe(context);
         self.activity
             .observe(self.consumers.is_any_active(), context.awake_time());
     }
 
-    /// Ends everything whose time has passed.
+    /// Runs the timers of the queue: redelivers late tasks, ends delays, repeats hand-offs and
+    /// drops old tasks.
     pub(super) fn check(&mut self, context: &mut Context) {
         self.assert_invariants(context);
         self.commits.expire(context);
@@ -374,7 +378,7 @@ impl OwnedQueue {
         }
     }
 
-    /// Tells the publishers' nodes that wait for room in this group.
+    /// Tells the publishers' nodes with uncommitted messages that this group is full.
     pub(super) fn report_full(&self, context: &mut Context) {
         for node in self.commits.waiting() {
             context.report_full(node, self.name());
@@ -390,7 +394,7 @@ impl OwnedQueue {
         dead_letters::evict(context, &mut self.copy, count);
     }
 
-    /// Drops its dead letters, and takes its counts.
+    /// Drops the queue's dead letters, and takes its counts.
     pub(super) fn clear(&mut self, context: &mut Context) -> Counts {
         let mut counts = std::mem::take(&mut self.counts);
         dead_letters::clear(context, &mut self.copy);
@@ -404,7 +408,7 @@ impl OwnedQueue {
         self.copy.release_all(context, releases);
     }
 
-    /// Panics if its parts contradict each other.
+    /// Panics if the parts of the queue contradict each other.
     fn assert_invariants(&self, context: &Context) {
         let store = self.store();
         store.assert_indexed();

@@ -18,8 +18,8 @@ use crate::queues::sequences::ChangeSeq;
 use crate::queues::timers::{DORMANT_AFTER, DORMANT_AFTER_IF_MANY};
 use crate::wire::queues::Message;
 
-/// Each check also visits this many resting queues in turn, for all that is not urgent, such as
-/// their `max-age`. It visits more of them while new queues wait for slots.
+/// Each check also visits this many idle queues in turn, for work that is not urgent, such as their
+/// `max-age`. It visits more of them while new queues wait for slots.
 const RESTING_VISITS: usize = 50;
 const RESTING_VISITS_IF_FULL: usize = 1000;
 
@@ -31,13 +31,14 @@ const RESTING_VISITS_IF_FULL: usize = 1000;
 pub(super) struct Registry {
     queues: BTreeMap<Bytes, OwnedQueue>,
     dormant: usize,
-    /// Slots beyond the limit that evicted queues have left to new ones.
+    /// How many new queues may be opened beyond the limit, because other queues were evicted for
+    /// them.
     vacated: usize,
     releases: Releases,
     /// Counts of queues that are no longer active.
     past: Counts,
     schedule: Schedule,
-    /// The last queue that was visited in its turn.
+    /// Where the round-robin visits of resting queues continue.
     turn: Bytes,
 }
 
@@ -55,7 +56,7 @@ impl Registry {
         self.queues.get(queue)
     }
 
-    /// The queue may change, so the next check visits it.
+    /// Returns a queue for a change, and makes the next check visit it.
     pub(super) fn get_mut(&mut self, queue: &[u8]) -> Option<&mut OwnedQueue> {
         let owned = self.queues.get_mut(queue)?;
         self.schedule.wake(owned.watch());
@@ -73,19 +74,19 @@ impl Registry {
             .filter(|it| !it.activity().is_dormant())
     }
 
-    /// Their number.
+    /// The number of queues that are not dormant.
     pub(super) fn active_len(&self) -> usize {
         self.queues.len() - self.dormant
     }
 
-    /// One of them.
+    /// The queue with this name, unless it is dormant.
     pub(super) fn get_active(&self, queue: &[u8]) -> Option<&OwnedQueue> {
         self.queues
             .get(queue)
             .filter(|it| !it.activity().is_dormant())
     }
 
-    /// How many new queues it has room for.
+    /// How many new queues this node has room for.
     pub(super) fn free_slots(&self, context: &Context) -> usize {
         context.limits.queues.saturating_sub(self.active_len()) + self.vacated
     }
@@ -98,7 +99,7 @@ impl Registry {
             .sum()
     }
 
-    /// What all queues took at the start of this check.
+    /// The bytes that all queues took at the start of the current check.
     pub(super) fn usage(&self) -> Usage {
         self.schedule.usage()
     }
@@ -132,7 +133,8 @@ impl Registry {
         owned
     }
 
-    /// Merges pieces of another copy into a queue. Old finished ids alone do not wake it.
+    /// Merges pieces of another copy into a queue. A dormant or new queue that gets only old
+    /// finished ids is dormant afterwards.
     pub(super) fn merge(
         &mut self,
         context: &mut Context,
@@ -152,7 +154,8 @@ impl Registry {
         self.queues.get_mut(queue).expect("it was just opened")
     }
 
-    /// A replica includes all changes up to this one. Returns whether that counts for its queue.
+    /// A node acks the changes of a queue up to `seq`. Returns whether the ack is from the current
+    /// replica.
     pub(super) fn handle_ack(
         &mut self,
         context: &mut Context,
@@ -180,7 +183,8 @@ impl Registry {
         }
     }
 
-    /// There is a new link to a node. Messages on the old one may be lost.
+    /// A new session to a peer begins. Repeats the messages that may have been lost with the old
+    /// session.
     pub(super) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
         for owned in self.queues.values_mut() {
             owned.handle_link_up(context, &mut self.releases, peer);
@@ -192,9 +196,10 @@ impl Registry {
         self.list_replicas(context, peer);
     }
 
-    /// A node has a new link to this one, so that it can receive lists and hand-offs again.
+    /// A peer has begun a new session to this node. Its acks may be lost, so this node repeats its
+    /// list of replicas, its requests to remove replicas, and its unacked pieces.
     pub(super) fn handle_linked_back(&mut self, context: &mut Context, peer: Instance) {
-        // It drops its acks for a node that it considers dead.
+        // The peer has dropped its acks if it considered this node dead.
         self.releases.repeat(context, peer);
         self.list_replicas(context, peer);
         for owned in self.queues.values_mut() {
@@ -202,9 +207,9 @@ impl Registry {
         }
     }
 
-    /// Sends a node the list of the replicas that belong there. One of the nodes may have
-    /// considered the other dead by mistake. Then the other one has continued with its replicas, or
-    /// has missed a request to remove one.
+    /// Sends a peer the list of the replicas that it should have. If either node has considered the
+    /// other dead by mistake, the peer may have promoted a replica, or missed a request to remove
+    /// one.
     fn list_replicas(&self, context: &mut Context, to: Instance) {
         let queues = self.queues.values();
         let queues = queues.filter(|it| it.feeds().nodes().any(|node| node == to));
@@ -243,7 +248,7 @@ impl Registry {
         due
     }
 
-    /// A check has visited a queue.
+    /// A check has visited a queue. If nothing in the queue is due, later checks skip it.
     pub(super) fn end_visit(&mut self, context: &Context, queue: &Bytes) {
         if let Some(owned) = self.queues.get_mut(queue).filter(|it| it.may_rest(context)) {
             let (usage, until) = (usage_of(context, owned), owned.store().next_due());
@@ -285,8 +290,9 @@ impl Registry {
         }
     }
 
-    /// Retires an active queue for a new one, which gets its slot even if the node still has too
-    /// many. Otherwise, that one would also evict for all that the node has taken over.
+    /// Retires an active queue for a new queue, which gets the slot even if the node still has too
+    /// many queues. Otherwise, one new queue would cause evictions until all excess from a failover
+    /// is gone.
     pub(super) fn evict(&mut self, context: &mut Context, queue: &Bytes) {
         self.vacated += usize::from(self.active_len() > context.limits.queues);
         self.retire(context, queue);
@@ -328,7 +334,7 @@ impl Registry {
         }
     }
 
-    /// The names of some idle queues. Those that were used last come last.
+    /// The names of the idle queues for which `is_meant` holds, least recently used first.
     fn idle_by_age(&self, is_meant: impl Fn(&OwnedQueue) -> bool) -> Vec<Bytes> {
         let idle = self
             .queues

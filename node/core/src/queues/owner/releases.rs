@@ -11,7 +11,7 @@ use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Change, Message};
 
 /// Replicas that nodes must remove but have not acked. A stopping node waits for these acks,
-/// because another node would continue with a replica that is left.
+/// because another node would take over the tasks of a replica that is left.
 ///
 /// **Invariant:** each of these nodes is alive, and has no current replica of that queue.
 #[derive(Debug, Default)]
@@ -59,7 +59,8 @@ impl Releases {
         self.unacked.retain(|it| mesh.is_live(it.node));
     }
 
-    /// A node gets a new replica of a queue, so it keeps that one.
+    /// Withdraws the request to remove a replica, because the node gets a new replica of that
+    /// queue.
     pub(super) fn cancel(&mut self, node: Instance, queue: &Bytes) {
         self.unacked.remove(&PeerQueue::new(node, queue.clone()));
     }

@@ -1,4 +1,4 @@
-//! What workers' nodes report to the owner: registrations, and the outcomes of tasks.
+//! The reports of workers' nodes to the owner: registrations, and the outcomes of tasks.
 
 use std::collections::HashSet;
 
@@ -19,7 +19,8 @@ impl QueueOwner {
         node: Instance,
         registration: Registration,
     ) {
-        // No task could reach its workers. They register again when it returns.
+        // No task could reach the workers of a node that counts as dead. They register again when
+        // it returns.
         if !context.mesh.is_awaited(node) {
             return;
         }
@@ -107,9 +108,10 @@ impl QueueOwner {
         owned.handle_failed(context, report);
     }
 
-    /// The next owner, if it must also learn the outcome of a task, because it may have the task
-    /// before the worker's node knows it. A relayed report is not sent back, and is only passed on
-    /// if it `is_news` here. Otherwise it would circle among nodes whose rings differ.
+    /// The next owner of a queue, if a worker's report must be passed on to it: the task may have
+    /// moved before the worker's node has learned of that. A relayed report is not sent back, and
+    /// is only passed on if it `is_news` here. Otherwise, it would circle among nodes whose rings
+    /// differ.
     fn next_owner(
         &self,
         context: &Context,

@@ -6,8 +6,10 @@ use bytes::Bytes;
 
 use crate::mesh::Time;
 
-/// **Invariant:** each queue that has changed since its last visit is awake. `usage` is the sum of
-/// all watches.
+/// Tracks which queues are awake, which means that the next check visits them.
+///
+/// **Invariant:** each queue that has changed since its last visit is awake. `usage` is the sum
+/// over all queues.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     awake: BTreeSet<Bytes>,
@@ -16,7 +18,7 @@ pub(super) struct Schedule {
     usage: Usage,
 }
 
-/// What the schedule knows about one queue.
+/// The entry of one queue in the schedule of checks.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     is_awake: bool,
@@ -40,7 +42,7 @@ impl Schedule {
         &self.awake
     }
 
-    /// A resting queue whose alarm is due.
+    /// A resting queue in which a delayed task has become due.
     pub(super) fn next_alarm(&self, now: Time) -> Option<Bytes> {
         self.alarms
             .first()
@@ -57,7 +59,7 @@ impl Schedule {
         }
     }
 
-    /// A queue that is awake rests until this time, or until it changes.
+    /// Lets checks skip a queue until this time, or until the queue changes.
     pub(super) fn rest(&mut self, (queue, watch): (&Bytes, &mut Watch), until: Option<Time>) {
         if std::mem::take(&mut watch.is_awake) {
             self.awake.remove(queue);

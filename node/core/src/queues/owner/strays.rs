@@ -1,7 +1,7 @@
 //! Stray queues: those that have only got tasks of one frame, and never a worker.
 //!
-//! A PUSH socket that knows nothing of queue names creates one for each message, because its
-//! payload counts as the name. Such queues take at most half the slots, so that real ones still
+//! A PUSH socket that knows nothing of queue names creates a stray queue for each message, because
+//! its payload counts as the name. Such queues take at most half the slots, so that real ones still
 //! find room.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,13 +14,14 @@ use crate::output::Output;
 use crate::queues::context::Context;
 use crate::wire::queues::Message;
 
-/// This many stray queues are hardly meant.
+/// From this many stray queues on, each further one is reported, because a client is probably
+/// misconfigured.
 const SUSPICIOUS: usize = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct Strays {
     names: BTreeSet<Bytes>,
-    /// Further ones, and the nodes that have tasks for them.
+    /// The stray queues that were refused for lack of room, and the nodes that have tasks for them.
     refused: BTreeMap<Bytes, BTreeSet<Instance>>,
 }
 
@@ -37,7 +38,7 @@ impl Strays {
         (context.limits.queues / 2).saturating_sub(self.names.len())
     }
 
-    /// Whether there is room for another one. If not, the sender is asked again later.
+    /// Whether there is room for another stray queue. If not, the sender is asked again later.
     pub(super) fn admit(&mut self, context: &mut Context, queue: &Bytes, from: Instance) -> bool {
         let has_room = self.free(context) > 0;
         if !has_room || self.names.len() >= SUSPICIOUS {
@@ -53,7 +54,7 @@ impl Strays {
         self.names.insert(queue.clone());
     }
 
-    /// A queue has a worker, or a task with a body.
+    /// A queue has got a worker or a task with a body, so it is no longer stray.
     pub(super) fn remove(&mut self, context: &mut Context, queue: &Bytes) {
         self.names.remove(queue);
         ask_again(

@@ -21,27 +21,28 @@ pub(crate) struct AckedPush {
     /// For how long the task of an edge has been due.
     pub(crate) age: Time,
     pub(crate) body: Bytes,
-    /// Set for the task of an edge: see `AckedTask::OF_EDGE`. It waits without a time limit.
+    /// For a task from an edge, the number of the edge's previous task: see `AckedTask::OF_EDGE`.
+    /// Such a push never times out.
     pub(crate) previous: Option<u64>,
-    /// Whether its pusher wants the id of the task with the ack.
+    /// Whether the pusher wants the id of the task with the ack.
     pub(crate) is_tracked: bool,
 }
 
-/// What the pusher's node keeps with such a task.
+/// The state that the pusher's node keeps for an acked push until the task is committed.
 #[derive(Debug)]
 pub(super) struct Acked {
-    /// The connections that wait for its ack. A resend may come over another one.
+    /// The connections that wait for the task's ack. A resend may come over another connection.
     pub(super) waiters: SmallVec<[Waiter; 1]>,
     pub(super) key: u128,
     pub(super) due_at: Time,
-    /// Its age at `due_at`.
+    /// The task's age at `due_at`. Only a task that has waited at an edge has an age.
     pub(super) age: Time,
     pub(super) previous: Option<u64>,
 }
 
 impl Acked {
-    /// Adds a client that has pushed the task again. Returns a waiter that this one replaces, and
-    /// whether that one needs an answer of its own.
+    /// Adds a client that has pushed the task again. Returns the waiter that it displaces, if any,
+    /// and whether that waiter needs an answer of its own.
     pub(super) fn add_waiter(&mut self, waiter: Waiter) -> Option<(Waiter, bool)> {
         let is_same = |it: &Waiter| it.client == waiter.client && it.id.id == waiter.id.id;
         let replaced = match self.waiters.iter().position(is_same) {

@@ -18,12 +18,13 @@ use crate::queues::context::Context;
 const MAX_GROUPED_TASKS: usize = 100_000;
 const MAX_GROUPED_BYTES: usize = 64 << 20;
 
-/// So many queues can have a share beyond the budget of all pushers, before it is exceeded twice.
+/// When the budget of all pushers is used up, each queue may still take the budget divided by this.
+/// So this many queues fit before the hard limit of twice the budget.
 const QUEUE_SHARES: usize = 64;
 
-/// What the uncommitted tasks take, and who waits for them.
+/// Counts the memory of uncommitted tasks, and the acks that clients wait for.
 ///
-/// **Invariant:** a task counts from [`Budget::add`] until [`Budget::release`], also if its pusher
+/// **Invariant:** a task counts from [`Budget::add`] until [`Budget::release`], even if its pusher
 /// has gone. A pusher that was stopped by these limits is woken when it may be read again.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Budget {
@@ -41,7 +42,7 @@ pub(in crate::queues) struct Budget {
 #[derive(Debug, Default)]
 struct Pusher {
     used: Used,
-    /// For how many acks it waits.
+    /// For how many acks the client waits.
     awaited: usize,
 }
 
@@ -70,13 +71,15 @@ impl Budget {
         self.shares.set_name(client, name);
     }
 
-    /// Whether a client may be read now, apart from its share.
+    /// Whether the limits for pushers let a client be read now. [`Self::has_share`] checks the
+    /// further limit of a restricted client.
     pub(super) fn may_read(&self, client: ClientId, limits: &Limits) -> bool {
         let pusher = self.pushers.get(&client);
         pusher.is_none_or(|it| !it.used.is_full(limits) && it.used.fits(self.usage(limits)))
     }
 
-    /// Whether the share of a client lets it be read. No output follows when that changes.
+    /// Whether a restricted client is within its share of the budget, and so may be read. No output
+    /// follows when that changes.
     pub(super) fn has_share(&self, client: ClientId, limits: &Limits) -> bool {
         let pusher = self.pushers.get(&client).zip(self.share(client, limits));
         pusher.is_none_or(|(it, share)| it.used.fits(share))
@@ -87,8 +90,8 @@ impl Budget {
             .is_some_and(|it| it.fullness() == 2)
     }
 
-    /// Whether a pusher with these tasks in a queue may add another to it. While full queues take
-    /// the budget, each of the others still has a small share.
+    /// Whether a pusher that has `used` this much in a queue may add another task to it. Even if
+    /// full queues take the whole budget, each other queue has a small share.
     pub(super) fn has_room_in(
         &self,
         client: ClientId,
@@ -121,7 +124,8 @@ impl Budget {
 
     /// Whether the acked pushes of a client are refused.
     pub(super) fn refuses(&self, client: ClientId, mut limits: Limits) -> bool {
-        // A worker is read even at its limits, because it may report a task.
+        // Refusals begin at twice the limits. A pusher that is also a worker is read beyond its
+        // limits, because it may have to report a task.
         limits.pusher_tasks *= 2;
         limits.pusher_bytes *= 2;
         let pusher = self.pushers.get(&client);
@@ -184,7 +188,7 @@ impl Budget {
         context.outputs.push_back(Output::Inner(answer));
     }
 
-    /// Uncounts tasks, and notifies the clients that have waited for them.
+    /// Removes tasks from the budget, and notifies the clients that have waited for them.
     pub(super) fn release(&mut self, context: &mut Context, pushes: Vec<Push>, outcome: Outcome) {
         let fullness = self.fullness(&context.limits);
         for push in pushes {
@@ -199,7 +203,8 @@ impl Budget {
         }
     }
 
-    /// Uncounts a task, and notifies its client. `fullness` is that before the ack.
+    /// Removes a task from the budget, and notifies its client. `fullness` is the result of
+    /// [`Self::fullness`] before the owner's ack.
     fn release_one(
         &mut self,
         context: &mut Context,
@@ -278,7 +283,8 @@ impl Used {
             0 => true,
             // A pusher without tasks still gets its turn.
             1 => self.is_empty(),
-            // Otherwise, pushers could connect, leave one task each, and disconnect, without end.
+            // At twice the limit, no pusher may add a task. Otherwise, an endless series of
+            // connections could leave one task each.
             _ => false,
         }
     }

@@ -1,16 +1,18 @@
-//! The last tasks of a draining node. They would end with it, so they do not wait at a full queue.
+//! The last tasks of a draining node. They would be lost when the node stops, so they do not wait
+//! at a full queue.
 
 use super::Pushes;
 use crate::queues::context::Context;
 use crate::wire::queues::Message;
 
-/// Which tasks are the last ones. A client that can go on sending must still wait for room, or it
-/// would fill the queue for as long as the drain lasts.
+/// Which tasks of a draining node may exceed the limits of their queues. A client that can go on
+/// sending must still wait for room, or it would fill the queue for as long as the drain lasts.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum LastTasks {
-    /// The marked tasks.
+    /// The tasks that were pushed before [`Pushes::mark`].
     Marked,
-    /// Also the tasks of PUSH and PUB sockets, because these are being disconnected.
+    /// The tasks of `Marked`, and all tasks of PUSH and PUB sockets, because these sockets are
+    /// being disconnected.
     OfSenders,
 }
 
@@ -19,7 +21,8 @@ impl Pushes {
         self.last = Some(last);
     }
 
-    /// Names the last tasks to their owners. It is repeated, so a lost message does no harm.
+    /// Tells the owners which tasks of this draining node cannot wait for room. Each check repeats
+    /// the message, so its loss does no harm.
     pub(in crate::queues) fn announce_last(&self, context: &mut Context) {
         let Some(last) = self.last else {
             return;

@@ -9,21 +9,21 @@ const MAX_IDLE_QUEUES: usize = 100_000;
 
 /// One sequence of numbers for all queues.
 ///
-/// **Invariant:** no number repeats, and a task never stands for the number of another task that
-/// can be in the same queue.
+/// **Invariant:** no number repeats. The range between a task's `previous` number and its own
+/// contains no other task of the same queue, because the whole range is finished with the task.
 #[derive(Debug, Default)]
 pub(super) struct Numbers {
     last: u64,
     /// The number of the last task of each queue without uncommitted tasks.
     idle: HashMap<Bytes, u64>,
-    /// No task stands for this number or a lower one of another task: see
-    /// [`NewEntry::previous`](crate::wire::queues::NewEntry::previous).
+    /// The lowest `previous` number of any new task. It rises when `idle` is cleared, because the
+    /// queues of lower numbers are then unknown.
     floor: u64,
 }
 
 impl Numbers {
-    /// The number of a new task, and its `previous` one. `newest` is that of the last uncommitted
-    /// task in its queue.
+    /// Returns the number of a new task, and the number of the previous task in its queue. `newest`
+    /// is the queue's last uncommitted task, if any.
     pub(super) fn next(&mut self, queue: &Bytes, newest: Option<u64>) -> (u64, u64) {
         self.last += 1;
         let previous = newest.or_else(|| self.idle.remove(queue)).unwrap_or(0);

@@ -19,8 +19,8 @@ use crate::queues::timers::PUSH_TIMEOUT;
 use crate::wire::Trailing;
 use crate::wire::queues::{AckedTask, Inquiry, Message, NewEntry, Pushed, TaskId};
 
-/// How many tasks of a queue, and how many bytes, may be in flight to its owner. An owner may have
-/// to store as many from each node beyond its limit.
+/// How many tasks of a queue, and how many bytes, may be in flight to its owner. A full queue may
+/// have to store this much from each node beyond its limit.
 const WINDOW_TASKS: usize = 8192;
 const WINDOW_BYTES: usize = 4 << 20;
 
@@ -38,8 +38,8 @@ pub(super) enum Source {
     Pusher(ClientId),
     /// A DEALER or REQ socket.
     Acked(ClientId, Box<Acked>),
-    /// A publisher whose message is for a group. It has a receipt if the message is acked, and
-    /// may be patient.
+    /// A publisher whose message is for a group. An acked message has a receipt. A patient message
+    /// waits for room in a full group.
     Publisher {
         receipt: Option<Receipt>,
         is_patient: bool,
@@ -59,28 +59,28 @@ pub(super) struct Push {
 /// Uncommitted tasks of one queue.
 ///
 /// **Invariant:** the tasks are in the order of their numbers, and only leave with an ack. A task
-/// that is sent a second time is marked.
+/// that is sent a second time is flagged as a possible duplicate.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     owner: Instance,
     tasks: VecDeque<Push>,
-    /// The numbers of the acked pushes among them.
+    /// The task number of each acked push, by its idempotency key.
     keys: HashMap<u128, u64, FixedState>,
-    /// What the acked pushes of each client take.
+    /// The number and the bytes of each client's acked pushes in this queue.
     used: HashMap<ClientId, Used, FixedState>,
     /// Bytes of all tasks.
     bytes: usize,
-    /// How many of them, from the first one on, are in flight, and their bytes.
+    /// How many tasks at the front have been sent to the owner, and their bytes.
     sent: usize,
     sent_bytes: usize,
-    /// The number of the last one that was sent to this owner, or 0.
+    /// The number of the last task that was sent to this owner, or 0.
     last: u64,
-    /// It is a group, and its owner has had no room since it last committed a task.
+    /// The queue is a group, and its owner has had no room since it last committed a task.
     is_full: bool,
 }
 
 impl Push {
-    /// Its previous number at its edge, if it comes from one.
+    /// For a task from an edge, the number of the previous task at that edge.
     fn previous_at_edge(&self) -> Option<u64> {
         match &self.source {
             Source::Acked(_, acked) => acked.previous,
@@ -88,7 +88,7 @@ impl Push {
         }
     }
 
-    /// The memory that it takes.
+    /// The memory that the task takes.
     pub(super) fn cost(&self) -> usize {
         OVERHEAD_BYTES + self.task.body.len()
     }
@@ -109,7 +109,7 @@ impl Outgoing {
         }
     }
 
-    /// The number of its tasks, and their bytes.
+    /// The number of the uncommitted tasks, and their bytes.
     pub(super) fn size(&self) -> Amount {
         Amount {
             items: self.tasks.len(),
@@ -151,7 +151,8 @@ impl Outgoing {
         self.tasks.back().map(|it| it.task.number)
     }
 
-    /// The same without the tasks of edges, whose numbers are not in their ids.
+    /// The number of the last task that is not from an edge. Tasks from edges keep their own ids,
+    /// so this node's numbers for them never count as finished by themselves.
     pub(super) fn newest_own(&self) -> Option<u64> {
         self.tasks.back().map(|it| {
             it.previous_at_edge()
@@ -159,7 +160,7 @@ impl Outgoing {
         })
     }
 
-    /// The number of the last task whose client does not wait for it.
+    /// The number of the last task whose client does not wait for an ack.
     pub(super) fn newest_without_ack(&self) -> Option<u64> {
         let is_plain = |it: &&Push| {
             matches!(
@@ -249,7 +250,7 @@ impl Outgoing {
             if let Source::Acked(_, acked) = &mut push.source
                 && acked.previous.is_none()
             {
-                // They are in the order of their arrival.
+                // The waiters are in the order of their arrival.
                 let old = acked
                     .waiters
                     .partition_point(|it| it.since + PUSH_TIMEOUT <= now);
@@ -265,8 +266,8 @@ impl Outgoing {
         }
     }
 
-    /// Resends the last task in flight, if this node is the owner. An owner that no longer knows
-    /// the earlier ones then asks for them.
+    /// Resends the last task in flight, if `node` is the owner. An owner that no longer knows the
+    /// earlier tasks then asks for them.
     pub(super) fn repeat_last_for(&mut self, context: &mut Context, queue: &Bytes, node: Instance) {
         if self.owner != node || self.sent == 0 {
             return;
@@ -280,7 +281,7 @@ impl Outgoing {
         self.send(context, queue);
     }
 
-    /// Sends the tasks to the queue's owner, if that is a new one.
+    /// Resends all tasks if the queue has a new owner.
     pub(super) fn follow_owner(&mut self, context: &mut Context, queue: &Bytes) {
         let owner = context.owner_of(queue);
         if std::mem::replace(&mut self.owner, owner) != owner {
@@ -334,7 +335,8 @@ impl Outgoing {
         tasks
     }
 
-    /// The acked pushes among the sent tasks from this position on, and the ages of those of edges.
+    /// The acked pushes among the sent tasks from this position on, and the ages of the tasks from
+    /// edges.
     fn acked_from(&self, first: usize, now: Time) -> Trailing<AckedTask> {
         let sent = self.tasks.range(first..self.sent);
         let sent = sent.filter_map(|push| match &push.source {

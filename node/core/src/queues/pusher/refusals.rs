@@ -8,10 +8,13 @@ use foldhash::fast::FixedState;
 use super::AckedPush;
 use crate::mesh::ClientId;
 
-/// For how many queues of one client the order is guarded. A client also holds back its own pushes.
+/// For how many queues of one client the first refused push is remembered, to keep later pushes
+/// from overtaking it. Beyond this, only the client itself keeps the order.
 const MAX_QUEUES: usize = 10_000;
 
-/// Invariant: after a refusal, a client's next accepted push to that queue is the refused one,
+/// Keeps the order of pushes for clients that have asked for refusals.
+///
+/// Invariant: after a refusal, a client's next accepted push to that queue is the refused push,
 /// unless the client has given it up.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
@@ -32,7 +35,8 @@ impl Refusals {
         self.clients.contains_key(&client)
     }
 
-    /// A client will not resend its first refused push to a queue.
+    /// A client gives up its first refused push to a queue, so its later pushes need not wait for
+    /// the resend.
     pub(super) fn resume(&mut self, client: ClientId, queue: &[u8]) {
         if let Some(refused) = self.clients.get_mut(&client) {
             refused.remove(queue);

@@ -7,17 +7,20 @@ use foldhash::fast::FixedState;
 
 use crate::mesh::ClientId;
 
-/// A client's limit is a quarter of what the others leave free. It can reach twice its limit, so at
-/// least half stays free.
+/// A client's limit is a quarter of the budget that other clients leave free. It can reach twice
+/// its limit, so at least half stays free.
 const FREE_DIVISOR: usize = 4;
 
-/// A client gets this part of the budget even if the others leave nothing.
+/// A client's limit is at least the budget divided by this, even if other clients leave nothing
+/// free.
 const MIN_DIVISOR: usize = 64;
 
 /// The name of a client with a rule.
 pub(super) type Name = Arc<str>;
 
-/// **Invariant:** a task counts for its name until it is released, also if its pusher has gone.
+/// The bytes of uncommitted tasks for each name of a restricted client.
+///
+/// **Invariant:** a task counts for its name until it is released, even if its pusher has gone.
 #[derive(Debug, Default)]
 pub(super) struct Shares {
     names: HashMap<ClientId, Name, FixedState>,
@@ -62,7 +65,8 @@ impl Shares {
         }
     }
 
-    /// The part of a client with a rule in the usage of all pushers.
+    /// The bytes and the limit of a restricted client, given the usage of `all` pushers. `None` for
+    /// other clients.
     pub(super) fn usage(&self, client: ClientId, all: Usage) -> Option<Usage> {
         let bytes = self
             .bytes

@@ -1,5 +1,5 @@
-//! Copies that no owner changes any more. In steps, they are merged into this node's queues, or
-//! dropped.
+//! Spares are copies that no owner changes any more. In steps, they are merged into this node's
+//! queues, or dropped.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,16 @@ use crate::queues::context::{Context, Line, PeerQueue};
 use crate::queues::copy::{Former, QueueCopy, Reader, Store};
 use crate::wire::queues::{Change, Piece};
 
-/// **Invariant:** each queue has a spare, and waits for its turn. A task counts for the disk until
+/// The copies that wait to be merged into this node's queues, or to be dropped.
+///
+/// **Invariant:** each listed queue has a spare, and is in `turns`. A task stays on the disk until
 /// it has left its spare.
 #[derive(Debug, Default)]
 pub(in crate::queues) struct Spares {
     queues: BTreeMap<Bytes, Vec<Spare>>,
     turns: Line,
-    /// The merges that the owner does not expect yet.
+    /// The newly promoted copies with their open tasks, of which this node's owner role has yet to
+    /// learn.
     promoted: Vec<(Bytes, Amount)>,
 }
 
@@ -31,9 +34,10 @@ struct Spare {
 
 #[derive(Debug)]
 enum Fate {
-    /// Its owner has died, or it was parked.
+    /// The copy is merged into this node's queue, because its owner has died or it was parked.
     Merge(Reader),
-    /// This owner has released it. Whether its tasks must be parked was decided then.
+    /// The copy is dropped, because its owner has released it. With `parks`, its tasks stay on the
+    /// disk.
     Drop { owner: Instance, parks: bool },
 }
 
@@ -79,7 +83,8 @@ impl Spares {
             .push(spare);
     }
 
-    /// Parked tasks are merged again, and so are those that were about to be parked.
+    /// Merges the copies that were about to be parked into this node's queues instead, because a
+    /// node has gone.
     pub(in crate::queues) fn promote_parked(&mut self) {
         for (queue, spares) in &mut self.queues {
             for spare in spares {
@@ -91,7 +96,7 @@ impl Spares {
         }
     }
 
-    /// The queues with new copies to merge, and the open tasks of these.
+    /// The queues with new copies to merge, and the open tasks of these copies.
     pub(in crate::queues) fn take_promoted(&mut self) -> Vec<(Bytes, Amount)> {
         std::mem::take(&mut self.promoted)
     }
@@ -115,7 +120,7 @@ impl Spares {
             .any(Spare::is_merged)
     }
 
-    /// The queues with copies to merge, and what is left of these.
+    /// The queues with copies to merge, and the tasks that are left in these copies.
     pub(in crate::queues) fn merging(&self) -> impl Iterator<Item = (&Bytes, Amount)> {
         self.queues.iter().flat_map(|(queue, spares)| {
             let merged = spares.iter().filter(|it| it.is_merged());
@@ -182,7 +187,7 @@ impl Spare {
         self.former.stores().iter().chain([&self.copy.store])
     }
 
-    /// Its tasks without dead letters.
+    /// The tasks of the spare copy, without dead letters.
     fn open(&self) -> Amount {
         let dead = |it: &Store| Amount {
             items: it.dead(),
@@ -196,7 +201,8 @@ impl Spare {
         self.former.clear_held();
     }
 
-    /// Takes some tasks out. Returns their piece if they are merged, and whether nothing is left.
+    /// Takes the next tasks out of the spare copy. Returns them as a piece if the copy is being
+    /// merged, and whether nothing is left.
     fn advance<'a>(
         &mut self,
         context: &mut Context,
@@ -221,7 +227,8 @@ impl Spare {
                 let tasks = copy.store.iter().take(context.steps.allowance());
                 let tasks = Vec::from_iter(tasks.map(|it| it.0));
                 context.steps.spend(tasks.len());
-                // The ids of former tasks have stayed with the replica.
+                // Tasks from before a reset have left their finished ids and message ids in the
+                // current replica.
                 let ids = replica_of(*owner, queue).filter(|_| copy.deduplication.is_empty());
                 let ids = ids.unwrap_or(copy);
                 let moved = tasks.iter().filter(|id| !ids.finished.contains(**id));

@@ -33,17 +33,17 @@ use crate::workers::Siblings;
 
 /// One connection of a worker.
 ///
-/// **Invariant:** a task is in flight from when it is given or reclaimed, also while it is held or
+/// **Invariant:** a task is in flight from when it is given or reclaimed, even while it is held or
 /// unwritten. It ends when each of its deliveries is reported, or when it goes back undelivered.
 #[derive(Debug, Default)]
 pub(super) struct Worker {
     credits: Credits,
     in_flight: Tasks,
-    /// The number of tasks that it was given.
+    /// The number of the last task that has arrived for this worker.
     given: ArrivalSeq,
     backlog: Backlog,
     silent: Silent,
-    /// Other connections of its socket.
+    /// Other connections of the worker's socket.
     siblings: Siblings,
     progress: Progress,
     isolation: Isolation,
@@ -51,7 +51,8 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    /// Returns whether that has changed.
+    /// Sets whether the worker is out of reach, and so takes no new tasks. Returns whether this is
+    /// a change.
     pub(super) fn set_stalled(&mut self, is_stalled: bool) -> bool {
         std::mem::replace(&mut self.is_stalled, is_stalled) != is_stalled
     }
@@ -76,12 +77,12 @@ impl Worker {
         self.siblings.note(sibling);
     }
 
-    /// The number of its tasks.
+    /// The number of the worker's tasks.
     pub(super) fn busy(&self) -> usize {
         self.in_flight.len()
     }
 
-    /// The group of each of its messages that is not late.
+    /// The group of each message that the worker has, and has not had for too long.
     pub(super) fn groups_with_jobs(
         &self,
         context: &Context,
@@ -93,23 +94,24 @@ impl Worker {
         jobs.map(|it| &it.queue)
     }
 
-    /// Its tasks with their queues, in no order.
+    /// The worker's tasks with their queues, in no order.
     pub(super) fn tasks(&self) -> impl Iterator<Item = (TaskId, &Bytes)> {
         self.in_flight.iter().map(|(id, it)| (*id, &it.queue))
     }
 
-    /// The queue of a task, if it has that.
+    /// The queue of a task, if the worker has the task.
     pub(super) fn queue_of(&self, id: TaskId) -> Option<&Bytes> {
         self.in_flight.get(&id).map(|it| &it.queue)
     }
 
-    /// Whether it was given a task with this mark.
+    /// Whether the worker was given a task with this redelivery mark.
     pub(super) fn has(&self, task: ReportedTask) -> bool {
         let in_flight = self.in_flight.get(&task.id);
         in_flight.is_some_and(|it| it.had_mark(task.mark))
     }
 
-    /// Returns whether this changes its registration.
+    /// Sets whether the worker wants a group's messages of one topic together. Returns whether this
+    /// is a change.
     pub(super) fn set_sticky(&mut self, queue: &Bytes, sticky: bool) -> bool {
         self.credits.set_sticky(queue, sticky)
     }
@@ -121,7 +123,8 @@ impl Worker {
         }
     }
 
-    /// It asks for tasks. Returns whether this changes its registration, or why it is refused.
+    /// The worker asks for tasks. Returns whether this changes its registration, or why it is
+    /// refused.
     pub(super) fn work(
         &mut self,
         context: &Context,
@@ -132,8 +135,9 @@ impl Worker {
         Ok(self.note_late(queue, context.rule(queue).time, context.now) || is_changed)
     }
 
-    /// Marks tasks of a queue that it has had for longer than `time`. Returns whether any are new.
-    /// A task that is not written yet is not late, because the client will still get it.
+    /// Flags the tasks of a queue as late that the worker has had for longer than `time`. Returns
+    /// whether any task has become late. A task that is not written yet is not late, because the
+    /// client will still get it.
     fn note_late(&mut self, queue: &Bytes, time: Time, now: Time) -> bool {
         let unwritten = self.backlog.unwritten(&self.silent);
         let in_flight = self.in_flight.iter_mut();
@@ -144,13 +148,13 @@ impl Worker {
         late.map(|it| it.is_late = true).count() > 0
     }
 
-    /// Unregisters from a queue. Returns whether it was registered.
+    /// Unregisters from a queue. Returns whether the worker was registered.
     pub(super) fn leave(&mut self, queue: &Bytes) -> bool {
         self.silent.end(queue);
         self.credits.leave(queue, &self.in_flight)
     }
 
-    /// Its registration with an owner. If the node `is_closed`, it takes no tasks.
+    /// The worker's registration with an owner. If the node `is_closed`, the worker takes no tasks.
     pub(super) fn registration(&self, key: WorkerKey, is_closed: bool) -> Registration {
         let queue = key.queue;
         let credit = self.credits.get(&queue);
@@ -172,7 +176,7 @@ impl Worker {
         unwritten.iter().any(|id| self.queue_of(*id) == Some(queue))
     }
 
-    /// The tasks of a queue that use its credit, sorted.
+    /// The tasks of a queue that use the worker's credit, sorted.
     fn holding(&self, queue: &Bytes) -> Vec<TaskId> {
         let tasks = self.in_flight.iter();
         let tasks = tasks.filter(|(_, it)| it.queue == *queue && !it.is_late);
@@ -181,7 +185,8 @@ impl Worker {
         holding
     }
 
-    /// Whether it takes no tasks of a queue now, because of a stall, its backlog or a suspect.
+    /// Whether the worker takes no tasks of a queue now: it is out of reach, has too much to read,
+    /// or must run another task alone.
     fn is_blocked(&self, queue: &Bytes) -> bool {
         let is_behind = self.backlog.is_full() || self.silent.recalled().contains(queue);
         self.is_stalled || is_behind || self.isolation.excludes(queue) && !self.silent.is_of(queue)
@@ -195,14 +200,14 @@ impl Worker {
         queue: &Bytes,
         seq: DeliverySeq,
     ) -> bool {
-        // This is noted even if the worker takes no tasks: its registration may be lost, and it may
-        // take tasks again later.
+        // The sequence number is noted even if the worker takes no tasks: its registration may be
+        // lost, and it may take tasks again later.
         self.credits.note_seq(queue, owner, seq);
         self.backlog.check(context.limits.client_bytes);
         self.credits.get(queue).is_some() && !self.is_blocked(queue)
     }
 
-    /// An owner gives it a task. Returns whether the driver must be notified that there is
+    /// An owner gives the worker a task. Returns whether the driver must be notified that there is
     /// something to write.
     pub(super) fn give(
         &mut self,
@@ -234,20 +239,22 @@ impl Worker {
         self.backlog.enqueue(task, owner)
     }
 
-    /// It no longer has a task. Returns the task's queue and number.
+    /// Ends one delivery of a task to the worker. Returns the task's queue and number.
     pub(super) fn end(&mut self, id: TaskId) -> Option<(Bytes, ArrivalSeq)> {
         let in_flight = self.in_flight.get_mut(&id)?;
         let ended = (in_flight.queue.clone(), in_flight.number);
         in_flight.times = in_flight.times.saturating_sub(1);
         if in_flight.times == 0 {
             self.in_flight.remove(&id);
-            // It has reported an earlier delivery of a task that it was about to get again.
+            // The worker may have reported an earlier delivery of a task that it was about to get
+            // again.
             self.isolation.cancel(id);
         }
         Some(ended)
     }
 
-    /// It has a task that it received over an earlier connection, so before all others.
+    /// Adds a task that the worker has received over an earlier connection. It counts as older than
+    /// all the worker's other tasks.
     pub(super) fn reclaim(&mut self, queue: &Bytes, task: ReportedTask, now: Time) {
         self.in_flight.entry(task.id).or_insert_with(|| {
             let mut reclaimed = InFlight::new(queue, ArrivalSeq::RECLAIMED, now);
@@ -257,7 +264,8 @@ impl Worker {
         });
     }
 
-    /// Marks the waiting tasks from some owners.
+    /// Marks the unwritten tasks as redelivered, if `is_in_doubt` holds for the owner that gave
+    /// them.
     pub(super) fn mark_waiting(&mut self, is_in_doubt: impl Fn(Instance) -> bool) {
         self.backlog.mark(&mut self.in_flight, &is_in_doubt);
         self.isolation.mark(&mut self.in_flight, &is_in_doubt);
@@ -268,7 +276,7 @@ impl Worker {
         self.send_error(context, client, ["bad_request", text, ""]);
     }
 
-    /// Whether its job with this mark has exceeded the time limit.
+    /// Whether the worker's job with this redelivery mark has exceeded the time limit.
     pub(super) fn has_expired(&self, task: ReportedTask) -> bool {
         let in_flight = self.in_flight.get(&task.id);
         in_flight.is_some_and(|it| it.has_expired(task.mark))
@@ -285,7 +293,7 @@ impl Worker {
         })
     }
 
-    /// Tells it that a job has exceeded the time limit.
+    /// Tells the worker that a job has exceeded the time limit.
     pub(super) fn expire(&mut self, context: &mut Context, client: ClientId, task: ReportedTask) {
         if let Some(in_flight) = self.in_flight.get_mut(&task.id) {
             in_flight.expire(task.mark);
@@ -320,7 +328,8 @@ impl Worker {
             .recall(&mut self.silent, &self.in_flight, queue)
     }
 
-    /// More bytes have been written. Returns the tasks that are done with this.
+    /// More bytes have been written to the client. Returns the tasks that need no ack and are now
+    /// fully written, and so done.
     pub(super) fn note_written(&mut self, bytes: usize) -> Vec<TaskId> {
         self.silent.note_written(bytes)
     }
@@ -329,13 +338,14 @@ impl Worker {
         self.isolation.is_active()
     }
 
-    /// The number of the first task that is held.
+    /// The number of the first task that is held back from the worker: see `isolation`.
     pub(super) fn first_held(&self) -> Option<ArrivalSeq> {
         let held = self.in_flight.values().filter(|it| it.is_held);
         held.map(|it| it.number).min()
     }
 
-    /// Passes on the held tasks that it may get now. Returns whether its registrations change.
+    /// Passes on the held-back tasks that the worker may get now. Returns whether its registrations
+    /// change.
     pub(super) fn release_held(&mut self, context: &mut Context, client: ClientId) -> bool {
         while let Some((task, owner)) = self.isolation.take_held(context, &mut self.in_flight) {
             if self.backlog.enqueue(task, owner) {
@@ -345,7 +355,8 @@ impl Worker {
         self.isolation.review(context, client, &mut self.in_flight)
     }
 
-    /// Gives held tasks back to their owners as undelivered, chosen by their id and queue.
+    /// Returns held-back tasks to their owners as undelivered, if `is_meant` holds for their id and
+    /// queue.
     pub(super) fn return_held(
         &mut self,
         context: &mut Context,
@@ -356,7 +367,8 @@ impl Worker {
         self.isolation.return_held(context, client, tasks, is_meant);
     }
 
-    /// It reports that it is working on a task. Returns the task's number, if it has the task.
+    /// The worker reports that it is working on a task. Returns the task's number, if it has the
+    /// task.
     pub(super) fn note_working(
         &mut self,
         context: &mut Context,
@@ -365,7 +377,8 @@ impl Worker {
     ) -> Option<ArrivalSeq> {
         let in_flight = self.in_flight.get_mut(&task.id)?;
         if in_flight.is_held {
-            // It still runs an earlier delivery, maybe from another connection.
+            // The worker still runs an earlier delivery, maybe from another connection, so it must
+            // not get the task again.
             (in_flight.is_held, in_flight.times) = (false, in_flight.times.max(1));
             self.isolation.cancel(task.id);
         }
@@ -373,7 +386,8 @@ impl Worker {
         if in_flight.reported != Some(task.mark) {
             in_flight.began_at = context.now;
         }
-        // From the first report on, the task must survive the loss of this node.
+        // The first report goes to the owner at once, so that the worker can reclaim the task if
+        // this node is lost.
         match in_flight.reported.replace(task.mark) {
             Some(_) => in_flight.is_unsent = true,
             None => send_working(context, client, &in_flight.queue, (vec![task], Vec::new())),
@@ -381,7 +395,7 @@ impl Worker {
         Some(in_flight.number)
     }
 
-    /// Sends an owner the marks of its tasks, or of `only` one of them.
+    /// Sends an owner the redelivery marks of the worker's tasks, or of `only` one of them.
     pub(super) fn send_marks(&self, context: &mut Context, key: &WorkerKey, only: Option<TaskId>) {
         let queue = &key.queue;
         let in_flight = &self.in_flight;
@@ -404,8 +418,8 @@ impl Worker {
         }
     }
 
-    /// It has made a report about its task with this number. Returns whether its progress begins to
-    /// wait for [`Worker::send_progress`].
+    /// The worker has made a report about its task with this number. Returns whether the caller
+    /// must schedule a later [`Worker::send_progress`].
     pub(super) fn note_progress(
         &mut self,
         context: &mut Context,
@@ -419,7 +433,7 @@ impl Worker {
         !self.send_progress(context, client) && is_first
     }
 
-    /// Notifies the owners of its progress. Returns `false` if it is too early for that.
+    /// Notifies the owners of the worker's progress. Returns `false` if it is too early for that.
     pub(super) fn send_progress(&mut self, context: &mut Context, client: ClientId) -> bool {
         let is_due = self.progress.is_due(context.now);
         if is_due {
@@ -429,9 +443,10 @@ impl Worker {
         is_due
     }
 
-    /// It has disconnected. Returns the tasks that it had in each of its queues, and their failure.
+    /// The worker has disconnected. Returns the tasks that it had in each of its queues, and their
+    /// failure.
     pub(super) fn crash(&self) -> (BTreeMap<Bytes, Vec<TaskId>>, FailureKind) {
-        // A silent worker never received what was not written to it.
+        // A worker without acks never received its unwritten tasks, so they are not to blame.
         let unwritten = self.backlog.unwritten(&self.silent);
         let mut had = Vec::from_iter(&self.in_flight);
         had.sort_unstable_by_key(|(id, it)| (it.number, **id));

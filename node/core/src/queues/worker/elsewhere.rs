@@ -17,7 +17,7 @@ use crate::workers::relay;
 use crate::workers::relay::{Pattern, Reporter};
 
 impl Workers {
-    /// Another node has a connection of the same socket as a worker here.
+    /// Handles a message from a node that has another connection of a local worker's socket.
     pub(in crate::queues) fn handle_relayed(
         &mut self,
         context: &mut Context,
@@ -70,7 +70,7 @@ impl Workers {
     ) {
         let (client, ended) = (by.at.1, (task, outcome));
         self.remember(&by, &ended);
-        // This may be the client's first command.
+        // The client may have no entry yet, because this report can be its first command.
         let worker = self.clients.entry(client).or_default();
         let sibling = worker.siblings().last();
         if let Some((node, worker)) = sibling.filter(|(node, _)| context.mesh.live().contains(node))
@@ -87,12 +87,13 @@ impl Workers {
         }
     }
 
-    /// Another connection of a client had these tasks.
+    /// Another node has handled a client's reports about these tasks, so the search for them ends.
     pub(in crate::queues) fn handle_applied(&mut self, client: ClientId, tasks: &[TaskId]) {
         self.unmatched.confirm(client, tasks);
     }
 
-    /// An owner has found tasks. Those that are not done belong to the client again.
+    /// An owner has found tasks that a client reported without having them here. The client gets
+    /// back the tasks that it is still working on.
     pub(in crate::queues) fn handle_found(
         &mut self,
         context: &mut Context,
@@ -157,7 +158,7 @@ impl Pattern for Workers {
         queue.is_none_or(|it| scope.allows(it))
     }
 
-    /// The client that was given the task with this mark.
+    /// The client that was given the task with this redelivery mark.
     fn holder_of(&self, (task, _): &Self::Report) -> Option<ClientId> {
         let holder = self.clients.iter().find(|(_, worker)| worker.has(*task));
         holder.map(|(client, _)| *client)
@@ -178,7 +179,8 @@ impl Pattern for Workers {
         context.send(node, Message::Relayed(Relayed::Sibling { client, sibling }));
     }
 
-    /// Failed tasks are not remembered, because the worker may get them again.
+    /// Remembers a done task, to report it again in a new session. Failures are not repeated,
+    /// because the worker may have got the task again.
     fn remember(&mut self, by: &Reporter, (task, outcome): &Self::Report) {
         if *outcome == Outcome::Done {
             self.relay.remember(by, *task);

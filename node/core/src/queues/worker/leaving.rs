@@ -12,9 +12,10 @@ use crate::queues::context::Context;
 pub(in crate::queues) enum Stage {
     #[default]
     Running,
-    /// Only silent workers get tasks, because theirs end at once.
+    /// Only workers without acks get tasks, because their tasks are done as soon as they are
+    /// written.
     Leaving,
-    /// Nobody gets tasks. A job that still runs has outlasted the wait for it.
+    /// No worker gets tasks, and the drain no longer waits for running jobs.
     Retiring,
 }
 
@@ -35,7 +36,7 @@ impl Workers {
             }
     }
 
-    /// Whether a worker has a task, and gets no further ones of its queue in a drain.
+    /// Whether any worker that a drain stops giving tasks to still has a task.
     pub(in crate::queues) fn have_jobs(&self) -> bool {
         let mut workers = self.clients.iter();
         workers.any(|(client, it)| it.tasks().any(|(_, queue)| !goes_on(*client, it, queue)))
@@ -65,7 +66,8 @@ impl Workers {
     }
 }
 
-/// The workers of an edge move to another node, which must know all tasks that they have here.
+/// Whether a worker still gets tasks of a queue early in a drain. Workers without acks do, except
+/// those of an edge: they move to another node, which must know all tasks that they have here.
 fn goes_on(client: ClientId, worker: &Worker, queue: &Bytes) -> bool {
     worker.silent().is_of(queue) && !client.is_internal()
 }

@@ -9,12 +9,12 @@ use crate::queues::context::Context;
 use crate::queues::worker::reports::WorkerKey;
 use crate::wire::queues::Registration;
 
-/// How many messages may wait to be written to a silent worker. Other workers cannot get them in
-/// the meantime.
+/// How many messages may wait to be written to a group member that does not ack. Other workers
+/// cannot get them in the meantime.
 const SILENT_CREDIT: u32 = 100;
 
-/// The same for a PULL socket. As with the high-water mark of a PUSH socket, it keeps its turns in
-/// a burst until so many tasks wait for it.
+/// How many tasks may wait to be written to a PULL socket. As with the high-water mark of a PUSH
+/// socket, it keeps its turns in a burst until this many tasks wait for it.
 const PULL_CREDIT: u32 = 1000;
 
 impl Workers {
@@ -122,8 +122,9 @@ impl Workers {
         }
     }
 
-    /// Other workers may have finished the tasks that have waited in this node's sockets during a
-    /// pause. So all tasks go back to their owners until those have arrived.
+    /// After a pause of this node, its workers take no tasks until it has caught up with its peers.
+    /// Other workers may have finished the tasks that waited in its sockets, so these go back to
+    /// their owners.
     pub(in crate::queues) fn check_pause(&mut self, context: &mut Context) {
         let is_held = context.mesh.was_paused();
         if std::mem::replace(&mut self.is_held, is_held) != is_held {

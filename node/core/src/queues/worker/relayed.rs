@@ -27,7 +27,7 @@ pub(super) struct Relay {
     count: usize,
     /// The last tasks that were done.
     done: Recent<ReportedTask>,
-    /// The tasks of the current message that a client here had.
+    /// The tasks of the relayed message being handled that a client of this node had.
     applied: Vec<TaskId>,
 }
 
@@ -69,7 +69,8 @@ impl Relay {
         }
     }
 
-    /// Reports the last tasks again.
+    /// Reports the recently done tasks to a peer again, because its former session may have lost
+    /// them.
     pub(super) fn handle_link_up(&mut self, context: &mut Context, peer: Instance) {
         for (by, task) in self.done.for_peer(peer) {
             self.send(context, (peer, by, None), vec![(task, Outcome::Done)]);

@@ -1,5 +1,5 @@
-//! What the owners have yet to learn about the workers of this node. It waits here until the link
-//! is ready, so that one message can replace many.
+//! The reports about this node's workers that the owners have yet to get. They wait here until the
+//! link is ready, so that one message can replace many.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,8 +51,8 @@ impl Reports {
         self.done.entry(key).or_default().push(id);
     }
 
-    /// Keeps the finished tasks of a lost message for the next owner. That would otherwise wait for
-    /// their report until their time is over, and then deliver them again.
+    /// Keeps the finished tasks of a lost message for the next owner. That owner would otherwise
+    /// wait for their report until their time is over, and then deliver them again.
     pub(super) fn take_back(&mut self, context: &Context, owner: Instance, message: &Message) {
         if let Message::Done {
             queue,
@@ -143,7 +143,8 @@ impl Reports {
     }
 
     fn done_message(&mut self, context: &Context, key: WorkerKey) -> Option<Message> {
-        // A death is known a little before the ring that names the next owner.
+        // Keep the report for the next owner. A node learns of a death a little before it gets the
+        // new ring.
         if !context.mesh.is_live(key.owner) {
             return None;
         }
@@ -157,7 +158,8 @@ impl Reports {
     }
 }
 
-/// Failures do not wait.
+/// Reports failed tasks to their owner at once. Unlike done tasks, they are not collected into
+/// batches.
 pub(super) fn send_failed(
     context: &mut Context,
     key: WorkerKey,

@@ -1,8 +1,8 @@
 //! Reports about tasks that no connection has, because the worker has reconnected or changed its
 //! node. An id does not name its queue, so this node asks all owners, until one finds the task.
 //!
-//! It asks several times: the owner may not have noticed the lost connection yet, and a dead
-//! owner's queues need a moment to reach the next one.
+//! This node asks several times: the owner may not have noticed the lost connection yet, and a dead
+//! owner's queues need a moment to reach the next owner.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,14 @@ use crate::queues::timers::{FIRST_SEARCH_PAUSE, MAX_SEARCH_PAUSE, RECLAIM_TIMEOU
 use crate::wire::queues::{Job, Message, Outcome, ReportedTask, TaskId};
 use crate::workers::relay::Reporter;
 
-/// How many reports are remembered, or twice as many with reclaims: a repeated `done` is never
-/// confirmed, and must not crowd them out. The tasks of further reports are redelivered.
+/// How many unconfirmed reports are remembered. Reclaims have twice this limit, because a repeated
+/// `done` is never confirmed and must not crowd them out. The tasks of further reports are
+/// redelivered.
 const MAX_REPORTS: usize = 10_000;
 
-/// The reports that no node has confirmed.
+/// The reports about tasks that their connections do not have, and that no node has confirmed yet.
 ///
-/// **Invariant:** it has one report for each client and task. Only a reclaim is ever replaced.
+/// **Invariant:** there is one report for each client and task. Only a reclaim is ever replaced.
 #[derive(Debug, Default)]
 pub(super) struct Unmatched(BTreeMap<(ClientId, TaskId), Report>);
 
@@ -37,7 +38,8 @@ impl Unmatched {
         self.0.is_empty()
     }
 
-    /// Notes a report. If the task is `at_sibling`, another node probably confirms it first.
+    /// Notes a report, and asks all owners for its task. With `at_sibling`, the question is put
+    /// off, because another connection of the same socket probably has the task.
     pub(super) fn add(
         &mut self,
         context: &mut Context,
@@ -48,7 +50,8 @@ impl Unmatched {
         let (key, now) = ((by.at.1, task.id), context.now);
         let is_full = self.0.len() >= MAX_REPORTS * (1 + usize::from(outcome == Outcome::Working));
         match self.0.get_mut(&key) {
-            // An owner's answer would not say which of two outcomes it is about.
+            // The first outcome stays, because an owner's answer would not say which of two
+            // outcomes it confirms.
             Some(known) if known.outcome != Outcome::Working => return,
             Some(known) if outcome == Outcome::Working => {
                 return known.until = now + RECLAIM_TIMEOUT;
@@ -65,14 +68,15 @@ impl Unmatched {
             until: now + RECLAIM_TIMEOUT,
         };
         if !at_sibling {
-            // This comes before the worker's next registration, which would bring the task back.
+            // Ask at once, ahead of the worker's next registration. Otherwise, the owner could
+            // deliver the task to it again.
             ask(context, by, &[(task, report.outcome == Outcome::Done)]);
         }
         self.0.insert(key, report);
         context.start_ticking();
     }
 
-    /// Asks for the reports that are due, and gives up old ones.
+    /// Asks the owners again for the reported tasks whose pause is over, and gives up old reports.
     pub(super) fn check(&mut self, context: &mut Context) {
         let now = context.now;
         self.0.retain(|_, it| now < it.until);
@@ -95,7 +99,8 @@ impl Unmatched {
         Some((ReportedTask { id, mark }, outcome))
     }
 
-    /// A client cannot get a task back with this mark. Its `done` still counts.
+    /// Stops a client's attempt to reclaim a task, because the job with this redelivery mark has
+    /// expired. A report of `done` still counts.
     pub(super) fn refuse_reclaim(&mut self, client: ClientId, task: ReportedTask) {
         let key = (client, task.id);
         let is_reclaim = |it: &Report| it.mark == task.mark && it.outcome != Outcome::Done;
@@ -104,7 +109,7 @@ impl Unmatched {
         }
     }
 
-    /// A client gets a task again. The failure of an earlier run must not end this one.
+    /// A client gets a task again. The failure of an earlier run must not end the new run.
     pub(super) fn forget_failure(&mut self, client: ClientId, id: TaskId) {
         let is_failure = |it: &Report| !matches!(it.outcome, Outcome::Done | Outcome::Working);
         if self.0.get(&(client, id)).is_some_and(is_failure) {
@@ -112,7 +117,7 @@ impl Unmatched {
         }
     }
 
-    /// Another connection of the worker had these tasks.
+    /// Another node has handled a client's reports about these tasks, so the search for them ends.
     pub(super) fn confirm(&mut self, client: ClientId, tasks: &[TaskId]) {
         for id in tasks {
             self.0.remove(&(client, *id));
@@ -126,7 +131,8 @@ impl Unmatched {
     }
 }
 
-/// Asks all nodes for tasks, each with whether it is done.
+/// Asks all nodes to find these tasks. The flag tells whether a task is done, rather than
+/// reclaimed.
 fn ask(context: &mut Context, by: &Reporter, tasks: &[(ReportedTask, bool)]) {
     let done = tasks.iter().filter(|it| it.1).map(|it| it.0.id);
     let reclaimed = tasks.iter().filter(|it| !it.1).map(|it| it.0);

@@ -10,8 +10,8 @@ impl Store {
         self.moves
     }
 
-    /// Moves a task from another copy before those that were pushed here. If its origin's tasks are
-    /// out of order now, it returns the one that comes too early.
+    /// Moves a task from another copy ahead of the tasks that were pushed here. If its origin's
+    /// tasks are out of order now, returns the task that comes too early.
     pub(in crate::queues) fn move_forward(&mut self, id: TaskId) -> Option<TaskId> {
         if self.tasks.index().get(id)?.part() == Part::Pushed {
             self.move_to_end(id, Part::Merged);
@@ -33,7 +33,7 @@ impl Store {
             .is_some()
     }
 
-    /// Makes a task the last of the merged ones, or with [`PUSHED`] the last of all.
+    /// Makes a task the last in this part of the queue.
     fn move_to_end(&mut self, id: TaskId, part: Part) {
         let Some(state) = self.state(id) else {
             return;

@@ -7,14 +7,14 @@ use crate::mesh::{Awake, Time};
 /// **Invariant:** the time in which a queue is dormant does not count as time without workers.
 #[derive(Debug)]
 pub(in crate::queues::owner) struct Activity {
-    /// It is no longer used, and stays only for its finished ids. Users do not see it.
+    /// The queue is no longer used, and stays only for its finished ids. Users do not see it.
     is_dormant: bool,
     used_at: Awake,
-    /// When it last had a worker, or when it came here.
+    /// When the queue last had a worker, or when it came to this node.
     attended_at: Awake,
-    /// It had a worker when it was last observed.
+    /// The queue had a worker when it was last observed.
     is_attended: bool,
-    /// Whether any of its workers acks, if one has registered with this owner.
+    /// Whether any worker of the queue acks. `None` until a worker has registered with this owner.
     has_acks: Option<bool>,
     /// When the messages of a group without members were last examined.
     reviewed_at: Awake,
@@ -40,7 +40,7 @@ impl Activity {
         self.used_at
     }
 
-    /// For how long it has had no worker.
+    /// For how long the queue has had no worker.
     pub(in crate::queues::owner) fn unattended_for(&self, now: Awake) -> Time {
         match self.is_attended {
             true => Time::ZERO,
@@ -48,7 +48,8 @@ impl Activity {
         }
     }
 
-    /// Whether its workers ack. A new owner that has met none must assume so.
+    /// Whether the queue's workers ack. A new owner that has seen no worker yet assumes that they
+    /// do.
     pub(in crate::queues::owner) fn has_acks(&self) -> bool {
         self.has_acks != Some(false)
     }
@@ -65,7 +66,7 @@ impl Activity {
         self.reviewed_at = now;
     }
 
-    /// It is used now. Returns whether it was dormant.
+    /// Notes that the queue is used now. Returns whether it was dormant.
     pub(in crate::queues::owner) fn wake(&mut self, now: Awake) -> bool {
         if self.is_dormant {
             self.attended_at = now;
@@ -74,17 +75,18 @@ impl Activity {
         std::mem::take(&mut self.is_dormant)
     }
 
-    /// It is no longer used. Returns whether it was active.
+    /// Notes that the queue is no longer used. Returns whether it was active.
     pub(in crate::queues::owner) fn make_dormant(&mut self) -> bool {
         !std::mem::replace(&mut self.is_dormant, true)
     }
 
-    /// Its time without workers begins again.
+    /// Restarts the time for which the queue counts as having no workers.
     pub(super) fn attend(&mut self, now: Awake) {
         self.attended_at = now;
     }
 
-    /// A resting queue is not observed, but a worker that leaves wakes it.
+    /// Notes whether the queue has a worker. If it had a worker at the last call, it counts as
+    /// attended until now: checks skip a resting queue, but the loss of a worker wakes it.
     pub(super) fn observe(&mut self, is_attended: bool, now: Awake) {
         if std::mem::replace(&mut self.is_attended, is_attended) {
             self.attend(now);

@@ -13,7 +13,7 @@ use crate::queues::sequences::{ChangeSeq, PieceSeq};
 use crate::queues::timers::{HANDOFF_RETURN_DELAY, HANDOFF_STALLED_AFTER};
 use crate::wire::queues::{Message, TaskId};
 
-/// What has arrived from former owners.
+/// The pieces from former owners that this node has yet to ack.
 ///
 /// **Invariant:** pieces are acked in their order, and only when the replica and the disk have
 /// them, because the sender then forgets their tasks.
@@ -32,7 +32,7 @@ struct UnackedPiece {
     /// The sender has since stated that it has the ring of this node.
     has_same_ring: bool,
     tasks: Vec<TaskId>,
-    /// The change that the replica must include.
+    /// The piece is acked when the replica and the disk have this change.
     change: ChangeSeq,
 }
 
@@ -46,7 +46,8 @@ impl Arrival {
         self.unacked.iter().flat_map(|it| &it.tasks).copied()
     }
 
-    /// Whether the acks have stopped, and workers have taken most tasks of the last piece.
+    /// Whether workers will soon run out of tasks: this node has been unable to ack pieces for a
+    /// while, and workers have taken most tasks of the last piece.
     pub(super) fn is_starving(&self, store: &Store, now: Time) -> bool {
         let Some((first, last)) = self.unacked.front().zip(self.unacked.back()) else {
             return false;
@@ -96,7 +97,7 @@ impl Arrival {
         });
     }
 
-    /// A new replica has all pieces when it includes this change.
+    /// Makes the acks of all pieces wait for this change, with which a new replica has their tasks.
     pub(super) fn wait_for(&mut self, change: ChangeSeq) {
         self.unacked.iter_mut().for_each(|it| it.change = change);
     }

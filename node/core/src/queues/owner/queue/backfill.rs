@@ -8,6 +8,8 @@ use crate::queues::context::{Context, Permit};
 use crate::queues::copy::{Reader, Task};
 use crate::queues::sequences::ChangeSeq;
 
+/// Tracks the existing tasks of a queue on their way to a replica that lacks them.
+///
 /// **Invariant:** each task of the queue was sent to the replica, or the reader will read it.
 #[derive(Debug, Default)]
 pub(super) struct Backfill {
@@ -35,12 +37,13 @@ impl Backfill {
         self.reader.is_none() && self.unacked.is_empty()
     }
 
-    /// These tasks must be sent, too.
+    /// Counts further tasks that the replica must get.
     pub(super) fn add(&mut self, amount: Amount) {
         self.total = self.total + amount;
     }
 
-    /// About the tasks that the replica has not acked. It is never none before the end.
+    /// An estimate of the tasks that the replica has not acked. A backfill with tasks counts at
+    /// least one until it ends.
     pub(super) fn left(&self) -> Amount {
         let left = self.total.less(self.acked);
         Amount {
@@ -49,7 +52,7 @@ impl Backfill {
         }
     }
 
-    /// These tasks were sent ahead of their turn.
+    /// Counts tasks as acked that were sent ahead of the reader, outside the window.
     pub(super) fn note_early(&mut self, amount: Amount) {
         self.acked = self.acked + amount;
     }

@@ -11,18 +11,19 @@ use crate::queues::copy::{QueueCopy, State, Task, TaskNotes};
 use crate::queues::sequences::ChangeSeq;
 use crate::wire::queues::{Change, MessageId, Piece, TaskId, Verdict, failures};
 
-/// An answer that holds once the replica and the disks have a change.
+/// The answer to a cancellation. It may be sent once the replica and the disks have `change`.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::queues::owner) struct Cancellation {
     task: TaskId,
     verdict: Verdict,
     change: ChangeSeq,
-    /// The first change of the replica at that time.
+    /// Identifies the replica at the time of the cancellation, by the change with which it began.
     replica: Option<ChangeSeq>,
 }
 
 impl Cancellation {
-    /// Takes the answer of an unconfirmed cancellation that has finished the same task.
+    /// If this cancellation repeats an earlier one that is still unconfirmed, copies the earlier
+    /// answer, so that the client is not told that the task was already finished.
     pub(in crate::queues::owner) fn repeat<'a>(&mut self, mut all: impl Iterator<Item = &'a Self>) {
         if self.verdict == Verdict::Finished
             && let Some(first) = all.find(|it| it.task == self.task)
@@ -33,14 +34,16 @@ impl Cancellation {
 }
 
 impl OwnedQueue {
-    /// Finishes a task if it waits. The error is an answer that promises nothing.
+    /// Finishes a task if it is waiting. An `Err` is an answer that can be sent at once, because it
+    /// depends on no change.
     pub(in crate::queues::owner) fn cancel(
         &mut self,
         context: &mut Context,
         id: TaskId,
     ) -> Result<Cancellation, Verdict> {
         let copy = self.copy.content();
-        // A merge keeps only one of the tasks that two owners have made of one push.
+        // Two owners may have made two tasks of one push, and a merge keeps only one. So also look
+        // for tasks with the same message id.
         let twins = copy.keys_of([id].into_iter());
         let twins = twins.flat_map(|key| copy.deduplication.tasks(key)).copied();
         let mut candidates = [id].into_iter().chain(twins);
@@ -72,7 +75,7 @@ impl OwnedQueue {
         })
     }
 
-    /// The answer to a cancellation, as soon as it survives this node.
+    /// The answer to a cancellation, or `None` until the replica and the disks have its change.
     pub(in crate::queues::owner) fn confirm(
         &mut self,
         context: &mut Context,
@@ -103,7 +106,8 @@ impl OwnedQueue {
         Some(verdict)
     }
 
-    /// The task that stands for a committed push with this key and this id of its own.
+    /// Finds the task of a committed push. That is `own`, the id that the push got at its node,
+    /// unless the push was a duplicate of another task with the same `key`.
     pub(in crate::queues::owner) fn identify(&self, key: u128, own: TaskId) -> Verdict {
         let copy = self.copy();
         let twins = copy.deduplication.tasks(key).iter().copied();
@@ -126,14 +130,14 @@ impl OwnedQueue {
     }
 }
 
-/// Whether no worker has had a waiting task. A failover or a restart marks all tasks, but one that
-/// is still held back by its pusher's delay cannot have been delivered.
+/// Whether no worker has had a waiting task. A failover or a restart marks all tasks, but a task
+/// that is still held back by its pusher's delay cannot have been delivered.
 fn is_untouched(task: &Task, notes: TaskNotes, now: Time) -> bool {
     let is_held_back = matches!(task.state(), State::Delayed(until) if until > now);
     !task.may_be_delivered() || is_held_back && failures(task.attempt) == 0 && notes.free_mark == 0
 }
 
-/// The answer that a cancellation of a finished task has got lately, if any.
+/// The answer that an earlier cancellation of this task has got lately, or else `Finished`.
 fn remembered(copy: &QueueCopy, id: TaskId) -> Verdict {
     let mut answers = [Verdict::Removed, Verdict::Cancelled].into_iter();
     let found = answers.find(|it| copy.deduplication.is_recent(key_of(id, *it)));

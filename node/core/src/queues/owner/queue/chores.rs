@@ -7,21 +7,22 @@ use crate::queues::context::Context;
 use crate::queues::copy::Store;
 use crate::wire::queues::{IdRange, TaskId};
 
-/// Marking so many tasks takes as long as moving one.
+/// Marking this many tasks as redelivered takes as long as moving one task.
 const MARKS_PER_TASK: usize = 8;
 
 /// The tasks that must still be marked, dropped, indexed or put in order.
 ///
-/// **Invariant:** the queue delivers and hands off nothing while any of this is due.
+/// **Invariant:** the queue delivers and hands off nothing while any chore is due.
 #[derive(Debug, Default)]
 pub(super) struct Chores {
-    /// By origin.
+    /// For each origin, the range of tasks that must still be marked as redelivered.
     unmarked: BTreeMap<u64, IdRange>,
-    /// Another copy has finished these.
+    /// Ranges of tasks that another copy has finished, and that this copy must still drop.
     finished: VecDeque<IdRange>,
     /// From which number on the tasks of an origin may be out of order.
     misplaced: BTreeMap<u64, u64>,
-    /// A member of a group wants the messages of each topic together.
+    /// The index by topic is still being built, for a member that wants the messages of a topic
+    /// together.
     is_indexing: bool,
 }
 
@@ -42,13 +43,13 @@ impl Chores {
         self.is_indexing = true;
     }
 
-    /// Drops the tasks in these ranges of finished ids.
+    /// Schedules the removal of the tasks in these ranges of finished ids.
     pub(super) fn finish(&mut self, store: &Store, ranges: impl Iterator<Item = IdRange>) {
         self.finished
             .extend(ranges.filter(|it| store.within(*it).next().is_some()));
     }
 
-    /// A task comes before an earlier one of its origin.
+    /// Notes that a task is ahead of a lower number of its origin, so that a later step sorts them.
     pub(super) fn note_misplaced(&mut self, id: TaskId) {
         let first = self.misplaced.entry(id.origin).or_insert(id.number);
         *first = id.number.min(*first);
@@ -67,14 +68,15 @@ impl Chores {
             || self.may_reorder(context, queue)
     }
 
-    /// Each further piece of a copy could upset the order again.
+    /// Whether misplaced tasks can be sorted now. Sorting waits while a copy is arriving, because
+    /// each further piece could upset the order again.
     fn may_reorder(&self, context: &Context, queue: &[u8]) -> bool {
         let is_arriving =
             || context.is_merging(queue) || context.incoming.contains(queue) && context.owns(queue);
         !self.misplaced.is_empty() && !is_arriving()
     }
 
-    /// Does as much as this step allows.
+    /// Does as many chores as this step allows.
     pub(super) fn advance(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
         if !self.are_due(context, copy.name()) {
             return;
@@ -141,7 +143,8 @@ impl Chores {
     }
 }
 
-/// The first tasks of a range, which count against those that are `left`, and the rest of it.
+/// Takes up to `left` tasks from the start of a range, and reduces `left` by their number. Also
+/// returns the rest of the range.
 fn split(store: &Store, range: IdRange, left: &mut usize) -> (Vec<TaskId>, Option<IdRange>) {
     let mut all = store.within(range);
     let tasks = Vec::from_iter(all.by_ref().take(*left));

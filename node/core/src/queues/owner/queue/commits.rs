@@ -20,15 +20,14 @@ use crate::wire::queues::{
     Standing, TaskId,
 };
 
-/// What the pushers' nodes have sent to a queue.
+/// Tracks which tasks of each pusher's node a queue has received and committed.
 ///
 /// **Invariant:** an ack includes all earlier tasks of its node. So tasks are accepted without gaps
 /// and committed in order, when the replica and the disk have them.
 #[derive(Debug, Default)]
 pub(super) struct Commits {
     origins: BTreeMap<Instance, Origin>,
-    /// Tasks without an ack, in order, each with the change that the replica must include.
-    /// The last id is that in the queue. It differs for the task of an edge, and for a duplicate.
+    /// The tasks that this owner has yet to ack, in the order of their arrival.
     unacked: VecDeque<UnackedTask>,
 }
 
@@ -44,19 +43,22 @@ struct UnackedTask {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Origin {
-    /// The last number that was received, and the last one that is committed.
+    /// The last task number that was received from the pusher's node, and the last that is
+    /// committed.
     received: u64,
     committed: u64,
     /// The last number that was reported as [`Message::Unreplicated`].
     released: u64,
-    /// The number in its [`Message::LastTasks`].
+    /// The draining node's tasks up to this number may exceed the limits: see
+    /// [`Message::LastTasks`].
     last: u64,
-    /// The last number whose ack it has, and the one that follows at this time if it still answers.
+    /// The last task number whose ack the pusher's node has surely received.
     confirmed: u64,
     /// Becomes `confirmed` at `confirm_at`, if the pusher's node stays in contact until then.
     next_confirmed: u64,
     confirm_at: Time,
-    /// It was asked for all uncommitted tasks.
+    /// This owner has noticed a gap, and has asked the pusher's node to resend all uncommitted
+    /// tasks.
     is_asked: bool,
     gone_since: Option<Time>,
 }
@@ -76,13 +78,13 @@ impl Commits {
             .count()
     }
 
-    /// The nodes that these come from.
+    /// The pushers' nodes that have uncommitted tasks in this queue.
     pub(super) fn waiting(&self) -> impl Iterator<Item = Instance> {
         let origins = self.origins.iter();
         origins.filter_map(|(node, it)| (it.committed < it.received).then_some(*node))
     }
 
-    /// A new replica has all tasks when it includes this change.
+    /// Makes the acks of all tasks wait for this change, with which a new replica has these tasks.
     pub(super) fn wait_for(&mut self, seq: ChangeSeq) {
         self.unacked.iter_mut().for_each(|it| it.change = seq);
     }
@@ -111,8 +113,8 @@ impl Commits {
         self.unacked.iter().map(|it| it.id)
     }
 
-    /// The last tasks of nodes that are cut off. These may have missed the acks, and then send the
-    /// tasks to the next owner.
+    /// The last tasks of nodes that are cut off. These nodes may have missed the acks, and then
+    /// send the tasks to the next owner.
     pub(super) fn unconfirmed(&self, context: &Context) -> impl Iterator<Item = IdRange> {
         let origins = self
             .origins
@@ -139,7 +141,7 @@ impl Commits {
         let Some(tasks) = self.receive(context, from, copy.name(), after, tasks) else {
             return false;
         };
-        // If the pusher's node has lost contact, it may have sent them to another owner, too.
+        // If the pusher's node has lost contact, it may have sent the tasks to another owner, too.
         let is_in_doubt = context.mesh.is_apart_from(from);
         let is_group = copy.name().starts_with(GROUP)
             || [VALUES_OUTBOX, MESSAGES_OUTBOX].contains(&&copy.name()[..]);
@@ -160,7 +162,8 @@ impl Commits {
             }
             let mut is_again = task.again || is_in_doubt;
 
-            // The bodies of pushers' tasks have no ids, whatever they look like.
+            // Only published messages carry a message id in their body. A pusher's body may just
+            // look like one.
             let key = is_group.then(|| key_in(&task.body)).flatten();
             if let Some(key) = key.or(acked.filter(|_| id == pushed).map(|it| it.key)) {
                 if copy.has_message(key) || !keys.insert(key) {
@@ -182,7 +185,8 @@ impl Commits {
             };
             piece.tasks.push(Entry { previous, task });
         }
-        // The replica may still lack the tasks that were here before.
+        // A resend is acked for the task that the queue already has, and a new replica may still
+        // lack that task.
         copy.send_early(
             context,
             self.unacked.range(first..).map(|it| it.id),
@@ -197,7 +201,8 @@ impl Commits {
         true
     }
 
-    /// The last task is a duplicate, so its ack waits for the one that the queue has.
+    /// The task just received is a duplicate, so its ack waits for the queue's task with the same
+    /// key.
     fn follow_twin(&mut self, copy: &QueueCopy, key: u128) {
         let twin = copy
             .deduplication
@@ -244,7 +249,8 @@ impl Commits {
         while unacked.front().is_some_and(|it| try_commit(it, false)) {
             unacked.pop_front();
         }
-        // These tasks overtake those of the nodes that stay, whose pushers must go on waiting.
+        // The last tasks of draining nodes overtake the tasks of the nodes that stay, whose pushers
+        // must go on waiting.
         for (node, origin) in origins.iter().filter(|(_, it)| it.committed < it.last) {
             let mut is_open = true;
             unacked.retain(|it| {
@@ -263,15 +269,16 @@ impl Commits {
         }
     }
 
-    /// Nothing can be committed without a replica. Nodes that drain may leave their tasks here,
-    /// once the last change is `synced`.
+    /// Called while a required replica is missing, so that nothing can be committed. Tells draining
+    /// nodes that they may leave their tasks here, once the disk has synced the last change.
     pub(super) fn release_stopping(
         &mut self,
         context: &mut Context,
         copy: &ReplicatedCopy,
         synced: ChangeSeq,
     ) {
-        // Their clients go on pushing, so the queue needs a limit, with room for its backlog.
+        // The clients of draining nodes go on pushing, so a limit is necessary. It is twice the
+        // queue's size, because the queue may already be full.
         let is_full = copy.store().bytes() / 2 > context.limits.queue_bytes;
         if is_full || synced < copy.feeds().last_change() {
             return;
@@ -309,7 +316,7 @@ impl Commits {
         origin.is_asked = false;
         let first = tasks.first();
         if first.is_some_and(|it| it.task.number <= origin.committed) {
-            // The ack was lost.
+            // The node resends a committed task, so it has missed the ack.
             context.ack_committed(from, queue.clone(), origin.committed);
         }
         tasks.retain(|it| it.task.number > origin.received);
@@ -317,7 +324,8 @@ impl Commits {
         Some(tasks)
     }
 
-    /// Notes which acks have arrived, and forgets nodes that have been gone for long.
+    /// Notes which acks have surely reached the pushers' nodes, and forgets nodes that have long
+    /// been gone.
     pub(super) fn expire(&mut self, context: &Context) {
         self.origins.retain(|node, origin| {
             let next_at = context.now + COMMIT_CONFIRMED_AFTER;

@@ -18,10 +18,11 @@ use crate::queues::copy::State;
 use crate::queues::sequences::DeliverySeq;
 use crate::wire::queues::{Job, Message, Registration, ReportedTask, TaskId};
 
-/// Who works for a queue.
+/// The workers of one queue, including those that take no more tasks.
 ///
-/// **Invariant:** a worker with a credit is in the pool, one without is at most leaving, and none
-/// is both. Tasks that a registration or the loss of a node takes from a worker become [`Lost`].
+/// **Invariant:** a worker with a credit is in the pool, a worker without a credit can only be in
+/// `leaving`, and no worker is in both. Tasks that a registration or the loss of a node takes from
+/// a worker become [`Lost`].
 #[derive(Debug, Default)]
 pub(super) struct Consumers {
     pool: WorkerPool,
@@ -33,11 +34,11 @@ pub(super) struct Consumers {
 /// A worker that takes no more tasks.
 #[derive(Debug, Default)]
 struct Leaving {
-    /// The tasks that it still has.
+    /// The tasks that the worker still has.
     tasks: HashSet<TaskId>,
-    /// It will take tasks again: see [`Registration::leaves`].
+    /// The worker will take tasks again: see [`Registration::leaves`].
     is_back_soon: bool,
-    /// It does not report what it has done.
+    /// The worker does not report outcomes, so a task is done when it is written to the worker.
     is_silent: bool,
 }
 
@@ -46,7 +47,7 @@ struct Leaving {
 #[must_use = "these tasks must be redelivered"]
 pub(super) struct Lost {
     pub(super) worker_id: WorkerId,
-    /// Sorted by their ids.
+    /// The lost tasks, sorted by their ids.
     pub(super) tasks: Vec<TaskId>,
     /// The task that the worker has had longest, unless a link or a node was lost.
     pub(super) first: Option<TaskId>,
@@ -74,8 +75,8 @@ impl Consumers {
             || leaving.is_some_and(|it| it.is_silent && it.tasks.contains(&id))
     }
 
-    /// Asks for the unwritten tasks of slow workers, if another one is idle. A single worker keeps
-    /// its tasks, and so their order.
+    /// Asks the nodes of slow workers to return their unwritten tasks, if another worker is idle. A
+    /// single worker keeps its tasks, so that they stay in order.
     pub(super) fn recall(
         &mut self,
         context: &mut Context,
@@ -120,7 +121,8 @@ impl Consumers {
         for (id, number) in before.tasks().filter(|(id, _)| !holding.contains(id)) {
             match before.is_link_new || number <= DeliverySeq(registration.heard) {
                 true => lost.push(id),
-                // The task is still in flight.
+                // The task is still on its way to the worker's node, so the registration cannot
+                // list it yet.
                 false => worker.give(id, number, Load::of(copy.store(), id)),
             }
         }
@@ -130,20 +132,22 @@ impl Consumers {
             let number = before.number(id).unwrap_or(DeliverySeq::ZERO);
             worker.give(id, number, Load::of(copy.store(), id));
             let Some(task) = copy.store().get(id) else {
-                // A former owner may still hand it off.
+                // The task is unknown here, but a former owner may still hand it off.
                 continue;
             };
             let is_reported = copy.store().notes().of(id).progress.is_some();
             let since = match task.state() {
                 State::Given(Some(by), since) if by == worker_id => since,
-                // A task with reports belongs to the worker with their mark, and the marks follow.
+                // A task with reports of progress belongs to the worker with its redelivery mark.
+                // The marks arrive after the registration, so such a task is not assigned here.
                 State::Given(None, since) if !is_reported => since,
                 // A worker that has had the task for too long does not get it back.
                 State::Ready | State::Later(_) if !task.tried_by().contains(&worker_id) => {
                     context.awake_time()
                 }
-                // Nor does it take one from another worker, whose attempt its failure would end.
-                // Uncommitted tasks, reserved ones and dead letters stay as they are.
+                // A registration takes no task from another worker, because this worker's failure
+                // would then end the other's attempt. Uncommitted, reserved and dead tasks also
+                // stay as they are.
                 _ => continue,
             };
             let by = (credit > 0 || is_owner).then_some(worker_id);
@@ -175,15 +179,16 @@ impl Consumers {
         lost
     }
 
-    /// There is a new link to a node. Tasks that its workers do not report were lost with the old
-    /// one.
+    /// A new session to a peer begins. Tasks that are missing in the next registrations of its
+    /// workers were lost with the old session.
     pub(super) fn handle_link_up(&mut self, peer: Instance) {
         for worker_id in self.pool.of_node(peer) {
             self.pool.change(&worker_id, |it| it.is_link_new = true);
         }
     }
 
-    /// A worker's node sends its tasks back, so it gets no more until it registers again.
+    /// A worker's node sends its tasks back, so the worker gets no more tasks until it registers
+    /// again.
     pub(super) fn suspend(&mut self, worker_id: &WorkerId) {
         self.pool.remove(worker_id);
     }
@@ -218,7 +223,7 @@ impl Consumers {
         }
     }
 
-    /// A worker has reported a task with this mark.
+    /// A worker has reported a task with this redelivery mark.
     pub(super) fn note_mark(&mut self, worker_id: &WorkerId, task: ReportedTask) {
         self.pool.change(worker_id, |it| it.note_mark(task));
     }
@@ -248,7 +253,7 @@ impl Consumers {
             self.pool.change(&worker_id, |worker| worker.end(id));
             self.take_from_leaving(&worker_id, &[id]);
         } else {
-            // It may have been given by a former owner, so the worker is not known.
+            // The task may have been given by a former owner, so the worker is not known.
             let workers = self.pool.iter().map(|(worker_id, _)| *worker_id);
             for worker_id in workers.collect::<Vec<_>>() {
                 self.pool.change(&worker_id, |worker| worker.end(id));

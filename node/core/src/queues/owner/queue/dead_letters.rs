@@ -1,5 +1,5 @@
 //! When a queue drops dead letters. A task that dies keeps its room, so that a long outage erases
-//! no backlog. Only new tasks evict, and only what exceeds the allowance for dead letters.
+//! no backlog. Only new tasks evict, and only the dead letters beyond their allowance.
 
 use bytes::Bytes;
 
@@ -10,7 +10,8 @@ use crate::queues::context::Context;
 use crate::queues::copy::Store;
 use crate::queues::owner::capacity::Capacity;
 
-/// The room of a task has no space for a long reason, so those beyond the allowance are cut.
+/// Dead letters beyond the allowance get their reasons cut to this length, because the budget
+/// counts only the task itself.
 const SHORT_REASON_BYTES: usize = 128;
 
 /// The part of its reason that a new dead letter keeps.
@@ -21,8 +22,9 @@ pub(super) fn reason(context: &Context, store: &Store, whole: &Bytes) -> Bytes {
     }
 }
 
-/// How many dead letters must go for the tasks that were committed since the queue had these open
-/// tasks and bytes. They evict only for their own size, also in a queue that exceeds its limits.
+/// How many dead letters must be evicted for the tasks that were just committed. `before` is the
+/// amount of open tasks before that commit. New tasks evict only for their own size, even if the
+/// queue exceeds its limits.
 pub(super) fn displaced(
     context: &Context,
     store: &Store,
@@ -49,7 +51,7 @@ pub(super) fn displaced(
     for_bytes.count().max(tasks.min(open.items - before.items))
 }
 
-/// Finishes so many of the oldest dead letters. If they were only forgotten, each outdated copy
+/// Finishes this many of the oldest dead letters. If they were only forgotten, each outdated copy
 /// would bring them back, and take the queue further beyond its limits.
 pub(super) fn evict(context: &mut Context, copy: &mut ReplicatedCopy, count: usize) {
     let oldest = copy.store().dead_tasks().take(count).map(|it| it.0);

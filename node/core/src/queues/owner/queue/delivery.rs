@@ -17,7 +17,8 @@ use crate::queues::copy::{State, Store};
 use crate::queues::sequences::DeliverySeq;
 use crate::wire::queues::{BATCH_IDS, Carried, Change, Message, Piece, Standing, TaskId, batches};
 
-/// How many old tasks one call drops on its way. The checks of the queue drop the others.
+/// How many tasks beyond `max-age` one round of deliveries drops. The checks of the queue drop the
+/// rest.
 const MAX_DROPPED: usize = 1000;
 
 /// Gives ready tasks to the workers with credit left.
@@ -47,7 +48,8 @@ pub(super) fn give(
             dropped += 1;
             continue;
         }
-        // Sequence numbers never repeat, so a worker that returns has only received lower ones.
+        // Sequence numbers never repeat, so no earlier registration can seem to confirm this
+        // delivery.
         let (number, load) = (DeliverySeq(context.next_seq()), Load::of(copy.store(), id));
         invariant("only a ready task is delivered", || {
             copy.store().state(id) == Some(State::Ready)
@@ -78,7 +80,7 @@ pub(super) fn give(
             let message = Message::Give {
                 queue: copy.name().clone(),
                 worker: worker_id.1,
-                // A worker's node that has received this has received all lower numbers.
+                // The number of the last task stands for all, because deliveries arrive in order.
                 seq: seq.unwrap_or(DeliverySeq::ZERO).0,
                 tasks,
             };
@@ -87,13 +89,13 @@ pub(super) fn give(
     }
 }
 
-/// Whether a task would overtake one of a copy that is still arriving.
+/// Whether delivering a task now could overtake an earlier task of a copy that is still arriving.
 fn must_wait(context: &Context, copy: &ReplicatedCopy, chores: &Chores, id: TaskId) -> bool {
     let is_fresh = copy.store().get(id).is_some_and(|it| it.tried.is_none());
     is_fresh && (context.incoming.holds_back(copy.name(), id) || chores.is_misplaced(id))
 }
 
-/// The next task and its worker. A task has these `attempts`.
+/// Chooses the next task and its worker. `attempts` is the queue's limit of attempts for each task.
 fn next(
     store: &mut Store,
     workers: &mut WorkerPool,
@@ -110,7 +112,8 @@ fn next(
         return sticky.next((store, store.topics()?), workers, attempts);
     }
     let store = &*store;
-    // New tasks show whether the workers are broken, and must not wait behind bad ones.
+    // When several tasks have failed in a row, new tasks go first. They show whether the workers
+    // are broken or the tasks are bad.
     if outage.is_suspected()
         && let Some((id, _)) = store.fresh().next()
         && let Some(worker_id) = workers.choose(Load::of(store, id))
@@ -142,14 +145,16 @@ fn next(
     further_retry(store, workers, attempts)
 }
 
-/// The first retries wait for busy workers. Finds a later one that an idle worker may have.
+/// Called when the first failed tasks all wait for busy workers. Searches further back for a failed
+/// task that a free worker may get.
 fn further_retry(store: &Store, workers: &WorkerPool, attempts: u8) -> Option<(TaskId, WorkerId)> {
-    // A broken worker is always idle, and gets no retries.
+    // Skip the search if only broken workers are free: they are always idle, and get no retries.
     workers.free().find(|it| !it.1.record.is_broken())?;
     let mut refused = None;
     let mut tasks = store.next_ready(MAX_SEARCHED).skip(MAX_EXAMINED);
     tasks.find_map(|(id, task)| {
-        // Neighbours have usually failed at the same workers.
+        // Skip a task that has failed at the same workers as the previous task, because it would
+        // find no worker either.
         let history = Some((task.tried_by(), task.attempt));
         if std::mem::replace(&mut refused, history) == history {
             return None;

@@ -1,4 +1,5 @@
-//! Notices a queue whose tasks only fail. Unlike an outage, this needs time and not many tasks.
+//! Notices a queue whose tasks only fail. An outage needs many failed tasks, but here a single task
+//! is enough if it fails for a long time.
 
 use std::collections::VecDeque;
 
@@ -10,15 +11,16 @@ use crate::wire::queues::{TaskId, failures};
 /// How many failed tasks are remembered.
 const MAX_TASKS: usize = 8;
 
-/// With fewer failures, a task from another owner may be a retried dead letter, or was unlucky.
+/// A task from another owner counts as failing only with this many failures. With fewer, it may be
+/// a retried dead letter, or was unlucky.
 const MIN_INHERITED_FAILURES: u8 = 3;
 
 /// The failures since a task was last done.
 ///
-/// **Invariant:** they only count while one of the remembered `tasks` is still to be done.
+/// **Invariant:** the failures only count while one of the remembered `tasks` is still to be done.
 #[derive(Debug, Default)]
 pub(super) struct Failing {
-    /// The latest failure comes first.
+    /// The tasks that have failed most recently, latest first.
     tasks: VecDeque<TaskId>,
     failed_at: Time,
     /// The time from the first failure to the latest. It can exceed the age of this process.
@@ -32,7 +34,7 @@ impl Failing {
         self.done_at = Some(now);
     }
 
-    /// A task has failed, and has its next state.
+    /// Notes a failure. The task must already have its new state.
     pub(super) fn note_failure(&mut self, store: &Store, id: TaskId, now: Time) {
         self.span = match self.latest(store) {
             Some(_) => self.span + now.saturating_sub(self.failed_at),
@@ -46,8 +48,8 @@ impl Failing {
         }
     }
 
-    /// A task has come from another owner or a disk. Its next attempt can be an hour away, and a
-    /// restart must not hide its failures until then.
+    /// Adopts the failures of a task from another owner or a disk. Its next attempt can be an hour
+    /// away, and a restart must not hide its failures until then.
     pub(super) fn inherit(&mut self, store: &Store, id: TaskId, now: Time) {
         let task = open(store, id).filter(|it| failures(it.attempt) >= MIN_INHERITED_FAILURES);
         if let Some(task) = task {
@@ -57,8 +59,8 @@ impl Failing {
         }
     }
 
-    /// The failures, if the first is `limit` ago. They must span half of that time, so that a long
-    /// delay or a long job after a single failure does not count.
+    /// Reports the failures, if the first was at least `limit` ago. They must span half of that
+    /// time, so that a long delay or a long job after a single failure does not count.
     pub(super) fn beyond(&self, limit: Time, store: &Store, now: Time) -> Option<FailingTasks> {
         let time = self.span + now.saturating_sub(self.failed_at);
         let reason = self.latest(store)?.reason();

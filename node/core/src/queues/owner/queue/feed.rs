@@ -1,4 +1,4 @@
-//! What an owner knows about the replicas of one queue, and the changes that it sends them.
+//! An owner's view of the replicas of one queue, and the changes that it sends them.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,7 @@ pub(in crate::queues::owner) struct Feeds {
     last: ChangeSeq,
 }
 
-/// The changes that a replica gets.
+/// The stream of changes from the owner to the current replica.
 #[derive(Debug)]
 struct Feed {
     to: Instance,
@@ -36,11 +36,11 @@ struct Feed {
     acked: ChangeSeq,
     /// The change with which the replica is complete.
     begun: ChangeSeq,
-    /// Acks below this change confirm nothing. A node of link version 14 drops a replica that was
-    /// never complete when it begins again.
+    /// Acks below this change commit no tasks. A node of link version 14 drops an incomplete
+    /// replica at the next reset, so its acks count only once the replica is complete.
     trusted_from: ChangeSeq,
     backfill: Option<Box<Backfill>>,
-    /// The tasks whose bodies its node has.
+    /// The tasks whose bodies the replica's node already has.
     held: Held,
 }
 
@@ -110,7 +110,7 @@ impl Feeds {
         }
     }
 
-    /// Notes an ack. Returns `false` if it belongs to a replica before the current one.
+    /// Notes an ack of changes. Returns `false` if the ack is not from the current replica.
     pub(super) fn handle_ack(
         &mut self,
         context: &mut Context,
@@ -143,7 +143,7 @@ impl Feeds {
         self.backfill().is_some_and(|it| it.reader.is_some())
     }
 
-    /// The replica lacks what this reader reads.
+    /// Starts a backfill: the replica is incomplete until it has all that `reader` reads.
     pub(super) fn fill_from(&mut self, reader: Reader) {
         if let Some(feed) = &mut self.current {
             feed.backfill.get_or_insert_default().reader = Some(reader);
@@ -151,7 +151,7 @@ impl Feeds {
         }
     }
 
-    /// The replica will lack the tasks and ids that a store is about to get.
+    /// Extends the backfill to the tasks and ids that are about to be merged into `store`.
     pub(super) fn extend(&mut self, store: &Store) {
         let reader = self.backfill_mut().and_then(|it| it.reader.take());
         if let Some(feed) = self
@@ -189,7 +189,7 @@ impl Feeds {
         }
     }
 
-    /// The changes so far make the replica complete.
+    /// Tells the replica that the changes so far make it complete.
     pub(super) fn complete(&mut self, context: &mut Context, queue: &Bytes) {
         self.send(context, queue, Change::Seen(Vec::new()));
         if let Some(feed) = &mut self.current {
@@ -198,7 +198,8 @@ impl Feeds {
         }
     }
 
-    /// The bodies that a node has, if it has the current replica.
+    /// The tasks whose bodies `node` already has, or `None` if that node does not have the current
+    /// replica.
     pub(super) fn held_by(&mut self, node: Instance) -> Option<&mut Held> {
         Some(&mut self.current.as_mut().filter(|it| it.to == node)?.held)
     }
@@ -239,7 +240,8 @@ impl Feeds {
         (self.current.is_none() || self.is_complete()) && self.acked_change(context) >= change
     }
 
-    /// The last change that the replica has acked and this node's disk has, if there are these.
+    /// The last change that both the replica and this node's disk have. A missing replica or disk
+    /// sets no limit.
     pub(super) fn acked_change(&self, context: &Context) -> ChangeSeq {
         let acked = self.current.as_ref().map_or(ChangeSeq::MAX, |feed| {
             if feed.acked >= feed.trusted_from {
@@ -270,7 +272,8 @@ impl Feed {
         change
     }
 
-    /// The backfill can come to a task that was sent before.
+    /// Remembers the tasks of a sent piece, so that the backfill omits their bodies when it reaches
+    /// them.
     fn note_sent(&mut self, piece: &Piece) {
         if self.backfill.is_some() {
             piece.tasks.iter().for_each(|it| self.held.add(it));

@@ -19,7 +19,7 @@ use crate::queues::copy::Reader;
 #[derive(Debug, Default)]
 pub(super) struct Handoff {
     phase: Phase,
-    /// [`ReplicatedCopy::merges`] when it began. Later merges need another hand-off.
+    /// [`ReplicatedCopy::merges`] when the hand-off began. Later merges need another hand-off.
     merges: u64,
 }
 
@@ -29,7 +29,7 @@ enum Phase {
     #[default]
     Staying,
     Moving(Box<Transfer>),
-    /// This owner has acked all pieces, and their tasks are forgotten.
+    /// The next owner has acked all pieces, and their tasks are forgotten.
     Acked(Instance),
 }
 
@@ -47,12 +47,12 @@ impl Handoff {
         matches!(&self.phase, Phase::Staying)
     }
 
-    /// Whether pieces for this node wait for the window.
+    /// Whether pieces of a hand-off to `node` are still to be sent.
     pub(super) fn is_sending_to(&self, node: Instance) -> bool {
         matches!(&self.phase, Phase::Moving(it) if it.to() == node && !it.is_sent())
     }
 
-    /// The transfer to this node, if one is under way.
+    /// The transfer to `node`, if one is under way.
     pub(super) fn transfer_to(&mut self, node: Instance) -> Option<&mut Transfer> {
         match &mut self.phase {
             Phase::Moving(transfer) if transfer.to() == node => Some(transfer),
@@ -75,7 +75,8 @@ impl Handoff {
             && copy.store().len() == 0
     }
 
-    /// Hands the queue off if it has another owner. A copy that is not `ready` is only announced.
+    /// Hands the queue off if it has another owner. Unless the copy `is_ready`, the next owner only
+    /// gets an announcement.
     pub(super) fn advance(
         &mut self,
         context: &mut Context,

@@ -1,13 +1,13 @@
 //! Gives each worker of a task another redelivery mark. A lost worker may still report the task,
-//! and the mark is all that tells it from the next one.
+//! and the mark is all that tells its reports from those of the next worker.
 
 use super::replicated::ReplicatedCopy;
 use crate::queues::context::Context;
 use crate::queues::copy::TaskNotes;
 use crate::wire::queues::{Carried, Note, TaskId, failures, mark};
 
-/// Raises the mark of a task that is about to be given, if a worker may have this one. Returns the
-/// note that reserves the mark. A task goes out without a mark only once, so that needs none.
+/// Chooses a redelivery mark that no earlier worker of the task may still use. Returns the note
+/// that reserves the mark. The first delivery has no mark, and needs no note.
 pub(super) fn choose(task: &mut Carried, notes: TaskNotes) -> Option<Note> {
     let mark = mark(task.attempt);
     if mark < notes.free_mark {
@@ -16,14 +16,15 @@ pub(super) fn choose(task: &mut Carried, notes: TaskNotes) -> Option<Note> {
     (task.attempt > 0).then(|| after(mark.max(notes.free_mark)))
 }
 
-/// A worker has reported a task with this mark, which its node may have set.
+/// Reserves the redelivery mark that a worker has reported, so that no later worker gets it. The
+/// worker's node may have set the mark without the owner.
 pub(super) fn reserve(context: &mut Context, copy: &mut ReplicatedCopy, id: TaskId, mark: u8) {
     if mark > 0 && copy.store().notes().of(id).free_mark <= mark {
         copy.note(context, id, after(mark));
     }
 }
 
-/// The last worker has given a task back, so the next one can get its mark.
+/// The last worker has given a task back, so the next worker can reuse its redelivery mark.
 pub(super) fn release(context: &mut Context, copy: &mut ReplicatedCopy, id: TaskId) {
     let notes = copy.store().notes().of(id);
     let last = notes.free_mark.saturating_sub(1);

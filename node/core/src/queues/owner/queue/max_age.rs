@@ -12,7 +12,8 @@ use crate::wire::queues::{BATCH_IDS, TaskId};
 
 const SWEPT_TASKS: usize = 4096;
 
-/// Finds old tasks wherever they are. Delays and merges leave some behind younger ones.
+/// Searches a whole queue, part by part, for tasks beyond `max-age`. Looking at the front is not
+/// enough, because delays and merges leave old tasks behind younger tasks.
 #[derive(Debug, Default)]
 pub(super) struct Sweep {
     after: Order,
@@ -21,7 +22,7 @@ pub(super) struct Sweep {
 }
 
 impl Sweep {
-    /// Whether the last check has left old tasks at the front.
+    /// Whether the last check has left tasks beyond `max-age` at the front of the queue.
     pub(super) fn is_behind(&self) -> bool {
         self.is_behind
     }
@@ -49,7 +50,8 @@ impl Sweep {
     }
 }
 
-/// The age at which the tasks of a queue are dropped. An edge's writes and messages are no tasks.
+/// The age at which the tasks of a queue are dropped. It does not apply to an edge's outboxes of
+/// values and messages.
 pub(super) fn limit(context: &Context, copy: &ReplicatedCopy) -> Option<Time> {
     let max = context.rule(copy.name()).jobs.max_age;
     max.filter(|_| ![VALUES_OUTBOX, MESSAGES_OUTBOX].contains(&&copy.name()[..]))

@@ -61,7 +61,8 @@ pub(super) fn merge_piece(
             && copy.store().state(*id).is_some_and(|it| it != State::Dead)
     });
     let reasons = Vec::from_iter(reasons.cloned());
-    // This copy knows more about the tasks that it has, but not which marks the other has used.
+    // For tasks that this copy already has, its own notes win. The exceptions are redelivery marks
+    // that the other copy has used, and newer delays.
     let store = copy.store();
     piece.notes.retain(|(id, note)| match note {
         Note::FreeMark(mark) => *mark > store.notes().of(*id).free_mark,
@@ -131,8 +132,8 @@ fn merge_finished(
     chores.finish_some(context, copy);
 }
 
-/// Resets the attempts of a task in the copy that has missed its retry. Returns whether this
-/// ends a dead letter here, which then counts as a new task.
+/// If only one copy knows that a dead letter was retried, resets the task's attempts in the other
+/// copy. Returns whether this revives a dead letter here, which then counts as a new task.
 fn follow_retries(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -155,8 +156,9 @@ fn follow_retries(
     is_revived
 }
 
-/// Ends the wait of a task whose worker reports progress to the other copy, unless this one may
-/// have seen that job end. Returns whether it has, so that the task counts as new.
+/// Handles a task that waits in this copy, while a worker reports progress on it to the other copy.
+/// Unless this copy may have seen that job end, the task is reset, so that it takes the other
+/// copy's state. Returns whether it was reset.
 fn follow_job(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -186,8 +188,8 @@ fn has_missed_failure(copy: &QueueCopy, theirs: &Carried) -> bool {
     })
 }
 
-/// The tasks that wait for the same attempt in both copies, and for much longer in the other one.
-/// A node that has started alone with a wrong clock has shortened their delays.
+/// The tasks that wait for the same attempt in both copies, and for much longer in the other copy.
+/// This happens when a node has started alone with a wrong clock, which has shortened the delays.
 fn due_too_early(
     copy: &QueueCopy,
     piece: &Piece,
@@ -224,7 +226,8 @@ fn take_over(
         return;
     };
     let (mut state, attempt) = (task.state(), task.attempt);
-    // Its pusher has resent it to this owner, while the former one gave it to a worker.
+    // The pusher's node has resent the task to this owner, while the former owner gave it to a
+    // worker.
     let is_resent =
         theirs.standing == Standing::Given && state == State::Ready && failures(attempt) == 0;
     if is_resent && (context.is_new_owner(copy.name()) || context.incoming.precedes(copy.name())) {
@@ -248,14 +251,14 @@ fn take_over(
     let reserved = reservation(copy.store(), id, FailureKind::Unlucky, context.awake_time());
     let is_running = matches!(state, State::Given(..) | State::Reserved(..));
     let next = match (state, theirs.standing) {
-        // Both copies have the same retries by now.
+        // `follow_retries` has already handled a dead letter that only one copy has retried.
         (_, Standing::Dead) if !is_running => State::Dead,
         (State::Uncommitted, _) if holder.is_some() => State::Given(holder, context.awake_time()),
         (State::Uncommitted, Standing::Given) if !has_failed => {
             reserved.unwrap_or(State::Given(None, context.awake_time()))
         }
         (State::Uncommitted, _) => reserved.unwrap_or(State::Ready),
-        // Its delay may have changed.
+        // The task's delay may have changed. Making the task ready applies the current delay.
         (State::Delayed(_), _) => State::Ready,
         (state, _) => state,
     };
@@ -266,11 +269,12 @@ fn take_over(
         let (attempt, dead) = (merged, next == State::Dead);
         copy.change(context, Change::Attempt { id, attempt, dead });
     }
-    // A mark alone needs no change, because replicas and disks mark all their tasks.
+    // The redelivery flag alone is not replicated, because all tasks from a replica or a disk get
+    // that flag anyway.
     copy.states().set_attempt(id, merged);
     copy.states().set(id, next);
     if failures(merged) > 0 {
-        // Its delays so far were no wait for a worker.
+        // The task's retry delays so far must not count as time spent waiting for a worker.
         copy.states().note_due(id, context.now);
     }
 }
@@ -306,7 +310,8 @@ fn deduplicate(context: &mut Context, copy: &mut ReplicatedCopy, keys: BTreeSet<
     copy.forget(context, &duplicates);
 }
 
-/// The other numbers that a finished task stands for, if it was done before it arrived here.
+/// For an arriving task that is already finished here: the range of earlier numbers that are
+/// finished together with it, if this copy lacks that range.
 fn rest_of(copy: &QueueCopy, entry: &Entry) -> Option<FinishedIds> {
     let (origin, first) = (entry.task.id.origin, entry.first());
     let is_known = copy.finished.contains(TaskId {
@@ -324,7 +329,7 @@ fn retries_of(piece: &Piece) -> HashMap<TaskId, u8> {
     retries.collect()
 }
 
-/// The marks with which workers report progress.
+/// For each task of a piece whose worker reports progress, the redelivery mark in these reports.
 fn marks_of(piece: &Piece) -> HashMap<TaskId, u8> {
     let marks = piece.notes.iter().filter_map(|(id, note)| match note {
         Note::Progress(mark) => Some((*id, (*mark)?)),
@@ -334,7 +339,7 @@ fn marks_of(piece: &Piece) -> HashMap<TaskId, u8> {
 }
 
 /// The workers that have registered with these tasks, which another owner gave them. A task with
-/// reports belongs to the worker with their mark.
+/// reports of progress belongs only to the worker with the same redelivery mark.
 fn holders(workers: &WorkerPool, copy: &QueueCopy, tasks: &[Carried]) -> HashMap<TaskId, WorkerId> {
     let mut holders = HashMap::new();
     for (worker_id, worker) in workers.iter().filter(|(_, it)| it.busy() > 0) {
@@ -345,7 +350,7 @@ fn holders(workers: &WorkerPool, copy: &QueueCopy, tasks: &[Carried]) -> HashMap
     holders
 }
 
-/// Which of two tasks with one message id stays: the one with the lower number.
+/// Ranks duplicates by their states. Of several tasks with one message id, the lowest rank stays.
 fn precedence(state: State) -> u8 {
     match state {
         State::Given(..) | State::Reserved(..) => 0,

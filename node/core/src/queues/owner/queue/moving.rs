@@ -17,22 +17,24 @@ impl OwnedQueue {
         self.chores.are_due(context, self.name())
     }
 
-    /// Whether it has all earlier tasks, each in its place.
+    /// Whether no earlier tasks are on their way to the queue, and its tasks are marked and in
+    /// order.
     pub(in crate::queues::owner) fn is_whole(&self, context: &Context) -> bool {
         !context.awaits_tasks(self.name()) && !self.has_chores(context)
     }
 
-    /// Whether its tasks can be sent with their final marks and in their final order.
+    /// Whether the queue's tasks can be sent to another node, with their final redelivery flags and
+    /// in their final order.
     pub(super) fn may_send(&self, context: &Context) -> bool {
         !context.is_merging(self.name()) && !self.has_chores(context)
     }
 
-    /// How many of its tasks the next owner has acked. That node has the workers then.
+    /// How many tasks of the queue the next owner has acked in the current hand-off.
     pub(in crate::queues::owner) fn moved_tasks(&self) -> usize {
         self.handoff.acked().items
     }
 
-    /// Adds the tasks that are not where they belong.
+    /// Adds to `moving` the tasks that the next owner or the replica has yet to ack.
     pub(in crate::queues::owner) fn add_moving(&self, moving: &mut Moving) {
         let all = self.store().amount();
         if !self.handoff.is_staying() {
@@ -61,7 +63,8 @@ impl OwnedQueue {
             &mut self.chores,
             (piece, source),
         );
-        // A group's members may not have registered here yet.
+        // Restart the time without workers, because a group's members may not have registered here
+        // yet.
         self.activity.attend(context.awake_time());
     }
 
@@ -72,7 +75,7 @@ impl OwnedQueue {
         }
     }
 
-    /// A piece of a hand-off was just merged.
+    /// A piece of a hand-off was just merged. Its ack now waits for the replica and the disk.
     pub(in crate::queues::owner) fn note_piece(
         &mut self,
         context: &Context,
@@ -85,7 +88,8 @@ impl OwnedQueue {
             .note_piece(from, seq, tasks, change, context.now);
     }
 
-    /// Whether its workers or an operator wait for pieces that the sender's window holds back.
+    /// Whether the queue's workers or an operator wait for pieces that the sender's window holds
+    /// back.
     pub(in crate::queues::owner) fn wants_pieces(&self, context: &Context) -> bool {
         match self.arrival.has_unacked() {
             true => self.arrival.is_starving(self.store(), context.now),
@@ -93,7 +97,7 @@ impl OwnedQueue {
         }
     }
 
-    /// A node has the bodies of these tasks.
+    /// A node reports that it has the bodies of these tasks, so pieces for that node can omit them.
     pub(in crate::queues::owner) fn handle_has(&mut self, from: Instance, held: Held) {
         if let Some(transfer) = self.handoff.transfer_to(from) {
             transfer.set_held(held.clone());
@@ -124,8 +128,8 @@ impl OwnedQueue {
         self.fill_replica(context);
     }
 
-    /// Tasks that go to another owner get their next two copies there. The former replica keeps
-    /// them until then, and a new one gets only the current changes.
+    /// Sends the replica more of the tasks that it lacks, unless the queue is being handed off. In
+    /// that case the next owner replicates the tasks, and the former replica keeps them until then.
     pub(super) fn fill_replica(&mut self, context: &mut Context) {
         if !self.feeds().is_filling() {
             return;
@@ -149,7 +153,7 @@ impl OwnedQueue {
         self.arrival.note_same_ring(node);
     }
 
-    /// Repeats the unacked pieces of a hand-off to this node.
+    /// Repeats the unacked pieces of a hand-off to the node `to`.
     pub(in crate::queues::owner) fn repeat_handoff(&mut self, context: &mut Context, to: Instance) {
         if let Some(transfer) = self.handoff.transfer_to(to) {
             transfer.rewind(context);
@@ -174,7 +178,7 @@ impl OwnedQueue {
         was_awaited
     }
 
-    /// The tasks that wait for acks reach a new replica ahead of the backlog.
+    /// Begins a new replica. The tasks that wait for acks are sent ahead of the backlog.
     fn begin_replica(&mut self, context: &mut Context, releases: &mut Releases) {
         self.copy.begin_replica(context, releases);
         self.fill_replica(context);
@@ -188,7 +192,7 @@ impl OwnedQueue {
         }
     }
 
-    /// Begins a new replica if it now belongs to another node.
+    /// Begins a new replica if the replica now belongs to another node.
     pub(in crate::queues::owner) fn choose_replica(
         &mut self,
         context: &mut Context,
@@ -199,7 +203,8 @@ impl OwnedQueue {
         }
     }
 
-    /// A queue that goes to another owner keeps its replica, if that node stays.
+    /// Whether the replica is at the right node. A queue that is being handed off keeps its
+    /// replica, as long as that node stays in the mesh.
     pub(super) fn is_replica_in_place(&self, context: &Context) -> bool {
         let (mesh, replica) = (&context.mesh, self.feeds().replica());
         let stays = |node| mesh.is_reachable(node) && mesh.ring().members().any(|it| it == node);
@@ -207,7 +212,8 @@ impl OwnedQueue {
             || replica.is_some_and(stays) && !context.owns(self.name())
     }
 
-    /// A replica includes all changes up to this one. Returns whether that counts for the queue.
+    /// A node acks the changes of a queue up to `seq`. Returns whether the ack is from the current
+    /// replica.
     pub(in crate::queues::owner) fn handle_ack(
         &mut self,
         context: &mut Context,
@@ -216,7 +222,7 @@ impl OwnedQueue {
         seq: ChangeSeq,
     ) -> bool {
         if seq == NO_REPLICA && self.feeds().replica() == Some(from) {
-            // The node has continued with its replica, and may have delivered the tasks.
+            // The replica's node has taken over the queue, and may have delivered the tasks.
             self.mark_all(context);
             self.begin_replica(context, releases);
             return false;
@@ -240,7 +246,8 @@ impl OwnedQueue {
         self.send_pieces(context);
     }
 
-    /// There is a new link to a node. Messages on the old one may be lost.
+    /// A new session to a peer begins. Repeats the messages that may have been lost with the old
+    /// session.
     pub(in crate::queues::owner) fn handle_link_up(
         &mut self,
         context: &mut Context,
@@ -258,7 +265,8 @@ impl OwnedQueue {
         self.send_pieces(context);
     }
 
-    /// Marks the tasks that a replica or a pusher's node may have passed on without this node.
+    /// Marks tasks as redelivered if another owner may have got them, from a replica or a pusher's
+    /// node that is cut off from this node.
     pub(in crate::queues::owner) fn mark_cut_off(&mut self, context: &mut Context) {
         let is_cut_off = |node| context.mesh.was_away() || context.mesh.is_cut_off_from(node);
         if self.feeds().nodes().any(is_cut_off) {

@@ -47,7 +47,7 @@ impl OwnedQueue {
     /// Gives these dead letters to workers again.
     pub(in crate::queues::owner) fn revive(&mut self, context: &mut Context, dead: &[TaskId]) {
         if !dead.is_empty() {
-            // A group without members keeps them for a while, like new messages.
+            // A group without members keeps retried dead letters for a while, like new messages.
             self.activity.attend(context.awake_time());
         }
         revive(context, &mut self.copy, dead);
@@ -123,7 +123,7 @@ pub(in crate::queues::owner) fn running(
     tasks
 }
 
-/// Those of these tasks that wait.
+/// Describes those of `tasks` that wait for a worker or for the end of a delay.
 pub(in crate::queues::owner) fn waiting<'a>(
     tasks: impl Iterator<Item = (TaskId, &'a Task)>,
     now: Time,

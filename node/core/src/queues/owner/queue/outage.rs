@@ -16,29 +16,33 @@ use crate::queues::timers::{
 };
 use crate::wire::queues::{AGAIN, Change, Note, TaskId, failures};
 
-/// This many tasks must fail for their first time. The others are known to fail beside good ones.
+/// An outage needs this many tasks in a row that fail for the first time. Tasks that have failed
+/// before do not count, because they also failed while other tasks succeeded.
 const MIN_TASKS: usize = 10;
 
-/// A streak of this many tasks does not wait for that time, and remembers no further ones.
+/// When this many tasks have failed in a row, an outage begins without waiting for
+/// [`OUTAGE_BEGINS_AFTER`]. Further failed tasks are not remembered.
 const MAX_TASKS: usize = 10_000;
 
-/// A batch of bad tasks causes a relapse after each good task. From this relapse on, the first
-/// failure of each task counts, so that it causes no further one.
+/// Many bad tasks look like an outage that returns after each good task. After this many relapses,
+/// the first failure of each task counts even in an outage, so that the task causes no further
+/// relapse.
 const MAX_RELAPSES: u8 = 2;
 
-/// Orders the deliveries of tasks.
+/// When a task was given to its worker, and its place in the queue. Together they order deliveries.
 type Delivery = (Awake, Order);
 
 /// Detects and ends the outages of one queue.
 ///
-/// **Invariant:** it is only active within an `episode`, and the `streak` has no tasks then.
+/// **Invariant:** an outage is only active within an `episode`, and the `streak` has no tasks then.
 #[derive(Debug, Default)]
 pub(super) struct Outage {
     streak: Streak,
     failed_at: Time,
     episode: Option<Episode>,
     is_active: bool,
-    /// The first task that has failed since any was done, and whether another one has, too.
+    /// The first task that has failed since the last success, and whether a second task has failed,
+    /// too.
     failed: Option<(TaskId, bool)>,
 }
 
@@ -46,9 +50,11 @@ pub(super) struct Outage {
 #[derive(Debug, Default)]
 struct Streak {
     tasks: BTreeMap<TaskId, FailedTask>,
-    /// The deliveries of its first new tasks. A job that began earlier can succeed in an outage.
+    /// When the first tasks of the streak were delivered. The success of a job that began before
+    /// them does not show that the workers are healthy.
     deliveries: Vec<Delivery>,
-    /// The first new tasks that have failed since any task was done, and when failures began.
+    /// The first tasks that have failed for the first time since the last success, and when these
+    /// failures began.
     in_a_row: BTreeSet<TaskId>,
     began_at: Option<Time>,
 }
@@ -56,7 +62,7 @@ struct Streak {
 #[derive(Debug)]
 struct FailedTask {
     failures_before: u8,
-    /// The streak has used up its attempts.
+    /// The failures in this streak have made the task a dead letter.
     is_exhausted: bool,
 }
 
@@ -76,7 +82,7 @@ impl Outage {
             .map(|it| it.began_at)
     }
 
-    /// Whether no time can begin or end an outage.
+    /// Whether there are no recent failures, so that no timer can begin or end an outage.
     pub(super) fn is_calm(&self) -> bool {
         self.episode.is_none() && self.streak.tasks.is_empty()
     }
@@ -107,7 +113,8 @@ impl Outage {
         let failed = self.streak.deliveries.iter().max();
         let is_earlier = |id: &TaskId| delivery(store, *id).is_some_and(|it| Some(&it) < failed);
         if failed.is_some() && tasks.iter().all(is_earlier) {
-            // The row still begins again, because bad tasks fail sooner than good ones end.
+            // These jobs began before the failures, so they end no outage. But the count of
+            // failures in a row restarts, because bad tasks fail sooner than good tasks finish.
             (self.streak.in_a_row, self.streak.began_at) = Default::default();
             return;
         }
@@ -117,13 +124,14 @@ impl Outage {
             episode.recovered_at.get_or_insert(now);
             let has_failed = |id: &TaskId| store.get(*id).is_some_and(|it| it.tried.is_some());
             if tasks.iter().any(has_failed) {
-                // So these are no bad tasks, however often the workers break again.
+                // A task that had failed is done. So the workers were at fault, and their relapses
+                // do not count against the tasks.
                 episode.relapses = 0;
             }
         }
     }
 
-    /// A task is rejected, so it must stay a dead letter.
+    /// A worker has rejected a task, so it stays a dead letter even if an outage is detected later.
     pub(super) fn note_rejected(&mut self, id: TaskId) {
         if let Some(task) = self.streak.tasks.get_mut(&id) {
             task.is_exhausted = false;
@@ -140,7 +148,8 @@ impl Outage {
     ) -> (u8, bool) {
         let before = failures_of(copy, id);
         let is_last = before + 1 >= context.rule(copy.name()).attempts;
-        // While the healthy workers are being deployed, a broken one must kill nothing.
+        // A broken worker must not use up a task's last attempt, because the healthy workers may
+        // just be restarting.
         let worker = by.and_then(|it| workers.get(&it));
         let is_spared = is_last && worker.is_some_and(|it| it.record.is_broken());
         self.failed_at = context.now;
@@ -173,7 +182,8 @@ impl Outage {
         });
         let (rule, now) = (context.rule(copy.name()), context.now);
         if copy.content().finished.is_paused() {
-            // The whole time of an outage is left when the queue is resumed.
+            // A pause restarts the time limit of the outage, so all of it is left when the queue is
+            // resumed.
             self.failed_at = now;
             self.episode.iter_mut().for_each(|it| it.began_at = now);
         }
@@ -192,7 +202,7 @@ impl Outage {
         self.detect(context, copy, workers, false);
     }
 
-    /// Ends the outage, if there is one, and with it the line of failed tasks.
+    /// Ends the outage, if there is one, and makes the failed tasks ready at once.
     fn end(&mut self, store: &mut Store, workers: &mut WorkerPool, now: Time) {
         if std::mem::take(&mut self.is_active) {
             store.end_later(now);
@@ -200,8 +210,9 @@ impl Outage {
         }
     }
 
-    /// Begins an outage if the streak shows one. That `is_urgent` if a task is about to die: a
-    /// healthy worker would have had its last attempt.
+    /// Begins an outage if enough tasks have failed in a row. `is_urgent` skips the wait for
+    /// further evidence when a task has failed its last attempt, which would have gone to a healthy
+    /// worker if there were any.
     fn detect(
         &mut self,
         context: &mut Context,
@@ -240,7 +251,7 @@ impl Outage {
         self.streak.undo(context, copy, self.is_doubted());
     }
 
-    /// Whether it has relapsed so often that the tasks are probably bad.
+    /// Whether the outage has relapsed so often that the tasks are probably bad.
     fn is_doubted(&self) -> bool {
         self.episode.is_some_and(|it| it.relapses >= MAX_RELAPSES)
     }
@@ -276,7 +287,8 @@ impl Streak {
                 .is_some_and(|at| now >= at + OUTAGE_BEGINS_AFTER)
     }
 
-    /// Takes its failures back. In a quiet queue, they have made dead letters by now.
+    /// Takes back the failures of the streak, because an outage has caused them. This also revives
+    /// the tasks that these failures have made dead letters.
     fn undo(&mut self, context: &mut Context, copy: &mut ReplicatedCopy, is_doubted: bool) {
         self.in_a_row.clear();
         for (id, task) in std::mem::take(&mut self.tasks) {
@@ -300,7 +312,7 @@ fn failures_of(copy: &ReplicatedCopy, id: TaskId) -> u8 {
     copy.store().get(id).map_or(0, |it| failures(it.attempt))
 }
 
-/// A retried dead letter begins with one failure.
+/// The failures with which a task begins: 1 for a retried dead letter, and otherwise 0.
 fn initial_failures(copy: &ReplicatedCopy, id: TaskId) -> u8 {
     u8::from(copy.store().notes().of(id).retries > 0)
 }

@@ -1,7 +1,8 @@
-//! Tasks whose worker reports progress. If the worker is lost, such a task waits for it, because it
-//! may only have lost its connection.
+//! Tasks whose worker reports progress. If the worker is lost, such a task is reserved for it,
+//! because the worker may only have lost its connection.
 //!
-//! The worker's mark is in the notes of the task, so its reclaim survives the owner.
+//! The worker's redelivery mark is in the replicated notes of the task, so the worker can also
+//! reclaim the task from the next owner.
 
 use super::consumers::Consumers;
 use super::replicated::ReplicatedCopy;
@@ -13,7 +14,8 @@ use crate::queues::copy::{State, Store};
 use crate::queues::timers::{MIN_PROGRESS_TIMEOUT, RECLAIM_TIMEOUT};
 use crate::wire::queues::{FailureKind, ReportedTask, TaskId};
 
-/// A worker has reported progress on some tasks, and the others wait behind them.
+/// A worker has `reported` progress on some tasks, and has the `waiting` tasks behind them.
+/// Restarts the time of both.
 pub(super) fn handle_working(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -43,7 +45,8 @@ pub(super) fn handle_working(
     }
 }
 
-/// A worker has these tasks. It gets those that wait for their marks.
+/// A worker's node lists the worker's tasks with their redelivery marks. The worker gets back each
+/// task that is reserved for that mark.
 pub(super) fn handle_holding(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -52,11 +55,14 @@ pub(super) fn handle_holding(
     tasks: &[ReportedTask],
     is_relayed: bool,
 ) {
-    // A former owner must not wait for the worker, and a relayed message can outlive it.
+    // An unregistered worker gets tasks only from the current owner, and only if its own node
+    // reports. A former owner must not wait for the worker, and a relayed message can arrive when
+    // it has gone.
     let is_registered = consumers.pool().get(&worker_id).is_some();
     let assigns = is_registered || !is_relayed && context.owns(copy.name());
     for task in tasks {
-        // The task may still be on its way from the former owner.
+        // Note the mark even for an unknown task, which may still be on its way from the former
+        // owner.
         consumers.note_mark(&worker_id, *task);
         let state = copy.store().state(task.id);
         if assigns && matches!(state, Some(State::Reserved(..) | State::Given(None, _))) {
@@ -82,7 +88,7 @@ pub(super) fn reclaim(
     is_free
 }
 
-/// A worker has a task from now on, and reports its progress.
+/// Assigns a task to a worker that reports progress on it, and restarts the task's time.
 fn assign(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -98,8 +104,9 @@ fn assign(
     restart_time(context, copy, id, worker_id);
 }
 
-/// A reclaim can be the first report that arrives, if the worker has lost its node at once. The
-/// task must then wait for it when that loss is found, or at the next owner.
+/// Treats a reclaim as the job's first report of progress, which may have been lost with the
+/// worker's node. The task is then reserved for the worker when this owner or the next notices that
+/// loss.
 pub(super) fn note_early_reclaim(
     context: &mut Context,
     copy: &mut ReplicatedCopy,
@@ -121,7 +128,7 @@ fn restart_time(context: &Context, copy: &mut ReplicatedCopy, id: TaskId, worker
     copy.states().set(id, state);
 }
 
-/// Whether a task was delivered, and no other worker has it or may return to it.
+/// Whether a task was delivered, and no other worker has it or may reclaim it.
 fn is_free_for(store: &Store, task: ReportedTask, worker_id: WorkerId) -> bool {
     store.get(task.id).is_some_and(|it| match it.state() {
         State::Given(Some(by), _) => by == worker_id,
@@ -133,7 +140,8 @@ fn is_free_for(store: &Store, task: ReportedTask, worker_id: WorkerId) -> bool {
     })
 }
 
-/// The state of a task that waits for its lost worker, if that has reported progress.
+/// The state that reserves a task for its lost worker, or `None` if the worker has reported no
+/// progress.
 pub(super) fn reservation(
     store: &Store,
     id: TaskId,

@@ -32,15 +32,15 @@ const RETRY_REASON_BYTES: usize = 200;
 
 /// Decides what becomes of the tasks of a queue that workers have not done.
 ///
-/// **Invariant:** a task that a worker may have seen becomes ready again only with a mark. Each
-/// dead letter that it makes is counted.
+/// **Invariant:** a task that a worker may have seen becomes ready again only with a redelivery
+/// mark. Each dead letter that results is counted.
 #[derive(Debug, Default)]
 pub(super) struct Redelivery {
     /// Tasks that workers have failed while a hand-off was on its way.
     failed_early: HashMap<TaskId, EarlyFailure, FixedState>,
     outage: Outage,
     failing: Failing,
-    /// A task has timed out here.
+    /// A task of this queue has timed out at this owner. Only the first timeout is reported.
     has_timed_out: bool,
     /// See [`Counts::dead`] and [`Counts::expired`].
     dead: u64,
@@ -53,7 +53,7 @@ type Attempt = (TaskId, Option<WorkerId>);
 /// The failure of a task that has not arrived yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EarlyFailure {
-    /// The mark with which the worker had reported the task, if it gave the task back.
+    /// The redelivery mark with which the worker had reported the task, if it gave the task back.
     pub(super) mark: Option<u8>,
     pub(super) why: FailureKind,
 }
@@ -92,7 +92,8 @@ impl Redelivery {
 
     /// A task that has failed before has arrived from another copy.
     pub(super) fn inherit(&mut self, context: &Context, copy: &ReplicatedCopy, id: TaskId) {
-        // If the next task is done, the workers are not at fault. Its id covers the next number.
+        // If the origin's next task is done, the workers are not at fault. The finished range of
+        // that task includes the next number, even if its own number is higher.
         let next = TaskId {
             number: id.number.saturating_add(1),
             ..id
@@ -104,7 +105,7 @@ impl Redelivery {
         }
     }
 
-    /// These counts, with those of the dead letters.
+    /// Returns `counts` plus the dead letters and expired jobs that were counted here.
     pub(super) fn add_to(&self, mut counts: Counts) -> Counts {
         counts.dead += self.dead;
         counts.expired += self.expired;
@@ -131,7 +132,8 @@ impl Redelivery {
     ) {
         let (worker_id, mut tasks, failure) = (report.worker_id, report.tasks, report.failure);
         if failure.why == FailureKind::Expired {
-            // The worker may have the next attempt by now.
+            // The worker may have got the task again by now, and the end of its expired job must
+            // not end that attempt.
             let is_own = |state| matches!(state, State::Given(Some(by), _) if by == worker_id);
             tasks.retain(|id| !copy.store().state(*id).is_some_and(is_own));
             return consumers.take_from(&worker_id, &tasks);
@@ -148,7 +150,7 @@ impl Redelivery {
         }
         for (id, mark) in tasks.into_iter().zip(marks) {
             let state = copy.store().state(id);
-            // A job can still wait in an outdated copy.
+            // If this copy is outdated, it can list a task as waiting although a worker has run it.
             let is_behind = |it| it == State::Uncommitted || mark.is_some() && is_waiting(it);
             let is_early = report.is_passed_on || state.is_none_or(is_behind);
             if is_early && self.failed_early.len() < MAX_FAILED_EARLY {
@@ -181,8 +183,8 @@ impl Redelivery {
         lost: Lost,
     ) {
         let (worker_id, first, now) = (lost.worker_id, lost.first, context.awake_time());
-        // A worker's node gives up a late task when the worker asks for more, which can be just
-        // before its time ends here.
+        // A worker's node gives up a late task when the worker asks for more. That can happen just
+        // before the task times out here, and then counts as a timeout, too.
         let almost = context.rule(copy.name()).time * 3 / 4;
         for id in lost.tasks {
             if let Some(State::Given(Some(by), since)) = copy.store().state(id)
@@ -235,22 +237,24 @@ impl Redelivery {
         let Some(time) = now.before(context.rule(copy.name()).time) else {
             return;
         };
-        // The first task of each late worker. It stays the same, since the worker keeps its tasks.
+        // Caches the oldest task of each late worker. It does not change in this loop, because late
+        // tasks still use their worker's credit.
         let mut first = HashMap::new();
         let mut slow = BTreeSet::new();
         while let Some(id) = copy.store().given_before(time)
             && let Some(State::Given(by, _)) = copy.store().state(id)
         {
             let worker = by.and_then(|by| consumers.pool().get(&by));
-            // An unwritten task, or one in transit, could arrive without a mark after its
-            // redelivery.
+            // A task that has not reached its worker must not time out. Its first delivery, which
+            // has no redelivery mark, could otherwise arrive after the second.
             let silent = by.filter(|by| consumers.is_unwritten(by, id));
             slow.extend(silent);
             if silent.is_some() || context.outbox.is_in_transit(id) {
                 copy.states().set(id, State::Given(by, now));
                 continue;
             }
-            // Silence behind a cut says nothing about the task, so it uses no attempt.
+            // Only the worker's oldest task uses up an attempt, and not if the worker may just be
+            // cut off from this node.
             let is_stuck = match by {
                 Some(by) => {
                     let first = first
@@ -407,7 +411,7 @@ impl Redelivery {
         }
     }
 
-    /// Takes the counts.
+    /// Returns the counts of dead letters and expired jobs, and resets them.
     pub(super) fn take_counts(&mut self) -> Counts {
         Counts {
             dead: std::mem::take(&mut self.dead),

@@ -28,9 +28,11 @@ pub(super) struct ReplicatedCopy {
 /// Where a piece of another copy comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::queues::owner) enum Source {
-    /// Its sender limits the pace, and forgets the tasks when the replica has them.
+    /// A hand-off or another queue. The sender limits the pace, so the replica gets each piece at
+    /// once.
     Paced,
-    /// A replica or the disk of this node. Only the backfill can limit its pace.
+    /// A replica or the disk of this node. Nothing limits its pace, so the new replica gets the
+    /// tasks later, through the window of the backfill.
     Own,
 }
 
@@ -56,12 +58,13 @@ impl ReplicatedCopy {
         &self.copy.store
     }
 
-    /// The tasks, to change their states. Who has a task is not replicated.
+    /// The store, for changes of state that are not replicated, such as which worker has a task.
     pub(super) fn states(&mut self) -> &mut Store {
         &mut self.copy.store
     }
 
-    /// The ids, to forget old ones. Each node does that by itself, so it is not replicated.
+    /// The finished ids and message ids, to forget old ones. Each node does that by itself, so it
+    /// is not replicated.
     pub(super) fn ids(&mut self) -> Ids<'_> {
         self.copy.ids()
     }
@@ -70,7 +73,8 @@ impl ReplicatedCopy {
         &self.feeds
     }
 
-    /// While this stays the same, it has got no ids but those of new tasks.
+    /// Counts the merges into this copy. If the count changes during a hand-off, the copy may have
+    /// ids that the next owner lacks.
     pub(super) fn merges(&self) -> u64 {
         self.merges
     }
@@ -95,7 +99,8 @@ impl ReplicatedCopy {
         self.copy.apply(change, context.now);
     }
 
-    /// A replica that lacks finished tasks would not know which numbers they stand for.
+    /// Sends the whole ranges of numbers that are finished with these tasks. An incomplete replica
+    /// may lack the tasks, and then cannot derive the ranges.
     fn send_ranges(&mut self, context: &mut Context, tasks: &[TaskId]) {
         let firsts = tasks
             .iter()
@@ -108,7 +113,8 @@ impl ReplicatedCopy {
         }
     }
 
-    /// Adds what is new in a piece of another copy. The piece also had these `known` tasks.
+    /// Adds the new part of a piece from another copy. `known` lists the piece's other tasks, which
+    /// this copy already has.
     pub(super) fn merge(
         &mut self,
         context: &mut Context,
@@ -147,8 +153,8 @@ impl ReplicatedCopy {
         self.feeds.send(context, &self.name, Change::Backlog(piece));
     }
 
-    /// Sends the replica those of these tasks that it lacks, because something waits for them. A
-    /// task with the same message id may stand for one of them.
+    /// Sends these tasks ahead of the backfill if the replica lacks them, because an ack waits for
+    /// them. Tasks with the same message ids go along, because they may have replaced these tasks.
     pub(super) fn send_early(
         &mut self,
         context: &mut Context,
@@ -196,7 +202,7 @@ impl ReplicatedCopy {
         self.change(context, Change::Merge(Piece::of_notes(vec![(id, note)])));
     }
 
-    /// Notes the mark with which a task's worker reports progress, if it does.
+    /// Notes the redelivery mark with which a task's worker reports progress, if it does.
     pub(super) fn note_progress(&mut self, context: &mut Context, id: TaskId, mark: Option<u8>) {
         if self.copy.store.notes().of(id).progress != mark {
             self.note(context, id, Note::Progress(mark));
@@ -206,7 +212,8 @@ impl ReplicatedCopy {
     /// Sets how long a task is held back when it next becomes ready.
     pub(super) fn note_delay(&mut self, context: &mut Context, id: TaskId, delay: Option<Time>) {
         if delay.is_some() && self.copy.store.notes().of(id).free_mark == 0 {
-            // A failure may be uncounted. Then only this tells its delay from that of a pusher.
+            // Record that a worker has had the task. If its failure was not counted, nothing else
+            // tells a retry delay from a pusher's delay.
             self.note(context, id, Note::FreeMark(1));
         }
         if delay.is_some() || self.copy.store.notes().of(id).due_at.is_some() {
@@ -215,7 +222,7 @@ impl ReplicatedCopy {
         }
     }
 
-    /// These tasks are done, and so are the others with their message ids.
+    /// Finishes these tasks, and all other tasks with the same message ids.
     pub(super) fn finish(&mut self, context: &mut Context, mut tasks: Vec<TaskId>) {
         let ids = &self.copy.deduplication;
         if !ids.is_empty() {
@@ -257,7 +264,7 @@ impl ReplicatedCopy {
             .for_each(|it| it.add(copy.store.amount()));
     }
 
-    /// Sends the replica more of what it lacks.
+    /// Sends the next pieces of the backfill, as far as the window admits.
     pub(super) fn fill_replica(&mut self, context: &mut Context) {
         self.feeds.fill(context, &self.name, &self.copy);
     }
@@ -267,7 +274,8 @@ impl ReplicatedCopy {
         self.feeds.complete(context, &self.name);
     }
 
-    /// The bodies that a node has, if it has the replica.
+    /// The tasks whose bodies `node` already has, or `None` if that node does not have the current
+    /// replica.
     pub(super) fn held_by(&mut self, node: Instance) -> Option<&mut Held> {
         self.feeds.held_by(node)
     }
@@ -277,7 +285,8 @@ impl ReplicatedCopy {
         self.feeds.observe(context);
     }
 
-    /// A replica includes all changes up to this one. Returns whether it is the current replica.
+    /// A node acks the changes of a queue up to `seq`. Returns whether the ack is from the current
+    /// replica.
     pub(super) fn handle_ack(
         &mut self,
         context: &mut Context,
@@ -292,7 +301,7 @@ impl ReplicatedCopy {
         is_current
     }
 
-    /// Removes all replicas. Their nodes would continue with them when this one stops.
+    /// Removes all replicas. Their nodes would otherwise take over the queue when this node stops.
     pub(super) fn release_all(mut self, context: &mut Context, releases: &mut Releases) {
         self.feeds.end(context);
         self.release_former(context, releases);

@@ -1,4 +1,4 @@
-//! Which worker gets a task that others have not done.
+//! Chooses the worker for a task that other workers have failed.
 
 use super::worker_pool::{Load, Worker, WorkerPool};
 use crate::mesh::{Time, WorkerId};
@@ -8,21 +8,21 @@ use crate::wire::queues::failures;
 /// How many redelivered tasks are examined to find one for the free workers.
 pub(super) const MAX_EXAMINED: usize = 64;
 
-/// The same for a worker that would otherwise stay idle.
+/// How many redelivered tasks are examined for a worker that would otherwise stay idle.
 pub(super) const MAX_SEARCHED: usize = 4096;
 
 /// How well a worker suits a task. Less is better.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Fit {
     has_tried: bool,
-    /// It is broken, or this is the last attempt and the worker may be.
+    /// The worker is broken, or this is the task's last attempt and the worker may be broken.
     is_doubtful: bool,
 }
 
 /// The choice of a worker for one task.
 ///
-/// **Invariant:** the task waits for a busy worker rather than go to one that suits it less, but
-/// never waits for a hung one.
+/// **Invariant:** the task waits for a busy worker rather than go to a worker that suits it less,
+/// but never waits for a hung worker.
 #[derive(Debug)]
 pub(super) struct Retry<'a> {
     tried: &'a [WorkerId],
@@ -34,7 +34,7 @@ pub(super) struct Retry<'a> {
 }
 
 impl<'a> Retry<'a> {
-    /// For a task that has so many `attempts` in all.
+    /// Prepares the choice of a worker for `task`. `attempts` is the queue's limit of attempts.
     pub(super) fn new(store: &Store, task: &'a Task, workers: &WorkerPool, attempts: u8) -> Self {
         let is_last = failures(task.attempt) + 1 >= attempts;
         let mut retry = Self {
@@ -55,12 +55,13 @@ impl<'a> Retry<'a> {
         retry
     }
 
-    /// No other worker than this one may get the task, if one is named.
+    /// Restricts the choice to the worker `only`, if that is set.
     pub(super) fn only_at(self, only: Option<WorkerId>) -> Self {
         Self { only, ..self }
     }
 
-    /// The free worker that gets the task now. Of those that have had it, the earliest comes first.
+    /// The free worker that gets the task now. Among workers that have failed the task, the one
+    /// whose failure is oldest comes first.
     pub(super) fn choose(&self, workers: &WorkerPool, load: Load) -> Option<WorkerId> {
         let mut chosen = None;
         for (id, worker) in workers.free() {
@@ -77,12 +78,13 @@ impl<'a> Retry<'a> {
         chosen.map(|it| it.1)
     }
 
-    /// Whether a worker is free that may only get other tasks.
+    /// Whether some free worker must not get this task, and so could take a later task instead.
     pub(super) fn passes_one_over(&self, workers: &WorkerPool) -> bool {
         workers.free().any(|(id, it)| !self.allows(&id, it))
     }
 
-    /// A suspect waits for an idle worker. With a backlog, none would become idle by itself.
+    /// Stops deliveries to one worker until it is idle, so that a task suspected of crashing
+    /// workers can run alone. With a backlog, no worker would become idle by itself.
     pub(super) fn drain_one(&self, workers: &mut WorkerPool) {
         let allowed = workers.iter().filter(|(id, it)| self.allows(id, it));
         let on_time = allowed.filter(|(_, it)| !it.is_late());

@@ -1,4 +1,4 @@
-//! What one queue contributes to the statistics.
+//! The statistics of one queue.
 
 use super::OwnedQueue;
 use crate::mesh::Time;
@@ -24,7 +24,8 @@ impl OwnedQueue {
         }
     }
 
-    /// A paused queue delivers nothing, so it cannot tell whether its outage goes on.
+    /// When the current outage began. A paused queue reports none, because without deliveries it
+    /// cannot tell whether the outage goes on.
     fn outage_since(&self) -> Option<Time> {
         self.redelivery
             .outage()
@@ -32,7 +33,7 @@ impl OwnedQueue {
             .filter(|_| !self.is_paused())
     }
 
-    /// Greater for queues that need attention sooner.
+    /// How soon the queue needs an operator's attention.
     pub(in crate::queues::owner) fn urgency(&self) -> Urgency {
         let is_stopped = self.is_paused() || self.outage_since().is_some();
         let is_unreplicated = self.feeds().missing_since().is_some();
@@ -44,12 +45,12 @@ impl OwnedQueue {
         }
     }
 
-    /// Adds its sizes and counts to those of the node.
+    /// Adds the queue's sizes and counts to those of the node.
     pub(in crate::queues::owner) fn add_to(&self, stats: &mut Stats) {
         if self.copy.name().starts_with(GROUP) {
             stats.of_groups += self.store().ready() + self.store().given();
         }
-        // The next owner counts what it has acked.
+        // Leave out the tasks that the next owner has acked, because that node counts them.
         let (acked, ready) = (self.handoff.acked(), self.store().ready());
         stats.ready += ready.saturating_sub(acked.items);
         stats.delayed += self
@@ -66,7 +67,8 @@ impl OwnedQueue {
         stats.counts.add(self.redelivery.add_to(self.counts));
     }
 
-    /// Only the owner knows whether it is full or stray.
+    /// The statistics of the queue. The caller must fill in `is_full` and `is_stray`, which depend
+    /// on the whole node.
     pub(in crate::queues::owner) fn stats(&self, context: &Context) -> QueueStats {
         let holders = self.feeds().replica().into_iter().chain([context.me]);
         let workers = self.workers().iter();

@@ -12,27 +12,32 @@ use crate::wire::queues::TaskId;
 
 /// Which member gets the messages of each topic.
 ///
-/// **Invariant:** an idle topic keeps its member for new messages until the pool changes. A lane
-/// that is not open has no message that its member takes.
+/// **Invariant:** a topic without messages in flight keeps its member until the worker pool
+/// changes. Each lane with a message that can be delivered is in `open`.
 #[derive(Debug, Default)]
 pub(super) struct Sticky {
-    /// The lane of the last message, and whether its turn is over.
+    /// The lane that the last delivered message came from, and whether the next search starts after
+    /// it.
     last: Option<(Lane, bool)>,
-    /// The member of each bucket, for this version of the worker pool.
+    /// The member for each bucket of topics. It is valid while the worker pool has the version
+    /// `chosen_among`.
     chosen: BTreeMap<Bucket, WorkerId>,
     buckets: BTreeSet<(WorkerId, Bucket)>,
     chosen_among: u64,
-    /// The lanes to search. Without this, each report would cost a look at all members.
+    /// The lanes that may have a message to deliver. Without this set, each report would cause a
+    /// search of all members.
     open: BTreeSet<Lane>,
 }
 
 impl Sticky {
-    /// The next message comes from another lane, so that each gets its turn.
+    /// Makes the next search start at the following lane of topics, so that each lane gets its
+    /// turn.
     pub(super) fn end_turn(&mut self) {
         self.last = self.last.map(|(lane, _)| (lane, true));
     }
 
-    /// Opens the lanes whose messages have `changed`, and those whose members have.
+    /// Adds lanes to the next search: those whose messages have `changed`, and those whose members
+    /// have changed.
     pub(super) fn reopen(&mut self, changed: BTreeSet<Lane>, workers: &mut WorkerPool) {
         if self.chosen_among != workers.version() {
             self.chosen_among = workers.version();
@@ -51,7 +56,8 @@ impl Sticky {
             .extend(changed.into_iter().chain([Lane::Redelivered]));
     }
 
-    /// The next message and its member. A message has these `attempts`.
+    /// Chooses the next message and its member. `attempts` is the group's limit of attempts for
+    /// each message.
     pub(super) fn next(
         &mut self,
         (store, topics): (&Store, &Topics),
@@ -85,7 +91,8 @@ impl Sticky {
         }
     }
 
-    /// The member for the idle topics of a bucket.
+    /// The member that gets the topics of a bucket, unless another member has their messages in
+    /// flight.
     fn choose(&mut self, workers: &WorkerPool, bucket: Bucket) -> Option<WorkerId> {
         if let Some(worker_id) = self.chosen.get(&bucket) {
             return Some(*worker_id);
@@ -112,8 +119,8 @@ fn first_for(
     worker.takes(Load::of(store, id)).then_some((id, worker_id))
 }
 
-/// The first redelivered message that a member takes. If its topic is at a member that must not
-/// have it, it waits until that one has no more messages of the topic.
+/// The first redelivered message that a member takes. If a member that must not get the message has
+/// others of the same topic, the message waits until that member has finished them.
 fn redelivered(
     (store, topics): (&Store, &Topics),
     workers: &mut WorkerPool,

@@ -6,7 +6,7 @@ use crate::queues::context::Context;
 use crate::queues::copy::{State, Store};
 use crate::wire::queues::{Job, Message, Note, ReportedTask, TaskId, failures};
 
-/// The jobs that have exceeded the limit, and their workers.
+/// The jobs that have exceeded the `time-limit` of their queue, and their workers.
 pub(super) fn exceeded(context: &Context, copy: &ReplicatedCopy) -> Vec<(ReportedTask, WorkerId)> {
     let limit = context.rule(copy.name()).jobs.time_limit;
     let Some(limit) = limit.filter(|_| context.owns(copy.name())) else {
@@ -32,14 +32,16 @@ pub(super) fn expire(
     task: ReportedTask,
     by: WorkerId,
 ) {
-    // All further workers share the highest mark.
+    // Redelivery marks have an upper limit. The highest mark never expires, because all later
+    // workers share it.
     let next = task.mark.saturating_add(1).min(failures(u8::MAX));
     copy.note(context, task.id, Note::ExpiredBelow(next));
     abandon(context, copy, task.id);
     notify(context, task, by);
 }
 
-/// Stops waiting for the reports of a job. Its limit still holds if its worker returns.
+/// Stops waiting for the reports of a job. The job's `time-limit` still holds if its worker
+/// returns.
 pub(super) fn abandon(context: &mut Context, copy: &mut ReplicatedCopy, id: TaskId) {
     let (notes, now) = (copy.store().notes().of(id), context.now);
     let limit = context.rule(copy.name()).jobs.time_limit;

@@ -17,7 +17,10 @@ use crate::wire::queues::{Change, Message};
 /// How many pieces the next owner gets beyond the window when it asks for them.
 const ASKED_PIECES: usize = 4;
 
-/// **Invariant:** each task behind the reader is marked, and is acked or in an unacked piece.
+/// One hand-off of a queue to its next owner.
+///
+/// **Invariant:** each task that the reader has read is marked as redelivered, and is acked or in
+/// an unacked piece.
 #[derive(Debug)]
 pub(super) struct Transfer {
     to: Instance,
@@ -26,11 +29,12 @@ pub(super) struct Transfer {
     is_sent: bool,
     is_announced: bool,
     unacked: BTreeMap<PieceSeq, UnackedPiece>,
-    /// The acked tasks that are still here.
+    /// The tasks that the next owner has acked, and that this node has not forgotten yet.
     acked: Amount,
     /// The tasks whose bodies the next owner has.
     held: Held,
-    /// When some piece was acked, it may not have had two disks.
+    /// The tasks must stay on this node's disk, because some piece was acked while it may not have
+    /// been on two other disks.
     must_park: bool,
     /// When the last piece was sent or acked, and for how long the next ack may be missing.
     progress_at: Time,
@@ -40,7 +44,7 @@ pub(super) struct Transfer {
 
 #[derive(Debug)]
 struct UnackedPiece {
-    /// Where it begins.
+    /// The reader as it was before this piece, so that the piece can be repeated.
     start: Reader,
     amount: Amount,
     permit: Permit,
@@ -95,7 +99,7 @@ impl Transfer {
         }
     }
 
-    /// The next owner has run out of tasks.
+    /// Sends a few pieces beyond the window, because the next owner has run out of tasks.
     pub(super) fn send_asked(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
         for _ in 0..ASKED_PIECES {
             if !self.is_sent {
@@ -104,7 +108,8 @@ impl Transfer {
         }
     }
 
-    /// No ack can reach an unreachable node, so only the link limits its pace.
+    /// Sends pieces without waiting for acks, because peers cannot reach this node. Only the link
+    /// limits the pace.
     pub(super) fn send_blindly(&mut self, context: &mut Context, copy: &mut ReplicatedCopy) {
         if self.unacked.is_empty() || !context.outbox.is_handing_off(self.to) {
             self.send_asked(context, copy);
@@ -119,7 +124,8 @@ impl Transfer {
         if !read.is_last {
             self.announce(context, copy);
         }
-        // If these tasks stay here or are sent again, the next owner may have delivered them.
+        // Mark the tasks that stay behind as redelivered, because the next owner may deliver them
+        // from now on.
         read.piece.ids().for_each(|id| copy.states().mark(id));
         self.held.omit(&mut read.piece);
         let permit = context
@@ -143,8 +149,8 @@ impl Transfer {
         context.send(self.to, message);
     }
 
-    /// Tells the next owner that more will follow, so that new tasks neither overtake these nor
-    /// take their room.
+    /// Tells the next owner that more tasks will follow, so that new tasks neither overtake these
+    /// nor take their room.
     pub(super) fn announce(&mut self, context: &mut Context, copy: &ReplicatedCopy) {
         if self.is_sent || self.is_announced || !context.knows_backlogs(self.to) {
             return;
@@ -163,7 +169,7 @@ impl Transfer {
         );
     }
 
-    /// Returns whether the piece was unacked.
+    /// The next owner acks a piece. Returns whether the transfer was waiting for this ack.
     pub(super) fn handle_ack(&mut self, context: &mut Context, seq: PieceSeq) -> bool {
         let Some(piece) = self.unacked.remove(&seq) else {
             return false;
@@ -178,13 +184,15 @@ impl Transfer {
         true
     }
 
-    /// Goes back if acks have been missing for long.
+    /// Repeats the unacked pieces if their acks are overdue. Meanwhile, asks the next owner which
+    /// tasks are finished.
     pub(super) fn check(&mut self, context: &mut Context, copy: &ReplicatedCopy) {
         let (to, now) = (self.to, context.now);
         self.progress_at = self
             .progress_at
             .max(context.windows.acked_at(Route::Owner(to)));
-        // No ack can reach an unreachable node, so a repetition would gain nothing.
+        // The timer does not run while a repetition would gain nothing: all pieces are acked,
+        // pieces still wait for the link, or no ack can reach this node.
         if self.unacked.is_empty()
             || context.outbox.is_handing_off(to)
             || context.mesh.is_unreachable()

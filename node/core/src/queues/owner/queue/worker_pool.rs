@@ -17,12 +17,12 @@ use crate::wire::queues::{ReportedTask, TaskId};
 /// wait for them, and a client with too many unread bytes is disconnected.
 const MAX_BYTES: usize = 64 << 20;
 
-/// What a task demands of its worker.
+/// The demands of a task on its worker.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Load {
     pub(super) bytes: usize,
-    /// A worker has crashed with it, so it must be the only task. Then another crash shows its
-    /// guilt, and harms no other task.
+    /// A worker has crashed while it had this task, so the task must run alone. Another crash then
+    /// shows that it is the cause, and harms no other task.
     pub(super) is_suspect: bool,
 }
 
@@ -39,25 +39,27 @@ impl Load {
 #[derive(Debug, Default)]
 pub(super) struct Worker {
     pub(super) credit: u32,
-    /// Its tasks, each with the number under which it was given.
+    /// The worker's tasks, each with the number of its delivery.
     tasks: HashMap<TaskId, (DeliverySeq, Load), FixedState>,
-    /// The marks with which it has reported some of them.
+    /// The redelivery marks with which the worker has reported progress on its tasks.
     marks: HashMap<TaskId, u8, FixedState>,
-    /// The bytes of all its tasks.
+    /// The bytes of all the worker's tasks.
     bytes: usize,
-    /// How many of them are suspects.
+    /// How many of the worker's tasks are suspected of crashing workers.
     suspects: usize,
-    /// A suspect waits for it, so it gets no task until it has none.
+    /// A task that must run alone waits for this worker, so the worker gets no other task until it
+    /// is idle.
     is_draining: bool,
-    /// There is a new link to its node. Tasks that it does not hold were lost with the old one.
+    /// A new session to the worker's node has begun. Tasks that are missing in the next
+    /// registration were lost with the old session.
     pub(super) is_link_new: bool,
-    /// When it got its last task, counted in tasks that were given to all workers.
+    /// The pool's count of deliveries when this worker got its last task.
     picked: u64,
-    /// It wants the messages of a topic to stay together.
+    /// The worker wants the messages of a topic to stay together.
     sticky: bool,
-    /// It does not report what it has done.
+    /// The worker does not report outcomes, so a task is done when it is written to the worker.
     pub(super) silent: bool,
-    /// It has had a task for too long, and has not reported anything since.
+    /// The worker has had a task for too long, and has not reported anything since.
     is_late: bool,
     pub(super) record: Record,
 }
@@ -72,12 +74,12 @@ impl Worker {
         }
     }
 
-    /// Its tasks, each with the number under which it was given.
+    /// The worker's tasks, each with the number of its delivery.
     pub(super) fn tasks(&self) -> impl Iterator<Item = (TaskId, DeliverySeq)> {
         self.tasks.iter().map(|(id, (number, _))| (*id, *number))
     }
 
-    /// The task that it has had longest.
+    /// The task that the worker has had longest.
     pub(super) fn first(&self) -> Option<TaskId> {
         let first = self
             .tasks
@@ -90,12 +92,12 @@ impl Worker {
         self.tasks.len()
     }
 
-    /// The number under which a task was given.
+    /// The number of the delivery with which the worker got a task, if it has the task.
     pub(super) fn number(&self, id: TaskId) -> Option<DeliverySeq> {
         self.tasks.get(&id).map(|(number, _)| *number)
     }
 
-    /// Whether it has a task, with this mark if there is one.
+    /// Whether the worker has a task, and has reported it with `mark` if that is set.
     pub(super) fn holds(&self, id: TaskId, mark: Option<u8>) -> bool {
         self.tasks.contains_key(&id) && mark.is_none_or(|it| self.mark(id) == Some(it))
     }
@@ -118,7 +120,7 @@ impl Worker {
         self.tasks.insert(id, (number, load));
     }
 
-    /// It no longer has a task.
+    /// Removes a task from the worker, which frees its credit.
     pub(super) fn end(&mut self, id: TaskId) {
         if let Some((_, load)) = self.tasks.remove(&id) {
             if !self.marks.is_empty() {
@@ -132,7 +134,7 @@ impl Worker {
         }
     }
 
-    /// Whether it takes another task. A single task may have any size.
+    /// Whether the worker takes another task. A single task may have any size.
     pub(super) fn takes(&self, load: Load) -> bool {
         let shares = !load.is_suspect && !self.is_for_suspects();
         let has_room = self.tasks.is_empty() || shares && self.bytes + load.bytes <= MAX_BYTES;
@@ -147,8 +149,8 @@ impl Worker {
         self.is_late
     }
 
-    /// Whether it is late, or has only tasks that were taken from it. After a new registration or
-    /// at a new owner, these would never time out again.
+    /// Whether the worker is late, or has only tasks that the owner has taken back. The second test
+    /// is needed because a new registration or a new owner resets `is_late`.
     pub(super) fn is_hung(&self, me: WorkerId, store: &Store) -> bool {
         let is_own = |id: &TaskId| match store.state(*id) {
             Some(State::Given(by, _)) => by.is_none_or(|it| it == me),
@@ -186,7 +188,7 @@ impl WorkerPool {
         self.workers.is_empty()
     }
 
-    /// Changes whenever the workers do.
+    /// A number that changes when a worker is added or removed, becomes late, or is on time again.
     pub(super) fn version(&self) -> u64 {
         self.version
     }
@@ -258,7 +260,7 @@ impl WorkerPool {
         }
     }
 
-    /// A worker gets no task until it has none.
+    /// Gives a worker no further task until it is idle.
     pub(super) fn drain(&mut self, worker_id: &WorkerId) {
         self.change(worker_id, |it| it.is_draining = true);
     }
@@ -271,7 +273,7 @@ impl WorkerPool {
             .map(|it| (it.worker_id, &self.workers[&it.worker_id]))
     }
 
-    /// The first of them that takes a new task.
+    /// The least busy worker that can take a task with this load.
     pub(super) fn choose(&self, load: Load) -> Option<WorkerId> {
         self.free().find(|it| it.1.takes(load)).map(|it| it.0)
     }
@@ -292,14 +294,15 @@ impl WorkerPool {
             worker.picked = picked;
             worker.give(id, number, load);
         });
-        // With one more task, a worker takes none that it has refused before.
+        // One more task cannot make the worker accept a message that it has refused, so its topics
+        // need no new search.
         if was_settled {
             self.changed.remove(worker_id);
         }
     }
 
-    /// A worker has done these tasks. That counts against those that have failed them, unless it
-    /// has just failed, too.
+    /// A worker has done these tasks. That counts against the workers that have failed them, unless
+    /// this worker was failing, too, which suggests a common cause.
     pub(super) fn note_done(&mut self, by: &WorkerId, store: &Store, tasks: &[TaskId]) {
         let Some(worker) = self.workers.get_mut(by) else {
             return;
@@ -329,8 +332,8 @@ impl WorkerPool {
         worker.record.is_broken() && self.healthy(Time::ZERO).next().is_some()
     }
 
-    /// Whether at least half of the workers seem healthy, although tasks have failed since this
-    /// time.
+    /// Whether the healthy workers are at least as many as the failing workers. `since` is when
+    /// tasks began to fail.
     pub(super) fn is_mostly_healthy(&self, since: Time) -> bool {
         let failing = self.workers.values().filter(|it| it.record.is_failing());
         self.healthy(since).count() >= failing.count().max(1)
@@ -348,8 +351,8 @@ impl WorkerPool {
     }
 }
 
-/// The tasks of a silent worker are only in transit, and say nothing about its load. So silent
-/// workers take turns.
+/// A worker's rank for the next task. Workers that do not ack simply take turns, because their
+/// tasks are only in transit and say nothing about their load.
 fn rank(worker_id: WorkerId, worker: &Worker) -> Rank {
     let load = if worker.silent { 0 } else { worker.tasks.len() };
     Rank {

@@ -16,26 +16,27 @@ use crate::workers::{Outbound, OutboundStats};
 /// How many bytes of waiting tasks are encoded for one write.
 const WRITE_BYTES: usize = 32 << 10;
 
-/// What a client has not read yet.
+/// The tasks and errors that wait to be written to one worker.
 ///
 /// **Invariant:** tasks are written in the order in which they were added. `waiting_bytes` is the
 /// size of the bodies in `waiting`.
 #[derive(Debug, Default)]
 pub(in crate::queues::worker) struct Backlog {
-    /// Tasks that are not encoded yet, so that they can still be marked or recalled.
+    /// Tasks that are not encoded yet, so that they can still be marked as redelivered, or returned
+    /// to their owner.
     waiting: VecDeque<Waiting>,
     waiting_bytes: usize,
     out: Outbound,
-    /// Too many bytes wait for it, so it gets no tasks until it has read most of them.
+    /// Too many bytes wait for the worker, so it gets no tasks until it has read most of them.
     is_full: bool,
 }
 
 #[derive(Debug)]
 struct Waiting {
     task: Carried,
-    /// The owner that gave it.
+    /// The owner that gave the task.
     owner: Instance,
-    /// Whether it is written without its id.
+    /// Whether the task is written without its id, because the worker does not ack.
     is_plain: bool,
 }
 
@@ -44,12 +45,13 @@ impl Backlog {
         self.is_full
     }
 
-    /// More tasks arrive. This comes before they are added, so a single task may have any size.
+    /// Notes whether the backlog has reached its limit. It is called before new tasks are added, so
+    /// a single task may have any size.
     pub(super) fn check(&mut self, limit: usize) {
         self.is_full |= self.unread() >= limit;
     }
 
-    /// Bytes that wait for it.
+    /// The bytes that wait to be written to the worker.
     pub(super) fn unread(&self) -> usize {
         self.out.bytes() + self.waiting_bytes
     }
@@ -61,12 +63,13 @@ impl Backlog {
         stats
     }
 
-    /// Adds a task to those that wait to be written. Returns whether none did before.
+    /// Adds a task to those that wait to be written. Returns whether the backlog was empty, so that
+    /// the driver must be woken.
     pub(super) fn enqueue(&mut self, task: Carried, owner: Instance) -> bool {
         self.push(task, owner, false)
     }
 
-    /// The same for a task that is written without its id.
+    /// Like [`Self::enqueue`], for a task that is written without its id.
     pub(super) fn enqueue_plain(&mut self, task: Carried, owner: Instance) -> bool {
         self.push(task, owner, true)
     }
@@ -82,7 +85,7 @@ impl Backlog {
         wakes
     }
 
-    /// The tasks without ids that are not written yet.
+    /// The tasks that need no ack, and are not fully written yet.
     pub(super) fn unwritten(&self, silent: &Silent) -> HashSet<TaskId> {
         let waiting = self.waiting.iter().filter(|it| it.is_plain);
         waiting
@@ -91,7 +94,8 @@ impl Backlog {
             .collect()
     }
 
-    /// Removes the waiting tasks without ids of a queue, unless the client has caught up.
+    /// Takes back the waiting tasks of a queue that need no ack, for another worker. Returns `None`
+    /// if the client has caught up, or they were already recalled.
     pub(super) fn recall(
         &mut self,
         silent: &mut Silent,
@@ -121,7 +125,8 @@ impl Backlog {
         self.out.push(&frames, &last_frame(id.as_bytes()))
     }
 
-    /// Marks the waiting tasks from some owners.
+    /// Marks the unwritten tasks as redelivered, if `is_in_doubt` holds for the owner that gave
+    /// them.
     pub(super) fn mark(&mut self, tasks: &mut Tasks, is_in_doubt: impl Fn(Instance) -> bool) {
         for Waiting { task, .. } in self.waiting.iter_mut().filter(|it| is_in_doubt(it.owner)) {
             mark_unwritten(tasks, task);

@@ -1,4 +1,5 @@
-//! The queues that a worker takes tasks of, and what it has received from their owners.
+//! The queues that a worker takes tasks of, and the last deliveries that it has received from their
+//! owners.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -8,24 +9,25 @@ use super::in_flight::Tasks;
 use crate::mesh::Instance;
 use crate::queues::sequences::DeliverySeq;
 
-/// Queues of one worker. Further ones are refused.
+/// How many queues one worker may work for. Further ones are refused.
 const MAX_QUEUES: usize = 1000;
 
-/// How many owners of a queue are remembered.
+/// For how many owners of a queue the last delivery is remembered.
 const MAX_OWNERS: usize = 8;
 
 /// The queues of one worker.
 ///
-/// **Invariant:** it has a credit for at most [`MAX_QUEUES`] queues. The last sequence numbers of a
-/// queue stay while the worker has a credit for it, or one of its tasks.
+/// **Invariant:** the worker has a credit for at most [`MAX_QUEUES`] queues. The last sequence
+/// numbers of a queue stay while the worker has a credit for it, or one of its tasks.
 #[derive(Debug, Default)]
 pub(in crate::queues::worker) struct Credits {
     /// Credit by queue.
     credits: BTreeMap<Bytes, u32>,
-    /// Groups whose messages of a topic it wants together.
+    /// The groups in which the worker wants the messages of each topic together.
     sticky: BTreeSet<Bytes>,
-    /// For each queue, the last owners that gave it tasks, and the last sequence number from each.
-    /// An owner that was declared dead by mistake returns, and must learn what has arrived.
+    /// For each queue, the last owners that gave the worker tasks, and the last sequence number
+    /// from each. An owner that was declared dead by mistake returns, and must learn which
+    /// deliveries have arrived.
     last_seqs: BTreeMap<Bytes, Vec<(Instance, DeliverySeq)>>,
 }
 
@@ -42,7 +44,8 @@ impl Credits {
         self.credits.get(queue).copied()
     }
 
-    /// Returns whether the credit has changed, or why it is refused.
+    /// Sets the worker's credit for a queue. Returns whether the credit has changed, or why it is
+    /// refused.
     pub(super) fn set(&mut self, queue: &Bytes, credit: u32) -> Result<bool, String> {
         if self.get(queue).is_none() && self.credits.len() >= MAX_QUEUES {
             return Err(format!("a worker has at most {MAX_QUEUES} queues"));
@@ -54,7 +57,8 @@ impl Credits {
         self.sticky.contains(queue)
     }
 
-    /// Returns whether this is a change.
+    /// Sets whether the worker wants a group's messages of one topic together. Returns whether this
+    /// is a change.
     pub(super) fn set_sticky(&mut self, queue: &Bytes, sticky: bool) -> bool {
         match sticky {
             true => self.sticky.insert(queue.clone()),
@@ -83,7 +87,7 @@ impl Credits {
         last.map_or(DeliverySeq::ZERO, |(_, seq)| *seq)
     }
 
-    /// Unregisters from a queue. Returns whether it was registered.
+    /// Unregisters from a queue. Returns whether the worker was registered.
     pub(super) fn leave(&mut self, queue: &Bytes, tasks: &Tasks) -> bool {
         self.sticky.remove(queue);
         if self.last_seqs.len() > 2 * MAX_QUEUES {

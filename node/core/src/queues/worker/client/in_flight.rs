@@ -1,4 +1,4 @@
-//! What a node knows about a task that one of its clients has.
+//! A node's record of a task that one of its clients has.
 
 use std::collections::HashMap;
 
@@ -17,28 +17,29 @@ pub(super) type Tasks = HashMap<TaskId, InFlight, FixedState>;
 #[derive(Debug)]
 pub(super) struct InFlight {
     pub(super) queue: Bytes,
-    /// Increases with each task.
+    /// The place of the task among all tasks that have arrived for this client.
     pub(super) number: ArrivalSeq,
-    /// How often the client has received it, without a delivery that is held.
+    /// How many deliveries of the task the client has yet to report. A held-back delivery does not
+    /// count.
     pub(super) times: u32,
-    /// The redelivery marks that its id had, one bit for each.
+    /// The redelivery marks that the task's id had, one bit for each.
     marks: u128,
-    /// Those of the jobs that have exceeded the time limit.
+    /// The redelivery marks of the jobs that have exceeded the time limit, one bit for each.
     expired: u128,
-    /// When its time began.
+    /// When the task's `time` last started: with its delivery, or with a report.
     pub(super) at: Time,
-    /// When it came from the owner, or when it was no longer held.
+    /// When the task came from the owner. If it was held back, when it was passed on to the client.
     pub(super) given_at: Time,
-    /// The client has had it for too long and has asked for other tasks, so it no longer uses
-    /// credit.
+    /// The client has had the task for too long and has asked for other tasks, so the task no
+    /// longer uses credit.
     pub(super) is_late: bool,
     /// A delivery to the client is held back: see `isolation`.
     pub(super) is_held: bool,
-    /// The mark in the client's last report of progress.
+    /// The redelivery mark in the client's last report of progress.
     pub(super) reported: Option<u8>,
-    /// When it first reported this mark.
+    /// When the client first reported progress with the mark in `reported`.
     pub(super) began_at: Time,
-    /// The owner has yet to learn of this report.
+    /// The owner has yet to learn of the last report of progress.
     pub(super) is_unsent: bool,
 }
 
@@ -60,7 +61,7 @@ impl InFlight {
         }
     }
 
-    /// When it has exceeded the `time` of its queue.
+    /// When the task exceeds the `time` of its queue.
     pub(super) fn late_at(&self, time: Time) -> Time {
         self.at
             + self
@@ -70,7 +71,8 @@ impl InFlight {
 
     pub(super) fn note_mark(&mut self, mark: u8) {
         self.marks |= bit(mark);
-        // Marks begin again when a dead letter is retried.
+        // Redelivery marks begin again when a dead letter is retried, so an expired mark can be
+        // valid again.
         self.expired &= !bit(mark);
     }
 
@@ -88,7 +90,8 @@ impl InFlight {
     }
 }
 
-/// Marks a task that the client has not got yet, so that it will report it with this mark.
+/// Marks an unwritten task as redelivered, and notes the mark, because the client's reports will
+/// have it.
 pub(super) fn mark_unwritten(tasks: &mut Tasks, task: &mut Carried) {
     task.mark();
     if let Some(in_flight) = tasks.get_mut(&task.id) {

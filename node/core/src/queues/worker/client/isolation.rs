@@ -1,11 +1,13 @@
-//! Gives a suspect to a worker while that has no other task, so that a crash shows its guilt.
+//! A *suspect* is a task that a worker had when it crashed. The next worker gets it alone, so that
+//! another crash shows that this task is the cause.
 //!
-//! An owner can only ensure this within one queue. So the worker's node holds a suspect back until
-//! the tasks of all queues are done, and later tasks until the suspect is.
+//! An owner can only isolate a task within one queue. So the worker's node holds a suspect back
+//! until the worker's tasks of all queues are done, and holds later tasks back until the suspect is
+//! done.
 //!
-//! A worker may keep a task until it gets others, so this wait is short. It doubles with each
-//! worker that the suspect has lost, until it is long enough to find the guilty task. During a long
-//! wait, the tasks of other queues go to other workers.
+//! A worker may keep a task until it gets others, so tasks are only held back briefly. The wait
+//! doubles with each redelivery of the suspect, until it is long enough to find the guilty task.
+//! During a long wait, the tasks of other queues go to other workers.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,26 +21,30 @@ use crate::queues::timers::{FIRST_ISOLATION_WAIT, MAX_ISOLATION_HOLD};
 use crate::queues::worker::reports::{WorkerKey, send_failed};
 use crate::wire::queues::{Carried, FailureKind, Standing, TaskId, mark};
 
-/// The tasks that wait because of a suspect.
+/// The tasks that are held back from a worker, so that a task suspected of crashing workers runs
+/// alone.
 ///
-/// **Invariant:** held tasks keep their order, and while there are any, it holds new ones, too.
+/// **Invariant:** held tasks keep their order, and while there are any, new tasks are held, too.
 #[derive(Debug, Default)]
 pub(super) struct Isolation {
-    /// Each with the owner that gave it, in order.
+    /// The held-back tasks in order, each with the owner that gave it.
     held: VecDeque<(Carried, Instance)>,
-    /// The suspect that the worker has, and its wait.
+    /// The suspect task that the worker is running, and for how long it may hold other tasks back.
     suspect: Option<(TaskId, Time)>,
-    /// The queue of a suspect with a long wait. The worker takes no tasks of others.
+    /// Set when a suspect task has held other tasks back for too long. The worker then takes only
+    /// tasks of this queue, which is the suspect's.
     only: Option<Bytes>,
 }
 
 impl Isolation {
-    /// Whether tasks are held or kept away, so that it must be checked as time passes.
+    /// Whether tasks are held back or queues are excluded, so that each tick must check this
+    /// worker.
     pub(super) fn is_active(&self) -> bool {
         !self.held.is_empty() || self.only.is_some()
     }
 
-    /// Whether the worker takes no tasks of a queue because of a suspect.
+    /// Whether the worker takes no tasks of a queue because a suspect task of another queue must
+    /// run alone.
     pub(super) fn excludes(&self, queue: &Bytes) -> bool {
         self.only.as_ref().is_some_and(|it| it != queue)
     }
@@ -61,7 +67,8 @@ impl Isolation {
         self.held.retain(|(it, _)| it.id != id);
     }
 
-    /// Marks the held tasks from some owners.
+    /// Marks the held-back tasks as redelivered, if `is_in_doubt` holds for the owner that gave
+    /// them.
     pub(super) fn mark(&mut self, tasks: &mut Tasks, is_in_doubt: impl Fn(Instance) -> bool) {
         for (task, _) in self.held.iter_mut().filter(|it| is_in_doubt(it.1)) {
             mark_unwritten(tasks, task);
@@ -102,7 +109,9 @@ impl Isolation {
         self.held.pop_front()
     }
 
-    /// Begins or ends a long wait. Returns whether this changes which queues are excluded.
+    /// If a suspect task has held other tasks back for too long, returns them to their owners, and
+    /// excludes other queues until the suspect has ended. Returns whether the excluded queues have
+    /// changed.
     pub(super) fn review(
         &mut self,
         context: &mut Context,
@@ -120,7 +129,8 @@ impl Isolation {
         true
     }
 
-    /// Gives held tasks back to their owners as undelivered, chosen by their id and queue.
+    /// Returns held-back tasks to their owners as undelivered, if `is_meant` holds for their id and
+    /// queue.
     pub(super) fn return_held(
         &mut self,
         context: &mut Context,
@@ -149,7 +159,7 @@ impl Isolation {
         }
     }
 
-    /// The suspect and its queue, if others have waited too long for it.
+    /// The suspect task and its queue, if other tasks have waited too long for it.
     fn long_wait(&self, tasks: &Tasks, now: Time) -> Option<(TaskId, Bytes)> {
         let cause = self.cause()?;
         let mut held = self.held.iter().map(|(task, _)| task.id);
@@ -160,7 +170,7 @@ impl Isolation {
         (is_long || self.only.as_ref() == Some(queue)).then(|| (cause, queue.clone()))
     }
 
-    /// The suspect that the worker has, or waits for.
+    /// The suspect task that the worker is running, or that waits to run alone.
     fn cause(&self) -> Option<TaskId> {
         let next = self.held.front().map(|(task, _)| task.id);
         self.suspect.map(|(id, _)| id).or(next)

@@ -13,21 +13,23 @@ use crate::queues::sequences::ArrivalSeq;
 use crate::queues::timers::MAX_PROGRESS_INTERVAL;
 use crate::wire::queues::{Job, Message, ReportedTask, TaskId};
 
-/// Owners learn of a worker's progress at most this often within the time of a task, and at least
-/// every [`MAX_PROGRESS_INTERVAL`].
+/// How many times within a queue's `time` the owners are told of a worker's progress. The interval
+/// is at most [`MAX_PROGRESS_INTERVAL`].
 const PER_TASK_TIME: u32 = 10;
 
 /// The progress of a worker that is not yet sent to the queues' owners.
 ///
-/// **Invariant:** whenever it restarts the time of a task here, it tells the task's owner, too.
+/// **Invariant:** whenever this node restarts the time of a task, it tells the task's owner, too.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// The number of the earliest task.
+    /// The earliest task with an unsent report. The time of this task and of all later tasks will
+    /// restart.
     since: Option<ArrivalSeq>,
     next_at: Time,
 }
 
-/// The tasks of one queue in [`Job::Working`].
+/// The tasks of one queue in [`Job::Working`]: those with new reports, and those that wait behind
+/// them.
 type Restarted = (Vec<ReportedTask>, Vec<TaskId>);
 
 impl Progress {
@@ -36,14 +38,15 @@ impl Progress {
         now >= self.next_at
     }
 
-    /// Notes a report about the task with this number. Returns whether no other one is unsent.
+    /// Notes a report about the task with this number. Returns whether it is the first unsent
+    /// report.
     pub(super) fn note(&mut self, number: ArrivalSeq) -> bool {
         let before = self.since;
         self.since = Some(before.map_or(number, |it| it.min(number)));
         before.is_none()
     }
 
-    /// Notifies the owners.
+    /// Sends the collected progress to the owners, and sets the earliest time for the next message.
     pub(super) fn flush(
         &mut self,
         context: &mut Context,
@@ -60,7 +63,8 @@ impl Progress {
         }
     }
 
-    /// Restarts the time of the tasks that are due for it. Returns them by queue.
+    /// Restarts the time of the earliest reported task and of all later tasks. Returns them by
+    /// queue.
     fn restart(&mut self, tasks: &mut Tasks, now: Time) -> BTreeMap<Bytes, Restarted> {
         let mut queues: BTreeMap<Bytes, Restarted> = BTreeMap::new();
         let Some(since) = self.since.take() else {

@@ -1,7 +1,7 @@
 //! Silent workers: PULL sockets, and group members without a credit. They do not report outcomes,
 //! so a task is done when the driver reports it as written. For most PULL sockets, the driver waits
-//! for a receipt first. They are never disconnected for being slow, because the system would
-//! discard the written tasks that it still holds.
+//! for a receipt first. Silent workers are never disconnected for being slow, because the operating
+//! system would discard the written tasks that it still holds.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -20,7 +20,8 @@ pub(in crate::queues::worker) struct Silent {
     written: u64,
     /// The encoded tasks, each with its end in bytes since the connection began.
     unwritten: VecDeque<(u64, TaskId)>,
-    /// Queues whose tasks were recalled. It gets no more of them until a task is written.
+    /// The queues whose owners have taken tasks back. The client gets no more tasks of these queues
+    /// until it reads again.
     recalled: BTreeSet<Bytes>,
 }
 
@@ -47,7 +48,7 @@ impl Silent {
         self.queues.remove(queue);
     }
 
-    /// Notes a task that ends after `waiting` bytes.
+    /// Notes an encoded task, which is fully written when the `waiting` bytes have been written.
     pub(super) fn give(&mut self, id: TaskId, waiting: usize) {
         self.unwritten.push_back((self.taken + waiting as u64, id));
     }
@@ -57,7 +58,8 @@ impl Silent {
         self.unwritten.iter().map(|(_, id)| *id)
     }
 
-    /// Returns whether this is news, and the client is still behind.
+    /// Notes that an owner takes the tasks of a queue back. Returns `false` if the client has
+    /// caught up, or they were already recalled.
     pub(super) fn recall(&mut self, queue: &Bytes) -> bool {
         !self.unwritten.is_empty() && self.recalled.insert(queue.clone())
     }
@@ -67,7 +69,8 @@ impl Silent {
         self.taken += bytes as u64;
     }
 
-    /// More bytes have been written. Returns the tasks that are done with this.
+    /// More bytes have been written to the client. Returns the tasks that need no ack and are now
+    /// fully written, and so done.
     pub(super) fn note_written(&mut self, bytes: usize) -> Vec<TaskId> {
         self.written += bytes as u64;
         let count = self.unwritten.partition_point(|it| it.0 <= self.written);

@@ -17,7 +17,7 @@ fn message(queue: &Bytes) -> Grouped {
     }
 }
 
-/// Passes the time between two seconds, with a check at each tick.
+/// Advances the time from second `from` to second `to`, with a check at each tick.
 fn pass(queues: &mut Queues, from: u64, to: u64) {
     (10 * from..=10 * to).for_each(|tenth| queues.handle_timeout(Time::from_millis(100 * tenth)));
 }
@@ -85,7 +85,8 @@ fn a_silent_worker_that_returns_does_not_keep_tasks_that_it_never_got() {
     // A new owner waits for hand-offs before it delivers.
     pass(&mut queues, 0, 10);
     assert_eq!(busy(&queues), Some(1));
-    // The report that it did not take this task is lost, and that of another one arrives.
+    // The report that the worker did not take this task is lost, and a later report of that kind
+    // arrives.
     let unseen = Message::Failed {
         queue: queue.clone(),
         worker: (node, client),

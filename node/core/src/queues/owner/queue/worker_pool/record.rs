@@ -1,4 +1,4 @@
-//! What the outcomes of its tasks say about a worker.
+//! Judges from the outcomes of its tasks whether a worker is broken.
 
 use crate::mesh::Time;
 use crate::queues::timers::BROKEN_WORKER_REPORTED_FOR;
@@ -7,15 +7,15 @@ use crate::queues::timers::BROKEN_WORKER_REPORTED_FOR;
 /// With fewer, tasks that fail by chance would often look the same.
 const MIN_DONE_ELSEWHERE: u32 = 5;
 
-/// The record of one worker at one owner.
+/// The successes and failures of one worker, as one owner has seen them.
 ///
-/// **Invariant:** only the successes of others make it broken, so bad tasks never do. One success
-/// of its own clears it.
+/// **Invariant:** a worker only counts as broken if other workers succeed with the tasks that it
+/// has failed, so bad tasks never make it broken. One success clears its record.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::queues::owner::queue) struct Record {
     registered_at: Time,
     has_done: bool,
-    /// Its failures since its last success.
+    /// The worker's failures since its last success.
     failing: Option<Failing>,
 }
 
@@ -39,8 +39,9 @@ impl Record {
             .is_some_and(|it| it.done_elsewhere >= MIN_DONE_ELSEWHERE)
     }
 
-    /// Whether nothing speaks against it, although tasks have failed since this time. A worker that
-    /// crashes with every task is always new.
+    /// Whether the worker seems healthy: it is not failing, and has done a task or was registered
+    /// before the failures began at `since`. A newer worker may be one that crashes with every
+    /// task.
     pub(in crate::queues::owner::queue) fn is_trusted(&self, since: Time) -> bool {
         !self.is_failing() && (self.has_done || self.registered_at <= since)
     }
@@ -66,14 +67,15 @@ impl Record {
         self.failing.get_or_insert(first).last_at = now;
     }
 
-    /// Another worker has done a task that this one had. It first failed at this time.
+    /// Another worker has done a task that this worker had failed. `failed_at` is the task's first
+    /// failure.
     pub(super) fn note_done_elsewhere(&mut self, failed_at: Time) {
         if let Some(failing) = self.failing.as_mut().filter(|it| it.since <= failed_at) {
             failing.done_elsewhere = failing.done_elsewhere.saturating_add(1);
         }
     }
 
-    /// Its failures so far were not its own fault.
+    /// Stops counting the worker's failures so far against it, because an outage has caused them.
     pub(super) fn excuse(&mut self, now: Time) {
         if let Some(failing) = &mut self.failing {
             (failing.since, failing.done_elsewhere) = (now, 0);
