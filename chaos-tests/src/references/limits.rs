@@ -128,7 +128,7 @@ fn computed(sources: &Sources) -> Result<BTreeMap<&'static str, u64>> {
     let parked = of("node-budget")? / of("core::pubsub::context::PARKED")?;
     let deletions = of("kept-size")? / of("core::values::store::forgetting::HISTORY_SHARE")?;
     let id_rate =
-        of("core::copies::keys::MOST_KEYS")? * 1000 / of("core::copies::keys::KEY_LIFETIME")?;
+        of("core::copies::keys::MOST_KEYS")? * 1000 / of("core::copies::timers::KEY_LIFETIME")?;
     let derived = [
         ("members", SUPPORTED_MEMBERS),
         ("round_trip", SUPPORTED_ROUND_TRIP_MS),

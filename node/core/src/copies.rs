@@ -7,9 +7,11 @@ mod moving;
 mod parking;
 mod ranges;
 mod sync_waiters;
+mod timers;
 
 pub(crate) use self::ids::{Id, Ids, STAND_IN};
-pub(crate) use self::keys::{KEY_LIFETIME, KeyCursor, KeyOrder, MOST_KEYS};
+pub(crate) use self::keys::{KeyCursor, KeyOrder, MOST_KEYS};
 pub use self::moving::{Amount, Moving};
 pub(crate) use self::parking::Parking;
 pub(crate) use self::sync_waiters::SyncWaiters;
+pub(crate) use self::timers::KEY_LIFETIME;

@@ -1,4 +1,4 @@
-//! How long idempotency keys are remembered, and in which order they are forgotten.
+//! How many idempotency keys are remembered, and in which order they are forgotten.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -6,10 +6,6 @@ use std::ops::Range;
 
 use crate::memory::Shrink;
 use crate::mesh::Time;
-
-/// Starts when a node first sees an idempotency key. Until it ends, a message with the same key is
-/// a resend. Afterwards, a client may use its id for another message.
-pub(crate) const KEY_LIFETIME: Time = Time::from_secs(120);
 
 /// How many idempotency keys a node remembers at most. Tasks, values and delivered messages each
 /// have this limit.
