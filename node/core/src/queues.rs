@@ -72,7 +72,7 @@ use crate::wire::queues::{Job, Message};
 
 /// The work queues of one node. It passes each input to the roles that are concerned.
 ///
-/// **Invariant:** each method that takes `now` handles all messages between this node's roles
+/// **Invariant:** an input with a time handles all messages that it causes between the local roles
 /// before it returns.
 #[derive(Debug)]
 pub struct Queues {
@@ -118,7 +118,7 @@ impl Queues {
             .min()
     }
 
-    /// Sets the time of an input.
+    /// Sets the current time, at the start of each input.
     fn enter(&mut self, now: Time) {
         self.context.now = now;
     }

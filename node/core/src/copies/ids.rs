@@ -124,7 +124,7 @@ impl Ids {
         self.origins.iter().map(|it| it.used_at).max()
     }
 
-    /// The number of ranges.
+    /// The number of ranges of ids, which can be far below the number of ids.
     pub(crate) fn len(&self) -> usize {
         self.ranges
     }

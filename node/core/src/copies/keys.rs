@@ -29,7 +29,7 @@ pub(crate) struct KeyOrder<K> {
 pub(crate) enum KeyCursor<K> {
     #[default]
     Start,
-    /// The last of the merged keys that was read.
+    /// The last key that was read from `KeyOrder::merged`.
     Merged(Time, K),
     /// The unread part of `KeyOrder::new`, as indexes that also count the keys popped from it.
     New(Range<u64>),

@@ -6,9 +6,9 @@ use std::ops::Add;
 /// A number of tasks or topics, and the bytes that they count as.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Amount {
-    /// Tasks or topics.
+    /// The number of tasks or topics.
     pub items: usize,
-    /// Their bytes.
+    /// The bytes that the tasks or topics count as.
     pub bytes: usize,
 }
 

@@ -235,7 +235,7 @@ impl Queues {
         self.workers.take_bytes(&mut self.context, client)
     }
 
-    /// More bytes of a segment from [`Queues::take_segment`] have been written.
+    /// More bytes of a worker's segment from [`Queues::take_segment`] have been written.
     pub fn handle_written(&mut self, client: ClientId, bytes: usize, now: Time) {
         self.enter(now);
         let context = &mut self.context;
@@ -249,7 +249,7 @@ impl Queues {
         !self.workers.is_awaited(client) || self.context.mesh.stops_on_disk()
     }
 
-    /// The groups of which a client of this node has a message that is not late.
+    /// The groups for which a client of this node is working on a message, and is not late with it.
     pub(crate) fn groups_with_jobs(&self, now: Time) -> BTreeSet<Bytes> {
         self.workers.groups_with_jobs(&self.context, now)
     }

@@ -61,7 +61,7 @@ pub(super) struct Context {
     pub(super) outputs: VecDeque<Output>,
     /// When the queues are checked next.
     next_tick: Option<Time>,
-    /// The last sequence number. Changes, given tasks and pieces of hand-offs share these numbers.
+    /// The last sequence number. Changes, deliveries and pieces of hand-offs share these numbers.
     seq: u64,
     /// The changes that the disk has yet to sync. `None` at a node without a disk.
     pub(super) journal: Option<Box<Journal>>,
@@ -153,7 +153,7 @@ impl Context {
     }
 
     /// Whether other nodes may still send earlier tasks of a queue, its finished ids or its
-    /// workers. Deliveries wait for that.
+    /// workers. The queue delivers nothing meanwhile.
     pub(super) fn is_arriving(&self, queue: &[u8]) -> bool {
         // Without a ring, a node takes itself for the owner of all that it has restored.
         let is_starting = self.journal.is_some() && self.mesh.ring().members().next().is_none();
@@ -307,7 +307,8 @@ impl Context {
         }
     }
 
-    /// Notifies an owner that its replica here includes a change, once the disk has that, too.
+    /// Notifies an owner that its replica here includes a change, once the disk has the change,
+    /// too.
     pub(super) fn ack_replicated(&mut self, key: PeerQueue, seq: ChangeSeq) {
         match &mut self.journal {
             Some(journal) => journal.defer_ack(key, seq),
@@ -389,7 +390,8 @@ impl Context {
         }
     }
 
-    /// A queue has forgotten finished ids of this age or more, which no other node has taken over.
+    /// A queue has forgotten finished ids of this age or more, and has not handed them to another
+    /// node.
     pub(super) fn note_forgotten(&mut self, queue: &Bytes, age: Time) {
         let least = self.forgotten_age.entry(queue.clone()).or_insert(age);
         *least = age.min(*least);

@@ -49,7 +49,7 @@ pub(super) struct QueueCopy {
     pub(super) deduplication: Deduplication,
 }
 
-/// The parts of a copy that expire.
+/// The parts of a copy that expire: its finished ids and its message ids.
 pub(super) struct Ids<'a> {
     finished: &'a mut Finished,
     pub(super) messages: &'a mut Deduplication,

@@ -12,7 +12,7 @@ impl Queues {
         self.enter_stage(Stage::Leaving, now);
     }
 
-    /// No worker gets more tasks, and the node no longer waits for jobs.
+    /// The drain nears its end: no worker gets more tasks, and the node no longer waits for jobs.
     pub fn handle_retiring(&mut self, now: Time) {
         self.enter_stage(Stage::Retiring, now);
     }

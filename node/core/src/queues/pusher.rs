@@ -33,14 +33,14 @@ use crate::wire::queues::Pushed;
 
 /// The uncommitted tasks of this node's clients.
 ///
-/// **Invariant:** each of the queues has tasks, and the budget counts exactly these.
+/// **Invariant:** each listed queue has tasks, and the budget counts exactly these tasks.
 #[derive(Debug, Default)]
 pub(super) struct Pushes {
     queues: BTreeMap<Bytes, Outgoing>,
     numbers: Numbers,
     budget: Budget,
     refusals: Refusals,
-    /// Tasks that were committed.
+    /// How many tasks of this node's clients have been committed.
     committed: u64,
     /// Messages that were refused or dropped.
     counts: Counts,

@@ -53,7 +53,7 @@ pub struct Stats {
     pub given: usize,
     /// Dead letters.
     pub dead: usize,
-    /// Ready and given tasks that are messages of groups.
+    /// How many of the waiting and in-flight tasks are messages of groups.
     pub of_groups: usize,
     /// Ready tasks of queues without workers.
     pub unattended: usize,

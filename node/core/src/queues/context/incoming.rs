@@ -124,7 +124,8 @@ impl Incoming {
         self.preceding(queue).next().is_some()
     }
 
-    /// Whether a task must wait, because a copy may still bring earlier ones.
+    /// Whether a task must wait, because an arriving copy may still bring earlier tasks of its
+    /// origin.
     pub(in crate::queues) fn holds_back(&self, queue: &[u8], id: TaskId) -> bool {
         self.preceding(queue)
             .any(|it| it.arrived.get(&id.origin) < Some(&id.number))

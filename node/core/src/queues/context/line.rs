@@ -1,4 +1,4 @@
-//! Queues that wait for their turn.
+//! A line of queues that wait for their turn in a window or a step.
 
 use std::collections::{BTreeSet, VecDeque};
 

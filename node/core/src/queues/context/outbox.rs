@@ -42,7 +42,8 @@ pub(in crate::queues) struct Outbox {
     replicated: Acks<ChangeSeq>,
     /// Acks for pushers' nodes: tasks that this node has committed.
     committed: Acks<u64>,
-    /// Given tasks that may not have reached their worker's node yet.
+    /// Tasks that the owner has sent to a worker, and that may not have reached their worker's node
+    /// yet.
     in_transit: HashSet<TaskId>,
     /// Tasks whose deliveries wait behind more than [`LONG_BACKLOG`] messages, each with its
     /// worker's node. They are listed here, because the search for tasks in transit stops at that

@@ -6,7 +6,8 @@ use super::line::Line;
 use crate::mesh::Time;
 use crate::queues::timers::STEP_EVERY;
 
-/// Turning to a queue takes about as long as the work on this many tasks.
+/// The fixed cost of each queue in a step, counted in tasks: switching queues takes about that
+/// long.
 const VISIT_TASKS: usize = 8;
 
 /// Limits on how many tasks the node works in one step. All inputs between two timeouts share this

@@ -41,7 +41,7 @@ pub(in crate::queues) struct Deduplication {
     shared: BTreeSet<u128>,
     /// The message ids, oldest first. An id that a client has reused can be listed several times.
     by_age: KeyOrder<u128>,
-    /// The ids that were created up to this time have expired.
+    /// The message ids that were created up to this time have expired.
     expired: Time,
     held_until: Time,
 }
@@ -178,12 +178,14 @@ impl Deduplication {
         })
     }
 
-    /// The network may be split, so ids stay until the copies have had the time to merge.
+    /// The network may be split, so expired message ids stay until the copies have had the time to
+    /// merge.
     pub(super) fn hold(&mut self, now: Time) {
         self.held_until = now + KEY_LIFETIME;
     }
 
-    /// Forgets the ids whose time is over, unless they are held.
+    /// Forgets the message ids whose time is over, unless they are held because of a network
+    /// partition.
     pub(in crate::queues) fn expire(&mut self, now: Time) {
         self.expired = now + MESSAGE_ID_CLOCK_OFFSET - KEY_LIFETIME;
         if now >= self.held_until {

@@ -1,7 +1,7 @@
 //! The ids of a queue's finished tasks. With them, a merge does not bring such a task back.
 //!
-//! Only tasks that are not finished separate the ranges, so there are few. Forgetting ids can cause
-//! a duplicate, but never a loss.
+//! Only unfinished tasks leave gaps between the ranges of ids, so there are few ranges. Forgetting
+//! ids can cause a duplicate, but never a loss.
 
 use super::held::ranges_of;
 use super::pause::{self, Switch};
@@ -46,7 +46,7 @@ impl Finished {
         Switch::next(self.switch, pauses, wall).export(Time::ZERO)
     }
 
-    /// The number of ranges.
+    /// The number of ranges of ids, which can be far below the number of ids.
     pub(in crate::queues) fn len(&self) -> usize {
         self.ids.len()
     }
@@ -90,7 +90,7 @@ impl Finished {
         ranges_of(&self.ids)
     }
 
-    /// All ids, in lists of moderate size.
+    /// Exports all finished ids, in lists that each fit into one message.
     pub(in crate::queues) fn export(&self, now: Time) -> Vec<Vec<FinishedIds>> {
         let first = (!self.is_empty()).then(|| self.export_from(LOWEST_ID, BATCH, now));
         let lists = std::iter::successors(first, |it| Some(self.export_from(it.1?, BATCH, now)));

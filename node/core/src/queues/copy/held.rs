@@ -1,7 +1,7 @@
 //! The ids of tasks whose bodies a node has already, so that other nodes need not send them.
 //!
-//! This is only a hint. A receiver that lacks an omitted body refuses the piece, and withdraws its
-//! hint.
+//! These ids are only a hint. A receiver that lacks an omitted body refuses the piece, and
+//! withdraws its hint.
 
 use bytes::Bytes;
 
@@ -9,7 +9,8 @@ use crate::copies::Ids;
 use crate::mesh::{Instance, Time};
 use crate::wire::queues::{Entry, IdRange, Piece};
 
-/// Beyond this many ranges, the older half is forgotten.
+/// How many ranges of ids a hint about present bodies may have. Beyond this, the older half is
+/// forgotten.
 pub(in crate::queues) const MAX_HELD: usize = 4096;
 
 /// Tasks that a node has, or knows to be finished.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use crate::memory::Shrink;
 use crate::wire::queues::TaskId;
 
-/// The most entries of a chunk.
+/// How many entries one chunk of the index has at most.
 const CHUNK: usize = 256;
 
 /// The bits of a task's number that an entry stores. Its chunk has the other bits. Each byte counts

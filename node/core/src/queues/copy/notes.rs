@@ -46,7 +46,7 @@ impl TaskNotes {
             .map(|(at, before)| before + now.saturating_sub(at))
     }
 
-    /// Whether the job with this mark is over, because of the time limit.
+    /// Whether the job with this redelivery mark is over, because of the time limit.
     pub(in crate::queues) fn has_expired(self, mark: u8) -> bool {
         mark < self.expired_below
     }

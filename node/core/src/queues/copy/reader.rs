@@ -23,12 +23,12 @@ const PIECE_BYTES: usize = 4096;
 /// **Invariant:** positions only rise, so a task that moves or arrives is never behind the reader.
 #[derive(Clone, Debug)]
 pub(in crate::queues) struct Reader {
-    /// The next finished id, unless all are read.
+    /// Where reading the finished ids continues. `None` when all are read.
     finished: Option<TaskId>,
     /// The last task that was read in each part of the queue: merged tasks, and pushed tasks.
     merged: Order,
     pushed: Order,
-    /// Tasks with a higher position are left out.
+    /// The reader skips the tasks with a higher position than this.
     until: Option<Position>,
     keys: KeyCursor<u128>,
     /// The store's last position when the reader began with the message ids. That pass misses the

@@ -47,7 +47,7 @@ pub(in crate::queues) struct Store {
     bytes: usize,
     uncommitted_bytes: usize,
     dead_bytes: usize,
-    /// The last position that was used.
+    /// The position of the last task that has entered the store or moved in it.
     last: Position,
     /// How often any task has changed its position in the queue.
     moves: u64,

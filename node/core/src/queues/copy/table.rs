@@ -13,7 +13,7 @@ use super::order::Order;
 use crate::memory::Shrink;
 use crate::wire::queues::TaskId;
 
-/// The positions of a page: one for each bit of its mask.
+/// How many positions a page has: one for each bit of its mask.
 const PAGE: u64 = u64::BITS as u64;
 
 /// The page of a position, and its bit there.

@@ -43,7 +43,7 @@ pub(in crate::queues) struct Tried {
 pub(in crate::queues) struct Entered(i64);
 
 impl Entered {
-    /// Rounds up, so that no task seems too old.
+    /// Converts a time to milliseconds. It rounds up, so that no task seems too old.
     pub(in crate::queues) fn at(time: Time) -> Self {
         Self(i64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(i64::MAX))
     }

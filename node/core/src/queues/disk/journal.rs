@@ -144,7 +144,8 @@ impl Journal {
             let new = HashSet::<_, FixedState>::from_iter(piece.ids());
             for (id, note) in piece.notes.iter().filter(|it| !new.contains(&it.0)) {
                 match note {
-                    // An operator waits for the retry of a dead letter.
+                    // An operator waits for the retry of a dead letter, so its row goes into the
+                    // next batch.
                     Note::Retries(_) => changed.note_tasks([*id]),
                     _ => self.rewrites.add(queue, *id),
                 }

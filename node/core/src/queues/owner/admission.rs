@@ -132,7 +132,8 @@ impl Admission {
         accepts
     }
 
-    /// A queue has come from another copy, which is never refused.
+    /// Notes whether a queue that has come from another copy is stray. Such a queue is never
+    /// refused.
     pub(super) fn note_arrived(&mut self, queue: &Bytes, store: &Store) {
         if store.len() > 0 && store.iter().all(|(_, it)| it.body.is_empty()) {
             // The queue counts as stray until a worker registers with this owner.
@@ -158,7 +159,8 @@ impl Admission {
         queue: &[u8],
     ) -> Capacity {
         if context.mesh.stops_on_disk() {
-            // No pusher is read any more, and tasks that wait for room would be lost.
+            // The whole mesh is stopping. No pusher is read any more, and tasks that wait for room
+            // would be lost.
             return Capacity::UNLIMITED;
         }
         let (rule, limits) = (context.rule(queue), &context.limits);

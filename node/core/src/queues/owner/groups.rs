@@ -122,7 +122,7 @@ impl Groups {
         let mut others = queues.awake().filter(|it| !is_abandoned(it));
         let is_needed = admission.lacks_slots(context, queues)
             || others.any(|it| admission.lacks_room(context, queues, it.name()));
-        // An eviction that is under way will make room.
+        // No further group is evicted while an eviction is under way, because that will make room.
         if !is_needed
             || self.may_return(context.now)
             || self.reviews.values().any(|it| it.needs_room)

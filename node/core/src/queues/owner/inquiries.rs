@@ -41,7 +41,7 @@ impl QueueOwner {
         inquiry: Inquiry,
     ) {
         let owned = self.queues.get_mut(queue);
-        // Another copy may have the task, or know that it has run.
+        // While copies are moving, another copy may have the task, or know that it has run.
         let is_unsure =
             !context.owns(queue) || context.mesh.expects_copies() || context.is_arriving(queue);
         let verdict = match (inquiry, owned) {

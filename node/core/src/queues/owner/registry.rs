@@ -217,7 +217,8 @@ impl Registry {
         context.send(to, Message::Replicas(queues));
     }
 
-    /// Begins a check, and returns the queues to visit. `refused` queues wait for a slot.
+    /// Begins a check, and returns the queues to visit. `refused` counts the new queues that the
+    /// node has no room for.
     pub(super) fn begin_check(&mut self, context: &Context, refused: usize) -> Vec<Bytes> {
         while let Some(queue) = self.schedule.next_alarm(context.now) {
             self.get_mut(&queue).expect("a dropped queue has no alarm");
@@ -264,7 +265,8 @@ impl Registry {
         }
     }
 
-    /// Makes a queue dormant if it has been empty for long. `refused` queues wait for a slot.
+    /// Makes a queue dormant if it has been empty for long. `refused` counts the new queues that
+    /// the node has no room for.
     pub(super) fn retire_if_unused(
         &mut self,
         context: &mut Context,

@@ -281,7 +281,8 @@ impl Used {
     fn fits(&self, usage: Usage) -> bool {
         match usage.fullness() {
             0 => true,
-            // A pusher without tasks still gets its turn.
+            // Beyond the limit, only a pusher without uncommitted tasks may add a task, so that
+            // each gets its turn.
             1 => self.is_empty(),
             // At twice the limit, no pusher may add a task. Otherwise, an endless series of
             // connections could leave one task each.

@@ -49,7 +49,7 @@ pub(super) enum Source {
 #[derive(Debug)]
 pub(super) struct Push {
     pub(super) source: Source,
-    /// The client whose share this task uses, if that client has a rule.
+    /// The client whose share this task uses, if a rule restricts that client.
     pub(super) share: Option<Name>,
     /// See [`NewEntry::previous`].
     pub(super) previous: u64,

@@ -1,4 +1,5 @@
-//! Counts the uncommitted tasks of each client that has a rule, over all its connections.
+//! Counts the uncommitted tasks of each client whose rights a rule restricts, over all its
+//! connections.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ const FREE_DIVISOR: usize = 4;
 /// free.
 const MIN_DIVISOR: usize = 64;
 
-/// The name of a client with a rule.
+/// The name of a client whose rights a rule restricts. All its connections have the same name.
 pub(super) type Name = Arc<str>;
 
 /// The bytes of uncommitted tasks for each name of a restricted client.
@@ -49,7 +50,7 @@ impl Shares {
         };
     }
 
-    /// Counts a task of a client with a rule, and returns the name for [`Shares::remove`].
+    /// Counts a task of a restricted client, and returns the name for [`Shares::remove`].
     pub(super) fn add(&mut self, client: ClientId, bytes: usize) -> Option<Name> {
         let name = self.names.get(&client)?;
         *self.bytes.entry(Arc::clone(name)).or_default() += bytes;

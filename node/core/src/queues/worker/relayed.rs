@@ -14,7 +14,8 @@ use crate::workers::relay::{Recent, Reporter};
 /// How many outcomes may wait for links. Further ones are dropped, so their tasks are redelivered.
 const MAX_WAITING: usize = 100_000;
 
-/// The receiving node, and the connections in [`Relayed::Ended`].
+/// The node that gets relayed outcomes, the connection that has reported them, and the connection
+/// there that had the tasks, if known.
 type Key = (Instance, Reporter, Option<ClientId>);
 
 /// Outcomes of tasks that other nodes have given to sockets with a connection here.

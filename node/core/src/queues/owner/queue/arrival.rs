@@ -78,7 +78,7 @@ impl Arrival {
         self.unacked.clear();
     }
 
-    /// A piece of a hand-off was just merged, with this `change`.
+    /// A piece of a hand-off was just merged, so its ack waits for this `change`.
     pub(super) fn note_piece(
         &mut self,
         from: Instance,

@@ -13,7 +13,7 @@ use crate::queues::sequences::ChangeSeq;
 /// **Invariant:** each task of the queue was sent to the replica, or the reader will read it.
 #[derive(Debug, Default)]
 pub(super) struct Backfill {
-    /// `None` when all pieces are sent.
+    /// Reads the pieces that the replica still lacks. `None` when all pieces are sent.
     pub(super) reader: Option<Reader>,
     unacked: VecDeque<UnackedPiece>,
     /// The tasks that were to be sent, and those of them that are acked.

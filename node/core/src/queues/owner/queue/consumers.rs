@@ -68,7 +68,7 @@ impl Consumers {
         !self.pool.is_empty() || leaving.any(|it| it.is_back_soon || !it.tasks.is_empty())
     }
 
-    /// Whether a task waits to be written to a silent worker.
+    /// Whether a task waits to be written to a worker that does not ack.
     pub(super) fn is_unwritten(&self, worker_id: &WorkerId, id: TaskId) -> bool {
         let (worker, leaving) = (self.pool.get(worker_id), self.leaving.get(worker_id));
         worker.is_some_and(|it| it.silent && it.number(id).is_some())

@@ -80,7 +80,7 @@ pub(super) fn merge_piece(
     deduplicate(context, copy, keys);
 }
 
-/// Gives the tasks of a piece their states and places.
+/// Gives the just merged tasks of a piece their states, and their places ahead of pushed tasks.
 fn take_over_all(
     context: &mut Context,
     copy: &mut ReplicatedCopy,

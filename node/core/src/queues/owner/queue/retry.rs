@@ -26,9 +26,9 @@ struct Fit {
 #[derive(Debug)]
 pub(super) struct Retry<'a> {
     tried: &'a [WorkerId],
-    /// For a last attempt: when the task first failed.
+    /// Set if this is the task's last attempt: when the task first failed.
     dying_since: Option<Time>,
-    /// The best fit among the workers that are not hung.
+    /// How well the best worker suits the task, among all workers that are not hung.
     best: Option<Fit>,
     only: Option<WorkerId>,
 }

@@ -107,7 +107,7 @@ impl Sticky {
     }
 }
 
-/// The first message of a lane, if this member takes it.
+/// The first message in a lane of topics, if this member has room for it.
 fn first_for(
     store: &Store,
     workers: &WorkerPool,

@@ -175,7 +175,7 @@ pub(in crate::queues::owner) struct WorkerPool {
     free: BTreeSet<Rank>,
     /// How many workers want the messages of a topic to stay together.
     sticky: usize,
-    /// The number of tasks that were given.
+    /// How many deliveries this pool has made.
     picked: u64,
     /// Increases when a worker is added, removed, becomes late or is on time again.
     version: u64,
@@ -216,7 +216,7 @@ impl WorkerPool {
         worker_ids.take_while(|(of, _)| *of == node).collect()
     }
 
-    /// Adds a worker behind those that have as many tasks.
+    /// Adds a worker. Among workers with equally many tasks, its turn comes last.
     pub(super) fn insert(&mut self, worker_id: WorkerId, mut worker: Worker) {
         self.remove(&worker_id);
         worker.picked = self.picked;

@@ -33,7 +33,8 @@ pub(super) struct InFlight {
     /// The client has had the task for too long and has asked for other tasks, so the task no
     /// longer uses credit.
     pub(super) is_late: bool,
-    /// A delivery to the client is held back: see `isolation`.
+    /// A delivery of the task is held back from the client, so that a task suspected of crashing
+    /// workers runs alone.
     pub(super) is_held: bool,
     /// The redelivery mark in the client's last report of progress.
     pub(super) reported: Option<u8>,

@@ -49,12 +49,13 @@ impl Isolation {
         self.only.as_ref().is_some_and(|it| it != queue)
     }
 
-    /// Whether a new task must wait for [`Isolation::take_held`].
+    /// Whether a new task must be held back until [`Isolation::take_held`] returns it.
     pub(super) fn holds(&self, task: &Carried) -> bool {
         task.standing == Standing::Alone || self.suspect.is_some() || !self.held.is_empty()
     }
 
-    /// Holds a task. If the worker `had` it, this replaces an earlier delivery that is still held.
+    /// Holds a task back from the worker. If the worker `had` it, this replaces an earlier delivery
+    /// that is still held.
     pub(super) fn hold(&mut self, task: Carried, owner: Instance, had: bool) {
         if had {
             self.cancel(task.id);
@@ -75,7 +76,8 @@ impl Isolation {
         }
     }
 
-    /// The next held task, if the worker may get it now. Tasks past their time hold back nothing.
+    /// The next held task, if the worker may get it now. A running task that is late no longer
+    /// delays the held tasks.
     pub(super) fn take_held(
         &mut self,
         context: &Context,
