@@ -300,7 +300,8 @@ impl Queues {
     /// Whether the link should ask for an immediate ack of this message. That is so for deliveries
     /// of a queue with a short `time`, because a task cannot time out before the ack.
     pub(crate) fn awaits_ack(&self, message: &Message) -> bool {
-        matches!(message, Message::Give { queue, .. } if self.context.rule(queue).time < SHORT_TASK_TIME)
+        let is_short = |queue: &[u8]| self.context.rule(queue).time < SHORT_TASK_TIME;
+        matches!(message, Message::Give { queue, .. } if is_short(queue))
     }
 
     /// A message has arrived over the link from a node.

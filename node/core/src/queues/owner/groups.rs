@@ -67,7 +67,7 @@ impl Groups {
         self.unclaimed
     }
 
-    /// Groups without members keep their messages for this time, or [`GROUP_RETURN_TIMEOUT`] at most.
+    /// Groups without members keep their messages for this time, up to [`GROUP_RETURN_TIMEOUT`].
     pub(super) fn keep(&mut self, time: Time, now: Time) {
         self.keep_until = self.keep_until.max(now + time.min(GROUP_RETURN_TIMEOUT));
     }
