@@ -61,9 +61,7 @@ use crate::member::{InvalidMember, Member, State, is_name};
 use crate::output::{Event, Output};
 use crate::role::Role;
 use crate::stats::Stats;
-
-/// How often tombstones are checked. They are kept for hours.
-const HOUSEKEEPING: Duration = Duration::from_secs(10);
+use crate::timers::HOUSEKEEPING_INTERVAL;
 
 /// The data that a node announces about itself.
 #[derive(Clone, Debug)]
@@ -191,7 +189,7 @@ impl Gossip {
             sync: AntiEntropy::default(),
             leave: None,
             lag: Duration::ZERO,
-            next_housekeeping: now + HOUSEKEEPING,
+            next_housekeeping: now + HOUSEKEEPING_INTERVAL,
             known_due: Cell::new(None),
             context,
         })
@@ -439,7 +437,7 @@ impl Gossip {
         if context.now < self.next_housekeeping {
             return;
         }
-        self.next_housekeeping = context.now + HOUSEKEEPING;
+        self.next_housekeeping = context.now + HOUSEKEEPING_INTERVAL;
         let gone = context.table.expire(context.now, &context.config);
         gone.iter().for_each(|&id| context.rumors.remove(id));
         if !gone.is_empty() {

@@ -8,13 +8,13 @@
 use core::time::Duration;
 
 use crate::id::NodeId;
+use crate::timers::LATENESS_FADES_AFTER;
 
 /// The longest delay decreases by this fraction with each answer.
 const FADING: u32 = 128;
-/// It decreases by this fraction if no answer was late for the time below. An interruption that has
-/// ended makes answers late once, but a network that loses packets does so again and again.
+/// The longest delay decreases by this fraction if no answer was late for [`LATENESS_FADES_AFTER`].
+/// An interruption makes answers late once, but a network that loses packets does so repeatedly.
 const FADING_AFTER_ONE: u32 = 8;
-const AGAIN: Duration = Duration::from_secs(6);
 /// An answer is late if it took at least this fraction of the longest delay.
 const LATE: u32 = 16;
 
@@ -31,7 +31,7 @@ pub(crate) struct Lateness {
 impl Lateness {
     /// Adds the delay of an answer that has just arrived.
     pub(crate) fn sample(&mut self, id: NodeId, took: Duration, now: Duration) {
-        let again = now <= self.late_at + AGAIN;
+        let again = now <= self.late_at + LATENESS_FADES_AFTER;
         let fading = if again { FADING } else { FADING_AFTER_ONE };
         self.others -= self.others / fading;
         let Some((worst, longest)) = &mut self.worst else {

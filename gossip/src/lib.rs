@@ -32,6 +32,7 @@ mod rtt;
 mod rumors;
 mod stats;
 mod table;
+mod timers;
 
 pub use codec::{DecodeError, MAX_PACKET_IN, MAX_PACKET_OUT, decode, encode};
 pub use config::Config;

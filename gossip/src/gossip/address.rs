@@ -19,15 +19,12 @@ use super::context::Context;
 use crate::id::NodeId;
 use crate::member::State;
 use crate::packet::{Body, Header};
+use crate::timers::{
+    ADDRESS_CHECK_INTERVAL, ADDRESS_TRIAL, FIRST_ADDRESS_TRIAL, TRY_ADDRESSES_AFTER,
+};
 
 /// The target of the pings.
 pub(super) const NOBODY: NodeId = NodeId([0; 16]);
-/// After this time without an answer, other addresses are tried.
-const SILENCE: Duration = Duration::from_secs(2);
-/// For how long only another address must get answers. A peer may need this time to connect to the
-/// current one, and the longer time to replace a connection that hangs after a network partition.
-const FIRST_TRIAL: Duration = Duration::from_secs(3);
-const TRIAL: Duration = Duration::from_secs(10);
 /// How many seeds, how many members, and how many joining nodes are pinged at a time.
 const PEERS: usize = 4;
 /// How many addresses of this host are tried.
@@ -52,7 +49,7 @@ struct Candidate {
 
 impl Gossip {
     /// How often to call [`Self::check_address`].
-    pub const ADDRESS_CHECK: Duration = Duration::from_millis(500);
+    pub const ADDRESS_CHECK: Duration = ADDRESS_CHECK_INTERVAL;
 
     /// Moves this node to another address of its host if its peers cannot reach the current one.
     /// Returns whether it has moved. Then close all connections before draining the outputs.
@@ -69,7 +66,7 @@ impl Gossip {
         let (context, trials) = (&mut self.context, &mut self.trials);
         let is_reached = trials
             .reached_at
-            .is_some_and(|at| context.now < at + SILENCE);
+            .is_some_and(|at| context.now < at + TRY_ADDRESSES_AFTER);
         if is_assigned && is_reached || self.leave.is_some() || self.conflict.lost {
             return false;
         }
@@ -108,7 +105,9 @@ impl AddressTrials {
             }
             Body::WrongTarget { seq } => {
                 if let Some(candidate) = self.candidates.values_mut().find(|it| it.seq == seq) {
-                    let recent = candidate.answered.filter(|(_, last)| now < *last + SILENCE);
+                    let recent = candidate
+                        .answered
+                        .filter(|(_, last)| now < *last + TRY_ADDRESSES_AFTER);
                     candidate.answered = Some((recent.map_or(now, |(first, _)| first), now));
                     return true;
                 }
@@ -153,7 +152,9 @@ impl AddressTrials {
     }
 
     fn winner(&self) -> Option<IpAddr> {
-        let needed = self.reached_at.map_or(FIRST_TRIAL, |_| TRIAL);
+        let needed = self
+            .reached_at
+            .map_or(FIRST_ADDRESS_TRIAL, |_| ADDRESS_TRIAL);
         let has_won = |(first, last): (Duration, Duration)| last >= first + needed;
         let mut all = self.candidates.iter();
         all.find_map(|(&ip, it)| it.answered.is_some_and(has_won).then_some(ip))

@@ -7,9 +7,7 @@ use core::time::Duration;
 use super::context::{Context, parts};
 use crate::output::Output;
 use crate::packet::{Body, Header, PROTOCOL_VERSION, Refusal, Verdict};
-
-/// Shortest time between two reports of refused nodes.
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+use crate::timers::REFUSAL_REPORT_INTERVAL;
 
 #[derive(Debug, Default)]
 pub(super) struct Admission {
@@ -38,7 +36,7 @@ impl Admission {
     ) {
         context.stats.refusals += 1;
         if context.now >= self.next_report {
-            self.next_report = context.now + REPORT_INTERVAL;
+            self.next_report = context.now + REFUSAL_REPORT_INTERVAL;
             context.output(Output::RefusedOther {
                 name,
                 address,

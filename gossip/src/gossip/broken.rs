@@ -11,13 +11,7 @@ use super::context::Context;
 use crate::member::{Member, State};
 use crate::packet::{Body, Outcome, Packet};
 use crate::role::Standby;
-
-/// After the first packet of a peer, its links have this long to follow. So the end of a complete
-/// cut or of a pause is never delayed.
-const GRACE: Duration = Duration::from_secs(4);
-
-/// A peer is dialed for this long after its last packet.
-const HEARD_FOR: Duration = Duration::from_secs(30);
+use crate::timers::{BROKEN_LINK_GRACE, UNLINKED_DIALED_FOR};
 
 /// The peers with broken links, by nonce, and when their first and last packets since have arrived.
 #[derive(Debug, Default)]
@@ -44,7 +38,7 @@ impl Broken {
             latest.is_some_and(is_unreachable),
             is_unreachable(context.me()),
         ) {
-            (false, true) if entry.is_none_or(|it| it.lag < GRACE) => {}
+            (false, true) if entry.is_none_or(|it| it.lag < BROKEN_LINK_GRACE) => {}
             // It must not keep two sites together that have no links either.
             (true, false) => {
                 packet
@@ -62,7 +56,7 @@ impl Broken {
     /// Whether its grace is over. A link that works in one direction is then no sign of life.
     pub(super) fn is_ignored(&self, nonce: u64, now: Duration) -> bool {
         let heard = self.0.get(&nonce).copied().flatten();
-        heard.is_some_and(|(first, _)| now >= first + GRACE)
+        heard.is_some_and(|(first, _)| now >= first + BROKEN_LINK_GRACE)
     }
 }
 
@@ -99,7 +93,9 @@ impl Gossip {
     /// The processes whose packets keep arriving although their links are broken. They must be
     /// dialed even if they count as dead, because only a link brings them back.
     pub fn unlinked(&self) -> BTreeSet<u64> {
-        let is_heard = |(first, last)| last >= first + GRACE && self.context.now < last + HEARD_FOR;
+        let is_heard = |(first, last)| {
+            last >= first + BROKEN_LINK_GRACE && self.context.now < last + UNLINKED_DIALED_FOR
+        };
         let heard = self.broken.0.iter().filter(|it| it.1.is_some_and(is_heard));
         heard.map(|it| *it.0).collect()
     }

@@ -13,7 +13,6 @@ use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 
 pub(super) use self::send::{FULL_LOAD, parts};
-pub(super) use self::timeouts::LATEST;
 use super::Me;
 use super::links::Links;
 use super::view::View;

@@ -8,13 +8,10 @@ use core::time::Duration;
 use super::context::Context;
 use crate::member::Member;
 use crate::packet::Header;
+use crate::timers::DEAF_AFTER;
 
 /// The entry of [`Member::fields`]. It has no bytes.
 const FIELD: u16 = 4;
-
-/// Gossip can take some seconds longer than links to recover from a cut or from lost packets. After
-/// 10 s, links would no longer prevent a death.
-const DEAF_AFTER: Duration = Duration::from_secs(8);
 
 /// Invariant: only a packet of another node ends the deafness.
 #[derive(Debug, Default)]

@@ -15,12 +15,10 @@ use super::reconnect::interval;
 use crate::id::NodeId;
 use crate::member::{Member, State};
 use crate::packet::Body;
+use crate::timers::INVITED_FOR;
 
 /// The entry of [`Member::fields`] that has the ticket.
 const FIELD: u16 = 2;
-
-/// This covers a reboot. Most members that stay away for longer are gone for good.
-const INVITED_FOR: Duration = Duration::from_secs(3600);
 
 /// These pings have a pace of their own, so that they do not delay those to dead members.
 #[derive(Debug, Default)]

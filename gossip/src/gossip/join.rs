@@ -14,21 +14,10 @@ use crate::id::NodeId;
 use crate::member::{InvalidMember, Member};
 use crate::output::Output;
 use crate::packet::{Body, Header, Refusal};
-
-/// Time between two requests to a seed while the node has not joined.
-pub(super) const JOIN_RETRY: Duration = Duration::from_millis(500);
-/// How long a node waits for the first look-up of its seeds' names. If a DNS server is down, each
-/// look-up can take 5 s.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time between two look-ups of a seed's name while a member that has answered there is alive. The
-/// name can have other addresses, and behind them a part of the mesh that has never met this one.
-const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
-/// How long a node whose only seed is itself waits for others to contact it.
-const OWN_SEED_PATIENCE: Duration = Duration::from_secs(2);
-/// How long a node waits after an answer at an address that it has on trial.
-const TRIAL_PATIENCE: Duration = Duration::from_secs(2);
-/// Time between two questions to an older process with this node's name.
-const OLDER_RETRY: Duration = Duration::from_millis(200);
+use crate::timers::{
+    ADDRESS_TRIAL_PATIENCE, JOIN_RETRY, LOOKUP_INTERVAL, LOOKUP_TIMEOUT, OLDER_PROCESS_RETRY,
+    OWN_SEED_PATIENCE,
+};
 
 #[derive(Debug)]
 struct Seed {
@@ -132,7 +121,9 @@ impl Join {
     pub(super) fn keep_waiting(&mut self, context: &Context) {
         if let Phase::Asking { until } = &mut self.phase {
             let latest = context.started_at + LOOKUP_TIMEOUT;
-            *until = (context.now + TRIAL_PATIENCE).min(latest).max(*until);
+            *until = (context.now + ADDRESS_TRIAL_PATIENCE)
+                .min(latest)
+                .max(*until);
         }
     }
 
@@ -165,7 +156,7 @@ impl Join {
             Phase::Asking { until } if now >= until => self.check_older(context),
             Phase::Checking { until, .. } if now >= until => self.announce(context),
             Phase::Checking { until, next } if now >= next => {
-                let next = now + OLDER_RETRY;
+                let next = now + OLDER_PROCESS_RETRY;
                 self.phase = Phase::Checking { until, next };
                 if let Some(older) = &self.older {
                     name_conflict::ask(context, &older.gossip);

@@ -11,11 +11,10 @@ use crate::id::NodeId;
 use crate::member::State;
 use crate::output::Output;
 use crate::packet::{Body, Header};
+use crate::timers::LEAVE_RETRY;
 
 /// How many members are notified. They spread the record to the others.
 const WITNESSES: usize = 8;
-/// Time between two messages to a member that has not confirmed.
-const RETRY: Duration = Duration::from_millis(100);
 /// How often a member is notified at most.
 const TRIES: u32 = 5;
 
@@ -59,7 +58,7 @@ impl Leave {
             self.depart(context);
             return;
         }
-        self.next = context.now + RETRY;
+        self.next = context.now + LEAVE_RETRY;
         for &id in &self.waiting {
             send_leave(context, id);
         }

@@ -8,13 +8,7 @@ use core::time::Duration;
 
 use super::context::Context;
 use crate::id::NodeId;
-
-/// If only the links show for longer than this that a process is alive, its gossip thread has
-/// failed.
-const LINKS_ALONE: Duration = Duration::from_secs(10);
-
-/// A link that works delivers a heartbeat every second.
-const SILENT_AFTER: Duration = Duration::from_secs(2);
+use crate::timers::{LINK_PROVES_LIFE_FOR, SPARED_BY_LINKS_FOR};
 
 /// When the link of each peer last received data, by the nonce of the peer.
 #[derive(Debug, Default)]
@@ -37,13 +31,15 @@ impl Links {
     }
 
     pub(super) fn is_any_working(&self, now: Duration) -> bool {
-        self.heard.values().any(|at| now < *at + SILENT_AFTER)
+        self.heard
+            .values()
+            .any(|at| now < *at + LINK_PROVES_LIFE_FOR)
     }
 
     /// Since when a suspected member may have been silent.
     pub(super) fn silent_since(&self, nonce: u64, suspected: Duration) -> Duration {
         let heard = self.heard.get(&nonce).copied().unwrap_or_default();
-        heard.clamp(suspected, suspected + LINKS_ALONE)
+        heard.clamp(suspected, suspected + SPARED_BY_LINKS_FOR)
     }
 }
 
@@ -51,7 +47,7 @@ impl Links {
 pub(super) fn trusted_until(context: &Context, id: NodeId) -> Option<Duration> {
     let member = &context.table.get(id)?.member;
     let heard = context.links.heard.get(&member.nonce)?;
-    (member.is_deaf() || context.me().is_deaf()).then(|| *heard + SILENT_AFTER)
+    (member.is_deaf() || context.me().is_deaf()).then(|| *heard + LINK_PROVES_LIFE_FOR)
 }
 
 /// Whether a member that has not answered a probe is not suspected, because its link shows that it
@@ -69,5 +65,5 @@ pub(super) fn show_alive(
         return false;
     }
     let entry = context.table.get_mut(id);
-    entry.is_some_and(|entry| now <= *entry.spared_at.get_or_insert(now) + LINKS_ALONE)
+    entry.is_some_and(|entry| now <= *entry.spared_at.get_or_insert(now) + SPARED_BY_LINKS_FOR)
 }

@@ -11,14 +11,7 @@ use super::context::Context;
 use crate::member::Member;
 use crate::output::{Event, Output};
 use crate::packet::{Body, Header};
-
-/// Shortest time between two answers to the other process.
-const ANSWER_INTERVAL: Duration = Duration::from_millis(100);
-/// The shortest time between two increases of the epoch against the other process. Two processes
-/// that cannot reach each other must not flood the mesh with their conflict.
-const CONTEST_INTERVAL: Duration = Duration::from_secs(1);
-/// How long the answer to a challenge may take, including a new connection in each direction.
-const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(15);
+use crate::timers::{CHALLENGE_TIMEOUT, CONFLICT_ANSWER_INTERVAL, CONTEST_INTERVAL};
 
 #[derive(Debug, Default)]
 pub(super) struct NameConflict {
@@ -77,7 +70,7 @@ impl NameConflict {
 
     pub(super) fn answer(&mut self, context: &mut Context, header: &Header) {
         if context.now >= self.next_answer {
-            self.next_answer = context.now + ANSWER_INTERVAL;
+            self.next_answer = context.now + CONFLICT_ANSWER_INTERVAL;
             ask(context, &header.address);
         }
     }

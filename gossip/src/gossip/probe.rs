@@ -6,12 +6,13 @@ use core::time::Duration;
 
 use rand::RngExt;
 
-use super::context::{Context, LATEST};
+use super::context::Context;
 use super::helpers::Helpers;
 use super::targets::Targets;
 use super::{links, suspicion};
 use crate::id::NodeId;
 use crate::packet::{Body, Outcome};
+use crate::timers::MAX_ANSWER_DELAY;
 
 /// A probe that waits for its answer.
 #[derive(Debug)]
@@ -315,7 +316,8 @@ impl Probes {
     }
 
     fn await_late_answer(&mut self, context: &Context, probe: (u32, NodeId, Duration)) {
-        let old = |it: &(u32, NodeId, Duration)| context.now.saturating_sub(it.2) > LATEST;
+        let old =
+            |it: &(u32, NodeId, Duration)| context.now.saturating_sub(it.2) > MAX_ANSWER_DELAY;
         while self.unanswered.front().is_some_and(old)
             || self.unanswered.len() >= context.config.max_probes
         {

@@ -13,11 +13,11 @@ use bincode::{Decode, Encode};
 
 use super::Gossip;
 use super::context::Context;
-use super::join::JOIN_RETRY;
 use crate::codec::{append, take};
 use crate::id::NodeId;
 use crate::member::{State, is_address};
 use crate::packet::{Body, Header};
+use crate::timers::JOIN_RETRY;
 
 /// Others remember one of the last processes of this node. One that has met nobody does not count.
 const MAX_PROCESSES: usize = 16;

@@ -15,9 +15,7 @@ use crate::member::{Claim, Member, State};
 use crate::output::Event;
 use crate::packet::{Body, Header, Outcome, PROTOCOL_VERSION, Packet, Verdict};
 use crate::path::Path;
-
-/// From this lag of a data thread, an event is reported.
-const REPORTED_LAG: Duration = Duration::from_secs(1);
+use crate::timers::REPORTED_LAG;
 
 impl Gossip {
     pub(super) fn receive_bytes(&mut self, bytes: &[u8]) {

@@ -10,9 +10,8 @@ use crate::id::NodeId;
 use crate::member::{MAX_ACCUSERS, Member, State};
 use crate::packet::{Body, Header};
 use crate::table::Entry;
+use crate::timers::ACCUSE_INTERVAL;
 
-/// Shortest time between two accusations of one member.
-const ACCUSE_INTERVAL: Duration = Duration::from_secs(1);
 /// The factor for the tolerated delay if fewer than two members can confirm.
 const FEW_CONFIRM: u32 = 4;
 /// ln(c + 1) / ln(k + 1) in thousandths, for k confirmations that are expected and c that came.

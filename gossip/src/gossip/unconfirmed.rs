@@ -13,13 +13,7 @@ use super::context::Context;
 use crate::id::NodeId;
 use crate::member::{Member, State};
 use crate::packet::{Body, Header};
-
-/// How long a member has to receive the report, and to send its refutation.
-const REFUTATION: Duration = Duration::from_secs(2);
-/// After this time, a recovered member has also received the refutations.
-const RECOVERY: Duration = Duration::from_secs(5);
-/// Links receive a heartbeat every second, in both directions.
-const FRESH: Duration = Duration::from_secs(1);
+use crate::timers::{LINK_FRESH_FOR, RECOVERED_DOUBTED_FOR, REFUTATION_TIMEOUT};
 
 /// Delayed records, each with the time at which it is believed.
 #[derive(Debug, Default)]
@@ -57,7 +51,7 @@ impl UnconfirmedDeaths {
         let Some(entry) = context.table.get(record.id) else {
             return false;
         };
-        let recently = context.now.saturating_sub(FRESH);
+        let recently = context.now.saturating_sub(LINK_FRESH_FOR);
         let heard = !entry.refuses && context.links.heard_since(record.nonce, recently);
         let known = &entry.member;
         if !(from_other_side || heard)
@@ -73,7 +67,7 @@ impl UnconfirmedDeaths {
         if before.is_none_or(|(before, _)| before.claim() < record.claim()) {
             let to = known.gossip.clone();
             context.emit(&to, Body::Accuse, alloc::vec![record.clone()]);
-            let until = context.now + REFUTATION;
+            let until = context.now + REFUTATION_TIMEOUT;
             self.waiting.insert(record.id, (record.clone(), until));
         }
         true
@@ -87,6 +81,6 @@ pub(super) fn is_from_other_side(context: &Context, header: &Header) -> bool {
         return false;
     };
     let same = entry.member.instance() == (header.epoch, header.nonce);
-    let lately = |at| context.now < at + RECOVERY;
+    let lately = |at| context.now < at + RECOVERED_DOUBTED_FOR;
     same && (entry.member.state == State::Dead || entry.recovered_at.is_some_and(lately))
 }

@@ -2,19 +2,16 @@
 //! a random choice would miss the only member that reaches both sides of a cut.
 
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use rand::seq::SliceRandom;
 
 use super::Context;
 use crate::id::NodeId;
 use crate::path::Path;
+use crate::timers::{HELPER_SEARCH_BURST, HELPER_SEARCH_INTERVAL};
 
 /// How many members a search for a helper asks: half of the connections that a driver keeps.
 const SEARCH_WIDTH: usize = 64;
-/// The average time between two searches, and how much of it a node can save up.
-const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
-const SEARCH_BURST: Duration = Duration::from_secs(2);
 /// How many members search as soon as an address refuses connections.
 const FIRST_SEARCHERS: usize = 8;
 
@@ -81,10 +78,10 @@ impl Context {
     pub(crate) fn pick_for_search(&mut self, except: &[NodeId]) -> Option<Vec<NodeId>> {
         let chosen = self.pick(SEARCH_WIDTH, except);
         if !chosen.is_empty() {
-            if self.searched_until > self.now + SEARCH_BURST {
+            if self.searched_until > self.now + HELPER_SEARCH_BURST {
                 return None;
             }
-            self.searched_until = self.searched_until.max(self.now) + SEARCH_INTERVAL;
+            self.searched_until = self.searched_until.max(self.now) + HELPER_SEARCH_INTERVAL;
         }
         Some(chosen)
     }

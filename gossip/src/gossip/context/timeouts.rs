@@ -6,9 +6,8 @@ use core::time::Duration;
 use super::Context;
 use crate::gossip::suspicion::Suspicion;
 use crate::id::NodeId;
+use crate::timers::MAX_ANSWER_DELAY;
 
-/// Answers that take longer than this are not used to predict the delay of others.
-pub(crate) const LATEST: Duration = Duration::from_secs(4);
 /// With this many silent suspects, a network partition is more likely than so many deaths.
 const PARTITION_SUSPECTS: usize = 3;
 
@@ -23,7 +22,7 @@ impl Context {
     /// How long a probe of a member may take, including the time for helpers.
     pub(crate) fn probe_timeout(&self, id: NodeId) -> Duration {
         let late = self.lateness.of(id);
-        let timeout = late.min(LATEST).max(self.config.probe_window);
+        let timeout = late.min(MAX_ANSWER_DELAY).max(self.config.probe_window);
         self.health.stretch(timeout)
     }
 
@@ -38,7 +37,7 @@ impl Context {
     pub(crate) fn note_lateness(&mut self, id: NodeId, probed_at: Duration) {
         let took = self.now.saturating_sub(probed_at);
         let isolated = probed_at < self.isolated_until || self.is_isolated();
-        if took <= LATEST && !isolated && !self.looks_partitioned() {
+        if took <= MAX_ANSWER_DELAY && !isolated && !self.looks_partitioned() {
             self.lateness.sample(id, took, self.now);
         }
     }
