@@ -9,6 +9,7 @@ mod members;
 mod recent;
 mod shortage;
 mod start;
+mod timers;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ use std::collections::BTreeMap;
 pub use self::batch::Batch;
 use self::clock::MeshTime;
 use self::horizon::Horizon;
-pub use self::start::START_WAIT;
+pub use self::timers::START_WAIT;
 use self::writer::Storage;
 use crate::disk::{Rows, Scope, millis};
 use crate::mesh::{Absences, Instance, Time, Topology};

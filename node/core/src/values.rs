@@ -43,6 +43,8 @@ mod stamping;
 mod store;
 mod stored;
 mod syncs;
+mod tick;
+mod timers;
 mod topic;
 mod transfers;
 mod window;
@@ -61,13 +63,14 @@ use self::context::Context;
 use self::copies::Copies;
 use self::fetches::Fetches;
 use self::log::Log;
-use self::offers::{GRACE, Offers};
+use self::offers::Offers;
 use self::owner::Owner;
 use self::parked::Endings;
 use self::pieces::Incoming;
 use self::replicas::Replicas;
 use self::room::Room;
 use self::stamping::Arrival;
+use self::timers::{OFFER_DELAY, TICK};
 use self::window::Window;
 use crate::mesh::{Instance, Mesh, Time};
 use crate::output::Output;
@@ -78,9 +81,6 @@ use crate::wire::values::{Fetch, Message, Record};
 /// The error for those who read other topics.
 pub const NOT_KEPT: &str = "no messages of these topics are kept: set `keep` for them in a \
                                    [[topic]] rule";
-
-/// How often the state is checked.
-const TICK: Time = Time::from_millis(250);
 
 /// The kept messages of one node.
 #[derive(Debug)]
@@ -299,7 +299,7 @@ impl LastValues {
         self.answers.retain(|node| live.contains(&node));
         self.windows.retain(|node, _| live.contains(node));
         self.incoming.forget_abandoned(&self.context, &self.copies);
-        let at = self.context.now + GRACE;
+        let at = self.context.now + OFFER_DELAY;
         self.offers.check_all_at(self.copies.partitions(), at);
         if is_new {
             // The new nodes can have messages of these partitions, too.
@@ -411,55 +411,6 @@ impl LastValues {
     /// Those whose current values it has.
     pub fn readable(&self) -> PartitionSet {
         self.copies.ownership().readable(&self.context)
-    }
-
-    /// The deadline has passed.
-    pub fn handle_timeout(&mut self, now: Time) {
-        self.context.now = now;
-        if self.claims.take_retry(now) {
-            self.review();
-        }
-        if self.next_tick.is_some_and(|at| at <= now) {
-            self.next_tick = Some(now + TICK);
-            self.check();
-        }
-        if self.chores.take_due(now) {
-            self.do_chores();
-        }
-        self.fetches
-            .resume(&mut self.context, &mut self.copies, &mut self.claims);
-    }
-
-    fn do_chores(&mut self) {
-        let (context, copies, budget) = (&mut self.context, &mut self.copies, &mut self.chores);
-        self.offers.forget_spare(context, copies, budget);
-        copies.sweep(context, budget);
-        self.endings.tell(context, copies, budget);
-    }
-
-    fn check(&mut self) {
-        self.copies.report_finished(&mut self.context);
-        for peer in self.owner.replication().stalled(&self.context) {
-            self.replicate_all(peer);
-        }
-        self.copies.remind_owners(&mut self.context);
-        self.check_windows();
-        self.incoming.forget_gone(&mut self.context);
-        self.claims.ask_again(&mut self.context);
-        self.review();
-        let (context, copies) = (&mut self.context, &mut self.copies);
-        self.offers.check(context, copies);
-        self.owner.syncs_mut().check_acks(context, copies);
-        self.owner.syncs_mut().send_requests(context, true);
-        let owned = copies.ownership().owned();
-        self.claims.check_overdue(context, owned);
-        self.room.check(context, copies, self.offers.parked());
-        copies.plan_sweep(context);
-        if self.has_joined || !self.is_restoring && clock::hears_all(context) {
-            self.readings
-                .check(context, copies.values_mut().clock_mut());
-        }
-        self.do_chores();
     }
 
     /// Claims partitions that the ring assigns to this node, and takes over those that no other

@@ -17,6 +17,12 @@ pub const MAX_TASK_TIME: Duration = Duration::from_secs(24 * 3600);
 /// The highest `max-age` and `warn-after`.
 pub const MAX_AGE: Duration = Duration::from_secs(366 * 24 * 3600);
 
+/// The default of `deadline`: a request without a reply fails after this time.
+const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
+
+/// The default of `time`: a task that its worker has not finished by then is redelivered.
+const DEFAULT_TASK_TIME: Duration = Duration::from_secs(30);
+
 /// The default of `attempts`.
 const ATTEMPTS: u8 = 5;
 
@@ -60,7 +66,7 @@ impl ServiceRule {
     pub fn named(name: impl Into<String>) -> Self {
         Self {
             name: name.into(),
-            deadline: Duration::from_secs(5),
+            deadline: DEFAULT_DEADLINE,
             max_deadline: None,
             in_flight: 10_000,
             sets_in_flight: false,
@@ -206,7 +212,7 @@ impl WorkQueueRule {
     pub fn named(name: impl Into<String>) -> Self {
         Self {
             name: name.into(),
-            time: Duration::from_secs(30),
+            time: DEFAULT_TASK_TIME,
             attempts: ATTEMPTS,
             tasks: None,
             bytes: None,

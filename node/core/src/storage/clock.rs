@@ -5,17 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use super::timers::{EARLIEST_WALL_MS, WALL_JUMP_MS, WALL_TOLERANCE_MS};
 use crate::disk::{Clocks, Header, millis};
 use crate::mesh::{Instance, Mesh, PAUSE, Time};
-
-/// Two wall clocks that differ by less confirm each other.
-const TOLERANCE_MS: u64 = 60_000;
-
-/// A wall clock that gains this much on the running time was set.
-const STEP_MS: u64 = 1000;
-
-/// 1 January 2020. A wall clock before this has never been set.
-const EARLIEST_MS: u64 = 1_577_836_800_000;
 
 /// How many running processes a header names.
 const MAX_WITNESSES: usize = 16;
@@ -88,7 +80,7 @@ impl Clock {
     pub(super) fn is_behind(&self, wall: Time, now: Time) -> bool {
         // A pause can be a jump of the monotonic clock, which a correct wall clock does not follow.
         let wall = self.at_opening(millis(wall + self.paused), now);
-        wall.saturating_add(TOLERANCE_MS) < self.stored_wall.min(self.opened.wall)
+        wall.saturating_add(WALL_TOLERANCE_MS) < self.stored_wall.min(self.opened.wall)
     }
 
     pub(super) fn note_wall(&mut self, mesh: &Mesh, peer: Instance, wall_ms: u64, now: Time) {
@@ -99,7 +91,7 @@ impl Clock {
     /// A member is running. If it agrees with this node's wall clock, that replaces the stored one.
     pub(super) fn confirm(&mut self, peer: Instance, wall: Time, now: Time) {
         let (own, other) = (self.at_opening(millis(wall), now), self.walls.get(&peer));
-        if other.is_some_and(|it| it.abs_diff(own) < TOLERANCE_MS) {
+        if other.is_some_and(|it| it.abs_diff(own) < WALL_TOLERANCE_MS) {
             self.opened.wall = own;
         }
     }
@@ -119,7 +111,7 @@ impl Clock {
         let others = walls.get(walls.len() / 2).copied().unwrap_or(own);
         let since = |wall: u64| wall.saturating_sub(self.stored_wall);
         let agreed_ms = match self.stored_wall {
-            ..EARLIEST_MS => 0,
+            ..EARLIEST_WALL_MS => 0,
             _ => since(own.min(others)),
         };
         let ran = self.counted(MeshTime::of(stored), mesh, agreed_ms, now);
@@ -157,7 +149,7 @@ impl Clock {
 /// next start counts the step as downtime.
 pub(super) fn was_set(before: Clocks, after: Clocks) -> bool {
     let ran_ms = after.running.saturating_sub(before.running);
-    after.wall.saturating_sub(before.wall) >= ran_ms.saturating_add(STEP_MS)
+    after.wall.saturating_sub(before.wall) >= ran_ms.saturating_add(WALL_JUMP_MS)
 }
 
 /// The processes for a header.

@@ -7,15 +7,9 @@
 use std::collections::BTreeMap;
 
 use super::clock::MeshTime;
+use super::timers::{DISK_NEWS_EVERY, NEVER_STALE_WITHIN};
 use crate::disk::{Rows, Scope, millis};
 use crate::mesh::{Pause, Time};
-
-/// A mesh at its limit of ids forgets them early. After a shorter absence than this, a disk brings
-/// back so few that it stays in use.
-const RESTART: Time = Time::from_secs(120);
-
-/// Members learn of changes at most this often, and of the clock at least this often.
-const NEWS_EVERY: Time = Time::from_secs(10);
 
 /// How many scopes have a horizon of their own: all partitions, and three times as many queues.
 const MAX_SCOPES: usize = 1 << 16;
@@ -152,7 +146,7 @@ impl Horizon {
     pub(super) fn take_news(&mut self, now: Time) -> bool {
         let is_due = self.version > self.announced && now >= self.announce_at;
         if is_due {
-            (self.announced, self.announce_at) = (self.version, now + NEWS_EVERY);
+            (self.announced, self.announce_at) = (self.version, now + DISK_NEWS_EVERY);
         }
         is_due
     }
@@ -161,7 +155,7 @@ impl Horizon {
     /// that restarts has only its wall clock to tell a lead that it has not adopted from downtime.
     pub(super) fn take_clock_due(&mut self, pause: Option<Pause>, now: Time) -> bool {
         let may_have_jumped = pause.is_some_and(|it| it.resumed_at > self.clock_told_at);
-        let is_due = may_have_jumped || now >= self.clock_told_at + NEWS_EVERY;
+        let is_due = may_have_jumped || now >= self.clock_told_at + DISK_NEWS_EVERY;
         if is_due {
             self.clock_told_at = now;
         }
@@ -179,7 +173,7 @@ impl Horizon {
     /// finished after its last write.
     pub(super) fn take_stale(&self, rows: &mut Rows, now: Time) -> Option<Rows> {
         let (written_ms, mut stale) = (rows.header.mesh_ms, Rows::default());
-        if self.times(now).0.saturating_sub(written_ms) <= millis(RESTART) {
+        if self.times(now).0.saturating_sub(written_ms) <= millis(NEVER_STALE_WITHIN) {
             return None;
         }
         stale.header.clocks = rows.header.clocks;

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zmesh_gossip::Member;
 
+use super::timers::MEMBER_REMEMBERED_FOR;
 use crate::disk::{Clocks, Header, millis};
-use crate::mesh::{Absences, Evidence, Instance, Mesh, Time, Topology};
+use crate::mesh::{Absences, Evidence, Instance, Mesh, Topology};
 
-/// How long a member is remembered after it was last alive, and how many are.
-const MEMBER_TIME: Time = Time::from_secs(3600);
+/// The maximum number of members that a disk remembers.
 const MAX_MEMBERS: usize = 1024;
 
 /// Other members, by name.
@@ -163,7 +163,7 @@ impl Members {
 
     fn remember(&mut self, clocks: Clocks) {
         let members = &mut self.remembered;
-        members.retain(|_, at| clocks.running < at.saturating_add(millis(MEMBER_TIME)));
+        members.retain(|_, at| clocks.running < at.saturating_add(millis(MEMBER_REMEMBERED_FOR)));
         for name in self.live.keys() {
             if members.len() < MAX_MEMBERS || members.contains_key(name) {
                 members.insert(name.clone(), clocks.running);

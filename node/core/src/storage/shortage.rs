@@ -5,13 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use super::timers::SHORTAGE_CONFIRMED_AFTER;
 use crate::mesh::{Instance, Mesh, Time};
 
 /// Less growth than this is filled by a single pusher at once.
 const MIN_GROWTH_BYTES: u64 = 4 << 20;
-
-/// A batch that does not fit is repeated every second, with the space of finished tasks.
-const CONFIRMED_AFTER: Time = Time::from_secs(2);
 
 /// Invariant: `peak_bytes` is the highest sum of `held` so far.
 #[derive(Debug)]
@@ -49,7 +47,7 @@ impl Shortage {
 
     /// Whether retries have failed, too. One that is still compacting the file may succeed.
     pub(super) fn is_confirmed(&self) -> bool {
-        self.refusals.1 >= self.refusals.0 + CONFIRMED_AFTER
+        self.refusals.1 >= self.refusals.0 + SHORTAGE_CONFIRMED_AFTER
     }
 
     pub(super) fn full_at_bytes(&self) -> u64 {

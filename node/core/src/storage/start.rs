@@ -7,15 +7,13 @@ use bytes::Bytes;
 
 use super::horizon::Horizon;
 use super::members::Members;
+use super::timers::START_WAIT;
 use crate::disk::{Clocks, Header, KeyRow, MessageIdRow, PartitionRows, Rows};
 use crate::mesh::{Absences, Awake, Instance, Mesh, Time};
 use crate::patterns::Patterns;
 
 /// Opening a queue takes about as long as merging so many rows.
 const ROWS_PER_QUEUE: usize = 8;
-
-/// How long a node waits for the members that it remembers.
-pub const START_WAIT: Time = Time::from_secs(10);
 
 /// One step merges about this many tasks or topics. In between, the node
 /// answers its peers.

@@ -10,6 +10,7 @@ use super::members::Members;
 use super::recent::Recent;
 use super::shortage::{Shortage, has_grown};
 use super::start::{Meeting, Start};
+use super::timers::{HEADER_EVERY, LAZY_BATCH_EVERY, SHORTAGE_CHECK_EVERY, WRITE_STUCK_AFTER};
 use crate::disk::{Clocks, Extension, Header, RecentIds, Rows};
 use crate::mesh::{Absences, Instance, Mesh, Time, Topology};
 use crate::output::Output;
@@ -17,18 +18,6 @@ use crate::patterns::Patterns;
 use crate::patterns::context::Context;
 use crate::rules::MeshRules;
 use crate::wire::mesh::DiskNews;
-
-/// How often changes are written that nobody waits for.
-const LAZY_EVERY: Time = Time::from_millis(100);
-
-/// How often the clocks are written while nothing else changes.
-const HEADER_EVERY: Time = Time::from_secs(60);
-
-/// A write without progress for this long no longer delays a drain.
-const STUCK_AFTER: Time = Time::from_secs(3);
-
-/// How often a node that lacks room looks at its disk, and asks the members for their sizes.
-const SHORTAGE_EVERY: Time = Time::from_secs(2);
 
 /// The state of a node with a disk.
 ///
@@ -130,7 +119,7 @@ impl Storage {
                 !self.groups.is_changed() && patterns.unsynced().is_none()
             }
             Phase::Writing(since) => {
-                let is_stuck = context.now >= *since + STUCK_AFTER;
+                let is_stuck = context.now >= *since + WRITE_STUCK_AFTER;
                 is_stuck && !context.mesh.stops_on_disk()
             }
         }
@@ -178,7 +167,7 @@ impl Storage {
         patterns.queues.note_batch();
         patterns.kept.note_batch();
         self.phase = Phase::Writing(now);
-        (self.lazy_at, self.header_at) = (now + LAZY_EVERY, now + HEADER_EVERY);
+        (self.lazy_at, self.header_at) = (now + LAZY_BATCH_EVERY, now + HEADER_EVERY);
         Some(batch)
     }
 
@@ -271,7 +260,7 @@ impl Storage {
             self.was_full_at_bytes
                 .take_if(|_| has_withdrawn && ended.is_some());
             if self.lacks_room() {
-                self.header_at = self.header_at.min(now + SHORTAGE_EVERY);
+                self.header_at = self.header_at.min(now + SHORTAGE_CHECK_EVERY);
             }
             self.members.handle_synced();
             patterns.queues.handle_synced(now);

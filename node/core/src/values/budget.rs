@@ -1,15 +1,10 @@
 //! Divides long work into steps, between which the node serves its clients.
 
+use super::timers::{LONGEST_STEP, STEP_PAUSE};
 use crate::mesh::Time;
 
 /// One step visits about this many topics, which takes a few milliseconds.
 pub(super) const STEP_TOPICS: usize = 2048;
-
-/// The time between two steps.
-const PAUSE: Time = Time::from_millis(1);
-
-/// After this time, a full step has certainly ended.
-const LONGEST_STEP: Time = Time::from_millis(50);
 
 /// The work of the current step. All inputs with the same time belong to one step. A full step
 /// lasts until its deadline, because a local reader asks for the next page without any pause.
@@ -29,7 +24,7 @@ impl Budget {
             (self.step, self.spent) = (now, 0);
         }
         if self.spent >= STEP_TOPICS {
-            self.resume_at.get_or_insert(now + PAUSE);
+            self.resume_at.get_or_insert(now + STEP_PAUSE);
         }
         self.spent < STEP_TOPICS
     }

@@ -6,24 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::LastValues;
 use super::context::Context;
 use super::copies::Copies;
+use super::timers::{
+    BUSY_CLAIM_RETRY_AFTER, CLAIM_RETRY_AFTER, CLAIM_TIMEOUT, REFUSED_CLAIM_RETRY_AFTER,
+};
 use crate::mesh::{Awake, Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
-
-/// A question without an answer is repeated after this time, because sessions can end.
-const RETRY_AFTER: Time = Time::from_secs(1);
-
-/// While copies arrive, the answer may be behind them. But they can also be repeated offers, so the
-/// question is repeated after this time, which then doubles.
-const PATIENCE: Time = Time::from_secs(5);
-
-/// Nodes that are silent for this long are cut off from this one, although they are alive. The
-/// partitions cannot wait for them.
-const CUT_OFF: Time = Time::from_secs(20);
-
-/// Refused partitions are claimed again after this time, because other nodes can learn about a
-/// change a moment later.
-const CLAIM_PAUSE: Time = Time::from_millis(50);
 
 /// How many prefixes of readers are remembered for each node that has not answered.
 const MOST_SEARCHES: usize = 1024;
@@ -126,7 +114,7 @@ impl Claims {
         self.hurried = self.hurried.and(&partitions);
         self.partitions = partitions;
         self.refused = PartitionSet::default();
-        (self.received_at, self.patience) = (context.now, PATIENCE);
+        (self.received_at, self.patience) = (context.now, BUSY_CLAIM_RETRY_AFTER);
         self.heard_at = context.awake_time();
         self.ask(context);
     }
@@ -153,7 +141,7 @@ impl Claims {
             awaited.blank.retain(|_, it| it.is_some());
         }
         let last = self.asked_at.max(self.received_at);
-        if context.now.saturating_sub(last) >= RETRY_AFTER {
+        if context.now.saturating_sub(last) >= CLAIM_RETRY_AFTER {
             self.ask(context);
         } else if context.now.saturating_sub(self.asked_at) >= self.patience {
             self.patience = self.patience.saturating_mul(2);
@@ -171,7 +159,7 @@ impl Claims {
         if self.remind_at <= context.now {
             self.remind(context);
         }
-        if self.is_open() && context.awake_time() >= self.heard_at + CUT_OFF {
+        if self.is_open() && context.awake_time() >= self.heard_at + CLAIM_TIMEOUT {
             for (node, awaited) in std::mem::take(&mut self.waiting) {
                 self.unanswered
                     .insert((node, self.current), awaited.partitions);
@@ -182,7 +170,7 @@ impl Claims {
     fn remind(&mut self, context: &mut Context) {
         for ((node, term), partitions) in self.unanswered.clone() {
             if context.mesh.is_answering(node) {
-                self.remind_at = self.remind_at.max(context.now + RETRY_AFTER);
+                self.remind_at = self.remind_at.max(context.now + CLAIM_RETRY_AFTER);
                 context.send(node, Message::AskOffered(term, partitions));
             }
         }
@@ -304,7 +292,7 @@ impl Claims {
         }
         self.hurried.subtract(&granted);
         if !self.is_open() && !context.mine.is_subset(copies.ownership().owned()) {
-            self.retry_at = Some(context.now + CLAIM_PAUSE);
+            self.retry_at = Some(context.now + REFUSED_CLAIM_RETRY_AFTER);
         }
         granted
     }

@@ -6,21 +6,9 @@
 use std::collections::BTreeSet;
 
 use super::context::Context;
+use super::timers::{ANNOUNCED_CLOCK_JUMP, FIRST_READING_AFTER, READING_EVERY, READING_TOLERANCE};
 use crate::mesh::{Instance, Time};
 use crate::wire::values::Message;
-
-/// A reading has aged on its way. So a new node keeps its estimate if that is only so far ahead.
-const TOLERANCE: Time = Time::from_secs(1);
-
-/// A new node waits this long for a reading before it sends its own. Nodes that start together take
-/// longer to join, so they agree on the clock before their first value.
-const LISTEN: Time = Time::from_secs(1);
-
-/// How often readings are repeated. Clocks drift by about a millisecond in this time.
-const REPEAT: Time = Time::from_secs(10);
-
-/// A larger step of the clock is passed on at the next tick.
-const STEP: Time = Time::from_millis(100);
 
 /// No stamp moves the clock beyond this, so it always has room to advance.
 const HIGHEST: u64 = u64::MAX / 4 * 3;
@@ -62,7 +50,7 @@ impl StampClock {
     /// Another node has read its clock. A new node believes that rather than its own wall clock.
     pub(super) fn handle_reading(&mut self, stamp: u64, now: Time) {
         self.observe(stamp, now);
-        if !self.is_set && self.estimate > self.seen + nanos(TOLERANCE) {
+        if !self.is_set && self.estimate > self.seen + nanos(READING_TOLERANCE) {
             self.estimate = 0;
         }
         self.is_set = true;
@@ -83,11 +71,13 @@ pub(super) struct Readings {
 impl Readings {
     /// Sends all nodes a reading, if that is due. Call it once the node has joined, or hears all.
     pub(super) fn check(&mut self, context: &mut Context, clock: &mut StampClock) {
-        let next_at = *self.next_at.get_or_insert(context.now + LISTEN);
-        let has_stepped = clock.is_set && clock.start() > self.start + nanos(STEP);
+        let next_at = *self
+            .next_at
+            .get_or_insert(context.now + FIRST_READING_AFTER);
+        let has_stepped = clock.is_set && clock.start() > self.start + nanos(ANNOUNCED_CLOCK_JUMP);
         if next_at <= context.now || has_stepped {
             clock.is_set = true;
-            (self.next_at, self.start) = (Some(context.now + REPEAT), clock.start());
+            (self.next_at, self.start) = (Some(context.now + READING_EVERY), clock.start());
             self.due.clear();
             for peer in BTreeSet::from_iter(context.mesh.live().clone()) {
                 self.send(context, clock, peer);

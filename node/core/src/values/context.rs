@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use zmesh_partition::Partition;
 
+use super::timers::NODE_FORGOTTEN_AFTER;
 use super::transfers::Transfers;
 use crate::mesh::{Awake, Instance, Mesh, Time};
 use crate::output::{Inner, Output};
@@ -14,9 +15,6 @@ use crate::wire::values::{DELTA_PROTOCOL, KEPT, LastRecord, Message, Stamped};
 /// How many records, and bytes of them, one message contains at most.
 const MOST_RECORDS: usize = 4096;
 const MOST_BYTES: usize = 256 << 10;
-
-/// How long a node is remembered after it has gone. It may only have been cut off.
-const MEMORY: Time = Time::from_secs(600);
 
 #[derive(Debug)]
 pub(super) struct Context {
@@ -82,7 +80,7 @@ impl Context {
         self.urgent
             .retain(|node, _| self.mesh.live().contains(node));
         self.transfers.retain(|node| live.contains(&node));
-        let is_old = |since: &Time| self.now.saturating_sub(*since) >= 2 * MEMORY;
+        let is_old = |since: &Time| self.now.saturating_sub(*since) >= 2 * NODE_FORGOTTEN_AFTER;
         self.gone
             .retain(|node, since| !self.mesh.live().contains(node) && !is_old(since));
         (self.mine, self.orphaned) = Default::default();
@@ -110,7 +108,7 @@ impl Context {
             return false;
         }
         let since = *self.gone.entry(node).or_insert(self.now);
-        self.now.saturating_sub(since) >= MEMORY
+        self.now.saturating_sub(since) >= NODE_FORGOTTEN_AFTER
     }
 
     /// The node to which the ring assigns a partition.

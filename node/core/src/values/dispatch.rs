@@ -1,8 +1,8 @@
 //! Passes the messages of other nodes to the parts of [`LastValues`].
 
 use super::LastValues;
-use super::offers::GRACE;
 use super::pieces::Whole;
+use super::timers::OFFER_DELAY;
 use crate::mesh::{Instance, Time};
 use crate::output::Inner;
 use crate::wire::PartitionSet;
@@ -80,7 +80,7 @@ impl LastValues {
         // The owner probably sends them again.
         let ended = self.copies.end_replicas(from, &PartitionSet::all());
         self.offers
-            .check_all_at(ended.iter(), self.context.now + GRACE);
+            .check_all_at(ended.iter(), self.context.now + OFFER_DELAY);
     }
 
     fn handle_dismissed(&mut self, from: Instance, partitions: &PartitionSet) {

@@ -12,26 +12,17 @@ use super::budget::Budget;
 use super::context::Context;
 use super::copies::Copies;
 use super::parked::Parked;
+use super::timers::{
+    MAX_OFFER_BACKOFF, OFFER_DELAY, OFFER_RETRY_AFTER, UNREACHABLE_OFFER_RETRY_AFTER,
+};
 use super::transfers::Purpose;
 use crate::mesh::{Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::{Message, Receipt};
 
-/// After a change of the mesh, the owner's claim or copy usually makes an offer unnecessary. It
-/// arrives within this time.
-pub(super) const GRACE: Time = Time::from_millis(500);
-
-/// Offers are repeated after this time without any receipt from their owner. The time doubles up to
-/// [`MOST_PATIENCE`], because the owner may be waiting for other nodes.
-const RETRY_AFTER: Time = Time::from_secs(2);
-const MOST_PATIENCE: Time = Time::from_secs(16);
-
 /// Disks write all arriving copies together, so even the first receipt can take as long as the
 /// whole move. A delivered offer waits a second longer for each so many bytes of this node.
 const BYTES_PER_SECOND: usize = 4 << 20;
-
-/// The wait while no receipt can arrive. An offer still helps if it has the only copy.
-const RETRY_UNREACHABLE_AFTER: Time = Time::from_secs(60);
 
 /// The offers of this node.
 ///
@@ -96,7 +87,7 @@ impl Offers {
 
     /// The links or the disk of this node work again.
     pub(super) fn handle_recovery(&mut self, copies: &Copies, now: Time) {
-        self.check_all_at(copies.partitions(), now + GRACE);
+        self.check_all_at(copies.partitions(), now + OFFER_DELAY);
     }
 
     /// Checks at this time whether a copy must be offered.
@@ -137,7 +128,7 @@ impl Offers {
             self.note_source(partition, node);
         }
         self.parked.remove(partition);
-        self.check_at(partition, now + GRACE);
+        self.check_at(partition, now + OFFER_DELAY);
     }
 
     /// This node becomes the owner, so its copy will have more than any other.
@@ -161,7 +152,7 @@ impl Offers {
         let open = open.filter(|(_, it)| it.node == node && it.offer.is_some());
         let open: PartitionSet = open.map(|it| *it.0).collect();
         self.undelivered.unite(&open);
-        self.check_all_at(open.iter(), now + RETRY_AFTER);
+        self.check_all_at(open.iter(), now + OFFER_RETRY_AFTER);
         self.retries.remove(&node);
     }
 
@@ -177,7 +168,7 @@ impl Offers {
         let is_unsent = |partition: &u16| !self.is_delivered(*partition, to);
         let held = copies.partitions().filter(|it| partitions.contains(*it));
         let unsent: PartitionSet = held.filter(is_unsent).collect();
-        self.check_all_at(unsent.iter(), context.now + GRACE);
+        self.check_all_at(unsent.iter(), context.now + OFFER_DELAY);
         unsent.is_empty()
     }
 
@@ -209,7 +200,7 @@ impl Offers {
     ) {
         assert!(!copies.owns(partition), "an owner keeps its copy");
         self.open(partition, to);
-        self.await_receipt(context, partition, RETRY_AFTER);
+        self.await_receipt(context, partition, OFFER_RETRY_AFTER);
         context.transfers.add(to, Purpose::Offer(partition));
     }
 
@@ -220,13 +211,13 @@ impl Offers {
         self.await_receipt(
             context,
             partition,
-            RETRY_AFTER + Time::from_secs(seconds as u64),
+            OFFER_RETRY_AFTER + Time::from_secs(seconds as u64),
         );
     }
 
     fn await_receipt(&mut self, context: &Context, partition: u16, wait: Time) {
         let wait = match context.mesh.is_unreachable() {
-            true => RETRY_UNREACHABLE_AFTER,
+            true => UNREACHABLE_OFFER_RETRY_AFTER,
             false => wait,
         };
         self.due.insert(partition, context.now + wait);
@@ -256,7 +247,7 @@ impl Offers {
             let is_covered = cover.is_some_and(|it| it.offer.is_none());
             let is_repeat = cover.is_some_and(|it| it.offer.is_some());
             let pieces_at = self.pieces_at.get(&node);
-            let may_be_next = is_covered && pieces_at.is_some_and(|at| now < *at + GRACE);
+            let may_be_next = is_covered && pieces_at.is_some_and(|at| now < *at + OFFER_DELAY);
             if self.spare.contains(&partition) {
                 continue;
             }
@@ -268,8 +259,8 @@ impl Offers {
             }
         }
         for node in repeated {
-            let (at, wait) = self.retries.entry(node).or_insert((now, RETRY_AFTER));
-            (*at, *wait) = (now + *wait, MOST_PATIENCE.min(2 * *wait));
+            let (at, wait) = self.retries.entry(node).or_insert((now, OFFER_RETRY_AFTER));
+            (*at, *wait) = (now + *wait, MAX_OFFER_BACKOFF.min(2 * *wait));
         }
     }
 
@@ -299,7 +290,7 @@ impl Offers {
             assert!(!copies.owns(partition), "an owner has no offer");
             cover.offer = None;
             self.retries
-                .insert(from, (context.now + RETRY_AFTER, RETRY_AFTER));
+                .insert(from, (context.now + OFFER_RETRY_AFTER, OFFER_RETRY_AFTER));
             if receipt.is_replica {
                 if !log.is_replica_of(from) {
                     context.send(from, Message::Incomplete(partition));

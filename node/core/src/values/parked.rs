@@ -8,13 +8,11 @@ use std::collections::BTreeMap;
 use super::budget::Budget;
 use super::context::Context;
 use super::copies::Copies;
+use super::timers::ASK_ENDED_TOPICS_EVERY;
 use crate::copies::Parking;
-use crate::mesh::{Instance, Time};
+use crate::mesh::Instance;
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
-
-/// How often owners are asked. It must be far below the week for which they remember deletions.
-const ASK_EVERY: Time = Time::from_secs(600);
 
 /// One message names at most this many topics.
 const MOST_TOPICS: usize = 1000;
@@ -59,7 +57,11 @@ impl Parked {
 
     /// Asks the owners which topics have ended, if that is due.
     pub(super) fn ask_owners(&mut self, context: &mut Context) {
-        if self.partitions.is_empty() || !self.parking.take_ask_due(ASK_EVERY, context.now) {
+        if self.partitions.is_empty()
+            || !self
+                .parking
+                .take_ask_due(ASK_ENDED_TOPICS_EVERY, context.now)
+        {
             return;
         }
         let mut owners: BTreeMap<Instance, PartitionSet> = BTreeMap::new();

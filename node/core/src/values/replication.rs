@@ -6,12 +6,10 @@ use std::collections::{BTreeMap, VecDeque};
 use super::context::Context;
 use super::copies::Copies;
 use super::replicas::Replicas;
+use super::timers::REPLICA_ACK_TIMEOUT;
 use crate::mesh::{Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
-
-/// If a replica acks nothing for this long, its stream begins again.
-const TIMEOUT: Time = Time::from_secs(5);
 
 /// A record or a copy that was sent to a replica.
 #[derive(Clone, Copy, Debug)]
@@ -101,7 +99,7 @@ impl Replication {
     /// a message was lost with a session.
     pub(super) fn stalled(&self, context: &Context) -> Vec<Instance> {
         let is_stalled = |(node, it): &(&Instance, &Sending)| {
-            let is_late = context.now.saturating_sub(it.progress_at) >= TIMEOUT;
+            let is_late = context.now.saturating_sub(it.progress_at) >= REPLICA_ACK_TIMEOUT;
             is_late && !it.unacked.is_empty() && !context.is_sending(**node)
         };
         let stalled = self.sending.iter().filter(is_stalled);

@@ -11,16 +11,11 @@ use super::context::Context;
 use super::copies::Copies;
 use super::parked::Parked;
 use super::pieces::Whole;
+use super::timers::{ASK_SKIPPED_VALUES_EVERY, SKIPPED_VALUES_TIMEOUT};
 use super::topic::cost_of;
 use crate::mesh::{Awake, Coverage, Instance, Time};
 use crate::output::Output;
 use crate::wire::values::{Contents, Message};
-
-/// An owner gives up on values that nobody has offered for this long.
-const GONE_AFTER: Time = Time::from_secs(600);
-
-/// How often a replica with room asks for the values that it lacks.
-const ASK_EVERY: Time = Time::from_secs(5);
 
 /// Invariant: exactly the skipped partitions are hidden from readers as lacking.
 #[derive(Debug, Default)]
@@ -127,7 +122,7 @@ impl Room {
         let source = (partition, whole.from);
         if let Some(offer) = offer.filter(|_| fits) {
             if self.merged.is_empty() {
-                self.merged_until = awake + GONE_AFTER;
+                self.merged_until = awake + SKIPPED_VALUES_TIMEOUT;
             }
             self.merged.insert(source, offer);
         }
@@ -179,7 +174,7 @@ impl Room {
             if context.mesh.coverage() == Coverage::Partial {
                 it.give_up(context);
             }
-            let is_gone = copies.owns(*partition) && now >= it.at + GONE_AFTER;
+            let is_gone = copies.owns(*partition) && now >= it.at + SKIPPED_VALUES_TIMEOUT;
             // A parked copy is handed off, so nobody sends its values here.
             let is_needless = !is_mine && parked.contains(*partition);
             let Some(log) = copies
@@ -189,7 +184,8 @@ impl Room {
                 copies.set_lacking(*partition, false);
                 return false;
             };
-            let is_due = log.is_replica && it.bytes <= free && now >= it.at + ASK_EVERY;
+            let is_due =
+                log.is_replica && it.bytes <= free && now >= it.at + ASK_SKIPPED_VALUES_EVERY;
             if let Some(owner) = log.owner.filter(|_| is_due) {
                 (free, it.at) = (free - it.bytes, now);
                 context.send(owner, Message::Incomplete(*partition));

@@ -31,6 +31,7 @@ pub(super) use self::rows::topic_entries;
 use self::topics::Topics;
 use super::clock::{StampClock, nanos};
 use super::stamping::{age_of_write, is_of_edge};
+use super::timers::AGE_CLOCK_OFFSET;
 use super::topic::{Entry, Length, Topic, stand_in};
 use super::{Stats, topic};
 use crate::copies::{Id, Ids};
@@ -43,12 +44,8 @@ use crate::wire::PartitionSet;
 use crate::wire::pubsub::Restored;
 use crate::wire::values::Record;
 
-/// Values from other nodes can be older than this node. So the times of topics begin long before
-/// its start.
-const PAST: Time = Time::from_secs(10 * 365 * 24 * 3600);
-
 fn clock(now: Time) -> Time {
-    now + PAST
+    now + AGE_CLOCK_OFFSET
 }
 
 /// The kept messages of a node.

@@ -1,5 +1,6 @@
 //! Limits the copies that are on their way to one node. Each batch of its disk makes room for more.
 
+use super::timers::WINDOW_TIMEOUT;
 use crate::mesh::Time;
 
 /// The size of a window, in the bytes that values count as: about 5000 small ones. Copies for
@@ -8,10 +9,6 @@ const WINDOW_BYTES: usize = 2 << 20;
 
 /// The receiver is asked to sync after this many bytes, so that its link and its disk overlap.
 const SPAN_BYTES: usize = WINDOW_BYTES / 4;
-
-/// A receiver whose disk is stuck or full can still serve from memory. So a window also opens
-/// after this time without an answer.
-const STUCK_AFTER: Time = Time::from_secs(3);
 
 /// It only sets the pace. Receipts and acks decide what is safe.
 #[derive(Debug, Default)]
@@ -47,7 +44,7 @@ impl Window {
 
     /// Opens the window if its answers are overdue, or cannot arrive.
     pub(super) fn check(&mut self, is_unreachable: bool, now: Time) {
-        if is_unreachable || now >= self.active_at + STUCK_AFTER {
+        if is_unreachable || now >= self.active_at + WINDOW_TIMEOUT {
             self.closed.clear();
         }
     }

@@ -12,12 +12,10 @@ use crate::names::deletes;
 use crate::values::context::Context;
 use crate::values::log::Log;
 use crate::values::store::{Store, key_of, unmarked_body};
+use crate::values::timers::CONCURRENT_EDGE_WRITE;
 use crate::wire::edges::offers::date_in;
 use crate::wire::edges::{IF_LOST, URGENT, stamp_in};
 use crate::wire::values::Record;
-
-/// A topic that keeps several messages takes a write of this age even after a later one.
-const CONCURRENT: Time = Time::from_secs(2);
 
 /// Lower stamps mark values from before an edge's first contact, and those that fill a gap.
 const FIRST_DATE: u64 = 1_000_000;
@@ -42,7 +40,7 @@ pub(super) fn place(
         let time = date_in(key, name).filter(|_| incomplete_since.is_none());
         (last == 0 && !may_be_deleted).then(|| time.map_or(1, |it| it.min(entered).max(1)))
     } else {
-        let is_concurrent = delay < CONCURRENT && values.has_history(name);
+        let is_concurrent = delay < CONCURRENT_EDGE_WRITE && values.has_history(name);
         (last < written || is_concurrent).then(|| written.max(last.saturating_add(1)))
     };
     let Some(stamp) = stamp.filter(|it| !has_expired(record, name, *it, values, now)) else {

@@ -13,14 +13,9 @@ use crate::pubsub::{Mark, for_each_message, marked, plain};
 use crate::values::clock::nanos;
 use crate::values::log::Log;
 use crate::values::store::{Store, unmarked_body};
+use crate::values::timers::{GUARD_CLOCK_ERROR, GUARD_WAIVED_AFTER};
 use crate::wire::edges::guard::Guard;
 use crate::wire::values::Record;
-
-/// A value that is younger than the record by more is a new write, even if it looks the same.
-const CLOCK_ERROR: Time = Time::from_millis(10);
-
-/// The publisher has seen a value of this age, and may have forgotten it for lack of memory.
-const KNOWN_AFTER: Time = Time::from_secs(5);
 
 /// If a record has a guard: the record without it, or an empty one, and its stamp.
 pub(super) fn place(
@@ -42,8 +37,8 @@ pub(super) fn place(
     if let Some((stamp, message)) = &last {
         let value = first_in(message).filter(|it| !deletes(it, message));
         let is_expected = guard.expects(value.map(|_| &message[..]))
-            && *stamp <= entered.saturating_add(nanos(CLOCK_ERROR));
-        if !is_expected && entered < stamp.saturating_add(nanos(KNOWN_AFTER)) {
+            && *stamp <= entered.saturating_add(nanos(GUARD_CLOCK_ERROR));
+        if !is_expected && entered < stamp.saturating_add(nanos(GUARD_WAIVED_AFTER)) {
             return Some((record.emptied(), entered));
         }
     }

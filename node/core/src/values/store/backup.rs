@@ -7,11 +7,9 @@ use super::{Store, has_expired};
 use crate::disk::Outcomes;
 use crate::mesh::Time;
 use crate::values::clock::nanos;
+use crate::values::timers::BACKUP_CLOCK_TOLERANCE;
 use crate::values::topic::{self, Entry, stand_in};
 use crate::wire::values::{Contents, TopicEntries};
-
-/// Stamps and ages come from different clocks, which may differ by this much.
-const TOLERANCE: Time = Time::from_secs(60);
 
 impl Store {
     /// Adds a topic, and counts the outcome. With `again`, its messages return under new ids if the
@@ -82,7 +80,7 @@ impl Store {
 /// later one. Halving its stamp puts it before all values here, and keeps two backups in order.
 fn backdate(topic: &mut TopicEntries, present: u64) {
     let last = topic.entries.last().map_or(0, |it| it.stamp);
-    let age = Time::from_millis(topic.silent_ms).saturating_sub(TOLERANCE);
+    let age = Time::from_millis(topic.silent_ms).saturating_sub(BACKUP_CLOCK_TOLERANCE);
     if last.saturating_add(nanos(age)) > present {
         let end = (last / 2)
             .min(present / 4 * 3)

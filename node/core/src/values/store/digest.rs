@@ -1,8 +1,9 @@
 //! Tells whether two nodes have the same copy of a partition, so that neither must send it.
 
 use super::Store;
-use super::merging::{AGE_ERROR, age_ms};
+use super::merging::age_ms;
 use crate::mesh::Time;
+use crate::values::timers::AGE_ERROR;
 use crate::wire::values::Digest;
 
 impl Store {

@@ -1,12 +1,12 @@
 //! Finds the values with `notify-expiry` when they expire. Others can wait for the next search of
 //! their partition, because readers skip them.
 
-use super::forgetting::AWAIT_RULE;
 use super::{PartitionCopy, Store, clock, has_expired};
 use crate::mesh::Time;
 use crate::pubsub::Orders;
 use crate::settings::TopicRule;
 use crate::values::budget::Budget;
+use crate::values::timers::RULE_GRACE;
 use crate::values::topic::Topic;
 use crate::wire::PartitionSet;
 
@@ -56,14 +56,14 @@ impl Store {
         let Some(copy) = self.copies.get_mut(&partition) else {
             return;
         };
-        let has_waited = copy.merged_at + AWAIT_RULE <= now;
+        let has_waited = copy.merged_at + RULE_GRACE <= now;
         copy.is_lasting = true;
         let is_over = |topic: &&Topic| {
             let rule = self.rules.rule_of(&topic.name);
             copy.is_lasting &= is_lasting(rule) || topic.messages() == 0;
             match rule {
                 Some(rule) if rule.keep > 0 => has_expired(topic, rule.keep_for, now),
-                _ => has_waited && has_expired(topic, Some(AWAIT_RULE), now),
+                _ => has_waited && has_expired(topic, Some(RULE_GRACE), now),
             }
         };
         let over = copy.topics.values().filter(is_over);

@@ -15,24 +15,16 @@ use crate::names::name_of;
 use crate::pubsub::{Orders, for_each_message};
 use crate::settings::Shares;
 use crate::values::budget::Budget;
+use crate::values::timers::{DELETION_LIFETIME, ORIGIN_LISTED_FOR};
 use crate::values::topic::Topic;
 use crate::wire::values::Record;
-
-/// How long deletions are remembered, in running time.
-const HISTORY: Time = Time::from_secs(7 * 24 * 3600);
 
 /// They take at most this fraction of `kept-size` in addition, but may always have [`LEAST_BYTES`].
 const HISTORY_SHARE: usize = 4;
 const LEAST_BYTES: usize = 1 << 20;
 
-/// Pages name an origin that has gone for this long after its last message, because the nodes of
-/// subscribers may still compare its numbers. A partition names at most so many.
-const NAMED_FOR: Time = Time::from_secs(3600);
+/// A partition remembers the numbers of at most this many origins.
 const MOST_ORIGINS: usize = 1024;
-
-/// Messages that arrive without a rule stay for as long as the rules of an absent member count. If
-/// they are from a disk, the member with the rule may be absent.
-pub(super) const AWAIT_RULE: Time = Time::from_secs(3600);
 
 pub(super) fn is_kept(rules: &mut Orders, name: &[u8]) -> bool {
     rules.rule_of(name).is_some_and(|rule| rule.keep > 0)
@@ -167,7 +159,12 @@ impl Store {
         while let Some((since, name)) = self.index.ended.oldest() {
             // Deletions beyond their share wait for a node that is cut off, or restarts.
             let is_excess = self.index.ended.bytes > self.history_limit() && !self.holds_keys();
-            let end = since + if is_excess { KEY_LIFETIME } else { HISTORY };
+            let end = since
+                + if is_excess {
+                    KEY_LIFETIME
+                } else {
+                    DELETION_LIFETIME
+                };
             if clock(now) < end || !budget.allows(now) {
                 break;
             }
@@ -196,7 +193,7 @@ impl Store {
         now: Time,
     ) {
         if let Some(numbers) = self.copies.get_mut(&partition).map(|it| &mut it.numbers) {
-            numbers.forget_until_except(clock(now) - NAMED_FOR, |it| !is_long_gone(it));
+            numbers.forget_until_except(clock(now) - ORIGIN_LISTED_FOR, |it| !is_long_gone(it));
             numbers.forget_oldest(numbers.len().saturating_sub(MOST_ORIGINS));
         }
     }

@@ -8,11 +8,8 @@ use super::changed::Changed;
 use super::topics::Topics;
 use crate::mesh::Time;
 use crate::settings::Shares;
+use crate::values::timers::EVICTION_ORDER_PRECISION;
 use crate::values::topic::{MOST_HIDDEN, Topic};
-
-/// The order of topics by their silence is only renewed after this time, so that busy topics cost
-/// less.
-const PRECISION: Time = Time::from_secs(1);
 
 /// Once hidden entries take this much memory, topics hide no more.
 const HIDDEN_BYTES: usize = 4 << 20;
@@ -72,7 +69,7 @@ impl Index {
         let is_moved = was_void
             || topic.is_void()
             || was_live != is_live
-            || topic.touched.abs_diff(topic.listed) >= PRECISION;
+            || topic.touched.abs_diff(topic.listed) >= EVICTION_ORDER_PRECISION;
         let is_protected = self.is_protected(name);
         let share = self.shares.find(name).filter(|_| !is_protected);
         if let Some(list) = share.filter(|_| was_live).map(|it| &mut self.shared[it]) {

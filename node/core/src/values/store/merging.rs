@@ -15,12 +15,10 @@ use crate::copies::Id;
 use crate::mesh::Time;
 use crate::output::{Inner, Output};
 use crate::values::clock::nanos;
+use crate::values::timers::AGE_ERROR;
 use crate::values::topic::{self, Entry, Length, MOST_HIDDEN, Topic};
 use crate::wire::pubsub::Restored;
 use crate::wire::values::{Contents, FinishedIds, Key, TopicEntries};
-
-/// Ages are too low by their time in transit, so a smaller difference corrects nothing.
-pub(super) const AGE_ERROR: Time = Time::from_secs(5);
 
 /// The later attempts that a merge has revealed, by id: what each has displaced, and the first one.
 type Resends = BTreeMap<Id, (u64, Attempt)>;

@@ -1,11 +1,12 @@
 //! Applies changed rules to the stored topics, partition by partition.
 
-use super::forgetting::{AWAIT_RULE, is_kept};
+use super::forgetting::is_kept;
 use super::{Store, clock, keep_of};
 use crate::mesh::Time;
 use crate::pubsub::Orders;
 use crate::settings::TopicRule;
 use crate::values::budget::Budget;
+use crate::values::timers::RULE_GRACE;
 use crate::wire::PartitionSet;
 
 impl Store {
@@ -36,7 +37,7 @@ impl Store {
                     dropped.unite(&found);
                 } else if !found.is_empty() {
                     // This may be a mistake, and readers get no more than `keep` in any case.
-                    (self.trim_at, self.untrimmed) = (Some(now + AWAIT_RULE), Vec::new());
+                    (self.trim_at, self.untrimmed) = (Some(now + RULE_GRACE), Vec::new());
                 }
             }
         }
