@@ -40,14 +40,14 @@ impl Scope {
 /// created a queue or a value, but must keep one client from taking all its room.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Shares {
-    names: Claims,
-    groups: Claims,
+    names: SharesByPrefix,
+    groups: SharesByPrefix,
     len: usize,
 }
 
 /// Prefixes, each with the first share that lists it. A hub can have one for each of its edges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Claims {
+struct SharesByPrefix {
     shares: BTreeMap<Vec<u8>, usize>,
     lengths: BTreeSet<usize>,
 }
@@ -60,15 +60,15 @@ impl Shares {
         for rule in rules {
             let mut has_names = false;
             for right in rights {
-                let claims = match right {
+                let listed = match right {
                     Right::Subscribe => &mut all.groups,
                     _ => &mut all.names,
                 };
                 let prefixes = rule.prefixes(*right).unwrap_or_default().iter();
                 for prefix in prefixes.filter(|it| !it.is_empty()) {
-                    let share = claims.shares.entry(prefix.clone().into());
+                    let share = listed.shares.entry(prefix.clone().into());
                     has_names |= *share.or_insert(all.len) == all.len;
-                    claims.lengths.insert(prefix.len());
+                    listed.lengths.insert(prefix.len());
                 }
             }
             all.len += usize::from(has_names);
@@ -82,13 +82,13 @@ impl Shares {
 
     /// The number of the first share that has a name.
     pub(crate) fn find(&self, name: &[u8]) -> Option<usize> {
-        let (claims, name) = match parts(name) {
+        let (listed, name) = match parts(name) {
             Some((_, topics)) => (&self.groups, topics),
             None => (&self.names, name),
         };
-        let prefixes = claims.lengths.iter().map_while(|it| name.get(..*it));
+        let prefixes = listed.lengths.iter().map_while(|it| name.get(..*it));
         prefixes
-            .filter_map(|it| claims.shares.get(it))
+            .filter_map(|it| listed.shares.get(it))
             .min()
             .copied()
     }

@@ -86,13 +86,13 @@ impl Absences {
         let earlier = sender.and_then(|it| self.roster.first_process(it));
         let was_met = earlier.is_some_and(|it| it != from && self.informants.contains(&it));
         if was_met && !self.knows_predecessor(mesh) {
-            self.claim_own_record();
+            self.adopt_own_record();
         }
     }
 
     /// A new record of this node's name stands for this process, so nothing is missing. One that
     /// has a successor is of an earlier process.
-    fn claim_own_record(&mut self) {
+    fn adopt_own_record(&mut self) {
         let own = self.own.statement();
         let is_new = |it: &Record| it.name() == own.name && it.fate.successor.is_none();
         if self.away().any(is_new) {

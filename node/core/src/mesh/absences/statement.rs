@@ -169,7 +169,7 @@ impl Absences {
         let (old, (site, reach, is_empty)) = (&self.own.stated, mesh.placement());
         let away = self.processes.iter().filter(|it| it.1.away.is_some());
         let away = away.filter(|it| !it.1.record.statement.is_drained);
-        let (released, kept): (Vec<_>, Vec<_>) =
+        let (released, unreleased): (Vec<_>, Vec<_>) =
             away.partition(|(id, it)| !it.was_live || old.released.contains(id));
         let mut new = Statement {
             version: old.version,
@@ -186,7 +186,7 @@ impl Absences {
             overdue: BTreeSet::new(),
         };
         new.released.extend(self.is_unused().then_some(mesh.me));
-        let is_wide = !kept.is_empty() || (reach, is_empty) != (new.reach, new.is_empty);
+        let is_wide = !unreleased.is_empty() || (reach, is_empty) != (new.reach, new.is_empty);
         let may_narrow =
             mesh.has_successor() && (is_wide || self.own.was_alone || self.own.is_merging);
         let is_placed = mesh.has_successor() || mesh.is_in_ring();
@@ -195,7 +195,7 @@ impl Absences {
         if is_settled && may_narrow {
             (new.reach, new.is_empty) = (reach, is_empty);
             (self.own.was_alone, self.own.is_merging) = (false, false);
-            new.released.extend(kept.into_iter().map(|it| *it.0));
+            new.released.extend(unreleased.into_iter().map(|it| *it.0));
         }
         let is_source = self
             .live()

@@ -29,12 +29,12 @@ pub(super) fn place(
     log: &Log,
 ) -> Option<(Record, u64)> {
     let (key, name) = key_of(record)?;
-    let (claimed, now) = (stamp_in(key) & !URGENT, context.now);
-    let written = claimed.min(entered);
+    let (stated, now) = (stamp_in(key) & !URGENT, context.now);
+    let written = stated.min(entered);
     let (last, _) = last_since(written, name, log, u32::MAX).max(values.last_of(name));
     let delay = Time::from_nanos(entered - written);
     let incomplete_since = context.mesh.incomplete_since();
-    let stamp = if claimed == IF_LOST {
+    let stamp = if stated == IF_LOST {
         let may_be_deleted = values.has_lost_names(Partition::of_topic(name).get());
         // The time is only an estimate, and must not beat a value that an absent node still has.
         let time = date_in(key, name).filter(|_| incomplete_since.is_none());
