@@ -38,6 +38,7 @@ pub(crate) use self::time::Awake;
 pub use self::time::Time;
 pub(crate) use self::timers::{AGREEMENT_TIMEOUT, PAUSE, TRANSIT};
 pub use self::topology::{Peer, Ring, Topology};
+use crate::invariants::invariant;
 
 /// Something that happens on the links between this node and a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,6 +140,9 @@ impl Mesh {
             contact.or_insert(Contact::new(awake));
         }
         self.set_members(topology, awake);
+        invariant("each live peer has a contact", || {
+            self.live.iter().all(|it| self.contacts.contains_key(it))
+        });
         self.review(now);
     }
 

@@ -4,6 +4,7 @@
 //! be old. It also says when it *agrees*: it has the same ring, and has sent the copies and the
 //! registrations that belong here.
 
+use crate::invariants::invariant;
 /// Why the messages of a peer may be old.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Gap {
@@ -60,5 +61,8 @@ impl Barrier {
                 self.phase = Phase::Agreed;
             }
         }
+        invariant("a peer that has agreed has no gap", || {
+            !self.is_agreed() || self.gap.is_none()
+        });
     }
 }

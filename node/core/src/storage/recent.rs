@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use crate::copies::KEY_LIFETIME;
 use crate::disk::{RecentIds, Rows, millis};
+use crate::invariants::invariant;
 
 /// How many ids for deduplication the disk keeps: as many as queues and topics keep in memory.
 const MAX_RECENT_IDS: usize = 2_000_000;
@@ -34,6 +35,9 @@ impl Recent {
             self.rows.pop_front();
             (self.ids, batch.recent_from) = (self.ids - count, Some(number + 1));
         }
+        invariant("recent ids are counted only for listed rows", || {
+            !self.rows.is_empty() || self.ids == 0
+        });
         if let count @ 1.. = ids.len() {
             let number = batch.next_sequence();
             self.rows.push_back((number, ids.written_at, count));

@@ -9,6 +9,7 @@ use super::horizon::Horizon;
 use super::members::Members;
 use super::timers::START_WAIT;
 use crate::disk::{Clocks, Header, KeyRow, MessageIdRow, PartitionRows, Rows};
+use crate::invariants::invariant;
 use crate::mesh::{Absences, Awake, Instance, Mesh, Time};
 use crate::patterns::Patterns;
 
@@ -138,6 +139,10 @@ impl Start {
 
     /// Takes the rows that must not be merged.
     pub(super) fn take_stale(&mut self, horizon: &Horizon, now: Time) -> Option<Rows> {
+        invariant(
+            "stale rows are chosen only after the wait for the members",
+            || !self.is_waiting(),
+        );
         horizon.take_stale(&mut self.rows, now)
     }
 

@@ -12,6 +12,7 @@ use super::shortage::{Shortage, has_grown};
 use super::start::{Meeting, Start};
 use super::timers::{HEADER_EVERY, LAZY_BATCH_EVERY, SHORTAGE_CHECK_EVERY, WRITE_STUCK_AFTER};
 use crate::disk::{Clocks, Extension, Header, RecentIds, Rows};
+use crate::invariants::invariant;
 use crate::mesh::{Absences, Instance, Mesh, Time, Topology};
 use crate::output::Output;
 use crate::patterns::Patterns;
@@ -210,6 +211,9 @@ impl Storage {
         let (mesh, now) = (&context.mesh, context.now);
         let (mut rows, mut recent) = (Rows::default(), RecentIds::default());
         let clocks = self.clock.read(patterns.kept.wall(now), now);
+        invariant("the stored clocks never go back", || {
+            clocks.running >= self.written.running && clocks.elapsed >= self.written.elapsed
+        });
         self.written = clocks;
         let (mesh_ms, forgotten_ms) = horizon.times(now);
         let full_at_bytes = self.shortage.as_ref().map(Shortage::full_at_bytes);
@@ -238,6 +242,9 @@ impl Storage {
         self.recent
             .add(&mut rows, recent, patterns.kept.holds_keys());
         rows.groups = self.groups.take_changed();
+        invariant("no row number is used twice", || {
+            rows.header.sequence >= self.sequence
+        });
         self.sequence = rows.header.sequence;
         let is_replicated = match mesh.live().iter().any(|it| mesh.has_disk(*it)) {
             true => Some(true),

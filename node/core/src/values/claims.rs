@@ -9,6 +9,7 @@ use super::copies::Copies;
 use super::timers::{
     BUSY_CLAIM_RETRY_AFTER, CLAIM_RETRY_AFTER, CLAIM_TIMEOUT, REFUSED_CLAIM_RETRY_AFTER,
 };
+use crate::invariants::invariant;
 use crate::mesh::{Awake, Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
@@ -287,6 +288,9 @@ impl Claims {
             return PartitionSet::default();
         };
         let granted = granted.and(&context.mine);
+        invariant("a partition is not taken over twice", || {
+            granted.and(copies.ownership().owned()).is_empty()
+        });
         for partition in granted.iter() {
             self.note_term(copies.take_over(partition, self.current));
         }

@@ -12,6 +12,7 @@ use super::pieces::{Snapshot, Whole};
 use super::replication::{Change, Replica};
 use super::stamping::Arrival;
 use super::store::{FirstAttempt, Store};
+use crate::invariants::invariant;
 use crate::memory::PartitionMap;
 use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Inner;
@@ -206,6 +207,7 @@ impl Copies {
         let log = self.logs.get_mut(&partition).expect("it was replicated");
         let is_replicated = log.replica.is_none_or(|it| it.is_complete);
         assert!(is_replicated, "the replica has the copy before the records");
+        invariant("an owned log is no replica", || !log.is_replica);
         let stored = log.stored;
         for entry in log.take_unpublished(number) {
             let record = &entry.logged.record;
@@ -280,6 +282,10 @@ impl Copies {
             log.is_replica_of(from) && logged.is_sound() && logged.first == log.last + 1
         });
         let Some(log) = log else { return false };
+        invariant(
+            "only a node that is not the owner appends as a replica",
+            || !self.ownership.owned().contains(partition) && log.replica.is_none(),
+        );
         self.values.store(&logged.record, stamped.stamp, now);
         log.append(stamped);
         log.note_stored();
@@ -381,6 +387,9 @@ impl Copies {
             }
         }
         if takes_log {
+            invariant("no copy replaces the log of an owner", || {
+                !self.owns(partition)
+            });
             let mut log = Log::of_copy(whole.records, whole.end);
             (log.owner, log.is_replica) = (Some(whole.from), whole.is_replica);
             *self.logs.get_or_default(partition) = log;
@@ -403,6 +412,7 @@ impl Copies {
 
     /// Ends the log of a copy that is handed off. Its values stay.
     pub(super) fn end_log(&mut self, partition: u16) {
+        invariant("an owner never parks its copy", || !self.owns(partition));
         if let Some(log) = self.logs.get_mut(&partition) {
             *log = Log::empty(log.owner, log.term);
         }

@@ -8,6 +8,7 @@ use super::context::Context;
 use super::copies::Copies;
 use super::owner::hurry_replica;
 use super::pages;
+use crate::invariants::invariant;
 use crate::mesh::{Coverage, Instance, Time};
 use crate::output::Inner;
 use crate::wire::PartitionSet;
@@ -62,6 +63,9 @@ impl Fetches {
         copies: &mut Copies,
         claims: &mut Claims,
     ) {
+        invariant("waiting fetches stay within their limit", || {
+            self.waiting.len() <= MOST_WAITING
+        });
         self.ready.extend(self.waiting.drain(..));
         self.serve(context, copies, claims);
     }

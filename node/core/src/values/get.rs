@@ -6,6 +6,7 @@ use bytes::Bytes;
 use zmesh_partition::Partition;
 use zmesh_zmtp::frames::WIDEST;
 
+use crate::invariants::invariant;
 use crate::memory::compact;
 use crate::mesh::{Coverage, Instance, Mesh, Time};
 use crate::names::name_of;
@@ -50,7 +51,7 @@ impl Reading {
                 }
             })
         });
-        debug_assert!(taken.is_ok(), "pages contain whole messages");
+        invariant("the router passes on only valid pages", || taken.is_ok());
         !read.is_empty()
     }
 }

@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 use super::replication::Replica;
 use super::stamping::is_of_edge;
 use super::store::is_acked;
+use crate::invariants::invariant;
 use crate::memory::compact;
 use crate::mesh::Instance;
 use crate::pubsub::MISSED;
@@ -319,6 +320,9 @@ impl Log {
             self.acked += 1;
         }
         self.drop_while(|it| it.progress == Progress::Finished);
+        invariant("the cursors of a log stay within its records", || {
+            self.acked.max(self.published) <= self.unfinished.len()
+        });
     }
 
     /// Removes records from the front.

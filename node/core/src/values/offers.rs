@@ -16,6 +16,7 @@ use super::timers::{
     MAX_OFFER_BACKOFF, OFFER_DELAY, OFFER_RETRY_AFTER, UNREACHABLE_OFFER_RETRY_AFTER,
 };
 use super::transfers::Purpose;
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::{Message, Receipt};
@@ -324,6 +325,11 @@ impl Offers {
             && budget.allows(context.now)
         {
             if !self.try_park(context, copies, partition) {
+                invariant("a copy is forgotten only with a receipt", || {
+                    self.covered
+                        .get(&partition)
+                        .is_some_and(|it| it.offer.is_none())
+                });
                 budget.spend(copies.values().work_in(partition));
                 self.spare.remove(&partition);
                 self.covered.remove(&partition);

@@ -16,6 +16,7 @@ use super::replication::{Change, Replication};
 use super::stamping::{self, Arrival};
 use super::syncs::{Ack, Syncs};
 use super::transfers::Purpose;
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::output::Inner;
 use crate::wire::PartitionSet;
@@ -217,6 +218,7 @@ impl Owner {
         if let Some(before) = copies.replica(partition).filter(|it| Some(it.node) != node) {
             self.replication.dismiss(before.node, partition);
         }
+        invariant("a replica is at another node", || node != Some(context.me));
         let replica = node.map(|it| self.replication.begin_copy(context, replicas, it));
         let last = copies.set_replica(partition, replica);
         let Some(node) = node else {
@@ -404,6 +406,10 @@ impl Owner {
 
     /// The replica has this node's copy of a partition, or there is no other node for it.
     fn confirm_offers(&mut self, context: &mut Context, copies: &Copies, partition: u16) {
+        invariant(
+            "an offer is confirmed only when the replica is complete",
+            || copies.replica(partition).is_none_or(|it| it.is_complete),
+        );
         let of_partition = (partition, Instance(0))..=(partition, Instance(u64::MAX));
         while let Some((&key, &offer)) = self.merged.range(of_partition.clone()).next() {
             self.merged.remove(&key);

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use foldhash::fast::FixedState;
 
 use super::context::Context;
+use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
@@ -128,6 +129,9 @@ impl Ownership {
     /// so at once. A node that others have considered dead by mistake does not know that it has
     /// lost them. Once it claims those of a sample, it is reminded of all others again.
     pub(super) fn remind_owners(&mut self, context: &mut Context) {
+        invariant("only owned partitions are withheld or unannounced", || {
+            self.withheld.is_subset(&self.owned) && self.unannounced.is_subset(&self.owned)
+        });
         let mut others = self.owned.clone();
         others.subtract(&context.mine);
         let mut owners: BTreeMap<Instance, Vec<(u16, u64)>> = BTreeMap::new();

@@ -10,6 +10,7 @@ use super::context::Context;
 use super::copies::Copies;
 use super::timers::ASK_ENDED_TOPICS_EVERY;
 use crate::copies::Parking;
+use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
@@ -37,6 +38,9 @@ impl Parked {
     pub(super) fn try_park(&mut self, context: &Context, partition: u16) -> bool {
         let is_needed = self.parking.is_needed(&context.mesh);
         if is_needed {
+            invariant("a parked partition belongs to another node", || {
+                !context.mine.contains(partition)
+            });
             self.partitions.insert(partition);
         }
         is_needed

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::context::Context;
 use super::copies::Copies;
 use crate::copies::{Id, SyncWaiters};
+use crate::invariants::invariant;
 use crate::mesh::Instance;
 use crate::pubsub::MISSED;
 use crate::wire::PartitionSet;
@@ -233,6 +234,7 @@ impl Syncs {
             }
             Ack::Receipt(to, offer) => {
                 let replica = copies.replica(partition);
+                invariant("only an owner sends receipts", || copies.owns(partition));
                 let is_replica = replica.is_some_and(|it| it.node == to);
                 let (receipts, must_park) = self.receipts.entry(to).or_default();
                 *must_park |= replica.is_none() && context.mesh.must_park(to);
@@ -297,6 +299,9 @@ impl Syncs {
     ) {
         if let Some(requests) = self.replicas.get_mut(&from) {
             requests.answered = requests.answered.max(request.min(requests.sent));
+            invariant("only a sent request to sync is answered", || {
+                requests.answered <= requests.sent && requests.sent <= self.last_request
+            });
             requests.lagging = lagging.clone();
             self.report_progress(&lagging);
             self.check_acks(context, copies);
@@ -326,6 +331,9 @@ impl Syncs {
         self.report_progress(&lagging);
         self.lagging = lagging;
         self.synced = self.batches.take_synced().unwrap_or(self.synced);
+        invariant("each unsynced ack has a batch to wait for", || {
+            self.awaits_batch() || self.waiting.values().all(|it| it.number <= self.synced)
+        });
         self.check_acks(context, copies);
     }
 }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use zmesh_zmtp::frames::{self, Item, WIDEST, item_at};
 
 use crate::copies::{Id, STAND_IN};
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Time, mix};
 use crate::names::{deletes, name_of};
 use crate::wire::values::{StoredEntry, TopicEntries};
@@ -196,6 +197,9 @@ impl Topic {
         self.cut(staying, length.hidden);
         self.has_deletion |= is_deletion;
         self.bytes += entry.cost();
+        invariant("an appended entry has the highest stamp", || {
+            self.entries.back().is_none_or(|it| it.stamp <= entry.stamp)
+        });
         self.entries.push_back(entry);
     }
 
@@ -265,6 +269,10 @@ impl Topic {
         self.forgotten = self.stamp();
         self.cut(0, 0);
         self.entries.shrink_to_fit();
+        invariant(
+            "a topic without entries counts no bytes and no deletion",
+            || self.bytes == 0 && !self.has_deletion,
+        );
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::pieces::Snapshot;
+use crate::invariants::invariant;
 use crate::mesh::Instance;
 
 /// Why a copy is sent. Offers go first, because their owner may lack values.
@@ -92,6 +93,9 @@ impl Transfers {
             Some(purpose) => lane.all.remove_entry(&purpose),
             None => lane.all.pop_first(),
         };
+        invariant("each hurried transfer is queued", || {
+            next.is_some() && lane.hurried.len() <= lane.all.len()
+        });
         if lane.all.is_empty() {
             self.0.remove(&to);
         }

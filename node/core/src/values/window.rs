@@ -1,6 +1,7 @@
 //! Limits the copies that are on their way to one node. Each batch of its disk makes room for more.
 
 use super::timers::WINDOW_TIMEOUT;
+use crate::invariants::invariant;
 use crate::mesh::Time;
 
 /// The size of a window, in the bytes that values count as: about 5000 small ones. Copies for
@@ -28,6 +29,9 @@ impl Window {
 
     /// A piece was sent. `sync` sends a request to sync, and returns its number.
     pub(super) fn add(&mut self, bytes: usize, now: Time, sync: impl FnOnce() -> u64) {
+        invariant("a piece is sent only into an open window", || {
+            self.has_room(true)
+        });
         // One large message must not take the room of the hurried copies.
         self.open += bytes.min(WINDOW_BYTES / 2);
         if self.open >= SPAN_BYTES {

@@ -8,6 +8,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use bytes::Bytes;
 
+use crate::invariants::invariant;
 use crate::values::topic::{Outline, Topic};
 use crate::wire::PartitionSet;
 
@@ -158,6 +159,9 @@ impl Changed {
         while let Some(partition) = self.unplaced.pop_first() {
             self.place(partition);
         }
+        invariant("each changed partition has one turn", || {
+            self.partitions.len() == self.acked.len() + self.heads.len()
+        });
         let (head, partition) = self.heads.pop_first()?;
         self.cursor = head;
         let mut it = self.partitions.remove(&partition).expect("it is listed");

@@ -2,6 +2,7 @@
 //! their partition, because readers skip them.
 
 use super::{PartitionCopy, Store, clock, has_expired};
+use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::pubsub::Orders;
 use crate::settings::TopicRule;
@@ -48,6 +49,12 @@ impl Store {
             budget.spend(self.topics_in(self.searched));
             self.expire(self.searched, now);
         }
+        invariant("each topic is in exactly one list of the index", || {
+            self.index.names.len() == self.stats().topics + self.index.ended.by_silence.len()
+        });
+        invariant("hidden bytes belong to listed topics", || {
+            self.index.hiding.is_empty() == (self.index.hidden_bytes == 0)
+        });
         std::mem::take(&mut self.unannounced)
     }
 

@@ -10,6 +10,7 @@ use zmesh_zmtp::frames::WIDEST;
 
 use super::{Store, clock, unmarked_body};
 use crate::copies::KEY_LIFETIME;
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::names::name_of;
 use crate::pubsub::{Orders, for_each_message};
@@ -206,6 +207,9 @@ impl Store {
         while let Some(name) = copy.topics.first().map(|it| it.name.clone()) {
             self.index.remove(partition, &mut copy.topics, &name);
         }
+        invariant("a partition without topics counts no bytes", || {
+            copy.topics.bytes == 0
+        });
         self.taken_over = self.taken_over.min(self.index.bytes());
         self.index.note_numbers(partition);
         self.keys.forget(partition);
