@@ -29,17 +29,17 @@ pub const BACKUP_FORMAT: u32 = 1;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rows {
     pub(crate) header: Header,
-    /// The names of all groups with their marks, if they have changed.
+    /// The names of all groups, each followed by any marks of that group; `None` if unchanged.
     pub(crate) groups: Option<Vec<Vec<u8>>>,
     pub(crate) queues: BTreeMap<Bytes, QueueRows>,
     pub(crate) partitions: BTreeMap<u16, PartitionRows>,
     pub(crate) recent: BTreeMap<u64, RecentIds>,
-    /// Recent ids with a lower number are erased.
+    /// The rows of `recent` ids with a number below this are erased.
     pub(crate) recent_from: Option<u64>,
     /// Up to which running time of the mesh finished ids are forgotten. `None` erases the row.
     #[serde(skip)]
     pub(crate) horizons: BTreeMap<Scope, Option<u64>>,
-    /// Set if the node has synced more than these rows.
+    /// Set if the disk has lost rows that the node had synced.
     #[serde(skip)]
     pub(crate) loss: Option<Stored>,
 }
@@ -64,8 +64,9 @@ impl Scope {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Header {
     pub(crate) clocks: Clocks,
-    /// The running time of the mesh, and up to which such time its members have forgotten ids.
+    /// The running time of the mesh when this header was written.
     pub(crate) mesh_ms: u64,
+    /// The running time of the mesh up to which any member has forgotten finished ids.
     pub(crate) forgotten_ms: u64,
     /// The last number that a row has used.
     pub(crate) sequence: u64,
@@ -75,7 +76,7 @@ pub(crate) struct Header {
     pub(crate) extension: Option<Extension>,
 }
 
-/// What follows the header in its row, from format 2 on.
+/// The fields that follow the header in its row, from format 2 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Extension {
     /// Up to which running time of the mesh any queue or partition may have forgotten ids.
@@ -96,11 +97,11 @@ pub(crate) struct Extension {
 /// The clocks that times in rows refer to, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Clocks {
-    /// Since 1970. It only tells for how long the node was down.
+    /// The time since 1970. It only serves to tell for how long the node was down.
     pub(crate) wall: u64,
-    /// Stands still while the node is down. Finished ids age by it.
+    /// A clock that stands still while the node is down. Finished ids age by it.
     pub(crate) running: u64,
-    /// Continues while the node is down. Delays, `keep-for` and deduplication follow it.
+    /// A clock that includes the node's downtime. Delays, `keep-for` and deduplication follow it.
     pub(crate) elapsed: u64,
 }
 
@@ -109,11 +110,11 @@ pub(crate) struct Clocks {
 pub(crate) struct QueueRows {
     /// Finished ids, by the number of their row.
     pub(crate) finished: BTreeMap<u64, Vec<FinishedRow>>,
-    /// Whether they replace the earlier rows.
+    /// Whether `finished` replaces all earlier rows of finished ids.
     pub(crate) replaces_finished: bool,
-    /// By origin and number. `None` erases the row.
+    /// The tasks, by origin and number. `None` erases a task's row.
     pub(crate) tasks: Vec<((u64, u64), Option<TaskRow>)>,
-    /// The tasks are in the order of the queue, from the last to the first.
+    /// Whether `tasks` is sorted in the order of the queue, from the last task to the first.
     #[serde(skip)]
     pub(crate) is_in_order: bool,
 }
@@ -126,29 +127,29 @@ pub(crate) struct TaskRow {
     pub(crate) attempt: u8,
     pub(crate) notes: Option<Box<NotesRow>>,
     pub(crate) body: Bytes,
-    /// How often it was retried as a dead letter.
+    /// How often the task was retried as a dead letter.
     pub(crate) retries: u8,
-    /// When it was first due, in elapsed time, or 0 if that is not known.
+    /// When the task was first due, in elapsed time, or 0 if that is not known.
     pub(crate) entered_at: u64,
 }
 
-/// What few tasks have.
+/// The fields that only few tasks have, such as a delay or the reason for a dead letter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NotesRow {
-    /// The end of its delay, in elapsed time.
+    /// The end of the task's delay, in elapsed time.
     pub(crate) due_at: Option<u64>,
     pub(crate) progress: Option<u8>,
     pub(crate) is_suspect: bool,
     pub(crate) free_mark: u8,
-    /// Why it is a dead letter, if it is one.
+    /// Why the task is a dead letter, if it is one.
     pub(crate) dead: Option<Bytes>,
 }
 
-/// Ranges of an origin's numbers.
+/// The finished ids of one origin, as ranges of its numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FinishedRow {
     pub(crate) origin: u64,
-    /// When they were last in use, in running time.
+    /// When the origin's ids were last in use, in running time.
     pub(crate) used_at: u64,
     pub(crate) ranges: Vec<(u64, u64)>,
 }
@@ -156,30 +157,30 @@ pub(crate) struct FinishedRow {
 /// The rows of a partition of last values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PartitionRows {
-    /// `None` erases the row.
+    /// The partition's own row, with the numbers of its origins. `None` erases the row.
     pub(crate) seen: Option<SeenRow>,
-    /// Whether that row stays as it is, because a later batch has the rest of the partition.
+    /// Whether the `seen` row stays unchanged, because a later batch has the rest of the partition.
     #[serde(skip)]
     pub(crate) keeps_seen: bool,
     pub(crate) topics: BTreeMap<Bytes, TopicRows>,
-    /// Those of the topics that have no earlier rows.
+    /// The names in `topics` that have no earlier rows on the disk.
     #[serde(skip)]
     pub(crate) new_topics: BTreeSet<Bytes>,
 }
 
-/// The highest number of each origin in a partition, and its stamps.
+/// The highest number of each origin in a partition, and the highest stamp of its forgotten topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SeenRow {
     pub(crate) ids: Vec<FinishedRow>,
     pub(crate) forgotten: u64,
-    /// Counts as `forgotten`. This release writes 0.
+    /// A stamp from an earlier release, which is read like `forgotten`. This release writes 0.
     pub(crate) converted: u64,
 }
 
 /// The stamp, the origin and the number of an entry.
 pub(crate) type Rank = (u64, u64, u64);
 
-/// The rows of a topic. One without entries has a row without a message.
+/// The rows of a topic. A topic without entries has one row without a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TopicRows {
     /// Earlier rows stay from this rank on. `None` erases them all.
@@ -194,7 +195,8 @@ pub(crate) struct EntryRow {
     /// When the topic was last touched, in running and in elapsed time.
     pub(crate) touched_at: (u64, u64),
     pub(crate) message: Option<Bytes>,
-    /// How many rows the topic shows, if it hides those before them. It follows the other fields.
+    /// How many of the topic's last rows are visible, if earlier rows are hidden. It is encoded
+    /// after the other fields.
     #[serde(skip)]
     pub(crate) shown: Option<usize>,
 }
@@ -239,13 +241,13 @@ pub struct Restored {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Outcomes {
-    /// They are new in the mesh.
+    /// How many the restore has added to the mesh.
     pub added: u64,
-    /// The mesh has them already.
+    /// How many the mesh already had.
     pub present: u64,
-    /// They were skipped, because they are done, purged, overwritten or deleted.
+    /// How many were skipped, because they are done, purged, overwritten or deleted.
     pub finished: u64,
-    /// Their owner has no room for them, or no rule that keeps them.
+    /// How many were refused, because their owner has no room or no rule with `keep` for them.
     pub refused: u64,
 }
 
@@ -263,8 +265,8 @@ impl Restored {
         }
     }
 
-    /// Takes the counts of another attempt at a part. It has only the queues that were left, but
-    /// all topics, and finds the earlier additions of those present.
+    /// Adds the counts of a retry of one part of a backup. A retry has only the remaining queues,
+    /// but all topics. So it reports the topics that were added before as present.
     pub fn repeat(&mut self, next: Self) {
         let (added, topics) = (self.topics.added + next.topics.added, next.topics);
         self.add(next);
@@ -299,13 +301,14 @@ impl Rows {
         self.header.members.keys().cloned().collect()
     }
 
-    /// See [`Extension::disks`].
+    /// The remembered members that have disks.
     pub(crate) fn member_disks(&self) -> BTreeSet<String> {
         let extension = self.header.extension.as_ref();
         extension.map(|it| it.disks.clone()).unwrap_or_default()
     }
 
-    /// A disk that has lost rows may also have lost later evidence.
+    /// The stored evidence about absent members. It is empty after a loss of rows, because later
+    /// evidence may be lost, too.
     pub(crate) fn evidence(&self) -> Evidence {
         let extension = self.header.extension.as_ref();
         let intact = extension.filter(|_| self.loss.is_none());
@@ -334,7 +337,7 @@ impl Rows {
             .unwrap_or(if is_new { Stored::New } else { Stored::Intact })
     }
 
-    /// Whether its node ran without any other when it last wrote.
+    /// Whether the node had no live peer when it last wrote to this disk.
     pub(crate) fn was_alone(&self) -> bool {
         let extension = self.header.extension.as_ref();
         extension.is_some_and(|it| it.witnesses.is_empty())
@@ -352,7 +355,7 @@ impl Rows {
         self.queues = left.map(|(_, queue)| queue).collect();
     }
 
-    /// Whether they write a task or an entry.
+    /// Whether these changes write a task or a topic's entry, rather than only erase.
     pub(crate) fn has_new_data(&self) -> bool {
         let mut topics = self.partitions.values().flat_map(|it| it.topics.values());
         self.tasks() > 0 || topics.any(|it| it.entries.iter().any(|it| it.1.message.is_some()))

@@ -15,8 +15,8 @@ use zmesh_zmtp::intake::ARENA_BYTES;
 pub(crate) use self::partition_map::PartitionMap;
 pub(crate) use self::shrink::Shrink;
 
-/// Copies a slice that may share its buffer, so that the buffer can be freed. Longer ones have
-/// their own.
+/// Copies a slice that may share a read buffer, so that the buffer can be freed. A slice that is
+/// longer than a read buffer has its own memory, and is not copied.
 pub fn compact(bytes: &Bytes) -> Bytes {
     if bytes.len() > ARENA_BYTES {
         bytes.clone()

@@ -1,8 +1,8 @@
 //! What this node knows about the mesh: who is alive and reachable, who owns a partition, where its
 //! replica belongs, and whether this node was paused or cut off.
 //!
-//! The core feeds one [`Mesh`] with the topology, the state of the links and the time. Whenever an
-//! answer changes, it passes the mesh to each of its parts, which keep a clone.
+//! The core feeds one [`Mesh`] with the topology, the state of the links and the time. Whenever
+//! that knowledge changes, the core passes the mesh to each of its parts, which keep a clone.
 
 mod absences;
 mod barrier;
@@ -45,13 +45,13 @@ use crate::invariants::invariant;
 pub enum LinkEvent {
     /// The link that this node dialed is up.
     Up,
-    /// That link is down.
+    /// The link that this node dialed is down.
     Down,
     /// The peer's address refuses connections, so its process has probably ended.
     Refused,
     /// The link that the peer dialed is up.
     Accepted,
-    /// That link is down.
+    /// The link that the peer dialed is down.
     Closed,
     /// Bytes have arrived on the link that this node dialed.
     Heard,
@@ -62,31 +62,32 @@ pub enum LinkEvent {
 /// The last time that this node did not run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pause {
-    /// When it continued.
+    /// When this node continued after the pause.
     pub resumed_at: Time,
-    /// By how much it missed its deadline.
+    /// By how much this node missed its deadline.
     pub length: Time,
 }
 
-/// The other nodes, as this one sees them.
+/// The other nodes, as this node sees them.
 #[derive(Clone, Debug)]
 pub struct Mesh {
     me: Instance,
     ring: Arc<Ring>,
     live: HashSet<Instance>,
     sites: Arc<Sites>,
-    /// Includes dead processes that this node has never met.
+    /// The state that gossip reports for each process, even for dead ones that this node never met.
     standings: Arc<BTreeMap<Instance, Standing>>,
     /// Live nodes, nodes that are reported dead, and nodes with a link.
     contacts: BTreeMap<Instance, Contact>,
-    /// The number of the last barrier.
+    /// The number of the last barrier that this node has sent to any peer.
     barriers: u64,
     recovery: Recovery,
     pause: Option<Pause>,
-    /// The sum of the pauses between inputs.
+    /// The total length of this node's pauses, by which `Awake` time lags.
     paused: Time,
-    /// The record of this node, and when it last had to refute a suspicion.
+    /// This node's own gossip record.
     record: Option<Arc<Member>>,
+    /// When this node last had to refute a suspicion.
     suspected_at: Option<Time>,
     received_at: Time,
     coverage: Coverage,
@@ -146,7 +147,8 @@ impl Mesh {
         self.review(now);
     }
 
-    /// A node raises its incarnation when it changes its record, and when it refutes a suspicion.
+    /// Stores this node's gossip record, and detects that peers have suspected this node: its
+    /// incarnation has then risen by more than the changes of the record explain.
     fn note_record(&mut self, record: &[u8], now: Time) {
         let record = Member::decode(record).ok().map(Arc::new);
         let changes = |old: &Member, new: &Member| {
@@ -183,12 +185,12 @@ impl Mesh {
         (self.live, self.ring, self.standings) = (live, Arc::clone(ring), Arc::new(standings));
     }
 
-    /// Something has happened on a link.
+    /// Updates the state of a peer after an event on one of its links.
     pub fn handle_link(&mut self, peer: Instance, event: LinkEvent, now: Time) {
         self.change_link(peer, event, now);
     }
 
-    /// The same. Returns whether the state of the peer has changed.
+    /// Applies an event on a link to a peer. Returns whether the state of the peer has changed.
     pub(crate) fn change_link(&mut self, peer: Instance, event: LinkEvent, now: Time) -> bool {
         if matches!(event, LinkEvent::Accepted | LinkEvent::Received) {
             self.received_at = now;
@@ -205,7 +207,8 @@ impl Mesh {
         let before = contact.state();
         let is_news = contact.handle(event, awake);
         let is_changed = contact.state() != before;
-        // The refusal of an unknown process ends its session, so it stays until the next view.
+        // A refused connection ends the session even of a process that gossip does not know. So
+        // that contact stays until the next view.
         if !contact.is_needed() && event != LinkEvent::Refused {
             self.contacts.remove(&peer);
         }
@@ -242,7 +245,7 @@ impl Mesh {
         self.review(now);
     }
 
-    /// Whether an answer has changed since the last call.
+    /// Whether the mesh has changed since the last call, so that the core's parts need a new clone.
     pub fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.is_changed)
     }
@@ -252,7 +255,7 @@ impl Mesh {
         self.me
     }
 
-    /// The ring.
+    /// The current assignment of partitions to owners.
     pub fn ring(&self) -> &Arc<Ring> {
         &self.ring
     }
@@ -277,7 +280,7 @@ impl Mesh {
         current.map(|it| *it.0)
     }
 
-    /// Whether a node is alive, or is this one.
+    /// Whether `node` is a live peer, or this node itself.
     pub fn is_live(&self, node: Instance) -> bool {
         node == self.me || self.live.contains(&node)
     }
@@ -293,8 +296,8 @@ impl Mesh {
         node == self.me || self.state_of(node).is_linked()
     }
 
-    /// The first live node in a partition's row, or else this one. A death is known a little before
-    /// the new ring.
+    /// The first live node among a partition's owner and its successors, or else this node. A death
+    /// is known a little before the new ring.
     pub fn live_owner_of(&self, partition: Partition) -> Instance {
         let mut owners = self.ring.owners(partition);
         owners.find(|it| self.is_live(*it)).unwrap_or(self.me)
@@ -338,7 +341,7 @@ impl Mesh {
         self.pause
     }
 
-    /// Whether a node may be running without contact to this one: it is silent or reported dead,
+    /// Whether a node may be running without contact to this node: it is silent or reported dead,
     /// and not known to have ended. It may then consider this node dead, too.
     pub fn is_cut_off_from(&self, node: Instance) -> bool {
         self.contacts.contains_key(&node) && self.state_of(node).is_cut_off()
@@ -354,7 +357,7 @@ impl Mesh {
         self.contacts.values().any(|it| it.state().is_cut_off())
     }
 
-    /// Whether it is cut off from more members than are on its side, including itself.
+    /// Whether this node is cut off from more members than are on its side, including itself.
     pub(crate) fn is_in_minority(&self) -> bool {
         let cut_off = self.current().filter(|it| self.is_cut_off_from(*it));
         let near = self.live.iter().filter(|it| !self.is_cut_off_from(**it));
@@ -366,7 +369,8 @@ impl Mesh {
         self.own_standby() == Some(Standby::Unreachable)
     }
 
-    /// Whether clients may be at work behind a cut. Those of an unreachable node get nothing.
+    /// Whether nodes behind a cut may still serve clients. A node that has withdrawn as unreachable
+    /// does not count, because it serves none.
     pub(crate) fn may_hide_clients(&self) -> bool {
         let mut states = self.contacts.values().map(Contact::state);
         states.any(|it| it.is_cut_off() && it.standing() != Standing::Unreachable)
@@ -377,7 +381,7 @@ impl Mesh {
         self.coverage
     }
 
-    /// Since when the coverage is not complete.
+    /// Since when data may be missing at the live nodes; `None` while they have all data.
     pub(crate) fn incomplete_since(&self) -> Option<Time> {
         self.incomplete_since
     }

@@ -37,12 +37,12 @@ pub(crate) const DROPPED_TOPIC: &[u8] = b"$zmesh.dropped";
 /// Notifies a client that a subscription is not allowed.
 pub const DENIED_TOPIC: &[u8] = b"$zmesh.denied";
 
-/// Marks where a node begins and ends to deliver to a named client. Only a subscription to exactly
-/// this topic asks for it, so that one to all system topics gets no marks.
+/// Marks where a node begins and ends to deliver to a named client. A client must subscribe to
+/// exactly this topic, so that a subscription to all system topics gets no marks.
 pub const TERM_TOPIC: &[u8] = b"$zmesh.term";
 
 /// Marks the snapshots of a watcher, which subscribes to exactly this topic. libzmq sends its
-/// subscriptions in sorted order, and this one must precede `$zmesh.ready`.
+/// subscriptions in sorted order, and this topic must sort before `$zmesh.ready`.
 pub const CURRENT_TOPIC: &[u8] = b"$zmesh.current";
 
 /// No outbox of an edge waits for a client that subscribes to exactly this topic.
@@ -74,8 +74,8 @@ pub fn asks_for(topic: &[u8], prefix: &[u8]) -> bool {
     prefix.starts_with(SYSTEM) && topic.starts_with(prefix)
 }
 
-/// Whether the mesh uses topics, queues and services like this itself. Clients' messages on such
-/// topics are dropped.
+/// Whether the name of a topic, queue or service is reserved for the mesh itself. Clients' messages
+/// on reserved topics are dropped.
 #[inline]
 pub fn is_reserved(name: &[u8]) -> bool {
     let own = [SYSTEM, groups::GROUP, CLIENT];

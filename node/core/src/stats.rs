@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 
 pub use self::times::Times;
 
-/// A number of messages.
+/// A number of messages, and their total size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Amount {
-    /// How many.
+    /// The number of messages.
     pub messages: u64,
-    /// Their bytes.
+    /// The total size of the messages.
     pub bytes: u64,
 }
 
@@ -22,7 +22,7 @@ impl Amount {
         self.bytes += bytes as u64;
     }
 
-    /// The sum of some.
+    /// The sum of several amounts.
     pub fn sum<'a>(all: impl IntoIterator<Item = &'a Self>) -> Self {
         let mut sum = Self::default();
         for amount in all {

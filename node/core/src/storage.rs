@@ -1,4 +1,4 @@
-//! This node's disk. It is one more copy: it is merged, never believed.
+//! This node's disk. Its data may be outdated, so a start merges it like any other copy.
 
 pub(crate) mod backup;
 mod batch;
@@ -40,15 +40,15 @@ pub(crate) struct Disk {
     peers: BTreeMap<Instance, Told>,
 }
 
-/// What was sent to a peer in its current session.
+/// How much a peer has been told about this node's disk in the current session.
 #[derive(Debug, Default)]
 struct Told {
     due: Due,
-    /// The version of the horizons that it knows.
+    /// The version of this node's horizons that the peer knows.
     version: Option<u64>,
 }
 
-/// News go first, because a starting node acts when it has the status.
+/// The next message for a peer. News go first, because a starting node acts when it has the status.
 #[derive(Debug, Default, PartialEq)]
 enum Due {
     #[default]
@@ -148,7 +148,7 @@ impl Disk {
         self.storage.as_ref().is_some_and(|it| it.lacks_room())
     }
 
-    /// Does everything whose time has come.
+    /// Updates the horizons, sends peers a due status, and continues the start of the disk.
     pub(crate) fn handle_timeout(
         &mut self,
         context: &mut Context,
@@ -190,7 +190,8 @@ impl Disk {
         (self.storage.as_ref()).is_some_and(|it| it.members().contains(name))
     }
 
-    /// The edges on the disk, once, if the whole mesh has restarted.
+    /// Takes the edges that the disk remembers. They are returned once, after a whole mesh's
+    /// restart.
     pub(crate) fn take_unread_edges(&mut self) -> Option<Vec<Vec<u8>>> {
         self.storage.as_mut()?.groups.take_unread_edges()
     }
@@ -236,7 +237,7 @@ impl Disk {
         }
     }
 
-    /// Sends this node's status to all members.
+    /// Sends the news and the status of this node's disk to all members.
     pub(crate) fn announce(&mut self, context: &mut Context, patterns: &Patterns) {
         let mut peers = Vec::from_iter(context.mesh.live().iter().copied());
         peers.sort_unstable();
@@ -245,7 +246,7 @@ impl Disk {
         }
     }
 
-    /// Sends the status again, without the news, whose size grows with the mesh.
+    /// Sends peers the `DiskStatus` again, without the `DiskNews`, whose size grows with the mesh.
     fn repeat_status(&mut self, context: &mut Context) {
         for (peer, told) in &mut self.peers {
             if told.due == Due::Nothing && context.mesh.is_live(*peer) {
@@ -255,7 +256,7 @@ impl Disk {
         }
     }
 
-    /// A peer may lack all that it was told.
+    /// A session to a peer begins, so the peer gets the news and the status again.
     pub(crate) fn handle_session(
         &mut self,
         context: &mut Context,
@@ -266,7 +267,8 @@ impl Disk {
         self.send_status(context, patterns, peer);
     }
 
-    /// Without disks and restored groups, nodes send none.
+    /// Makes the news and status due for a peer, unless the mesh has no disks and no restored
+    /// groups.
     fn send_status(&mut self, context: &mut Context, patterns: &Patterns, peer: Instance) {
         let (mesh, sessions) = (&context.mesh, &context.sessions);
         if mesh.knows_disks() || !patterns.queues.keeps_groups(context.now).is_zero() {
@@ -277,7 +279,8 @@ impl Disk {
         }
     }
 
-    /// This node's status, if it is due. It must go before all acks, which mean more with a disk.
+    /// The news or status that is due for a peer. It must precede all acks, because the peer must
+    /// know whether to wait for this node's disk, too.
     pub(crate) fn take_status(
         &mut self,
         context: &Context,

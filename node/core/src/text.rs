@@ -29,7 +29,7 @@ pub fn boundary(bytes: &[u8], near: usize) -> usize {
     if near >= bytes.len() {
         return bytes.len();
     }
-    // Neither a character nor an escape is longer, and neither contains the start of another.
+    // A character or an escape has at most four bytes, and never contains the start of another.
     let mut last = near.saturating_sub(ESCAPE_BYTES - 1)..=near;
     let start = last.rfind(|at| matches!(bytes[*at], b'\\' | 0xc0..));
     start.unwrap_or(near)
@@ -100,7 +100,7 @@ mod tests {
     proptest! {
         #[test]
         fn different_bytes_have_different_texts(
-            // With these, what could be confused comes up often.
+            // These bytes often form text that looks like an escape, or broken UTF-8.
             raw in collection::vec(select(b"\\x0f5c\0\xff\xc3\xa4".to_vec()), 0..12)
         ) {
             let text = of(&raw);

@@ -1,18 +1,29 @@
-//! Kept messages: the last messages of a topic, for new subscribers.
+//! Last values: the last messages of each topic with `keep`, for new subscribers and for gets.
 //!
 //! [`LastValues`] is a pure state machine like the router: pass one input (`handle_*`), drain
 //! [`LastValues::poll_output`], then wait for the next input or [`LastValues::next_deadline`].
 //!
 //! Origins stamp the messages of these topics (`clock`, `stamping`), and send them to the owner of
-//! their partition (`owner`). It numbers each record in a log (`log`), and sends it to a replica
-//! (`replicas`). When the replica has acked it, the owner publishes it and stores its last messages
-//! (`store`). So a replica that becomes the owner can publish unfinished records again in the same
-//! order, and all subscribers end with the same last message.
+//! their partition (`owner`). The owner numbers each record in a log (`log`), and sends it to a
+//! replica (`replicas`). After the replica's ack, the owner publishes the record and stores its
+//! last messages (`store`). So a replica that becomes the owner can publish unfinished records
+//! again in the same order, and all subscribers end with the same last message.
+//!
+//! `pubsub` carries the messages, and this module orders and stores them. So at its owner, a record
+//! crosses between the two up to four times, each time as an `Inner` output that the core passes
+//! on:
+//!
+//! 1. `AppendToLog`, to values: the record has arrived from its origin, and must be replicated.
+//! 2. `SendToSubscribers`, to pubsub: the replica has the record, so subscribers may see it.
+//! 3. `MarkDelivered`, to values: all interested nodes have the record, so it can leave the log. If
+//!    only dead nodes lack it, `MarkReached` comes first, and already allows the ack.
+//! 4. `AckToOrigin`, to pubsub: the record is done, and an acked message is on the disks. Without
+//!    disks and `min-copies = 2`, pubsub need not wait for this step, and acks at step 3.
 //!
 //! A node that becomes the owner of a partition first claims it from all other nodes (`claims`).
-//! Copies are merged, never replaced (`copies`), and each one reaches the owner (`offers`).
-//! They wait for their turn (`transfers`), and move through a `window` for each node (`sending`).
-//! A disk is one more copy (`stored`), and acks wait for it (`syncs`).
+//! Copies are merged, never replaced (`copies`), and each copy reaches the owner (`offers`). Copies
+//! wait for their turn (`transfers`), and move through a `window` for each node (`sending`). A disk
+//! is one more copy (`stored`), and acks wait for it (`syncs`). `timers` lists the effects of time.
 
 mod answers;
 mod backup;
@@ -78,11 +89,11 @@ use crate::settings::TopicRule;
 use crate::wire::PartitionSet;
 use crate::wire::values::{Fetch, Message, Record};
 
-/// The error for those who read other topics.
+/// The error for a client that reads the last values of topics without `keep`.
 pub const NOT_KEPT: &str = "no messages of these topics are kept: set `keep` for them in a \
                                    [[topic]] rule";
 
-/// The kept messages of one node.
+/// The last values of one node.
 #[derive(Debug)]
 pub struct LastValues {
     context: Context,
@@ -98,36 +109,36 @@ pub struct LastValues {
     readings: Readings,
     windows: BTreeMap<Instance, Window>,
     endings: Endings,
-    /// The budget of the work that no operation waits for.
+    /// Limits the background work in each step, such as expiry and forgetting handed-off copies.
     chores: Budget,
-    /// The partitions with awaited changes that did not fit into the batch at the disk.
+    /// The partitions with awaited changes that did not fit into the batch that is being written.
     lagging: PartitionSet,
-    /// How often an owner has reported that the disks make progress with offers of this node.
+    /// How often owners have reported progress in writing the copies that this node has offered.
     progress_reports: u64,
     /// Whether the copies on this node's disk have yet to be merged.
     is_restoring: bool,
     has_joined: bool,
-    /// There is none until this node is active.
+    /// When the next tick is due; `None` until the mesh uses last values.
     next_tick: Option<Time>,
 }
 
 /// Counters of a node, and sizes of what it stores.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Topics with kept messages, as owner or replica.
+    /// Topics with last values, as owner or replica.
     pub topics: usize,
-    /// Their messages.
+    /// The stored messages of all topics.
     pub messages: usize,
-    /// Their memory.
+    /// The memory of the stored topics and their messages.
     pub bytes: usize,
-    /// The memory that they may take.
+    /// The memory that last values may take: `kept-size`.
     pub limit: usize,
     /// Topics that were removed to stay within `kept-size`.
     pub evicted: u64,
 }
 
 impl LastValues {
-    /// Creates a core that knows no other node.
+    /// Creates the state of a node that has no values, and knows no other node.
     pub fn new(me: Instance) -> Self {
         Self {
             context: Context::new(me),
@@ -152,7 +163,7 @@ impl LastValues {
         }
     }
 
-    /// Replaces the topic rules, and the memory that kept messages may take.
+    /// Replaces the topic rules, and the memory that last values may take.
     pub fn handle_rules(&mut self, rules: &[TopicRule], bytes: usize, now: Time) {
         self.context.now = now;
         self.copies.values_mut().set_rules(rules, bytes, now);
@@ -161,7 +172,7 @@ impl LastValues {
         }
     }
 
-    /// Replaces the topics of restricted clients.
+    /// Sets which topics belong to each restricted client, so that none can evict all other values.
     pub(crate) fn handle_shares(&mut self, shares: crate::settings::Shares) {
         self.copies.values_mut().set_shares(shares);
     }
@@ -171,7 +182,7 @@ impl LastValues {
         self.copies.values_mut().set_protected(prefixes);
     }
 
-    /// Whether these alone fill `kept-size`.
+    /// Whether the topics with `when-full = refuse` alone fill `kept-size`.
     pub(crate) fn is_full(&self) -> bool {
         self.copies.values().is_full()
     }
@@ -225,17 +236,17 @@ impl LastValues {
         self.context.is_flushed(to)
     }
 
-    /// A reading of the clock for the link to a node, if one is due.
+    /// A reading of the stamp clock for the link to a node, if a reading is due.
     pub(crate) fn take_reading(&mut self, peer: Instance, now: Time) -> Option<Message> {
         self.readings.take(self.copies.values().clock(), peer, now)
     }
 
-    /// The stamp at the monotonic time zero.
+    /// The offset of the stamp clock: a stamp is this number plus the node's time in nanoseconds.
     pub fn clock_start(&self) -> u64 {
         self.copies.values().clock().start()
     }
 
-    /// Whether there are rules or records for kept messages, here or at another node.
+    /// Whether there are rules or records for last values, here or at another node.
     fn is_active(&self) -> bool {
         self.next_tick.is_some()
     }
@@ -244,7 +255,8 @@ impl LastValues {
     fn activate(&mut self) {
         if !self.is_active() {
             self.next_tick = Some(self.context.now + TICK);
-            // Their sessions began when nothing was kept yet.
+            // The sessions to these peers began before last values were in use, so they have no
+            // replication stream yet.
             for peer in BTreeSet::from_iter(self.context.mesh.live().clone()) {
                 self.replicate_all(peer);
             }
@@ -264,7 +276,7 @@ impl LastValues {
         self.copies.values_mut().set_wall(wall, now);
     }
 
-    /// The mesh has changed.
+    /// Follows a change of the mesh: moves replicas, and claims or offers partitions.
     pub fn handle_mesh(&mut self, mesh: &Mesh, now: Time) {
         self.context.now = now;
         let before = self.context.mesh.live().clone();
@@ -285,7 +297,7 @@ impl LastValues {
         self.review();
     }
 
-    /// The ring or the live nodes have changed. These were alive before.
+    /// The ring or the live nodes have changed. `before` has the peers that were alive until now.
     fn handle_members(&mut self, before: &HashSet<Instance>) {
         let (is_new, was_alone) = (
             !self.context.mesh.live().is_subset(before),
@@ -302,11 +314,11 @@ impl LastValues {
         let at = self.context.now + OFFER_DELAY;
         self.offers.check_all_at(self.copies.partitions(), at);
         if is_new {
-            // The new nodes can have messages of these partitions, too.
+            // The new nodes can have values of the claimed partitions, so the claim begins again.
             self.claims.cancel();
             if was_alone {
-                // It could ask nobody, as a restarted node without seeds. So it claims again all
-                // partitions of which it has nothing.
+                // This node took its partitions over without asking anybody, as after a restart
+                // without seeds. So it claims again all partitions of which it has no copy.
                 self.copies.release_empty();
             }
         }
@@ -356,23 +368,23 @@ impl LastValues {
         }
     }
 
-    /// All interested nodes have a record of an origin: its partition, its last number, and how
-    /// many nodes these are.
+    /// All interested nodes have a record of an origin. `record` has the partition, the record's
+    /// last number, and the number of receiving nodes.
     pub fn handle_finished(&mut self, origin: Instance, record: (u16, u64, u32)) {
         let (context, copies) = (&mut self.context, &mut self.copies);
         self.owner
             .handle_finished(context, copies, origin, record, Log::finish);
     }
 
-    /// Only dead nodes lack a record, so it is acked. It stays in the log, because the next owner
-    /// must send it to them before newer ones.
+    /// Only dead nodes lack a record, so it is acked. The record stays in the log, because the next
+    /// owner must send it to those nodes before newer records.
     pub(crate) fn handle_reached(&mut self, origin: Instance, record: (u16, u64, u32)) {
         let (context, copies) = (&mut self.context, &mut self.copies);
         self.owner
             .handle_finished(context, copies, origin, record, Log::reach);
     }
 
-    /// Asks a node, which can be this one, for kept messages.
+    /// Asks this node or a peer for last values.
     pub fn fetch(&mut self, node: Instance, fetch: Fetch, now: Time) {
         self.context.now = now;
         if node == self.context.me {
@@ -382,7 +394,7 @@ impl LastValues {
         }
     }
 
-    /// A node asks for kept messages.
+    /// A node asks for last values.
     pub fn handle_fetch(&mut self, from: Instance, fetch: &Fetch) {
         self.activate();
         let (context, copies) = (&mut self.context, &mut self.copies);
@@ -390,7 +402,7 @@ impl LastValues {
             .handle(context, copies, &mut self.claims, from, fetch.clone());
     }
 
-    /// The kept messages of the topics with a prefix that this node owns, by name: those after a
+    /// The last values of the topics with a prefix that this node owns, by name: those after a
     /// name, and at most `limit` or some MiB. If there are more, also returns the last name that
     /// was read.
     pub fn read(
@@ -408,7 +420,7 @@ impl LastValues {
         self.copies.ownership().owned()
     }
 
-    /// Those whose current values it has.
+    /// The owned partitions whose current values this node has, so that it can serve readers.
     pub fn readable(&self) -> PartitionSet {
         self.copies.ownership().readable(&self.context)
     }
@@ -423,7 +435,7 @@ impl LastValues {
         }
     }
 
-    /// Takes over granted partitions, and continues with what has waited for them.
+    /// Takes over granted partitions, and resumes the records and fetches that waited for them.
     fn check_claims(&mut self) {
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         for partition in self.claims.take_over(context, copies).iter() {
@@ -442,7 +454,7 @@ impl LastValues {
         self.copies.own_records()
     }
 
-    /// Its counters.
+    /// The number and size of the values at this node.
     pub fn stats(&self) -> Stats {
         self.copies.values().stats()
     }

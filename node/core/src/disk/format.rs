@@ -33,10 +33,10 @@ pub enum Write<'a> {
 /// Why rows cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
-    /// A later version has written them.
+    /// A later version of zmesh has written the rows, in this format.
     #[error("it has format {0}, but this version of zmesh only reads up to format {FORMAT}")]
     Newer(u32),
-    /// They are damaged.
+    /// The rows are damaged.
     #[error("a row is malformed")]
     Malformed,
 }
@@ -56,7 +56,7 @@ fn decode_start<T: DeserializeOwned>(value: &[u8]) -> Result<(T, &[u8]), FormatE
     postcard::take_from_bytes(value).map_err(|_| FormatError::Malformed)
 }
 
-/// Decodes a value of which so many last `fields` may be absent if they are 0, `None` or empty.
+/// Decodes a value whose last `fields` fields may be absent. They then read as 0, `None` or empty.
 fn decode_padded<T: DeserializeOwned>(value: &[u8], fields: usize) -> Result<T, FormatError> {
     decode(value).or_else(|_| decode(&[value, &vec![0; fields]].concat()))
 }
@@ -95,7 +95,7 @@ impl<E, F: FnMut(Write<'_>) -> Result<(), E>> Writer<F> {
         (self.write)(Write::Put(&self.key, &self.value))
     }
 
-    /// Erases the rows whose keys continue the key with lower numbers.
+    /// Erases the rows whose keys consist of the current key and a suffix below `numbers`.
     fn erase_below(&mut self, numbers: &[u64]) -> Result<(), E> {
         let start = self.key.len();
         self.key
@@ -287,7 +287,7 @@ mod tests {
             let mut rows = Rows::default();
             let key = [&[kind, 0, 0, 0, 1][..], &key].concat();
             if rows.read(&key, &value).is_ok() {
-                // Backups have none of these.
+                // Backups have no hidden rows, no extension of the header, and no horizons.
                 let topics = rows.partitions.values_mut().flat_map(|it| it.topics.values_mut());
                 topics.for_each(super::super::TopicRows::remove_hidden);
                 (rows.header.extension, rows.horizons) = Default::default();

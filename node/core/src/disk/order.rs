@@ -18,7 +18,7 @@ impl QueueRows {
         }
     }
 
-    /// Takes the first tasks of the queue, so many at most.
+    /// Takes up to `most` tasks from the front of the queue.
     pub(crate) fn take_next(
         &mut self,
         most: usize,

@@ -9,11 +9,11 @@ use crate::names::groups::GROUP;
 /// A part has about this many bytes, or one larger task or topic.
 const PART_BYTES: usize = 1 << 20;
 
-/// What a row counts beside its body. This limits the work of a part with small rows.
+/// The size that a row counts as, beside its body. This limits the work of a part with small rows.
 const ROW_BYTES: usize = 256;
 
-/// What a queue or a topic counts beside its rows. Each can change another page of a disk, and the
-/// acks of other clients wait until these pages are written.
+/// The size that a queue or a topic counts as, beside its rows. Each can change another page of a
+/// disk, and the acks of other clients wait until these pages are written.
 const NAME_BYTES: usize = 512;
 
 impl QueueRows {
@@ -34,13 +34,13 @@ impl QueueRows {
 }
 
 impl TopicRows {
-    /// How many of the first rows are hidden.
+    /// How many of the first rows are overwritten entries, which only a merge can show again.
     pub(crate) fn hidden(&self) -> usize {
         let shown = self.entries.last().and_then(|it| it.1.shown);
         shown.map_or(0, |it| self.entries.len().saturating_sub(it.max(1)))
     }
 
-    /// A backup cannot mark rows as hidden.
+    /// Removes the overwritten entries, because a backup cannot mark rows as hidden.
     pub(crate) fn remove_hidden(&mut self) {
         self.entries.drain(..self.hidden());
         self.entries.iter_mut().for_each(|it| it.1.shown = None);
@@ -48,8 +48,8 @@ impl TopicRows {
 }
 
 impl Rows {
-    /// Lets the time of a backup pass until a wall clock shows this. No node adds any by its own
-    /// clock afterwards.
+    /// Ages a backup up to this time of the wall clock. The nodes that restore it then add no
+    /// further time by their own clocks.
     pub fn resume_at(&mut self, wall: Time) {
         self.header.clocks = self.header.clocks.resumed(wall);
         self.header.clocks.wall = u64::MAX;
@@ -67,7 +67,7 @@ impl Rows {
             all: Vec::new(),
             bytes: PART_BYTES,
         };
-        // A name stays with the marks that follow it.
+        // A group's name and the marks that follow it must stay in one part.
         let groups = self.groups.unwrap_or_default();
         for group in groups.chunk_by(|_, next| !next.starts_with(GROUP)) {
             let part = parts.with_room(group.iter().map(|it| NAME_BYTES + it.len()).sum());
@@ -102,7 +102,7 @@ impl Rows {
 struct Parts {
     header: Header,
     all: Vec<Rows>,
-    /// The bytes of the last one.
+    /// The size of the last part so far.
     bytes: usize,
 }
 

@@ -3,7 +3,7 @@
 //! The records of a read are sorted by partition, and stay so on their way. With a hash map, each
 //! of them would miss the processor's caches at every step.
 
-/// The keys of one level: one for each bit of its mask.
+/// How many children one level of the tree can have: one for each bit of its mask.
 const WIDTH: u16 = u64::BITS as u16;
 
 /// A radix tree with three levels. It iterates in ascending order.

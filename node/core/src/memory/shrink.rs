@@ -16,7 +16,7 @@ pub(crate) trait Shrink {
 
 /// The capacity that a collection should keep, if it has far more.
 fn fewer(items: usize, capacity: usize) -> Option<usize> {
-    // Many items are added or removed between two changes, so each of them pays for little.
+    // The wide margin makes reallocations rare, so their amortized cost is low.
     (capacity > 8 * MIN_CAPACITY.max(items)).then_some(MIN_CAPACITY.max(2 * items))
 }
 

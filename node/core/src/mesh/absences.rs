@@ -36,17 +36,17 @@ use super::barrier::Gap;
 use super::timers::{ABSENCE_REPORTED_FOR, DATA_LOST_AFTER, RETURN_MERGE_TIMEOUT};
 use super::{Instance, Mesh, Standing, Time, Topology};
 
-/// The limit of processes that gossip does not list.
+/// How many processes this node remembers beyond those that gossip lists.
 const MAX_REMEMBERED: usize = 1024;
 
 /// Whether the live nodes have all data that still exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Coverage {
-    /// They do.
+    /// No absent member can have the last copy of any task or value.
     Complete,
     /// The absent members have just returned. Readers wait until their copies reach the owners.
     Merging,
-    /// Some data may be missing. Readers get what there is, and then an error.
+    /// Some data may be missing. Readers get the available data, and then an error.
     Partial,
 }
 
@@ -67,17 +67,18 @@ pub struct Absences {
     unreturned: BTreeSet<String>,
     replaced: Replaced,
     evidence: Evidence,
-    /// See [`Attestation`].
+    /// Whether this node has taken note of the members that its disk remembers.
     has_recalled: bool,
-    /// The [`Evidence::drained_as`] of the disk at the start.
+    /// The earlier process of this node that drained completely, according to the disk.
     drained_predecessor: Option<u64>,
     is_superseded: bool,
     /// The dead and unreachable processes of the last view when an operator accepted a loss.
     accepted: BTreeSet<Instance>,
-    /// Counts the changes that peers must learn, and up to which one each knows them.
+    /// Counts the changes of statements and records that peers must learn.
     changes: u64,
+    /// The value of `changes` up to which each peer has got the records.
     told: BTreeMap<Instance, u64>,
-    /// The results of the last review.
+    /// The members whose data may be missing, as of the last review.
     awaited: BTreeSet<String>,
     unmerged: BTreeSet<String>,
     disks: BTreeSet<String>,
@@ -89,24 +90,24 @@ pub struct Absences {
 struct Process {
     record: Record,
     attestation: Option<Attestation>,
-    /// While it is away: since when this node knows that, and for how long it had been away then.
+    /// While the process is away: when this node learned that, and how long it had been away then.
     away: Option<(Time, Time)>,
     was_live: bool,
-    /// It has appeared after this node joined, and has had no link, so it has none of the data.
+    /// The process appeared after this node joined, and never had a link, so it has no data.
     is_stranger: bool,
-    /// Its gossip record says that it has joined.
+    /// The gossip record of the process says that it has joined.
     is_member: bool,
-    /// This node would have got a later statement.
+    /// This node is in contact with the process, so the known statement is its latest.
     is_current: bool,
-    /// It has not answered since a cut.
+    /// The process is alive again after a cut, but has not answered this node's barrier yet.
     is_returning: bool,
     had_last_copies: bool,
     cut: Cut,
-    /// It has been awaited since it went.
+    /// At the last review, readers were waiting for the data of this process.
     was_awaited: bool,
-    /// When it or its disk has returned after that, until its copies have arrived.
+    /// When the process or its disk came back, while its copies are still on their way.
     returned_at: Option<Time>,
-    /// The change with which peers last had to learn its record, if they have asked or must know.
+    /// The value of `Absences::changes` when this record last became due for the peers, if ever.
     shared: Option<u64>,
 }
 
@@ -121,7 +122,7 @@ impl Absences {
         &self.unmerged
     }
 
-    /// The members whose absent or lost disks had last copies, also if they are no longer awaited.
+    /// The members whose absent or lost disks had last copies, even if they are no longer awaited.
     pub fn disks(&self) -> &BTreeSet<String> {
         &self.disks
     }
@@ -177,7 +178,7 @@ impl Absences {
         self.review(mesh, now);
     }
 
-    /// None of these seeds has answered.
+    /// Notes that none of these seeds has answered. They are awaited, because they may have data.
     pub(crate) fn note_silent_seeds(&mut self, seeds: &[String], now: Time) {
         let (names, _) = self
             .seeds
@@ -220,7 +221,8 @@ impl Absences {
         );
     }
 
-    /// Names a process that is away or has returned, if its data may be missing.
+    /// Decides whether data of an absent or just returned process may be missing, and if so, adds
+    /// its name to the awaited members, the unmerged members or the absent disks.
     fn judge(&mut self, mesh: &Mesh, id: Instance, now: Time) {
         let one = &self.processes[&id];
         let (is_away, record) = (one.away.is_some(), &one.record);
@@ -231,7 +233,7 @@ impl Absences {
             true => has_last_copies && self.has_successor(record),
             false => !mesh.has_agreed(id),
         };
-        // A mesh that stops as a whole misses nothing. Only the nodes that start meanwhile do.
+        // While the whole mesh stops, a draining node does not wait for members that have left.
         let stops = mesh.is_leaving && mesh.state_of(id).standing() == Standing::Left;
         let one = self.processes.get_mut(&id).expect("it was found");
         one.had_last_copies = had_last_copies;
@@ -276,12 +278,13 @@ impl Absences {
                 (it.was_live, it.is_returning) = (true, mesh.gap_of(*id) == Some(Gap::Cut));
                 continue;
             }
-            // A new process can link to this one before gossip knows it.
+            // A new process can link to this node before gossip knows it.
             let is_new = state.standing() == Standing::Unknown && !it.was_live;
             if !(is_new && state.is_accepted()) {
                 it.away.get_or_insert((now, Time::ZERO));
             }
-            // A drain does not wait for a node that it takes for dead.
+            // A draining peer does not wait for a node that it considers dead. So after a cut, this
+            // node may have missed the peer's last statement.
             let was_skipped = state.standing() == Standing::Left && it.is_returning;
             it.record.fate.is_witnessed |= std::mem::take(&mut it.is_current) && !was_skipped;
             it.record.fate.has_ended |= state.is_closed()
@@ -291,7 +294,7 @@ impl Absences {
                 it.share(&mut self.changes);
             }
         }
-        // The others may share copies with these before their next statements arrive.
+        // Live processes may share copies with the returned ones again, before they state so.
         for it in self.processes.values_mut().filter(|it| it.away.is_none()) {
             returned
                 .iter()
@@ -319,7 +322,7 @@ impl Absences {
         away.map(|it| &it.record)
     }
 
-    /// Whether a later process of its node has joined with its disk.
+    /// Whether the node of an absent process has joined again, with an intact disk.
     fn has_successor(&self, one: &Record) -> bool {
         let joined = self.live().filter(|it| it.record.fate.has_joined);
         let mut all = joined
@@ -328,13 +331,15 @@ impl Absences {
         all.any(|it| it.name == one.name() && it.stored == Stored::Intact)
     }
 
-    /// The rule. It is for a process that is away.
+    /// Whether an absent process may have had data that no live node has: it had the only copy, or
+    /// a partner with the second copy is absent, too.
     fn had_last_copies(&self, one: &Record) -> bool {
         !one.is_dispensable()
             && (self.had_only_copy(one) || self.away().any(|it| one.is_partner_of(it)))
     }
 
-    /// If nobody has seen its end, it may have continued alone.
+    /// Whether a process may have had data without a replica. If no node has seen the process go,
+    /// it may have continued alone after its last known statement.
     fn had_only_copy(&self, one: &Record) -> bool {
         let (statement, fate) = (&one.statement, one.fate);
         let earlier = self.roster.first_process(one.name());
@@ -343,9 +348,9 @@ impl Absences {
             || fate.has_joined && !fate.is_witnessed
     }
 
-    /// Whether its node has returned without its disk's data, and no other copy is left.
+    /// Whether the node of a process has returned without its data, and no other copy is left.
     fn has_lost_copies(&self, one: &Record) -> bool {
-        // Only its own folder can tell that it has not continued alone.
+        // Only the node's own data folder can tell that the process did not continue alone.
         let is_replicated =
             one.fate.successor == Some(Stored::Empty) && !one.statement.has_only_copy;
         let mut partners = self.away().filter(|it| one.is_partner_of(it));
@@ -375,7 +380,7 @@ impl Process {
         }
     }
 
-    /// For how long it has been away.
+    /// For how long the process has been away; zero while it is alive.
     fn age(&self, now: Time) -> Time {
         self.away.map_or(Time::ZERO, |(at, age)| age + (now - at))
     }
@@ -390,7 +395,7 @@ fn name_in(record: &[u8], process: Instance) -> String {
     Member::decode(record).map_or_else(|_| format!("{:016x}", process.0), |it| it.name)
 }
 
-/// Whether it can have copies.
+/// Whether a member has come far enough in joining to have copies of data.
 fn has_joined(member: &Member) -> bool {
     let is_reserve = member
         .standby()

@@ -1,22 +1,24 @@
 //! The barrier to one peer, which tells this node when it has caught up with that peer.
 //!
-//! The peer answers behind all messages that it has queued. So what arrives before the answer may
-//! be old. It also says when it *agrees*: it has the same ring, and has sent the copies and the
-//! registrations that belong here.
+//! The peer queues its answer behind all its waiting messages. So messages before the answer may be
+//! old. The peer also says when it *agrees*: it has the same ring, and has sent the copies and the
+//! registrations that belong at this node.
 
 use crate::invariants::invariant;
 /// Why the messages of a peer may be old.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Gap {
-    /// Its link has carried nothing for a while.
+    /// The link from the peer has carried nothing for a while.
     Stall,
-    /// It was silent, or counted as dead.
+    /// The peer was silent, or counted as dead.
     Cut,
     /// This node did not run.
     Pause,
 }
 
-/// Invariant: only an answer to the last barrier closes the gap.
+/// The state of the barrier to one peer.
+///
+/// Invariant: the peer's messages stop counting as old only when it answers the latest barrier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Barrier {
     phase: Phase,
@@ -27,13 +29,13 @@ pub(super) struct Barrier {
 enum Phase {
     #[default]
     Agreed,
-    /// It waits for the link.
+    /// The barrier must be sent as soon as the link has room.
     Due,
     Sent(u64),
 }
 
 impl Barrier {
-    /// Replaces the barrier by a new one.
+    /// Makes a new barrier due, so that answers to earlier barriers no longer count.
     pub(super) fn raise(&mut self, gap: Option<Gap>) {
         (self.phase, self.gap) = (Phase::Due, self.gap.max(gap));
     }

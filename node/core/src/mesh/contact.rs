@@ -16,11 +16,12 @@ pub(super) struct Contact {
     down_since: Option<Awake>,
     /// Since when the link that this node dials is down.
     dialing_since: Option<Awake>,
-    /// When its last bytes arrived.
+    /// When bytes from the peer last arrived on either link.
     heard_at: Option<Awake>,
-    /// The same for the link that it dials. A link that comes up late has stalled, too.
+    /// When bytes last arrived on the link that the peer dials. The time starts with the contact,
+    /// so that a link that comes up late counts as stalled.
     received_at: Awake,
-    /// When the link that this node dials, and the other one, last opened or carried anything.
+    /// When each link last opened or carried bytes: first this node's link, then the peer's.
     carried_at: [Awake; 2],
 }
 
@@ -50,14 +51,14 @@ impl Contact {
         self.state.is_lost() || self.barrier.gap().is_some()
     }
 
-    /// Whether one of the links carries nothing, on any route. A slow one still delivers bytes.
+    /// Whether either link to the peer has been silent for long. A slow link still delivers bytes.
     pub(super) fn lacks_link(&self, now: Awake) -> bool {
         self.carried_at
             .iter()
             .any(|it| now >= *it + LINK_SILENT_AFTER)
     }
 
-    /// Notes what gossip reports. Returns whether an answer has changed, as the next methods do.
+    /// Notes gossip's report about the peer. Returns whether the patterns must learn of a change.
     pub(super) fn set_standing(&mut self, standing: Standing, now: Awake) -> bool {
         let state = self.state.with_standing(standing);
         self.change(now, |it| it.state = state)

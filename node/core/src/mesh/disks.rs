@@ -4,7 +4,7 @@ use super::contact::Contact;
 use super::{Instance, Mesh, Time};
 
 impl Mesh {
-    /// A node, which can be this one, has said whether it has a disk.
+    /// This node or a peer has said whether it has a disk.
     pub(crate) fn handle_disk(&mut self, node: Instance, has_disk: bool, now: Time) {
         self.is_changed |= !self.knows_disks || self.has_disk(node) != has_disk;
         self.knows_disks = true;
@@ -50,7 +50,7 @@ impl Mesh {
     pub(crate) fn parks(&self) -> bool {
         let lacks_disks = || {
             let staying = self.ring.members().filter(|it| self.stays(*it));
-            // A node that withdraws gets copies until the ring follows.
+            // A node that has just withdrawn still gets copies until the ring changes.
             let owners = self.ring.members().filter(|it| self.is_live(*it));
             let live = self.live.iter().copied();
             let storing = live.filter(|it| self.sites.standby(*it).is_none());
@@ -71,14 +71,14 @@ impl Mesh {
         }
     }
 
-    /// Whether an owner without a replica must tell this node to park, before it releases it. The
-    /// node may not know yet that no other one stays.
+    /// Whether an owner without a replica must tell `node` to park the copies that it hands off.
+    /// That node may not know yet that only one node stays.
     pub(crate) fn must_park(&self, node: Instance) -> bool {
         self.has_disk(node) && self.sites.is_leaving(node)
     }
 
-    /// Whether an owner without a replica may ack a hand-off from this node. One that stays
-    /// would erase its copy, although it is about to be the replica.
+    /// Whether an owner without a replica may ack a hand-off from the node `from`. A sender that
+    /// stays would erase its copy, although it is about to become the replica.
     pub(crate) fn may_ack_alone(&self, from: Instance) -> bool {
         self.sites.is_leaving(from) || !self.has_disk(from) && !self.needs_replica
     }
@@ -95,7 +95,7 @@ impl Mesh {
         self.is_leaving && is_lost && !self.has_successor()
     }
 
-    /// Whether this node must wait for one that is still joining, because no other can take over.
+    /// Whether this node's drain must wait for a joining node, because no other can take over.
     pub(crate) fn awaits_successor(&self) -> bool {
         let is_vacant = !self.ring.members().any(|it| self.is_live(it));
         is_vacant && self.live.iter().any(|it| self.stays(*it)) && !self.stops_on_disk()

@@ -13,7 +13,7 @@ pub struct Instance(pub u64);
 pub struct ClientId(pub u32);
 
 impl ClientId {
-    /// The ids from this one on have no connection: the core uses them for uplinks.
+    /// The lowest of the ids without a connection, which the core uses for uplinks.
     pub const INTERNAL: Self = Self(0x7f00_0000);
 
     pub(crate) fn is_internal(self) -> bool {

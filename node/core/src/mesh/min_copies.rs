@@ -14,19 +14,18 @@ impl Mesh {
         self.needs_replica
     }
 
-    /// Whether the acks of this node wait, because no other one can have a replica.
+    /// Whether the acks of this node wait, because `min-copies` is 2 and no other node stays.
     pub fn awaits_replica(&self) -> bool {
         self.needs_replica && !self.has_successor()
     }
 
-    /// Whether the ack of a value can come later than its delivery. It then waits for disks or for
-    /// a replica.
+    /// Whether the ack of a value can come after its delivery, to wait for disks or for a replica.
     pub(crate) fn defers_acks(&self) -> bool {
         self.knows_disks || self.needs_replica
     }
 
-    /// Whether a node, which can be this one, is about to stop. Its drain must not wait for a
-    /// replica that may never come, so its writes get an error instead.
+    /// Whether this node or a peer is about to stop. Its drain must not wait for a replica that may
+    /// never come, so its writes get an error instead.
     pub(crate) fn is_stopping(&self, node: Instance) -> bool {
         match node == self.me {
             true => self.is_leaving,

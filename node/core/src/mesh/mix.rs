@@ -16,7 +16,7 @@ mod tests {
     fn the_result_matches_splitmix64() {
         let step = 0x9e37_79b9_7f4a_7c15_u64;
         let drawn = [1, 2, 3].map(|count| mix(step.wrapping_mul(count)));
-        // The first three of seed 0.
+        // The first three outputs of SplitMix64 with seed 0.
         let published = [
             0xe220_a839_7b1d_cdaf,
             0x6e78_9e6a_a1b9_65f4,

@@ -13,9 +13,9 @@ use super::mix::mix;
 use super::topology::{Ring, Topology};
 
 impl Mesh {
-    /// The node that stores the replica of this node's copy of a partition: one in another zone if
-    /// there is one, else one on another host, else any. It is `None` only if no other node stays.
-    /// If none is reachable, it is one to wait for, because acked data needs two copies.
+    /// The node for the replica of a partition: preferably in another zone, else on another host.
+    /// `None` only if no other node stays. If no node is reachable, the result is an unreachable
+    /// node to wait for, because acked data needs two copies.
     pub fn replica_of(&self, partition: Partition) -> Option<Instance> {
         let is_other = |node: Instance| self.live.contains(&node) && !self.sites.has_failed(node);
         let is_reachable = |node: Instance| is_other(node) && self.is_reachable(node);
@@ -23,7 +23,7 @@ impl Mesh {
             self.sites.farthest(&self.ring, partition, is_usable)
         };
         let in_ring = best(&is_reachable).or_else(|| best(&is_other));
-        // The ring follows the members with a delay. A node that was alone must not ack alone then.
+        // A new member enters the ring only after a delay. Acks must already wait for that member.
         in_ring.or(self.sites.staying)
     }
 
@@ -43,12 +43,14 @@ impl Mesh {
         )
     }
 
-    /// Whether a node knows the messages of a link version. An older one would close its link.
+    /// Whether a node knows the messages of a link version. An unknown message would close its
+    /// link.
     pub(crate) fn supports(&self, node: Instance, version: u16) -> bool {
         (self.sites.versions.get(&node)).is_none_or(|it| *it >= version)
     }
 
-    /// Whether a peer is on standby for flapping, and then asks for subscriptions before it acks.
+    /// Whether a peer is on standby for flapping. Such a peer asks for subscriptions before it
+    /// acks.
     pub(crate) fn is_flapping(&self, node: Instance) -> bool {
         self.sites.standby(node) == Some(Standby::Flapping)
     }
@@ -67,13 +69,13 @@ impl Mesh {
         self.sites.is_leaving(peer)
     }
 
-    /// Whether another live node stays, so that it can take over from this one.
+    /// Whether another live node stays, so that it can take over from this node.
     pub fn has_successor(&self) -> bool {
         self.sites.staying.is_some() || self.ring.members().any(|it| self.live.contains(&it))
     }
 }
 
-/// How much another node has in common with this one, from most to least.
+/// How much another node has in common with this node, from most to least.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub(super) enum Distance {
     #[default]
@@ -113,8 +115,7 @@ pub(super) struct Sites {
     peers: BTreeMap<Instance, Distance>,
     /// The greatest distance of a peer that is not on standby.
     greatest: Distance,
-    /// The farthest peer that is in the ring or will be in the next one. Without such a peer, the
-    /// fittest one on standby.
+    /// The farthest peer that is in the ring or about to enter it, or else the fittest on standby.
     staying: Option<Instance>,
     leaving: BTreeSet<Instance>,
     standby: BTreeMap<Instance, Standby>,
@@ -135,7 +136,7 @@ impl Sites {
             };
             let (node, site) = (peer.instance, Site::of(&member));
             let (distance, standby) = (sites.own.distance(&site), member.standby());
-            // Acks wait for a failing disk rather than go without a replica.
+            // A peer with a failing disk still counts: acks wait rather than go without a replica.
             let is_reserve = !member.leaving && standby.is_some_and(|it| it < Standby::Unreachable);
             if member.in_view() || is_reserve {
                 staying = staying.max(Some((Reverse(standby), distance, node)));
@@ -166,8 +167,8 @@ impl Sites {
         self.leaving.contains(&peer) || self.has_failed(peer)
     }
 
-    /// The usable member of the ring that is farthest from this node. Among equals, it is the first
-    /// in the partition's row, which is likely to be the next owner. If the row has none of them,
+    /// The usable member of the ring that is farthest from this node. Among equals, the partition's
+    /// first successor wins, because it is the likely next owner. If no successor is that far,
     /// rendezvous hashing spreads the partitions.
     pub(super) fn farthest(
         &self,

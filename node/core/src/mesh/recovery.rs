@@ -1,4 +1,4 @@
-//! What follows from the barriers to all peers: whether this node has caught up with its mesh.
+//! Derives from the barriers to all peers whether this node has caught up with its mesh.
 
 use std::collections::BTreeSet;
 
@@ -7,30 +7,33 @@ use super::contact::Contact;
 use super::timers::{AGREEMENT_TIMEOUT, DATA_LOST_AFTER};
 use super::{Awake, Coverage, Instance, Mesh, Ring, Standing, Time};
 
-/// Invariant: it is reviewed after each change of a contact.
+/// How far this node has caught up with its peers after a pause or a cut.
+///
+/// Invariant: `Mesh::review` renews all fields after each change of a contact.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Recovery {
     away: Option<Away>,
     /// No live peer answers.
     is_isolated: bool,
-    /// The same, or their messages from before a cut are still arriving.
+    /// Each live peer is silent, or its messages from before a cut or a pause are still arriving.
     was_isolated: bool,
     has_dissent: bool,
     /// This node was only suspected, and all peers have agreed except flapping ones.
     awaits_only_flapping: bool,
-    /// There is a cut or a gap, or the members have not agreed since.
+    /// A member is cut off or its messages may be old, or the members have not all agreed since.
     is_apart: bool,
-    /// When that last began or ended.
+    /// When `is_apart` last changed.
     changed_at: Time,
-    /// How many members are cut off or behind a gap, and when their number last rose.
+    /// How many members are cut off, or send messages that may be old.
     gaps: usize,
+    /// When the number of `gaps` last rose.
     widened_at: Time,
 }
 
-/// Others may have taken over from this node.
+/// This node was paused, suspected or cut off, so other nodes may have taken over its partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Away {
-    /// When it stops waiting for them.
+    /// When this node stops waiting for its peers to agree.
     until: Awake,
     is_pause: bool,
     /// This node was suspected, but neither paused nor cut off from all peers.
@@ -51,13 +54,13 @@ impl Mesh {
         (self.contacts.get(&node)).is_none_or(|it| it.barrier.is_agreed())
     }
 
-    /// The same, or the node is silent or counts as dead. Others may have acted in place of the
-    /// sender or the receiver.
+    /// Whether a node is silent, counts as dead, or sends messages that may be old. Other nodes may
+    /// then have acted in place of that node or of this node.
     pub fn is_apart_from(&self, node: Instance) -> bool {
         self.contacts.get(&node).is_some_and(Contact::is_apart)
     }
 
-    /// Whether all live members have this node's ring, and have sent what belongs here.
+    /// Whether all live members have this node's ring, and have sent the copies that belong here.
     pub fn is_agreed(&self) -> bool {
         !self.recovery.has_dissent
     }
@@ -78,13 +81,14 @@ impl Mesh {
         self.recovery.away.is_some_and(|it| it.is_pause)
     }
 
-    /// Since when every member that may be running has answered, and agreed after the last gap.
+    /// Since when this node has been in contact and caught up with every member that may be
+    /// running.
     pub fn whole_since(&self) -> Option<Time> {
         (!self.recovery.is_apart).then_some(self.recovery.changed_at)
     }
 
-    /// Whether no other node can have values that this one lacks as their owner. A member that has
-    /// been cut off for long counts as lost, unless all are.
+    /// Whether no other node can have values that this node lacks as their owner. A member that has
+    /// been cut off for long counts as lost, unless this node has no live peer at all.
     pub(crate) fn is_complete(&self, now: Time) -> bool {
         let is_over = now >= self.recovery.widened_at + DATA_LOST_AFTER && !self.live.is_empty();
         let is_whole = self.whole_since().is_some() || is_over;
@@ -123,7 +127,8 @@ impl Mesh {
         }
     }
 
-    /// The ring is about to change. A node gets no partitions if only others join.
+    /// Makes barriers due before the ring changes: to all peers if this node may gain partitions,
+    /// and otherwise only to peers that have not agreed yet.
     pub(super) fn note_ring(&mut self, ring: &Ring) {
         let (old, new) = (&self.ring, BTreeSet::from_iter(ring.members()));
         let gains = old.members().any(|it| !new.contains(&it))
@@ -135,8 +140,8 @@ impl Mesh {
         self.is_changed = true;
     }
 
-    /// This node was paused, or suspected. If only its own packets are lost, a suspicion is the one
-    /// sign that others may have taken over.
+    /// Begins to catch up, because this node was paused or suspected. If only its outgoing packets
+    /// are lost, a suspicion is the only sign that other nodes may have taken over.
     pub(super) fn note_away(&mut self, is_pause: bool, now: Time) {
         let now = self.awake_time(now);
         for contact in self.contacts.values_mut() {
@@ -171,7 +176,7 @@ impl Mesh {
                 awake + AGREEMENT_TIMEOUT,
                 away.is_some_and(|it| it.is_pause),
             );
-            // The wait after a pause must end, also if no peer ever answers.
+            // The wait after a pause must end, even if no peer ever answers.
             away = Some(away.filter(|_| is_pause).unwrap_or(Away {
                 until,
                 is_pause,
@@ -213,7 +218,8 @@ impl Mesh {
         steady.clone().next().is_some() && steady.all(|it| self.has_agreed(it))
     }
 
-    /// If a member is dead that this node has never met, it cannot tell that from a cut.
+    /// Whether a member is cut off, or its messages may be old. A dead member that this node has
+    /// never met counts, too, because its death looks like a cut.
     fn has_gap_to(&self, node: Instance) -> bool {
         let contact = self.contacts.get(&node);
         contact.is_none_or(|it| it.state().is_cut_off() || self.is_live(node) && it.is_apart())
@@ -221,7 +227,7 @@ impl Mesh {
 }
 
 impl Recovery {
-    /// A node knows nothing of the time before its start.
+    /// The initial state. A new node counts as apart, because it knows nothing of earlier times.
     pub(super) fn at_start() -> Self {
         Self {
             is_apart: true,

@@ -1,4 +1,4 @@
-//! The state of one peer, from which all answers about it derive.
+//! The state of one peer: whether it is alive, linked, silent or cut off.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +10,13 @@ use super::{Instance, LinkEvent, Topology};
 /// What gossip reports about a process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// Nothing: gossip has yet to learn of it, or another process has replaced it.
+    /// Gossip has yet to learn of the process, or a newer process of its node has replaced it.
     #[default]
     Unknown,
     Alive,
-    /// It runs, and has announced that nobody can link to it.
+    /// The process runs, and has announced that nobody can link to it.
     Unreachable,
-    /// It does not answer. The report may be wrong.
+    /// The process does not answer probes. It may only be cut off or paused.
     Dead,
     Left,
 }
@@ -36,13 +36,13 @@ impl Standing {
         all
     }
 
-    /// Whether it is the current process of a node that has not left.
+    /// Whether the process is the latest of its node, and has not left.
     pub(crate) fn is_current(self) -> bool {
         !matches!(self, Self::Unknown | Self::Left)
     }
 }
 
-/// What has arrived from a peer on either link.
+/// Whether bytes have lately arrived from a peer, on either link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Hearing {
     #[default]
@@ -51,27 +51,27 @@ pub(super) enum Hearing {
     Silent,
 }
 
-/// What follows from the timers of a peer's links.
+/// Which timers of a peer's links have expired.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Health {
     pub(super) hearing: Hearing,
-    /// The link that this node dials has been down for long.
+    /// The link that this node dials has been down for `PEER_UNLINKED_AFTER`.
     pub(super) is_unlinked: bool,
-    /// Either link has been down for even longer, or both have been silent.
+    /// Either link has been down for `PEER_UNREACHABLE_AFTER`, or both have been silent that long.
     pub(super) is_broken: bool,
 }
 
 /// One peer: what gossip reports, which links are up, and how well they work.
 ///
-/// Invariant: only the [`Mesh`](super::Mesh) changes it, so all patterns get the same answers.
+/// Invariant: only the [`Mesh`](super::Mesh) changes this state, so all patterns see a peer alike.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PeerState {
     standing: Standing,
     is_up: bool,
     is_accepted: bool,
-    /// Its address has refused a connection since a link last came up.
+    /// The peer's address has refused a connection since a link last came up.
     is_refused: bool,
-    /// Its last standing, if gossip has known it and has since replaced it by another process.
+    /// The last standing of the process, if a newer process of its node has replaced it in gossip.
     replaced: Option<Standing>,
     health: Health,
 }
@@ -81,8 +81,8 @@ impl PeerState {
         Self { standing, ..self }
     }
 
-    /// The same, for a peer that was in the `former` state. The mesh forgets a replaced process,
-    /// but its session may last.
+    /// This state, marked as replaced if gossip knew the peer in its `former` state and no longer
+    /// does. The mesh forgets a replaced process, but the session to it may last.
     pub(crate) fn after(self, former: Self) -> Self {
         let last = former
             .standing
@@ -135,18 +135,18 @@ impl PeerState {
         self.is_up || self.is_accepted
     }
 
-    /// Whether its address refuses connections, without a sign that it runs all the same.
+    /// Whether the peer's address refuses connections, and nothing shows that the peer still runs.
     pub(crate) fn is_closed(self) -> bool {
         self.is_refused && self.standing != Standing::Unreachable
     }
 
-    /// Whether operations wait for it. All other peers count as dead.
+    /// Whether operations wait for the peer. Otherwise, it counts as dead.
     pub(crate) fn is_awaited(self) -> bool {
         let standing = self.replaced.unwrap_or(self.standing);
         !matches!(standing, Standing::Dead | Standing::Unreachable)
     }
 
-    /// Whether it counts as dead, and its links do not disprove that.
+    /// Whether the peer counts as dead, and its links do not disprove that.
     pub(crate) fn is_absent(self) -> bool {
         let works = self.is_up && self.is_answering();
         !self.is_awaited() && !works
@@ -165,7 +165,7 @@ impl PeerState {
         self.is_accepted && self.health.hearing == Hearing::Recent
     }
 
-    /// Whether it is silent, or counts as dead.
+    /// Whether the peer is silent, or counts as dead.
     pub(super) fn is_lost(self) -> bool {
         self.health.hearing == Hearing::Silent || !self.is_awaited()
     }
@@ -174,7 +174,7 @@ impl PeerState {
         self.standing.is_current() && !self.is_closed() && self.is_lost()
     }
 
-    /// The answers that patterns react to. A link that is replaced at once changes few of them.
+    /// The properties whose change the patterns must learn of. A quick reconnect changes few.
     pub(super) fn answers(self) -> [bool; 6] {
         [
             self.is_awaited(),

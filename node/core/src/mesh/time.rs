@@ -1,4 +1,4 @@
-//! The two kinds of time.
+//! The two kinds of time: `Time` always advances, and `Awake` stops while the node is paused.
 
 use std::ops::Add;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 /// deadlines of requests.
 pub type Time = Duration;
 
-/// The same on a clock that stops while this node is paused. It measures waits for peers and
+/// A point in time on a clock that stops while this node is paused. It measures waits for peers and
 /// workers, whose answers a paused node cannot read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Awake(pub(super) Time);
@@ -17,7 +17,7 @@ impl Awake {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// The time so much earlier, if the clock was running then.
+    /// The time that is `span` earlier, unless that is before the start of the clock.
     pub(crate) fn before(self, span: Time) -> Option<Self> {
         self.0.checked_sub(span).map(Self)
     }

@@ -13,9 +13,9 @@ use super::mix::mix;
 /// Another node that is considered alive.
 #[derive(Clone, Debug)]
 pub struct Peer {
-    /// Which process.
+    /// The peer's current process.
     pub instance: Instance,
-    /// Its membership record, as gossip encodes it. It is sent to nodes that do not know this node.
+    /// The peer's membership record, as gossip encodes it.
     pub record: Bytes,
 }
 
@@ -35,17 +35,17 @@ impl Ring {
         Self { table, instances }
     }
 
-    /// The table.
+    /// The partition table, which names owners by their node ids.
     pub fn table(&self) -> &Table {
         &self.table
     }
 
-    /// All members.
+    /// The processes that own partitions in this ring.
     pub(crate) fn members(&self) -> impl Iterator<Item = Instance> {
         self.instances.iter().copied().flatten()
     }
 
-    /// Equal for rings with the same members.
+    /// A hash that is equal for rings with the same members.
     pub(crate) fn digest(&self) -> u64 {
         self.members()
             .fold(0, |sum, it| sum.wrapping_add(mix(it.0)))
@@ -68,7 +68,7 @@ impl Ring {
 pub struct Topology {
     /// The membership record of this node.
     pub record: Bytes,
-    /// All nodes that are alive or suspect, except this one.
+    /// All nodes that are alive or suspect, except this node.
     pub peers: Vec<Peer>,
     /// Processes that do not answer.
     pub dead: HashSet<Instance>,
@@ -79,7 +79,7 @@ pub struct Topology {
 }
 
 impl Topology {
-    /// Makes it the view of a node that is cut off from all others.
+    /// Changes the view as if this node were cut off: all peers are dead, and it owns everything.
     pub(crate) fn isolate(&mut self, me: Instance) {
         self.dead.extend(self.peers.drain(..).map(|it| it.instance));
         let id = u128::from(me.0).to_le_bytes();

@@ -16,14 +16,14 @@ pub fn name(group: &[u8], prefix: &[u8]) -> Bytes {
     [GROUP, group, b" ", prefix].concat().into()
 }
 
-/// Splits such a name into the group and the prefix.
+/// Splits `$group.GROUP PREFIX` into the group and the prefix.
 pub fn parts(name: &[u8]) -> Option<(&[u8], &[u8])> {
     let rest = name.strip_prefix(GROUP)?;
     let space = rest.iter().position(|byte| *byte == b' ')?;
     Some((&rest[..space], &rest[space + 1..]))
 }
 
-/// Whether it is the group through which an edge collects values for its hub.
+/// Whether this names the group through which an edge collects values for its hub.
 pub(crate) fn is_nameless(name: &[u8]) -> bool {
     parts(name).is_some_and(|it| it.0.is_empty())
 }

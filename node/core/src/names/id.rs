@@ -54,7 +54,7 @@ fn is_hex(text: &[u8]) -> bool {
     text.iter().all(u8::is_ascii_hexdigit)
 }
 
-/// A check value of 16 bits for both numbers.
+/// A check value of 16 bits for the node and the number in an id.
 fn check(node: u64, number: u64) -> u16 {
     (mix(node ^ number.rotate_left(32)) >> 48) as u16
 }

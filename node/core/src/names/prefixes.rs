@@ -6,12 +6,14 @@ use std::ops::Bound::{Included, Unbounded};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+/// A set of names, given by their prefixes.
+///
 /// Invariant: no prefix begins with another one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Prefixes(BTreeSet<Bytes>);
 
 impl Prefixes {
-    /// The set of these texts.
+    /// The set with these texts as its prefixes.
     pub fn of(texts: &[String]) -> Self {
         texts.iter().cloned().map(Bytes::from).collect()
     }
@@ -24,19 +26,19 @@ impl Prefixes {
         self.0.iter()
     }
 
-    /// Whether a name begins with one of them.
+    /// Whether a name begins with one of the prefixes.
     pub(crate) fn covers(&self, name: &[u8]) -> bool {
         let mut before = self.0.range::<[u8], _>((Unbounded, Included(name)));
         before.next_back().is_some_and(|it| name.starts_with(it))
     }
 
-    /// Whether it covers any name with this prefix.
+    /// Whether the set covers any name with this prefix.
     pub(crate) fn overlaps(&self, prefix: &[u8]) -> bool {
         let mut after = self.0.range::<[u8], _>((Included(prefix), Unbounded));
         after.next().is_some_and(|it| it.starts_with(prefix)) || self.covers(prefix)
     }
 
-    /// The names that both cover.
+    /// The names that both sets cover.
     pub(crate) fn and(&self, other: &Self) -> Self {
         let ours = self.iter().filter(|it| other.covers(it));
         ours.chain(other.iter().filter(|it| self.covers(it)))
@@ -44,7 +46,7 @@ impl Prefixes {
             .collect()
     }
 
-    /// The names that either covers.
+    /// The names that either set covers.
     pub(crate) fn or(&self, other: &Self) -> Self {
         self.iter().chain(other.iter()).cloned().collect()
     }
@@ -60,7 +62,7 @@ impl Prefixes {
         let common = |(a, b): (&Bytes, &Bytes)| a.iter().zip(b).take_while(|(a, b)| a == b).count();
         let mut shared = Vec::from_iter(self.iter().zip(self.iter().skip(1)).map(common));
         shared.sort_unstable();
-        // Two neighbours stay apart if they are cut after their common part.
+        // Two adjacent prefixes stay distinct only if the cut leaves more than their common part.
         let length = shared
             .get(max.saturating_sub(1))
             .map_or(255, |it| 255.min(*it));

@@ -18,17 +18,17 @@ pub struct ClientRule {
     /// The client's name, which is that of its file in the folder of clients. `*` stands for all
     /// others.
     pub name: String,
-    /// Topics that it may publish on.
+    /// The topics that the client may publish on.
     pub publish: Option<Vec<String>>,
-    /// Topics that it may subscribe to, also as a member of a group.
+    /// The topics that the client may subscribe to, also as a member of a group.
     pub subscribe: Option<Vec<String>>,
-    /// Services that it may send requests to.
+    /// The services that the client may send requests to.
     pub request: Option<Vec<String>>,
-    /// Services that it may be a worker for.
+    /// The services that the client may be a worker for.
     pub serve: Option<Vec<String>>,
-    /// Work queues that it may push tasks to.
+    /// The work queues that the client may push tasks to.
     pub push: Option<Vec<String>>,
-    /// Work queues that it may be a worker for.
+    /// The work queues that the client may be a worker for.
     pub work: Option<Vec<String>>,
     /// Clients with the same scope share their idempotency keys. Otherwise, each has its own.
     pub idempotency_scope: Option<String>,
@@ -52,7 +52,7 @@ pub enum Right {
 }
 
 impl Right {
-    /// All of them.
+    /// All kinds of permission.
     pub const ALL: [Self; 6] = [
         Self::Publish,
         Self::Subscribe,
@@ -62,7 +62,7 @@ impl Right {
         Self::Work,
     ];
 
-    /// Its key in the settings.
+    /// The key of this permission in the settings.
     pub fn name(self) -> &'static str {
         match self {
             Self::Publish => "publish",
@@ -146,7 +146,7 @@ impl ClientRule {
         let all = self.prefixes(Right::Subscribe).unwrap_or_default().iter();
         let narrower = all.map(String::as_bytes).filter(|it| it.starts_with(asked));
         let narrower = narrower.filter(|it| !is_reserved(it) || !asked.is_empty());
-        // A client only takes a name that it asks for.
+        // Narrowing must not subscribe to `$zmesh.client.NAME`, which would name the client.
         let narrower = narrower.filter(|it| !is_name(it));
         let mut narrower: Vec<Vec<u8>> = narrower.map(<[u8]>::to_vec).collect();
         if asks_for(DENIED_TOPIC, asked) {

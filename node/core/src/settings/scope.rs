@@ -10,15 +10,15 @@ use crate::names::groups::parts;
 /// Prefixes of permitted names. An unset list allows every name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct Scope {
-    /// Of services, work queues or topics.
+    /// The permitted prefixes of services, work queues or topics.
     pub names: Option<Vec<String>>,
-    /// Of the topics of groups.
+    /// The permitted prefixes of the topics of groups.
     pub groups: Option<Vec<String>>,
 }
 
 impl Scope {
-    /// The names of a right. Those of `work` include the groups that the client may join. `None` if
-    /// the rule does not restrict them.
+    /// The names that a rule permits for a right, or `None` if it permits all. For `work`, they
+    /// include the groups that the client may join.
     pub(crate) fn of(rule: &ClientRule, right: Right) -> Option<Self> {
         let of = |right| rule.prefixes(right).map(<[String]>::to_vec);
         let groups = (right == Right::Work).then(|| of(Right::Subscribe));
@@ -45,7 +45,8 @@ pub(crate) struct Shares {
     len: usize,
 }
 
-/// Prefixes, each with the first share that lists it. A hub can have one for each of its edges.
+/// Maps each prefix to the first restricted client's share that lists it. Look-ups must be fast,
+/// because a hub can have a share for each of its edges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct SharesByPrefix {
     shares: BTreeMap<Vec<u8>, usize>,
@@ -80,7 +81,7 @@ impl Shares {
         self.len
     }
 
-    /// The number of the first share that has a name.
+    /// The index of the first share with a prefix that matches a name.
     pub(crate) fn find(&self, name: &[u8]) -> Option<usize> {
         let (listed, name) = match parts(name) {
             Some((_, topics)) => (&self.groups, topics),

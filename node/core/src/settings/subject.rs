@@ -18,8 +18,9 @@ pub(crate) const MAX_RULE_NAME_BYTES: usize = PREFIX.len() + MAX_QUEUE_BYTES;
 pub enum RuleSubject<'a> {
     /// The service or queue with this name.
     Name(&'a str),
-    /// Those whose names begin like this, unless they have a rule of their own or one for a longer
-    /// prefix. For work queues, `$group.PREFIX` stands for the groups whose names begin like this.
+    /// The services or queues with this prefix, unless they have a rule of their own or for a
+    /// longer prefix. For work queues, `$group.PREFIX` stands for the groups whose names begin like
+    /// this.
     Prefix(&'a str),
     /// The queues of this group.
     Group(&'a str),
@@ -42,7 +43,7 @@ impl<'a> RuleSubject<'a> {
         }
     }
 
-    /// Its key and its value in the configuration file.
+    /// The key and the value that select this subject in the configuration file.
     pub fn setting(self) -> (&'static str, &'a str) {
         match self {
             Self::Name(name) => ("name", name),
@@ -54,7 +55,7 @@ impl<'a> RuleSubject<'a> {
         }
     }
 
-    /// Why it is not valid, if it is not.
+    /// Why the subject is not valid, if it is not.
     pub fn problem(self) -> Option<&'static str> {
         let (Self::Name(text) | Self::Prefix(text) | Self::Group(text)) = self;
         let fits = (1..=MAX_QUEUE_BYTES).contains(&text.len());
@@ -69,7 +70,7 @@ impl<'a> RuleSubject<'a> {
         }
     }
 
-    /// The same for the rule of work queues, which can cover groups by a prefix.
+    /// Why the subject is not valid for work queues, whose rules can also cover groups by a prefix.
     pub(super) fn problem_for_queues(self) -> Option<&'static str> {
         match self {
             Self::Prefix(text) if self.is_for_groups() => {
@@ -109,7 +110,7 @@ pub(crate) struct RuleSet<R> {
 }
 
 impl<R> RuleSet<R> {
-    /// `rules` come with their names.
+    /// Indexes rules by their names. `default` applies where no rule matches.
     pub(crate) fn new<'a>(rules: impl IntoIterator<Item = (&'a str, R)>, default: R) -> Self {
         let mut set = Self {
             names: HashMap::new(),

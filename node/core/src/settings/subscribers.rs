@@ -7,7 +7,7 @@ use crate::names::{MAX_PREFIX_BYTES, RESERVED_RULE, is_reserved};
 /// message.
 pub const MAX_RULES: usize = 256;
 
-/// A subscriber's queue.
+/// The limit and the policy of a subscriber's queue.
 // This type is part of the released API of `zmesh-node`, so it gets no new field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueConfig {
@@ -18,7 +18,8 @@ pub struct QueueConfig {
 }
 
 impl QueueConfig {
-    /// What applies to a client. Nobody waits for an uplink, and its other traffic must go on.
+    /// The settings for one client. An uplink drops its oldest messages instead of blocking or
+    /// disconnecting, because no publisher may wait for it, and its other traffic must go on.
     pub(crate) fn of(self, client: ClientId) -> Self {
         match self.policy {
             QueuePolicy::Block | QueuePolicy::Disconnect if client.is_internal() => Self {
@@ -48,13 +49,13 @@ pub struct QueueRule {
     pub prefix: String,
     /// What happens to messages when the queue is full.
     pub policy: QueuePolicy,
-    /// How many bytes of such messages may wait for one subscriber, in addition to other messages;
-    /// that of the node's [`QueueConfig`] if unset.
+    /// How many bytes of matching messages may wait for one subscriber, in addition to other
+    /// messages. The default is the size in the node's [`QueueConfig`].
     pub bytes: Option<usize>,
 }
 
 impl QueueRule {
-    /// The limit and policy for its topics.
+    /// The limit and the policy for the topics of this rule.
     pub(crate) fn config(&self, default: QueueConfig) -> QueueConfig {
         QueueConfig {
             bytes: self.bytes.unwrap_or(default.bytes),
@@ -103,7 +104,7 @@ impl QueuePolicy {
         ("block", Self::Block),
     ];
 
-    /// Its name in configuration files.
+    /// The name of the policy in configuration files.
     pub fn name(self) -> &'static str {
         Self::ALL[self as usize].0
     }

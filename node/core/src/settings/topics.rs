@@ -23,7 +23,7 @@ impl TopicOrder {
     pub const ALL: [(&'static str, Self); 2] =
         [("publisher", Self::Publisher), ("topic", Self::Topic)];
 
-    /// Its name in configuration files.
+    /// The name of the order in configuration files.
     pub fn name(self) -> &'static str {
         Self::ALL[self as usize].0
     }
@@ -34,12 +34,12 @@ impl TopicOrder {
 pub struct TopicRule {
     /// The prefix; every topic if it is empty.
     pub prefix: String,
-    /// Their order.
+    /// The scope in which the messages of these topics stay in order.
     pub order: TopicOrder,
-    /// How many messages of each topic are kept for new subscribers. With kept messages, a topic
-    /// has one order.
+    /// How many last values of each topic are stored for new subscribers. A topic with `keep` has
+    /// one order.
     pub keep: u32,
-    /// Kept messages are removed when their topic has been silent for this long.
+    /// Last values are removed when their topic has been silent for this long.
     pub keep_for: Option<Duration>,
     /// `when-full = refuse`: values are never evicted, and new ones are refused while a node is
     /// full.
@@ -66,18 +66,18 @@ impl TopicRule {
         }
     }
 
-    /// Whether some of its topics have this prefix.
+    /// Whether the rule can match a topic with this prefix.
     pub(crate) fn overlaps(&self, prefix: &[u8]) -> bool {
         let own = self.prefix.as_bytes();
         own.starts_with(prefix) || prefix.starts_with(own)
     }
 
-    /// Whether the values of its topics can be read.
+    /// Whether clients can read last values of the rule's topics.
     pub(crate) fn shows_values(&self) -> bool {
         self.keep > 0 && !self.is_removed
     }
 
-    /// `keep-for`, if subscribers get a deletion after it.
+    /// The rule's `keep-for`, if subscribers get a deletion when a value expires.
     pub(crate) fn notifies_after(&self) -> Option<Duration> {
         self.keep_for.filter(|_| self.notifies_expiry)
     }

@@ -41,7 +41,7 @@ pub const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// A rule for the requests of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceRule {
-    /// Its name, or [`RuleSubject::rule_name`] for a rule that applies to several.
+    /// The name of the service, or [`RuleSubject::rule_name`] for a rule that applies to several.
     pub name: String,
     /// A requester gets a reply or an error within this time.
     pub deadline: Duration,
@@ -76,7 +76,7 @@ impl ServiceRule {
         }
     }
 
-    /// Whether it has an `in_flight` of its own.
+    /// Whether the rule sets `in_flight`, rather than using the default.
     pub fn has_limit(&self) -> bool {
         self.sets_in_flight || self.in_flight != Self::named("").in_flight
     }
@@ -120,23 +120,23 @@ impl ServiceRule {
 /// A rule for the tasks of one work queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkQueueRule {
-    /// Its name, or [`RuleSubject::rule_name`] for a rule that applies to several.
+    /// The name of the queue, or [`RuleSubject::rule_name`] for a rule that applies to several.
     pub name: String,
     /// Another worker gets a task that is not done within this time.
     pub time: Duration,
     /// After this many failures, a task becomes a dead letter.
     pub attempts: u8,
-    /// How many tasks it can have, without dead letters; a million if unset. Beyond this, pushers
-    /// have to wait.
+    /// How many tasks the queue can have, without dead letters; a million if unset. Beyond this,
+    /// pushers have to wait.
     pub tasks: Option<usize>,
-    /// How many bytes these tasks can take, plus 128 for each; 512 MiB if unset.
+    /// How many bytes the queue's tasks can take, counting 128 more for each; 512 MiB if unset.
     pub bytes: Option<usize>,
     /// A port of the node for PULL sockets, which become workers for this queue. 0 takes a free
     /// one.
     pub pull_port: Option<u16>,
     /// For how long a group gets new messages after its last member has gone; 30 s if unset.
     pub absence: Option<Duration>,
-    /// How its jobs are limited and retried.
+    /// How the queue's jobs are limited and retried.
     pub jobs: JobRule,
 }
 
@@ -147,7 +147,7 @@ pub struct JobRule {
     pub time_limit: Option<Duration>,
     /// How long a task waits after its first failure. The delay doubles with each further one.
     pub retry_delay: Option<Duration>,
-    /// The longest of these delays.
+    /// The longest delay between two attempts of a task.
     pub max_retry_delay: Option<Duration>,
     /// For how long failures do not count while all tasks fail.
     pub outage: Option<Duration>,
@@ -160,18 +160,18 @@ pub struct JobRule {
 }
 
 impl JobRule {
-    /// Whether it has `outage = "0s"`, which says that workers routinely postpone tasks.
+    /// Whether the rule has `outage = "0s"`, which says that workers routinely postpone tasks.
     pub(crate) fn expects_postponing(&self) -> bool {
         self.outage == Some(Duration::ZERO)
     }
 
-    /// Whether it sets the delays between attempts.
+    /// Whether the rule sets the delays between attempts.
     pub(crate) fn has_delays(&self) -> bool {
         self.retry_delay.or(self.max_retry_delay).is_some()
     }
 
-    /// How long a task waits after this number of failures. The `random` number spreads tasks that
-    /// have failed together over a quarter more, within `retry-delay` and `max-retry-delay`.
+    /// How long a task waits after this number of failures. `random` adds up to a quarter as
+    /// jitter. The result stays within `retry-delay` and `max-retry-delay`.
     pub(crate) fn delay_after(&self, failures: u8, random: u16) -> Duration {
         let (first, max) = match self.retry_delay {
             Some(first) => (first, MAX_TASK_TIME),
@@ -222,19 +222,20 @@ impl WorkQueueRule {
         }
     }
 
-    /// Its `attempts`, if it sets them.
+    /// The number of `attempts`, if the rule sets it explicitly.
     pub fn own_attempts(&self) -> Option<u8> {
         (self.jobs.has_attempts || self.attempts != ATTEMPTS).then_some(self.attempts)
     }
 
-    /// The longest outage. A rule with `attempts` may rely on them, so it has none by default.
+    /// For how long failures do not count while all tasks fail. If the rule sets `attempts`, the
+    /// default is zero, because its author may rely on that exact number.
     pub(crate) fn max_outage(&self) -> Duration {
         let default = self.own_attempts().map_or(OUTAGE, |_| Duration::ZERO);
         self.jobs.outage.unwrap_or(default)
     }
 
-    /// Its `absence` for a group. A rule for many groups leaves out those without a credit: they do
-    /// not mind missing messages, and would fill up unnoticed.
+    /// The rule's `absence` for a group. A rule for a prefix leaves out groups without a credit:
+    /// they do not mind missing messages, and would fill up unnoticed.
     pub(crate) fn absence_for(&self, has_credit: bool) -> Option<Duration> {
         let is_own = matches!(RuleSubject::of(&self.name), RuleSubject::Group(_));
         self.absence.filter(|_| has_credit || is_own)

@@ -35,7 +35,7 @@ impl Times {
         let bucket = Self::BOUNDS.partition_point(|bound| *bound < time);
         self.counts[bucket] += times;
         self.sum = self.sum.saturating_add(time.saturating_mul(
-            // 2^32 in one call would be more than a link message can carry.
+            // The cap is never reached, because a link message carries fewer than 2^32 messages.
             u32::try_from(times).unwrap_or(u32::MAX),
         ));
     }

@@ -16,7 +16,7 @@ const PAGE_BYTES: usize = 2 << 20;
 #[derive(Debug, Serialize, Deserialize)]
 enum Cursor {
     Tasks(queues::Cursor),
-    /// After this name, or with the first.
+    /// At the topic after this name, or at the first topic.
     Topics(Option<Bytes>),
 }
 
@@ -24,7 +24,7 @@ enum Cursor {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct BackupPage {
-    /// Their rows.
+    /// The tasks and values of this page.
     pub rows: Rows,
     /// The cursor of the next page, if there is one.
     pub next: Option<Vec<u8>>,
@@ -33,7 +33,7 @@ pub struct BackupPage {
 /// The result of restoring a part of a backup at one node.
 #[derive(Clone, Debug, Default)]
 pub struct Added {
-    /// The counts. They include only what this node owns.
+    /// The outcomes of the tasks and topics that this node owns.
     pub restored: Restored,
     /// The positions of the part's queues that this node owns.
     pub queues: Vec<usize>,
@@ -71,7 +71,7 @@ impl BackupPage {
 }
 
 impl Added {
-    /// Adds what this node owns of a part.
+    /// Adds the tasks and topics that this node owns from one part of a backup.
     pub(crate) fn restore(
         queues: &mut Queues,
         kept: &mut LastValues,

@@ -4,16 +4,17 @@ use crate::disk::{Header, PartitionRows, Rows};
 use crate::queues::Replaced;
 use crate::values::LastValues;
 
-/// A database copies each page that it changes, so erasing needs space, too. One part erases rows
-/// at this many places, and a run of this many tasks counts as one place.
+/// On a full disk, one write erases rows at no more than this many places. The database copies each
+/// page that it changes, so erasing needs space, too.
 const PLACES: usize = 32;
+/// Erasing up to this many consecutive tasks counts as one of the [`PLACES`].
 const RUN: u64 = 256;
 
 /// Changes that the driver must write and sync together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Batch {
-    /// The changes.
+    /// The rows to write or erase.
     pub rows: Rows,
     /// Stale rows. The driver must save them in another file, and call [`Batch::erase_stale`].
     pub stale: Option<Rows>,
@@ -38,7 +39,7 @@ impl Batch {
         self.is_replicated = later.is_replicated.or(self.is_replicated);
     }
 
-    /// Whether it adds tasks or values, so that it must not use the reserve of a full disk.
+    /// Whether the batch adds tasks or values, so that it must not use the reserve of a full disk.
     pub fn needs_room(&self) -> bool {
         self.rows.tasks() > 0 || self.rows.partitions.values().any(needs_room)
     }
@@ -77,7 +78,8 @@ impl Batch {
             }
         }
         self.rows.queues.retain(|_, it| !it.tasks.is_empty());
-        // A partition stays whole, so that its numbers name no entry that the disk lacks.
+        // A partition's changes are not split, or its numbers could name entries that the disk
+        // lacks.
         for (partition, rows) in std::mem::take(&mut self.rows.partitions) {
             match needs_room(&rows) {
                 true => self.rows.partitions.insert(partition, rows),

@@ -1,7 +1,7 @@
 //! The clocks of a disk, and how long its node was down.
 //!
-//! In doubt, less time has passed: a late task does less harm than an early one, and an expired
-//! value is gone for good.
+//! In doubt, the shorter downtime is assumed: a late task does less harm than an early one, and an
+//! expired value is gone for good.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,14 @@ use super::timers::{EARLIEST_WALL_MS, WALL_JUMP_MS, WALL_TOLERANCE_MS};
 use crate::disk::{Clocks, Header, millis};
 use crate::mesh::{Instance, Mesh, PAUSE, Time};
 
-/// How many running processes a header names.
+/// How many running peers a disk's header names. They can later tell how long this node was down.
 const MAX_WITNESSES: usize = 16;
 
 /// A reading of the running time of the mesh.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MeshTime {
     pub(super) ms: u64,
-    /// See [`crate::disk::Extension::paused_ms`].
+    /// The part of the running time in which no member is known to have run.
     pub(super) paused_ms: u64,
 }
 
@@ -33,6 +33,8 @@ impl MeshTime {
     }
 }
 
+/// The source of the times that this node writes to its disk.
+///
 /// Invariant: elapsed time jumps only once, forwards, before the disk is merged. The stored wall
 /// clock goes back only if a running member confirms it.
 #[derive(Debug)]
@@ -44,7 +46,7 @@ pub(super) struct Clock {
     stored_wall: u64,
     /// For how long the node has seemed paused since `opened_at`.
     paused: Time,
-    /// What the wall clocks of the members have shown at `opened_at`.
+    /// The wall clock of each member, calculated back to the time `opened_at`.
     walls: BTreeMap<Instance, u64>,
 }
 
@@ -88,7 +90,8 @@ impl Clock {
         self.walls.insert(peer, self.at_opening(wall_ms, now));
     }
 
-    /// A member is running. If it agrees with this node's wall clock, that replaces the stored one.
+    /// Replaces the stored wall clock by this node's, if the clock of a running peer agrees with
+    /// it.
     pub(super) fn confirm(&mut self, peer: Instance, wall: Time, now: Time) {
         let (own, other) = (self.at_opening(millis(wall), now), self.walls.get(&peer));
         if other.is_some_and(|it| it.abs_diff(own) < WALL_TOLERANCE_MS) {
@@ -96,7 +99,8 @@ impl Clock {
         }
     }
 
-    /// Adds the time for which the node was down. `heard` has the members that have told `mesh`.
+    /// Adds the node's downtime to the elapsed time. `mesh` is the running time of the mesh, and
+    /// `heard` has the members that have reported it.
     pub(super) fn resume(
         &mut self,
         stored: &Header,
@@ -123,7 +127,8 @@ impl Clock {
             false => ran.max(agreed_ms),
         };
         self.opened.elapsed = self.opened.elapsed.saturating_add(down);
-        // Unless it is confirmed, the wall clock must not count this time again.
+        // An unconfirmed stored wall clock advances, too, or the next start would add this downtime
+        // again.
         if self.opened.wall == self.stored_wall {
             self.opened.wall = self.stored_wall.saturating_add(down);
         }
@@ -135,7 +140,7 @@ impl Clock {
         let ran = self.at_opening(mesh.ms, now).saturating_sub(stored.ms);
         let awake = self.at_opening(mesh.awake_ms(), now);
         let awake = awake.saturating_sub(stored.awake_ms());
-        // A short pause goes unnoticed.
+        // Members do not notice a pause shorter than `PAUSE`, so that much is uncertain.
         let certain = awake.saturating_sub(millis(PAUSE));
         ran.min(certain.max(agreed_ms))
     }
@@ -152,7 +157,7 @@ pub(super) fn was_set(before: Clocks, after: Clocks) -> bool {
     after.wall.saturating_sub(before.wall) >= ran_ms.saturating_add(WALL_JUMP_MS)
 }
 
-/// The processes for a header.
+/// The live peers that a disk's header names. They can later tell how long this node was down.
 pub(super) fn witnesses(mesh: &Mesh) -> Vec<u64> {
     let mut all = Vec::from_iter(mesh.live().iter().map(|it| it.0));
     all.sort_unstable();

@@ -13,13 +13,15 @@ const EDGE: &[u8] = b"$zmesh.announced edge ";
 /// In the row, this precedes a prefix of the messages that the node has acked while cut off.
 const CUT_OFF: &[u8] = b"$zmesh.announced cut-off ";
 
+/// The groups and edges that the disk remembers.
+///
 /// Invariant: the names are those of the last batch, unless they are marked as changed.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     names: Vec<Vec<u8>>,
     edges: Vec<Vec<u8>>,
     acked_while_cut_off: Prefixes,
-    /// The whole mesh has restarted, and the hub has yet to take the edges.
+    /// The whole mesh has restarted, and the hub has not read the stored edges yet.
     has_unread_edges: bool,
     is_changed: bool,
     /// The version of the subscriptions that the names are from.
@@ -68,7 +70,7 @@ impl Groups {
         self.is_changed
     }
 
-    /// Follows the groups in the mesh.
+    /// Updates the names to the groups that exist in the mesh now.
     pub(super) fn update(&mut self, router: &mut Router, is_leaving: bool) {
         let acked = router.unheard().to_stored();
         self.is_changed |= acked != self.acked_while_cut_off;
@@ -77,7 +79,8 @@ impl Groups {
             return;
         };
         if is_leaving {
-            // The members leave with this node, and return with it.
+            // A draining node forgets no group, because the group's members may return with the
+            // node.
             let all = BTreeSet::from_iter(names.into_iter().chain(self.names.clone()));
             names = Vec::from_iter(all);
         }

@@ -1,8 +1,9 @@
 //! How far the members have forgotten finished ids, so that a node can tell which queues and
 //! partitions on its disk are stale.
 //!
-//! This is measured in the running time of the mesh: a clock that advances while a member runs, and
-//! of which each node adopts the highest reading. The wall clock has no part in it.
+//! The time up to which ids are forgotten is a *horizon*. It is measured in the running time of the
+//! mesh: a clock that advances while any member runs, and of which each node adopts the highest
+//! reading. The wall clock has no part in it.
 
 use std::collections::BTreeMap;
 
@@ -14,26 +15,27 @@ use crate::mesh::{Pause, Time};
 /// How many scopes have a horizon of their own: all partitions, and three times as many queues.
 const MAX_SCOPES: usize = 1 << 16;
 
-/// The clock and the horizons, which nodes without a disk keep, too. Ids that were finished up to
-/// the horizon of their scope may be forgotten.
+/// The running time of the mesh, and for each queue or partition (*scope*) the time up to which its
+/// finished ids may be forgotten (*horizon*). Nodes without a disk track these, too.
 ///
 /// Invariant: no time goes back. The horizon of a scope is its own or the floor, whichever is
 /// later, and never later than `latest_ms`.
 #[derive(Debug, Default)]
 pub(super) struct Horizon {
-    /// A reading of the clock, and when it was taken. There is none before a disk is known.
+    /// A reading of the mesh's running time, and when it was taken; `None` until a disk is known.
     clock: Option<(u64, Time)>,
-    /// The part of it in which no member is known to have run. A clock that jumps looks the same.
+    /// The part of the running time in which no member is known to have run, or a clock has jumped.
     paused_ms: u64,
     scopes: BTreeMap<Scope, Forgotten>,
     floor_ms: u64,
     latest_ms: u64,
     /// The rows for the next batch, if this node has a disk.
     unwritten: Option<BTreeMap<Scope, Option<u64>>>,
-    /// Counts the horizons that this node has moved.
+    /// Rises whenever this node itself advances a horizon, so that peers get only the changes.
     version: u64,
-    /// The version that the members know, and when they may get the next one.
+    /// The last version of the horizons that was announced to the members.
     announced: u64,
+    /// The earliest time for the next announcement of changed horizons.
     announce_at: Time,
     clock_told_at: Time,
 }
@@ -41,7 +43,7 @@ pub(super) struct Horizon {
 #[derive(Clone, Copy, Debug, Default)]
 struct Forgotten {
     ms: u64,
-    /// The last version in which this node has moved it.
+    /// The `Horizon::version` at which this node last advanced this horizon.
     version: u64,
 }
 
@@ -56,7 +58,7 @@ impl Horizon {
         self.unwritten = Some(BTreeMap::new());
     }
 
-    /// The clock and the latest horizon.
+    /// The running time of the mesh and the latest horizon of any scope, in milliseconds.
     pub(super) fn times(&self, now: Time) -> (u64, u64) {
         let (reading, at) = self.clock.unwrap_or((0, now));
         let clock = reading.saturating_add(millis(now.saturating_sub(at)));
@@ -96,7 +98,8 @@ impl Horizon {
         }
     }
 
-    /// This node has forgotten ids of this age.
+    /// Advances the horizon of a queue or partition, in which this node has forgotten ids of this
+    /// age.
     pub(super) fn note_forgotten(&mut self, scope: Scope, age: Time, now: Time) {
         let finished_at = self.times(now).0.saturating_sub(millis(age));
         self.advance(scope, finished_at, self.version + 1);
@@ -117,7 +120,7 @@ impl Horizon {
         }
     }
 
-    /// The floor replaces the oldest quarter of the horizons.
+    /// Saves memory by replacing the oldest quarter of the horizons with one common lower bound.
     fn raise_floor(&mut self) {
         let mut times = Vec::from_iter(self.scopes.values().map(|it| it.ms));
         self.floor_ms = self
@@ -151,8 +154,8 @@ impl Horizon {
         is_due
     }
 
-    /// Whether the members must get the clock now. It drifts, and can jump in a pause. A member
-    /// that restarts has only its wall clock to tell a lead that it has not adopted from downtime.
+    /// Whether the members must get the running time now. It drifts, and can jump in a pause. A
+    /// member that restarts without the latest reading could mistake the difference for downtime.
     pub(super) fn take_clock_due(&mut self, pause: Option<Pause>, now: Time) -> bool {
         let may_have_jumped = pause.is_some_and(|it| it.resumed_at > self.clock_told_at);
         let is_due = may_have_jumped || now >= self.clock_told_at + DISK_NEWS_EVERY;
@@ -162,15 +165,15 @@ impl Horizon {
         is_due
     }
 
-    /// The horizons for a member that knows this version, if any. Then it knows the current one.
+    /// The horizons that have changed since the version that a member knows. Updates `known`.
     pub(super) fn tell(&self, known: &mut Option<u64>) -> Vec<(u64, u64)> {
         let known = known.replace(self.version);
         let new = self.scopes.iter().filter(|it| Some(it.1.version) > known);
         new.map(|(scope, it)| (scope.0, it.ms)).collect()
     }
 
-    /// Takes the queues and partitions out of a disk's rows that have forgotten ids which were
-    /// finished after its last write.
+    /// Takes the stale queues and partitions out of a disk's rows: those in which the mesh has
+    /// forgotten ids that were finished after the disk's last write.
     pub(super) fn take_stale(&self, rows: &mut Rows, now: Time) -> Option<Rows> {
         let (written_ms, mut stale) = (rows.header.mesh_ms, Rows::default());
         if self.times(now).0.saturating_sub(written_ms) <= millis(NEVER_STALE_WITHIN) {

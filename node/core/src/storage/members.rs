@@ -17,14 +17,14 @@ const MAX_MEMBERS: usize = 1024;
 /// remembered ones.
 #[derive(Debug)]
 pub(super) struct Members {
-    /// Each with the running time at which it was last alive.
+    /// The name of each member, with the running time at which it was last alive.
     remembered: BTreeMap<String, u64>,
     live: BTreeMap<String, Instance>,
     with_disks: BTreeSet<String>,
     /// The last process of each remembered member that this process has seen alive.
     met: BTreeMap<String, Instance>,
     evidence: Evidence,
-    /// The members that the last batch has vouched for.
+    /// The members of which the last batch has stated that other disks have all their acked data.
     vouched: BTreeSet<String>,
     erasure: Erasure,
 }
@@ -41,7 +41,8 @@ impl Members {
     pub(super) fn new(stored: &Header, clocks: Clocks) -> Self {
         let mut remembered = stored.members.clone();
         if stored.clocks == Clocks::default() {
-            // The members of a lost disk have no times.
+            // After the loss of a disk, only the members' names are known, so they count as just
+            // seen.
             remembered.values_mut().for_each(|at| *at = clocks.running);
         }
         let disks = stored.extension.iter().flat_map(|it| &it.disks);
@@ -150,12 +151,12 @@ impl Members {
         has_new
     }
 
-    /// See [`crate::disk::Extension::disks`].
+    /// The remembered members that have disks.
     pub(super) fn disks(&self) -> BTreeSet<String> {
         self.with_disks.clone()
     }
 
-    /// The members for a header with these clocks.
+    /// The remembered members for the disk's header, each with the time when it was last alive.
     pub(super) fn for_header(&mut self, clocks: Clocks) -> BTreeMap<String, u64> {
         self.remember(clocks);
         self.remembered.clone()

@@ -9,7 +9,9 @@ use crate::invariants::invariant;
 /// How many ids for deduplication the disk keeps: as many as queues and topics keep in memory.
 const MAX_RECENT_IDS: usize = 2_000_000;
 
-/// Invariant: it lists the rows on the disk, oldest first, and `ids` is the sum of their sizes.
+/// The rows of idempotency keys on the disk.
+///
+/// Invariant: `rows` lists them oldest first, and `ids` is the sum of their sizes.
 #[derive(Debug, Default)]
 pub(super) struct Recent {
     /// The number, elapsed time and size of each row.

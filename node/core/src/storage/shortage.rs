@@ -1,6 +1,6 @@
 //! Decides when a node whose disk was full can own data again.
 //!
-//! Its hand-off frees the disk, but the same data would fill it again. So the disk must have
+//! The node's hand-off frees the disk, but the same data would fill it again. So the disk must have
 //! grown, or the data of the mesh must have shrunk.
 
 use std::collections::BTreeMap;
@@ -8,17 +8,20 @@ use std::collections::BTreeMap;
 use super::timers::SHORTAGE_CONFIRMED_AFTER;
 use crate::mesh::{Instance, Mesh, Time};
 
-/// Less growth than this is filled by a single pusher at once.
+/// A full disk must gain at least this much room. A single pusher would fill less at once.
 const MIN_GROWTH_BYTES: u64 = 4 << 20;
 
+/// The state of a node from when its disk is full until it can own data again.
+///
 /// Invariant: `peak_bytes` is the highest sum of `held` so far.
 #[derive(Debug)]
 pub(super) struct Shortage {
     since: Time,
     /// When the disk first and last reported that the batch does not fit.
     refusals: (Time, Time),
-    /// The space that the node had when its disk was full, and that it has now.
+    /// The space that the node had when its disk was full.
     full_at_bytes: u64,
+    /// The space that the node has on its disk now.
     room_bytes: u64,
     /// The bytes of tasks and values at the other members.
     held: BTreeMap<Instance, u64>,
@@ -45,7 +48,7 @@ impl Shortage {
         self.refusals.1 = now;
     }
 
-    /// Whether retries have failed, too. One that is still compacting the file may succeed.
+    /// Whether retries of the batch have failed, too. An early retry may succeed by compacting.
     pub(super) fn is_confirmed(&self) -> bool {
         self.refusals.1 >= self.refusals.0 + SHORTAGE_CONFIRMED_AFTER
     }
@@ -65,7 +68,8 @@ impl Shortage {
     }
 
     pub(super) fn is_over(&self) -> bool {
-        // A disk that other files have filled has no room for little data either.
+        // Less data in the mesh helps only if that data has filled the disk, rather than other
+        // files.
         let was_backlog = self.peak_bytes >= self.full_at_bytes / 4;
         has_grown(self.full_at_bytes, self.room_bytes)
             || was_backlog && self.held_bytes() < self.peak_bytes / 3

@@ -13,35 +13,38 @@ use crate::invariants::invariant;
 use crate::mesh::{Absences, Awake, Instance, Mesh, Time};
 use crate::patterns::Patterns;
 
-/// Opening a queue takes about as long as merging so many rows.
+/// Opening a queue takes about as long as merging this many rows.
 const ROWS_PER_QUEUE: usize = 8;
 
 /// One step merges about this many tasks or topics. In between, the node
 /// answers its peers.
 const STEP: usize = 1000;
 
-/// A value counts once more for so many of its bytes, and so many ids count as one row.
+/// Merging this many bytes of a value takes about as long as merging one more row.
 const BYTES_PER_ROW: usize = 2048;
+/// Sorting this many idempotency keys takes about as long as merging one row.
 const IDS_PER_ROW: usize = 8;
 
+/// A starting node's wait for the members, and the merge of its disk.
+///
 /// Invariant: nothing is merged during the wait, because a member may know that the disk is stale.
 #[derive(Debug)]
 pub(super) struct Start {
-    /// What is not merged yet.
+    /// The rows of the disk that are not merged yet.
     rows: Rows,
     message_ids: BTreeMap<Bytes, VecDeque<MessageIdRow>>,
     keys: BTreeMap<u16, Vec<KeyRow>>,
-    /// The end of the wait, until it is over.
+    /// When the wait for the members ends at the latest; `None` once it is over.
     waits_until: Option<Awake>,
     /// The members that have sent their status, each with whether it is starting, too.
     heard: BTreeMap<Instance, bool>,
     /// Whether gossip has named the members.
     knows_members: bool,
-    /// When to continue, before the end of the wait.
+    /// When the start takes its next step, if a step is due.
     check_at: Option<Time>,
 }
 
-/// How the wait has ended.
+/// The result of a starting node's wait for the members that its disk remembers.
 pub(super) struct Meeting {
     /// The whole mesh has restarted since this node was in it.
     pub(super) is_reboot: bool,
@@ -84,14 +87,14 @@ impl Start {
         self.check_at = Some(now);
     }
 
-    /// The members that have ended their own wait.
+    /// The live members that have reported that they are not merging a disk.
     fn running<'a>(&'a self, mesh: &'a Mesh) -> impl Iterator<Item = Instance> {
         let live = mesh.live().iter().copied();
         live.filter(|it| self.heard.get(it) == Some(&false))
     }
 
-    /// A running member alone does not disprove a restart of the whole mesh: it may be new, or have
-    /// an empty or older disk.
+    /// Whether the whole mesh has restarted since this node was in it. A running member alone does
+    /// not disprove that: it may be new, or have an empty or older disk.
     fn is_reboot(&self, mesh: &Mesh, absences: &Absences) -> bool {
         let is_new = self.rows.header == Header::default() && self.rows.loss.is_none();
         let is_known = is_new || absences.knows_predecessor(mesh);
@@ -128,7 +131,7 @@ impl Start {
         Some(Meeting { is_reboot, missing })
     }
 
-    /// What is not merged yet.
+    /// The rows of the disk that are not merged yet.
     pub(super) fn rows(&self) -> &Rows {
         &self.rows
     }

@@ -29,21 +29,22 @@ pub(super) struct Storage {
     clock: Clock,
     /// The clocks of the last batch.
     written: Clocks,
-    /// See [`Header::sequence`].
+    /// The last number that a row has used: see [`Header::sequence`].
     sequence: u64,
     phase: Phase,
     members: Members,
     pub(super) groups: Groups,
     recent: Recent,
-    /// See [`Extension::rules`].
+    /// The encoded rules of other members, for [`Extension::rules`].
     rules: Vec<u8>,
-    /// Their [`MeshRules::changes`], and when the ages in them are renewed.
+    /// The value of [`MeshRules::changes`] when `rules` was encoded.
     rules_version: u64,
+    /// When `rules` is encoded again, to renew the ages in it.
     rules_at: Time,
-    /// The rows that the first batch sets aside.
+    /// The stale rows, which the first batch moves from the disk to a separate file.
     stale: Option<Rows>,
     shortage: Option<Shortage>,
-    /// The room in a shortage that an earlier process has not seen end.
+    /// The space at which an earlier process found the disk full, if that shortage has not ended.
     was_full_at_bytes: Option<u64>,
     is_leaving: bool,
     lazy_at: Time,
@@ -57,7 +58,7 @@ enum Phase {
     Idle,
     /// The driver knows that a batch is due.
     Notified,
-    /// It has the batch, and has taken it or last made progress at this time.
+    /// The driver is writing a batch. It has taken the batch or last made progress at this time.
     Writing(Time),
 }
 
@@ -172,7 +173,8 @@ impl Storage {
         Some(batch)
     }
 
-    /// The acks for the returned changes wait for the next batch.
+    /// The current batch does not fit. Returns the later changes for it to absorb, which may free
+    /// space. Their acks still wait for the next batch.
     pub(super) fn handle_full(
         &mut self,
         context: &Context,
@@ -361,7 +363,8 @@ impl Storage {
             .read(patterns.kept.wall(context.now), context.now);
         if let Phase::Starting(start) = &mut self.phase {
             if self.is_leaving && start.is_waiting() {
-                // It will merge nothing, so no claim must wait for its copies.
+                // This node leaves without merging its disk, so no claim must wait for those
+                // copies.
                 patterns.kept.note_restored();
             }
             if !start.merge_some(patterns, clocks, context.now) {
@@ -394,7 +397,7 @@ impl Storage {
         self.clock
             .resume(&start.rows().header, start.heard(), time, wall, now);
         self.stale = start.take_stale(horizon, now);
-        // Stale rows may be the second copies.
+        // A node with stale rows vouches for no member: they may be that member's second copies.
         absences.retain_vouched(|_| self.stale.is_none());
         let rows = start.rows();
         let (tasks, topics) = (rows.tasks(), rows.topics());

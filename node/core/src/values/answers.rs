@@ -12,28 +12,31 @@ use crate::mesh::Instance;
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
 
-/// Invariant: a partition that had a copy when it was claimed is granted only behind that copy, in
-/// the same session. If the copy has gone elsewhere by its turn, the partition is refused.
+/// The claims of other nodes that this node has not answered completely.
+///
+/// Invariant: a partition that had a copy when it was claimed is granted only after that copy is
+/// sent, in the same session. If the copy has gone elsewhere by then, the partition is refused.
 #[derive(Debug, Default)]
 pub(super) struct Answers {
     open: BTreeMap<Instance, Answer>,
-    /// The last claim of each other node, while this one cannot answer.
+    /// The last claim of each other node, while this node is still merging its disk.
     deferred: BTreeMap<Instance, (u64, PartitionSet)>,
 }
 
 #[derive(Debug, Default)]
 struct Answer {
     term: u64,
-    /// The partitions whose copies are not delivered, and those for which operations wait.
+    /// The claimed partitions whose copies are not delivered yet.
     pending: PartitionSet,
+    /// The claimed partitions for which operations wait at the new owner.
     hurried: PartitionSet,
     refused: PartitionSet,
-    /// The partitions for the next message, if one is due.
+    /// The partitions to grant in the next message; `None` if no message is due.
     granted: Option<PartitionSet>,
 }
 
 impl Answers {
-    /// The partitions that a node cannot take over until it has this one's copies.
+    /// The partitions that a node cannot take over until it has this node's copies.
     pub(super) fn pending(&self, node: Instance) -> Option<&PartitionSet> {
         self.open.get(&node).map(|it| &it.pending)
     }
@@ -98,7 +101,7 @@ impl Answers {
         self.open.insert(from, answer);
     }
 
-    /// The copy of a partition is delivered.
+    /// Grants a claimed partition to its new owner, because this node's copy is delivered.
     pub(super) fn grant(&mut self, to: Instance, partition: u16) {
         if let Some(answer) = self.open.get_mut(&to)
             && answer.pending.remove(partition)
@@ -107,7 +110,7 @@ impl Answers {
         }
     }
 
-    /// The copy of a partition no longer belongs at a node.
+    /// Refuses a claimed partition, because its copy no longer belongs at the claiming node.
     pub(super) fn refuse(&mut self, to: Instance, partition: u16) {
         if let Some(answer) = self.open.get_mut(&to)
             && answer.pending.remove(partition)
@@ -117,7 +120,7 @@ impl Answers {
         }
     }
 
-    /// Operations at a new owner wait for these partitions.
+    /// Sends the copies of the `wanted` partitions first, because operations at their owner wait.
     pub(super) fn hurry(&mut self, context: &mut Context, from: Instance, wanted: &PartitionSet) {
         if let Some(answer) = self.open.get_mut(&from) {
             for partition in wanted.and(&answer.pending).iter() {
@@ -127,7 +130,8 @@ impl Answers {
         }
     }
 
-    /// Tells a new owner which copies a reader of a prefix need not wait for, and hurries the rest.
+    /// Tells a new owner which of the pending copies have no topic with a prefix, so that a reader
+    /// need not wait for them. The copies with such topics are sent first.
     pub(super) fn search(
         &mut self,
         context: &mut Context,
@@ -142,7 +146,7 @@ impl Answers {
         let (found, _) = copies.values().partitions_with(&prefix, &answer.pending);
         let mut blank = answer.pending.without(&found).without(&context.mine);
         blank.subtract(copies.ownership().lacking());
-        // The values of a copy that is handed off by now are at another node.
+        // A copy that was handed off meanwhile is not empty: its values are at another node.
         let blank = blank.iter().filter(|it| copies.log(*it).is_some());
         context.send(from, Message::Searched(term, prefix, blank.collect()));
         if found.len() <= MOST_HURRIED {
@@ -150,7 +154,7 @@ impl Answers {
         }
     }
 
-    /// Sends what has become due.
+    /// Sends the grants that are due, and the final answer to each claim without pending copies.
     pub(super) fn send(&mut self, context: &mut Context) {
         if self.open.is_empty() {
             return;
@@ -171,15 +175,15 @@ impl Answers {
         });
     }
 
-    /// Gives up the answers whose earlier messages may be lost. Their claims are repeated.
+    /// Drops the open answers to all nodes except those that stay. A node repeats an open claim.
     pub(super) fn retain(&mut self, stays: impl Fn(Instance) -> bool) {
         self.open.retain(|node, _| stays(*node));
     }
 }
 
 impl Answer {
-    /// The new owner has asked again. It must see that this node is not cut off, and its replies to
-    /// digests may be lost.
+    /// Handles a repeated claim: shows the new owner that this node is not cut off, and queues the
+    /// pending copies again, because the replies to their digests may be lost.
     fn repeat(&mut self, context: &mut Context, to: Instance) {
         if context.is_sending_copies(to) {
             return;
@@ -196,7 +200,7 @@ impl Answer {
     }
 }
 
-/// Whether this node has anything to answer to a claim of a partition.
+/// Whether this node has a copy of a partition, owns it, or is its owner in the ring.
 fn holds(context: &Context, copies: &Copies, partition: u16) -> bool {
     copies.log(partition).is_some() || copies.owns(partition) || context.mine.contains(partition)
 }

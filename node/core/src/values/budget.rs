@@ -9,7 +9,7 @@ pub(super) const STEP_TOPICS: usize = 2048;
 /// The work of the current step. All inputs with the same time belong to one step. A full step
 /// lasts until its deadline, because a local reader asks for the next page without any pause.
 ///
-/// Invariant: after it has refused work, it has a deadline.
+/// Invariant: a budget that has refused work has a deadline, at which the work continues.
 #[derive(Debug, Default)]
 pub(super) struct Budget {
     step: Time,

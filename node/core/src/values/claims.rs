@@ -23,8 +23,7 @@ const MOST_SEARCHES: usize = 1024;
 /// A partition is taken over only when each node has granted it, has gone or is cut off.
 #[derive(Debug, Default)]
 pub(super) struct Claims {
-    /// The highest known term. Each claim has a higher one, so that of two owners the newer one
-    /// prevails.
+    /// The highest known term. Each claim takes a higher term, so that the newer owner prevails.
     term: u64,
     /// The term of the current claim.
     current: u64,
@@ -37,7 +36,7 @@ pub(super) struct Claims {
     asked_at: Time,
     /// When the last piece of an answer arrived.
     received_at: Time,
-    /// The same, or a later piece for a replica from an awaited node.
+    /// When an awaited node last sent a part of its answer, or a piece of any copy.
     heard_at: Awake,
     patience: Time,
     refused: PartitionSet,
@@ -48,13 +47,14 @@ pub(super) struct Claims {
     remind_at: Time,
 }
 
-/// What is missing of a node's answer.
+/// The part of a node's answer to a claim that is still missing.
 #[derive(Debug, Default)]
 struct Awaited {
     partitions: PartitionSet,
-    /// Whether it has granted a part, so that it takes requests about the rest.
+    /// Whether the node has granted some partitions, and so accepts `Hurry` and `Search`.
     has_begun: bool,
-    /// The partitions in which it has no topic with a prefix, once it has replied.
+    /// For each searched prefix, the partitions in which the node has no matching topic; `None`
+    /// until the node has replied.
     blank: BTreeMap<Vec<u8>, Option<PartitionSet>>,
 }
 
@@ -74,7 +74,7 @@ impl Claims {
         self.partitions.contains(partition)
     }
 
-    /// Another node has named this term.
+    /// Notes a term that another node has used, so that the next claim exceeds it.
     pub(super) fn note_term(&mut self, term: u64) {
         self.term = self.term.max(term);
     }
@@ -84,13 +84,13 @@ impl Claims {
         self.partitions = PartitionSet::default();
     }
 
-    /// Gives up what the ring assigns to other nodes. This node ignores their copies now, so it
-    /// must claim them again if they return.
+    /// Stops claiming the partitions that the ring assigns to other nodes. This node ignores their
+    /// copies now, so it must claim them again if they return.
     pub(super) fn retain_assigned(&mut self, context: &Context) {
         self.partitions = self.partitions.and(&context.mine);
     }
 
-    /// Claims what the ring assigns to this node, unless all of it is owned or claimed.
+    /// Begins a claim if the ring assigns partitions to this node that it neither owns nor claims.
     pub(super) fn claim_missing(&mut self, context: &mut Context, owned: &PartitionSet) {
         let mut missing = context.mine.clone();
         missing.subtract(owned);
@@ -120,7 +120,7 @@ impl Claims {
         self.ask(context);
     }
 
-    /// Asks all nodes that have not answered.
+    /// Sends the open claim to all nodes that have not answered.
     fn ask(&mut self, context: &mut Context) {
         self.asked_at = context.now;
         for node in self.waiting.keys() {
@@ -128,7 +128,7 @@ impl Claims {
         }
     }
 
-    /// Asks a node, if its answer is missing.
+    /// Sends the open claim to a node, if its answer is missing.
     pub(super) fn ask_one(&self, context: &mut Context, node: Instance) {
         if let Some(awaited) = self.waiting.get(&node).filter(|_| self.is_open()) {
             let (term, partitions) = (self.current, awaited.partitions.and(&self.partitions));
@@ -136,7 +136,7 @@ impl Claims {
         }
     }
 
-    /// Repeats questions that were not answered.
+    /// Repeats the open claim if its answers are overdue.
     pub(super) fn ask_again(&mut self, context: &mut Context) {
         for awaited in self.waiting.values_mut() {
             awaited.blank.retain(|_, it| it.is_some());
@@ -150,8 +150,8 @@ impl Claims {
         }
     }
 
-    /// Stops waiting for nodes that are cut off, but keeps asking them. Only a later input takes
-    /// their partitions over, so that no reader is served before the mesh knows of the doubt.
+    /// Stops waiting for nodes that do not answer the claim, but keeps asking them. Only a later
+    /// input takes the partitions over, so that readers are first told that data may be missing.
     pub(super) fn check_overdue(&mut self, context: &mut Context, owned: &PartitionSet) {
         self.unanswered.retain(|(node, _), partitions| {
             *partitions = partitions.and(owned);
@@ -177,12 +177,13 @@ impl Claims {
         }
     }
 
-    /// A node has confirmed its offers.
+    /// A node that missed the claim with this term has confirmed that all its copies are now sent.
     pub(super) fn handle_offered(&mut self, from: Instance, term: u64) {
         self.unanswered.remove(&(from, term));
     }
 
-    /// A node has sent a piece of its copy. Its answer also waits behind those for a replica.
+    /// A node has sent a piece of a copy, which extends the wait for its answer. Pieces for a
+    /// replica count, too, because the answer is queued behind them.
     pub(super) fn note_piece(&mut self, context: &Context, from: Instance, is_offer: bool) {
         if self.waiting.contains_key(&from) {
             self.heard_at = context.awake_time();
@@ -218,8 +219,8 @@ impl Claims {
         }
     }
 
-    /// Those of these partitions that are claimed, and for which no topic with a prefix is still
-    /// to arrive. Asks the nodes that have not said so.
+    /// The claimed partitions in `among` for which no topic with the prefix can still arrive. Sends
+    /// a search to each awaited node that has not been asked about the prefix.
     pub(super) fn search(
         &mut self,
         context: &mut Context,
@@ -243,7 +244,7 @@ impl Claims {
             }
             blank.subtract(&unknown);
         }
-        // The mesh may not know yet that a node is overdue.
+        // An overdue node may have matching topics, and the mesh may not report missing data yet.
         self.unanswered.values().for_each(|it| blank.subtract(it));
         blank
     }
@@ -262,7 +263,7 @@ impl Claims {
         }
     }
 
-    /// A node has answered.
+    /// A node has completed its answer to a claim: it grants all but the `refused` partitions.
     pub(super) fn handle_answer(
         &mut self,
         context: &Context,

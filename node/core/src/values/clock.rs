@@ -1,7 +1,7 @@
 //! The clock that stamps values, and how the nodes of a mesh share it.
 //!
-//! It advances with the monotonic clock, from the highest stamp that a node has seen. So nodes that
-//! have met agree on it, whatever their wall clocks say. It orders values, and measures no expiry.
+//! The clock advances with the monotonic clock, from the highest stamp that a node has seen. So
+//! nodes that have met agree, whatever their wall clocks say. It orders values, but expires none.
 
 use std::collections::BTreeSet;
 
@@ -13,20 +13,20 @@ use crate::wire::values::Message;
 /// No stamp moves the clock beyond this, so it always has room to advance.
 const HIGHEST: u64 = u64::MAX / 4 * 3;
 
-/// The clock of one node. Its fields are stamps at the monotonic time zero.
+/// The stamp clock of one node. It stores offsets, which are added to the node's monotonic time.
 ///
-/// Invariant: it is never behind a stamp that it has seen. Once it is set, it never goes back.
+/// Invariant: the clock is never behind a stamp that it has seen. Once set, it never goes back.
 #[derive(Debug, Default)]
 pub(super) struct StampClock {
     seen: u64,
-    /// What the wall clock and the disk suggest.
+    /// The offset that the wall clock and the stored values suggest.
     estimate: u64,
-    /// Whether it was compared with another node's, or may have been. Estimates end then.
+    /// Whether this node has sent or received a reading. From then on, estimates are ignored.
     is_set: bool,
 }
 
 impl StampClock {
-    /// The stamp at the monotonic time zero.
+    /// The offset of the clock: the stamp that it would show at the monotonic time zero.
     pub(super) fn start(&self) -> u64 {
         self.seen.max(self.estimate)
     }
@@ -42,12 +42,12 @@ impl StampClock {
         }
     }
 
-    /// A value has this stamp.
+    /// Advances the clock to a stamp that this node has seen, if the clock is behind.
     pub(super) fn observe(&mut self, stamp: u64, now: Time) {
         self.seen = self.seen.max(start_of(stamp, now));
     }
 
-    /// Another node has read its clock. A new node believes that rather than its own wall clock.
+    /// Adopts a peer's reading of the clock. A new node trusts that more than its own wall clock.
     pub(super) fn handle_reading(&mut self, stamp: u64, now: Time) {
         self.observe(stamp, now);
         if !self.is_set && self.estimate > self.seen + nanos(READING_TOLERANCE) {
@@ -59,17 +59,19 @@ impl StampClock {
 
 /// Which nodes are to get a reading of this node's clock.
 ///
-/// Invariant: only a clock that is set is read.
+/// Invariant: no reading is sent while this node's clock is only an estimate.
 #[derive(Debug, Default)]
 pub(super) struct Readings {
     due: BTreeSet<Instance>,
-    /// When all nodes get the next one, and the start of the clock at the last one.
+    /// When all peers get the next reading.
     next_at: Option<Time>,
+    /// The offset of the clock when the peers last got a reading.
     start: u64,
 }
 
 impl Readings {
-    /// Sends all nodes a reading, if that is due. Call it once the node has joined, or hears all.
+    /// Sends all peers a reading, if that is due. Call it only once this node has joined, or has
+    /// working links from all peers.
     pub(super) fn check(&mut self, context: &mut Context, clock: &mut StampClock) {
         let next_at = *self
             .next_at
@@ -92,7 +94,7 @@ impl Readings {
         }
     }
 
-    /// The clock is read only when the link has room, so that the reading is recent.
+    /// The due reading for a peer. It is taken only when the link has room, so that it is recent.
     pub(super) fn take(&mut self, clock: &StampClock, to: Instance, now: Time) -> Option<Message> {
         self.due
             .remove(&to)

@@ -1,4 +1,4 @@
-//! State that the parts share: the other nodes, and the messages for them. It makes no decisions.
+//! The state that all parts of `LastValues` share: the mesh, and the messages for other nodes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -22,14 +22,14 @@ pub(super) struct Context {
     /// The time of the current input.
     pub(super) now: Time,
     pub(super) mesh: Mesh,
-    /// Since when other nodes have not been alive.
+    /// The nodes that have gone, each with the time when this node first noticed that.
     gone: HashMap<Instance, Time>,
     /// The partitions that the ring assigns to this node.
     pub(super) mine: PartitionSet,
     /// The partitions whose owner has gone. The next ring will have new owners for them.
     orphaned: PartitionSet,
     messages: BTreeMap<Instance, VecDeque<Message>>,
-    /// How many of them go before the answer to a barrier.
+    /// For each node, how many queued messages must be sent before the answer to its barrier.
     ahead: BTreeMap<Instance, usize>,
     /// Short messages, which overtake the others.
     urgent: BTreeMap<Instance, VecDeque<Message>>,
@@ -116,7 +116,7 @@ impl Context {
         self.mesh.owner_of(Partition::new(partition)?)
     }
 
-    /// The other node that is to get this node's copy of a partition.
+    /// The owner of a partition in the ring, if that is a live peer. It must get this node's copy.
     pub(super) fn heir_of(&self, partition: u16) -> Option<Instance> {
         let owner = self.owner_of(partition);
         owner.filter(|it| self.mesh.live().contains(it))
@@ -185,7 +185,7 @@ impl Context {
         waiting.push_back(message);
     }
 
-    /// Sends a record to a replica, together with its neighbours.
+    /// Queues a record for a replica, in one message with the preceding records if there is room.
     pub(super) fn replicate(&mut self, to: Instance, record: Stamped) {
         let bytes = record.logged.record.body.len();
         if let Some(open) = self.open.get_mut(&to).filter(|it| **it < MOST_BYTES) {
@@ -201,12 +201,12 @@ impl Context {
         self.open.insert(to, bytes);
     }
 
-    /// The next short message for a node.
+    /// The next urgent message for a node. Urgent messages overtake records and copies.
     pub(super) fn take_urgent(&mut self, to: Instance) -> Option<Message> {
         self.urgent.get_mut(&to)?.pop_front()
     }
 
-    /// The next other message for a node.
+    /// The next message for a node that is not urgent.
     pub(super) fn take_message(&mut self, to: Instance) -> Option<Message> {
         self.ahead
             .entry(to)
@@ -253,7 +253,7 @@ impl Context {
         })
     }
 
-    /// The nodes that copies wait for.
+    /// The nodes for which copies are queued.
     pub(super) fn awaiting_copies(&self) -> BTreeSet<Instance> {
         let nodes = self.messages.keys().copied();
         let busy = nodes.filter(|it| self.is_sending_copies(*it));

@@ -20,23 +20,23 @@ use crate::pubsub::MISSED;
 use crate::wire::PartitionSet;
 use crate::wire::values::{Basis, End, LastRecord, Message, Part, Stamped};
 
-/// In one check, this fraction of all partitions is searched for old topics.
+/// The partitions are divided into this many slices. Each tick searches one for expired topics.
 const SLICES: u16 = 64;
 
 /// Which topics of a copy are sent.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Scope<'a> {
     All,
-    /// None, because the receiver probably has them.
+    /// Only a digest of the topics, because the receiver probably has them.
     Digest,
-    /// These, because the replica has the others.
+    /// Only the named topics, because the replica has the others.
     Topics(&'a [Bytes]),
 }
 
 /// The copies at this node. Other parts can read their logs, but not change them.
 ///
-/// Invariant: only the log of an owned partition has a replica, and only another log is one. The
-/// values include the records of a log up to [`Log::stored`]. An owner publishes nothing while
+/// Invariant: only the log of an owned partition has a replica, and it never is a replica itself.
+/// The values include the records of a log up to [`Log::stored`]. An owner publishes nothing while
 /// its replica is incomplete.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
@@ -46,7 +46,7 @@ pub(super) struct Copies {
     /// Partitions with unfinished records, or whose replica does not know yet that they are
     /// finished.
     busy: PartitionSet,
-    /// The slice of the partitions that is searched next.
+    /// The slice of the partitions that the last tick has chosen for the search for expired topics.
     slice: u16,
     own_records: u64,
 }
@@ -56,7 +56,7 @@ impl Copies {
         &self.values
     }
 
-    /// For rules, reads and disks. Records reach the values only through their log.
+    /// The store, for rules, reads and disks. Records must reach it only through their log.
     pub(super) fn values_mut(&mut self) -> &mut Store {
         &mut self.values
     }
@@ -102,7 +102,8 @@ impl Copies {
         log.map(|it| it.term).or(self.ownership.term(partition))
     }
 
-    /// This node becomes the owner of a partition, by a claim with this term. Returns its term.
+    /// This node becomes the owner of a partition, by a claim with this term. Returns the term of
+    /// the ownership, which can be higher.
     pub(super) fn take_over(&mut self, partition: u16, claim: u64) -> u64 {
         let written = self.log(partition).map_or(0, |log| log.written);
         let term = claim.max(written.saturating_add(1));
@@ -111,19 +112,20 @@ impl Copies {
             return term;
         };
         (log.owner, log.is_replica, log.is_of_owner) = (None, false, false);
-        // Some subscribers may not have the last records. The others recognise their numbers.
+        // Some subscribers may lack the last records, so these are published again. Nodes that have
+        // them skip the duplicates by their numbers.
         log.rewind();
         if !log.unfinished.is_empty() {
             self.ownership.withhold(partition);
         }
-        // A node that was alone sees no new owner, although the values come from another one.
-        // And each of two owners may have published to other subscribers.
+        // Subscribers must compare their values. Their node may not notice the change of owners if
+        // it was alone, and two owners may each have published to different subscribers.
         self.ownership.note_merged(partition);
         self.busy.insert(partition);
         term
     }
 
-    /// Another node owns a partition since this term.
+    /// Gives up this node's role in a partition, because another node owns it since this term.
     pub(super) fn yield_to(&mut self, partition: u16, owner: Instance, term: u64) {
         let own_term = self.ownership.release(partition);
         let Some(log) = self.logs.get_mut(&partition) else {
@@ -149,17 +151,18 @@ impl Copies {
         }
     }
 
-    /// A session to a node begins.
+    /// A session to a node begins, so the last reminder to claim its partitions may be lost.
     pub(super) fn handle_session(&mut self, node: Instance) {
         self.ownership.forget_reminder(node);
     }
 
-    /// See [`Ownership::remind_owners`].
+    /// Reminds other nodes to claim the partitions that this node owns but the ring assigns to
+    /// them.
     pub(super) fn remind_owners(&mut self, context: &mut Context) {
         self.ownership.remind_owners(context);
     }
 
-    /// Whether the values of a partition were left at another node.
+    /// Notes whether the values of a partition were left at another node for lack of memory.
     pub(super) fn set_lacking(&mut self, partition: u16, is_lacking: bool) {
         self.ownership.set_lacking(partition, is_lacking);
     }
@@ -221,7 +224,8 @@ impl Copies {
             }
             let (mut header, mut stamp) = (record.header, entry.stamp);
             match self.values.first_attempt(record) {
-                // A subscriber that has missed the first attempt would end with this old message.
+                // This resend is outdated. A subscriber that has missed the first attempt would end
+                // with an old value.
                 Some(FirstAttempt::Outdated) => {
                     entry.skip();
                     continue;
@@ -243,13 +247,13 @@ impl Copies {
         is_behind
     }
 
-    /// See [`Log::finish`].
+    /// Marks a record as delivered. Returns whether it is known to contain no acked message.
     pub(super) fn finish(&mut self, partition: u16, record: LastRecord, mark: Mark) -> bool {
         let log = self.logs.get_mut(&partition);
         log.is_some_and(|log| mark(log, record.origin, record.number, record.receivers))
     }
 
-    /// The skipped records of a partition that are done.
+    /// Takes the records of a partition that were not published, and whose origins can be answered.
     pub(super) fn take_skipped(&mut self, partition: u16) -> Vec<LastRecord> {
         let log = self.logs.get_mut(&partition);
         log.map_or_else(Vec::new, |log| std::mem::take(&mut log.done))
@@ -293,7 +297,7 @@ impl Copies {
         true
     }
 
-    /// An owner reports finished records.
+    /// Drops from this node's replicas the records that their owner reports as finished.
     pub(super) fn forget_finished(&mut self, from: Instance, records: Vec<(u16, u64)>) {
         for (partition, number) in records {
             let log = self.logs.get_mut(&partition);
@@ -377,7 +381,7 @@ impl Copies {
     pub(super) fn merge(&mut self, context: &Context, whole: Whole, takes_log: bool) -> bool {
         let (partition, now) = (whole.partition, context.now);
         let is_changed = self.values.merge(partition, whole.contents, now);
-        // Origins send unpublished records again, so they need not survive a log that has lost.
+        // Origins resend unpublished records, so those of a discarded log need not be stored.
         if !takes_log && !whole.is_replica {
             return is_changed;
         }
@@ -398,8 +402,8 @@ impl Copies {
         is_changed
     }
 
-    /// Values have arrived without a log, and may have changed a copy. If this node owns it, its
-    /// readers wait until the replica has them, too.
+    /// Notes a merge of values into a partition. If this node is the owner, readers wait until the
+    /// replica has the merged values, too.
     pub(super) fn note_merged(&mut self, partition: u16, is_changed: bool) {
         self.logs.get_or_default(partition);
         if self.owns(partition) {
@@ -426,9 +430,11 @@ impl Copies {
         }
     }
 
-    /// Prepares for a merge, while other nodes may have acked messages unknown to this one.
+    /// Keeps idempotency keys and overwritten entries for a later merge, while other nodes may have
+    /// acked messages that this node does not know.
     pub(super) fn check_split(&mut self, context: &Context) {
-        // A node that has withdrawn as unreachable owns nothing, and still sends its copies.
+        // A peer that has withdrawn as unreachable is no split: it owns nothing, and still sends
+        // its copies.
         if context.mesh.may_hide_clients() || context.mesh.coverage() != Coverage::Complete {
             self.values.note_split(context.now);
         }

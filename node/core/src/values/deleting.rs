@@ -10,15 +10,15 @@ use crate::mesh::{Instance, Time};
 use crate::peers::Sessions;
 use crate::pubsub::{NOBODY, Router, message_key};
 
-/// How many deletions are remembered. The oldest one then counts as failed.
+/// How many deletions are tracked. Beyond this number, the oldest counts as failed.
 const MAX_DELETIONS: usize = 64;
 
 /// A topic whose value is to be deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletedTopic {
-    /// Its name.
+    /// The name of the topic.
     pub name: Vec<u8>,
-    /// Whether its messages have one frame. Subscribers expect the same form of the deletion.
+    /// Whether the topic's messages have one frame. Subscribers expect the deletion in that form.
     pub has_one_frame: bool,
 }
 

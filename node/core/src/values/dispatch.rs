@@ -77,7 +77,7 @@ impl LastValues {
 
     fn handle_begin(&mut self, from: Instance, stream: u64) {
         self.replicas.handle_begin(from, stream);
-        // The owner probably sends them again.
+        // The owner probably sends these replicas again in its new stream, so the offers can wait.
         let ended = self.copies.end_replicas(from, &PartitionSet::all());
         self.offers
             .check_all_at(ended.iter(), self.context.now + OFFER_DELAY);

@@ -1,4 +1,4 @@
-//! Decides when a request for kept messages gets its page, and for which partitions.
+//! Decides when a request for last values gets its page, and for which partitions.
 
 use std::collections::VecDeque;
 
@@ -20,15 +20,18 @@ const MOST_WAITING: usize = 1000;
 /// How many requests can wait for a later step. With more, the oldest is answered at once.
 const MOST_READY: usize = 10_000;
 
-/// A reader of more moving partitions waits for their turn, or it would delay small operations.
+/// A fetch moves at most this many partitions to the front of a transfer. A larger fetch waits for
+/// their turn, or it would delay small operations.
 pub(super) const MOST_HURRIED: usize = 256;
 
+/// The requests for last values that this node has not answered yet.
+///
 /// Invariant: each request waits here or gets one page.
 #[derive(Debug, Default)]
 pub(super) struct Fetches {
     /// Requests that wait until this node has the current values of their partitions.
     waiting: Vec<(Instance, Fetch)>,
-    /// Requests that wait for the budget.
+    /// Requests that wait for a later step, because the budget of the current step is used up.
     ready: VecDeque<(Instance, Fetch)>,
     budget: Budget,
 }
@@ -43,7 +46,7 @@ impl Fetches {
         self.budget.next_deadline()
     }
 
-    /// A node asks for kept messages.
+    /// A node asks for last values.
     pub(super) fn handle(
         &mut self,
         context: &mut Context,
@@ -70,7 +73,7 @@ impl Fetches {
         self.serve(context, copies, claims);
     }
 
-    /// Takes the next step, if it is due.
+    /// Answers further requests, if the next step of the budget is due.
     pub(super) fn resume(
         &mut self,
         context: &mut Context,
@@ -133,8 +136,9 @@ impl Fetches {
     }
 }
 
-/// The partitions of a request that can be read now. They include moving ones of which no copy has
-/// a topic with the prefix: at this node, only those in `found` can. The others are hurried.
+/// The partitions of a request that can be read now. They include moving partitions in which no
+/// copy has a topic with the prefix. `found` has the partitions in which this node's copy may have
+/// one. The moving partitions that the request needs are transferred first.
 fn readable(
     context: &mut Context,
     copies: &Copies,
@@ -146,7 +150,7 @@ fn readable(
     let owned = fetch.partitions.and(ownership.owned());
     let mut readable = owned.without(ownership.withheld());
     let moving = fetch.partitions.and(&context.mine).without(&readable);
-    // A node that compares values must know how far an empty partition has come, too.
+    // A refresh also needs the origins' numbers of partitions without a matching topic.
     if moving.is_empty() || is_refresh(fetch.id) {
         return readable;
     }

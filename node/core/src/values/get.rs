@@ -18,7 +18,7 @@ use crate::wire::values::{KEPT, Page};
 #[derive(Debug)]
 pub(crate) struct Reading {
     pub(crate) reader: Reader,
-    /// Whether values may be missing, so that it must end with an error.
+    /// Whether values may be missing, so that the get must end with an error.
     pub(crate) is_partial: bool,
     /// Whether the prefix is a whole topic.
     pub(crate) is_exact: bool,
@@ -29,8 +29,8 @@ pub(crate) struct Reading {
 pub(crate) struct Owners(BTreeMap<Instance, PartitionSet>);
 
 impl Reading {
-    /// Passes on the messages of a page, except those of the `doubted` partitions. Returns whether
-    /// that is progress.
+    /// Passes the messages of a page to `found`, except those of the `doubted` partitions. Returns
+    /// whether the page has completed any partition.
     pub(crate) fn take(
         &mut self,
         mesh: &Mesh,

@@ -14,7 +14,7 @@ use crate::mesh::Instance;
 use crate::pubsub::MISSED;
 use crate::wire::values::{End, LastRecord, Logged, Record, Stamped};
 
-/// [`Log::finish`] or [`Log::reach`].
+/// A method that marks a record as delivered: [`Log::finish`] or [`Log::reach`].
 pub(super) type Mark = fn(&mut Log, Instance, u64, u32) -> bool;
 
 /// The records of a partition, and who sent them.
@@ -30,20 +30,20 @@ pub(super) struct Log {
     published: usize,
     /// How many of `unfinished`, from the front, are acked.
     acked: usize,
-    /// The position in `unfinished` after the record that finished last. The next one is probably
-    /// there, even if a slow subscriber has not received the first one.
+    /// The position in `unfinished` after the record that finished last. The search for the next
+    /// finished record starts there, because a slow subscriber can hold up the front for long.
     after_finished: usize,
     /// The last record of each origin, to recognise those that it sends again. Sorted by origin.
     last_records: SmallVec<[LastRecord; 2]>,
     /// How many nodes received the last finished record.
     receivers: u32,
-    /// Skipped records that are done, until their origins are notified.
+    /// Records that are done without being published, until their origins are notified.
     pub(super) done: Vec<LastRecord>,
     /// The replica, if this node is the owner and another node stays.
     pub(super) replica: Option<Replica>,
     /// The owner, if it is another node.
     pub(super) owner: Option<Instance>,
-    /// Whether this node has that owner's replica, and so accepts its records.
+    /// Whether this log is the replica of `owner`, and so accepts that node's records.
     pub(super) is_replica: bool,
     /// The term of the owner.
     pub(super) term: u64,
@@ -59,7 +59,7 @@ pub(super) struct Log {
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) logged: Logged,
-    /// The stamp of its first message.
+    /// The stamp of the record's first message.
     pub(super) stamp: u64,
     progress: Progress,
     age: Age,
@@ -68,10 +68,10 @@ pub(super) struct Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
     Unfinished,
-    /// Only dead nodes lack it.
+    /// Only dead nodes lack the record.
     Reached,
     Finished,
-    /// No subscriber gets it. It is done when all earlier records are.
+    /// The record is not published. It is done when all earlier records are.
     Skipped,
 }
 
@@ -84,14 +84,14 @@ enum Age {
     Compact,
 }
 
-/// What to do with a record from an origin.
+/// The result of adding an origin's record to a log.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Added {
-    /// It is new.
+    /// The record is new, and was appended.
     New,
-    /// It is on its way to the subscribers.
+    /// The log already has the record, which is still on its way to the subscribers.
     Unfinished,
-    /// This many nodes received it. The origin must be notified again.
+    /// The record was already delivered to this many nodes. Its origin must be notified again.
     Finished(u32),
 }
 
@@ -112,15 +112,15 @@ impl Entry {
         }
     }
 
-    /// Keeps it from being published.
+    /// Keeps the record from being published.
     pub(super) fn skip(&mut self) {
-        // A flight from before a change of owners may have acked it already.
+        // A delivery that began before a change of owners may have finished the record already.
         if self.progress == Progress::Unfinished {
             self.progress = Progress::Skipped;
         }
     }
 
-    /// Returns its ack, if it was skipped.
+    /// Finishes a skipped record, and returns the answer for its origin. Other records give `None`.
     fn finish_skipped(&mut self, receivers: u32) -> Option<LastRecord> {
         (self.progress == Progress::Skipped).then(|| {
             self.progress = Progress::Finished;
@@ -128,7 +128,8 @@ impl Entry {
                 origin: self.logged.record.origin,
                 number: self.logged.record.header.last(),
                 receivers: match self.logged.record.is_empty() {
-                    // An edge must not resend a write that has lost.
+                    // An edge's write that has lost against a later value is acked, or the edge
+                    // would resend it.
                     true if is_of_edge(&self.logged.record) => 0,
                     true => MISSED,
                     false => receivers,
@@ -137,7 +138,7 @@ impl Entry {
         })
     }
 
-    /// The number of its last message in the log.
+    /// The log's number for the last message of this record.
     pub(super) fn last(&self) -> u64 {
         self.logged.first + u64::from(self.logged.record.header.count) - 1
     }
@@ -196,8 +197,8 @@ impl Log {
         true
     }
 
-    /// If two nodes have a log, the one with the higher rank has the newer records: that of a newer
-    /// owner, that of an owner rather than that of its replica, the longer one.
+    /// Orders two logs of a partition by how recent they are: a later term wins, then an owner's
+    /// log over a replica's, and then the longer log.
     pub(super) fn rank(&self) -> (u64, bool, u64) {
         (self.written, self.is_of_owner, self.last)
     }
@@ -226,7 +227,8 @@ impl Log {
         }
     }
 
-    /// The values of all records are stored, although this node has not published them.
+    /// Notes that the store has the values of all records, although this node has not published
+    /// them.
     pub(super) fn note_stored(&mut self) {
         (self.published, self.stored) = (self.unfinished.len(), self.last);
     }
@@ -279,13 +281,13 @@ impl Log {
         self.unfinished.range_mut(start..self.published)
     }
 
-    /// All subscribers have the record of an origin that ends with this number. Returns whether
-    /// it is known to have no acked message.
+    /// Notes that all subscribers have the origin's record that ends with this number. Returns
+    /// whether the record is known to contain no acked message.
     pub(super) fn finish(&mut self, origin: Instance, number: u64, receivers: u32) -> bool {
         self.mark(origin, number, receivers, Progress::Finished)
     }
 
-    /// The same for the subscribers at living nodes.
+    /// Like [`Log::finish`], but dead nodes still lack the record, so it stays in the log.
     pub(super) fn reach(&mut self, origin: Instance, number: u64, receivers: u32) -> bool {
         self.mark(origin, number, receivers, Progress::Reached)
     }
@@ -337,7 +339,7 @@ impl Log {
         }
     }
 
-    /// All records up to this number are finished.
+    /// The number up to which all records of the log are finished.
     pub(super) fn finished(&self) -> u64 {
         let first = self.unfinished.front();
         first.map_or(self.last, |entry| entry.logged.first - 1)
@@ -348,7 +350,8 @@ impl Log {
         self.drop_while(|it| it.last() <= number);
     }
 
-    /// Copies records out of their buffers that have waited since the last call.
+    /// Copies the records that have waited since the last call, so that their read buffers are
+    /// freed.
     pub(super) fn compact(&mut self) {
         for entry in self.unfinished.iter_mut().rev() {
             match entry.age {

@@ -21,11 +21,11 @@ use crate::mesh::{Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::{Message, Receipt};
 
-/// Disks write all arriving copies together, so even the first receipt can take as long as the
-/// whole move. A delivered offer waits a second longer for each so many bytes of this node.
+/// The assumed speed of a disk. Even the first receipt can take as long as the whole move, so a
+/// delivered offer waits one second longer for each multiple of this in the node's store.
 const BYTES_PER_SECOND: usize = 4 << 20;
 
-/// The offers of this node.
+/// The copies that this node offers to their owners, and the state of each offer.
 ///
 /// Invariant: a copy is forgotten or parked only for a receipt from the owner in the ring, and only
 /// if no other node has added to it since the offer. No owned copy is offered or parked.
@@ -37,7 +37,7 @@ pub(super) struct Offers {
     due: BTreeMap<u16, Time>,
     /// The node that has everything in this node's copy of a partition, or is about to.
     covered: HashMap<u16, Cover, FixedState>,
-    /// When each owner last sent a piece for a replica. More of them probably follow.
+    /// When each owner last sent a piece for a replica. Offers wait while more pieces may follow.
     pieces_at: BTreeMap<Instance, Time>,
     /// Partitions whose open offer is not delivered yet, or may have ended with its session.
     undelivered: PartitionSet,
@@ -86,7 +86,7 @@ impl Offers {
         self.parked.require();
     }
 
-    /// The links or the disk of this node work again.
+    /// Schedules offers of all copies, because the links or the disk of this node work again.
     pub(super) fn handle_recovery(&mut self, copies: &Copies, now: Time) {
         self.check_all_at(copies.partitions(), now + OFFER_DELAY);
     }
@@ -97,7 +97,7 @@ impl Offers {
         *due = at.min(*due);
     }
 
-    /// The same for several copies.
+    /// Checks at this time whether the copies of these partitions must be offered.
     pub(super) fn check_all_at(&mut self, partitions: impl Iterator<Item = u16>, at: Time) {
         partitions.for_each(|it| self.check_at(it, at));
     }
@@ -106,7 +106,7 @@ impl Offers {
         self.pieces_at.insert(from, now);
     }
 
-    /// A node has added to the copy of a partition.
+    /// A node has added to the copy of a partition, so other nodes' receipts no longer cover it.
     pub(super) fn note_source(&mut self, partition: u16, node: Instance) {
         self.spare.remove(&partition);
         if (self.covered.get(&partition)).is_some_and(|it| it.node != node) {
@@ -114,8 +114,8 @@ impl Offers {
         }
     }
 
-    /// An owner has sent its copy for the replica. If this node had none (`is_first`), it has
-    /// nothing that the owner lacks.
+    /// An owner has sent its copy for the replica. If this node had no copy before (`is_first`), it
+    /// has nothing to offer to that owner.
     pub(super) fn note_replica(
         &mut self,
         partition: u16,
@@ -132,14 +132,14 @@ impl Offers {
         self.check_at(partition, now + OFFER_DELAY);
     }
 
-    /// This node becomes the owner, so its copy will have more than any other.
+    /// Ends any offer or parking of a partition, because this node has become its owner.
     pub(super) fn note_owned(&mut self, partition: u16) {
         self.covered.remove(&partition);
         self.spare.remove(&partition);
         self.parked.remove(partition);
     }
 
-    /// The ring or the live nodes have changed, so a spare copy may be needed again.
+    /// The ring or the live nodes have changed, so a handed-off copy may be needed again.
     pub(super) fn handle_members(&mut self, context: &Context) {
         self.spare.clear();
         self.retries.clear();
@@ -147,7 +147,7 @@ impl Offers {
             .retain(|node, _| context.mesh.live().contains(node));
     }
 
-    /// A session to a node begins.
+    /// A session to a node begins, so the open offers to it may be lost, and will be repeated.
     pub(super) fn handle_session(&mut self, node: Instance, now: Time) {
         let open = self.covered.iter();
         let open = open.filter(|(_, it)| it.node == node && it.offer.is_some());
@@ -157,8 +157,8 @@ impl Offers {
         self.retries.remove(&node);
     }
 
-    /// Whether a node has this one's copies of these partitions, or gets them before the next
-    /// message. The others become due.
+    /// Whether a node has this node's copies of these partitions, or gets them before the next
+    /// message. Schedules offers of the copies that it lacks.
     pub(super) fn are_sent(
         &mut self,
         context: &Context,
@@ -173,7 +173,7 @@ impl Offers {
         unsent.is_empty()
     }
 
-    /// Returns the number for an offer. A repeated one keeps it, so that a late receipt counts.
+    /// Opens an offer, and returns its number. A repeat keeps the number, so a late receipt counts.
     pub(super) fn open(&mut self, partition: u16, node: Instance) -> u64 {
         self.parked.remove(partition);
         self.spare.remove(&partition);
@@ -238,7 +238,7 @@ impl Offers {
         for partition in due {
             let log = copies.log(partition);
             let log = log.filter(|_| !copies.owns(partition));
-            // Without an heir, the next change of the mesh checks the partition again.
+            // Without a live owner, the next change of the mesh checks the partition again.
             let Some((log, node)) = log.zip(context.heir_of(partition)) else {
                 self.due.remove(&partition);
                 continue;
@@ -303,7 +303,7 @@ impl Offers {
         }
     }
 
-    /// Parks a spare copy. Returns `false` if it may be erased instead.
+    /// Parks a copy that has its receipt. Returns `false` if the copy may be erased instead.
     fn try_park(&mut self, context: &Context, copies: &mut Copies, partition: u16) -> bool {
         let is_parked = self.parked.try_park(context, partition);
         if is_parked {
@@ -314,7 +314,7 @@ impl Offers {
         is_parked
     }
 
-    /// Forgets the spare copies, as far as the budget allows.
+    /// Forgets or parks the copies that have their receipts, as far as the budget allows.
     pub(super) fn forget_spare(
         &mut self,
         context: &Context,

@@ -51,7 +51,7 @@ impl Owner {
         &mut self.syncs
     }
 
-    /// Whether records wait for a claim.
+    /// Whether records wait until this node has taken over their partitions.
     pub(super) fn holds_records(&self) -> bool {
         !self.held.is_empty()
     }
@@ -104,7 +104,7 @@ impl Owner {
         let free = self.held.keys().filter(|key| !claims.contains(key.1));
         let free = Vec::from_iter(free.copied());
         let mut held = stamping::sorted(free.iter().filter_map(|it| self.held.remove(it)));
-        // An origin that is gone may have had its records acked elsewhere, so they are older.
+        // Records of origins that have gone come first: another owner may have acked them long ago.
         held.sort_by_key(|it| context.mesh.is_live(it.record.origin));
         for arrival in held {
             self.route(context, copies, replicas, arrival);
@@ -127,7 +127,7 @@ impl Owner {
                 hurry_replica(context, copies.log(partition), partition);
                 self.syncs.ack_when_synced(context, copies, partition, ack);
             }
-            // The record goes with the copy, or behind it.
+            // The copy for the replica is still queued, so the record is sent with it or after it.
             (Added::New, log) if hurry_replica(context, Some(log), partition) => {}
             (Added::New, log) => {
                 // A new log has no replica yet. It gets the record with the copy.
@@ -178,7 +178,7 @@ impl Owner {
         }
     }
 
-    /// All interested nodes have a record, or all living ones.
+    /// Marks a record that all interested nodes have, or all live ones, and schedules its ack.
     pub(super) fn handle_finished(
         &mut self,
         context: &mut Context,
@@ -194,7 +194,7 @@ impl Owner {
             receivers,
         };
         let is_plain = copies.finish(partition, finished, mark);
-        // Otherwise, the router has notified the origin already.
+        // If acks need not wait for disks or a replica, the router has notified the origin already.
         if context.mesh.defers_acks() {
             let ack = Ack::Done(origin, number, receivers);
             match is_plain {
@@ -234,7 +234,8 @@ impl Owner {
         }
     }
 
-    /// The same, if only these topics have changed since the last copy. They are sent at once.
+    /// Sends the replica only the named topics, at once, because no others have changed. Falls back
+    /// to a whole copy if the replica cannot take a part.
     pub(super) fn replicate_topics(
         &mut self,
         context: &mut Context,
@@ -261,7 +262,7 @@ impl Owner {
         self.note_copy_sent(context, copies, partition, copy.last);
     }
 
-    /// A copy whose log ends at this number is sent to the replica. Sends the records since then.
+    /// The replica's copy is sent, with the log up to `last`. Sends the records added since then.
     pub(super) fn note_copy_sent(
         &mut self,
         context: &mut Context,
@@ -327,7 +328,7 @@ impl Owner {
         }
     }
 
-    /// Another node has become the owner of partitions, because this one was considered dead. Of
+    /// Another node has become the owner of partitions, because this node was considered dead. Of
     /// two owners, the one with the newer term stays.
     pub(super) fn handle_superseded(
         &mut self,
@@ -360,7 +361,8 @@ impl Owner {
         }
     }
 
-    /// A node offers its copy, or answers a claim with it. Without a number, it gets no receipt.
+    /// Merges a copy that a node has offered, or sent for a claim. The sender gets a receipt only
+    /// if `offer` has a number.
     pub(super) fn handle_offer(
         &mut self,
         context: &mut Context,
@@ -397,14 +399,15 @@ impl Owner {
         }
     }
 
-    /// Returns whether an offer is new. It is not while its receipt waits, because each new copy
-    /// for the replica restarts the wait for that disk, which can be slower than the repetitions.
+    /// Notes an offer, and returns `false` if its receipt is already pending. Replicating each
+    /// repeat would restart the wait for the replica's disk, which can be slower than the repeats.
     fn note_offer(&mut self, partition: u16, from: Instance, offer: u64) -> bool {
         let awaits_replica = self.merged.insert((partition, from), offer) == Some(offer);
         !awaits_replica && !self.syncs.is_waiting(partition, Ack::Receipt(from, offer))
     }
 
-    /// The replica has this node's copy of a partition, or there is no other node for it.
+    /// Schedules the receipts for a partition's merged offers. Call it when the replica has the
+    /// merged copy, or no other node can take a replica.
     fn confirm_offers(&mut self, context: &mut Context, copies: &Copies, partition: u16) {
         invariant(
             "an offer is confirmed only when the replica is complete",
@@ -418,7 +421,7 @@ impl Owner {
         }
     }
 
-    /// Sends what an input has collected, so that a node gets at most one message of each kind.
+    /// Sends the dismissals, requests to sync and receipts of one input, combined for each node.
     pub(super) fn flush(&mut self, context: &mut Context, copies: &Copies) {
         self.replication.send_dismissals(context, copies);
         self.syncs.send_requests(context, false);

@@ -11,23 +11,26 @@ use crate::mesh::Instance;
 use crate::wire::PartitionSet;
 use crate::wire::values::Message;
 
-/// An unchanged reminder names about this many partitions. Whole ones would fill a slow link.
+/// A repeated reminder to claim partitions names only about this many, to spare a slow link.
 const SAMPLE: usize = 64;
 
+/// The partitions that this node owns, their terms, and whether readers may see them.
+///
 /// Invariant: each owned partition has a term, and only owned ones are withheld or unannounced.
 #[derive(Debug, Default)]
 pub(super) struct Ownership {
     /// The partitions that this node owns.
     owned: PartitionSet,
-    /// Those with values that it has not published yet. Subscribers wait for the replica's ack.
+    /// The owned partitions whose readers must wait, usually for the replica's ack of new values.
     withheld: PartitionSet,
-    /// Partitions whose values it had no memory for. They stay withheld.
+    /// The partitions whose values this node had no memory for. Their readers keep waiting.
     lacking: PartitionSet,
     /// Partitions whose subscribers must catch up, once the replica has the merged copy.
     unannounced: PartitionSet,
-    /// Since which term it owns a partition, or else the last term that it knows without a log.
+    /// For an owned partition, the term since which this node owns it. For a partition without a
+    /// log, the last known term.
     terms: HashMap<u16, u64, FixedState>,
-    /// The partitions and terms of the last reminder for each node.
+    /// The partitions and terms that each node was last reminded to claim.
     reminders: BTreeMap<Instance, Vec<(u16, u64)>>,
 }
 
@@ -81,8 +84,7 @@ impl Ownership {
         }
     }
 
-    /// Remembers the term of another owner. It fences off a former owner that takes this node for
-    /// its replica.
+    /// Remembers the term of another owner, so that this node refuses replicas from former owners.
     pub(super) fn fence(&mut self, partition: u16, term: u64) {
         assert!(!self.owned.contains(partition), "an owner keeps its term");
         self.terms.insert(partition, term);
@@ -120,14 +122,14 @@ impl Ownership {
         self.unannounced.remove(partition)
     }
 
-    /// The last reminder for a node may be lost.
+    /// Makes the next reminder for a node name all its partitions, because the last may be lost.
     pub(super) fn forget_reminder(&mut self, node: Instance) {
         self.reminders.remove(&node);
     }
 
-    /// Reminds other nodes to claim the partitions that the ring assigns to them. Normally they do
-    /// so at once. A node that others have considered dead by mistake does not know that it has
-    /// lost them. Once it claims those of a sample, it is reminded of all others again.
+    /// Reminds other nodes to claim the partitions that the ring assigns to them. A node that was
+    /// wrongly considered dead does not know that it has lost them. A repeated reminder names only
+    /// a sample. Once the node claims the sample, the next reminder names all the rest.
     pub(super) fn remind_owners(&mut self, context: &mut Context) {
         invariant("only owned partitions are withheld or unannounced", || {
             self.withheld.is_subset(&self.owned) && self.unannounced.is_subset(&self.owned)

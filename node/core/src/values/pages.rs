@@ -1,4 +1,4 @@
-//! The owner's answers to requests for kept messages. They are sent in pages.
+//! The owner's answers to requests for last values. They are sent in pages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -29,7 +29,8 @@ const ANSWER_BYTES: usize = 4 << 20;
 /// A page is also full after this many topics, because deleted ones add no bytes.
 const PAGE_TOPICS: usize = 4096;
 
-/// One partition can have any number of topics, but the first frame of a page has a limit.
+/// The maximum number of stamps in a page. One partition can have any number of topics, but the
+/// first frame of a page has a limit.
 const MOST_STAMPS: usize = 1 << 20;
 
 /// Collects messages for a page.
@@ -56,8 +57,8 @@ struct Body {
     length: usize,
 }
 
-/// A session to a node begins, so it may have missed records that the next owner publishes again.
-/// It must not take them after later ones.
+/// Tells a node at the start of a session how far each origin's records have come. The next owner
+/// may publish some again, and the node must not deliver those after later records.
 pub(super) fn announce_start(context: &mut Context, copies: &Copies, to: Instance) {
     let mut heard = Vec::new();
     for partition in copies.unreported().iter() {
@@ -82,7 +83,8 @@ fn send_start(context: &mut Context, to: Instance, heard: Vec<(u16, Instance, u6
 }
 
 impl LastValues {
-    /// See [`crate::core::Core::read_undeleted`].
+    /// Like [`LastValues::read`], but includes unsynced deletions and topics whose rule was
+    /// removed.
     pub(crate) fn read_undeleted(
         &mut self,
         prefix: &[u8],
@@ -105,8 +107,8 @@ impl LastValues {
     }
 }
 
-/// See [`LastValues::read`]. With `syncs`, it includes the deletions that wait there, and the
-/// topics whose rule was removed.
+/// Reads the owned topics with a prefix, for [`LastValues::read`]. With `syncs`, it includes the
+/// deletions that still wait for a disk, and the topics whose rule was removed.
 pub(super) fn read(
     copies: &mut Copies,
     syncs: Option<&Syncs>,
@@ -152,12 +154,12 @@ pub(super) fn read_page(
     let (is_get, is_complete) = (fetch.id >= FIRST_GET, context.mesh.is_complete(context.now));
     let mut builder = Builder {
         most_stamps: if is_get { 0 } else { MOST_STAMPS },
-        // No new subscriber gets them, but its node must skip what they have superseded.
+        // A new subscriber gets no deletions, but its node needs them to skip older messages.
         has_deletions: is_refresh(fetch.id) || !is_get && !is_complete,
         ..Builder::default()
     };
     let mut unread = match is_refresh(fetch.id) {
-        // A node that compares values must know how far an empty partition has come, too.
+        // A refresh also needs the origins' numbers of partitions without a matching topic.
         true => wanted.clone(),
         false => wanted.and(found),
     };
@@ -236,7 +238,7 @@ fn read_partition(
 }
 
 /// The last number of each origin that the values of a partition include. The next owner must not
-/// name a lower one, or readers wait for it.
+/// report a lower number, because readers would wait for it to catch up.
 fn heard_in(context: &mut Context, copies: &Copies, partition: u16) -> BTreeMap<Instance, u64> {
     let mut heard = BTreeMap::from_iter(copies.values().last_seen(partition));
     for (_, last) in heard.iter_mut().filter(|it| context.is_long_gone(*it.0)) {

@@ -1,7 +1,7 @@
 //! Copies that this node has handed off, but must keep on its disk: see `Mesh::parks`.
 //!
-//! Like any copy, they are offered again when the members change. By then, the mesh may have
-//! forgotten a deletion, so their owners tell them which topics have ended.
+//! Parked copies are offered again when the members change. By then, the mesh may have forgotten a
+//! deletion. So this node regularly asks the owners which topics have ended.
 
 use std::collections::BTreeMap;
 
@@ -89,7 +89,7 @@ impl Endings {
         self.0.insert(from, asked.iter().collect());
     }
 
-    /// Tells these nodes which topics have ended, as far as the budget and their links allow.
+    /// Tells nodes with parked copies which topics have ended, as far as budget and links allow.
     pub(super) fn tell(&mut self, context: &mut Context, copies: &Copies, budget: &mut Budget) {
         self.0.retain(|to, partitions| {
             let is_busy = context.is_sending_copies(*to);

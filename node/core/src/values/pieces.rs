@@ -11,13 +11,13 @@ use crate::mesh::{Instance, Time};
 use crate::wire::PartitionSet;
 use crate::wire::values::{Basis, Contents, End, Key, Message, Part, Stamped, TopicEntries};
 
-/// A piece of a copy has about this many of the bytes that values count as.
+/// The approximate size of one piece of a copy, measured as the memory of its values.
 pub(super) const PIECE_BYTES: usize = 256 << 10;
 
-/// What a key or a record counts as, without any message. So does an entry in a digest.
+/// The size that a piece counts for a key, an entry in a digest, or a record without its messages.
 const ITEM_BYTES: usize = 128;
 
-/// What an empty piece counts as.
+/// The size that an empty piece counts as.
 const HEAD_BYTES: usize = 256;
 
 /// A whole copy from another node.
@@ -28,31 +28,32 @@ pub(super) struct Whole {
     pub(super) contents: Contents,
     pub(super) records: Vec<Stamped>,
     pub(super) end: End,
-    /// Whether it is for the replica. The ack then lets the owner publish its records.
+    /// Whether the copy is for this node as the replica, rather than an offer to it as the owner.
     pub(super) is_replica: bool,
-    /// What the sender has left out.
+    /// The data that the sender has left out, because it expects this node to have them.
     pub(super) basis: Option<Basis>,
 }
 
 impl Whole {
-    /// See [`Log::rank`](super::log::Log::rank).
+    /// How recent the copy's log is, to compare with [`Log::rank`](super::log::Log::rank).
     pub(super) fn rank(&self) -> (u64, bool, u64) {
         (self.end.term, self.end.was_owner, self.end.last)
     }
 }
 
-/// The unsent part of a copy, as it was at its turn. It shares its messages with the store.
+/// The unsent rest of a copy, as it was when its transfer began. It shares messages with the store.
 #[derive(Debug)]
 pub(super) struct Snapshot {
     pub(super) offer: Option<u64>,
-    /// The last number of its log.
+    /// The last number in the log of the copy.
     pub(super) last: u64,
-    /// What it leaves out, and how many entries and keys the receiver must compare for that.
+    /// The data that the copy leaves out, because the receiver is expected to have them.
     pub(super) basis: Option<Basis>,
+    /// How many entries and keys the receiver must hash to check the digest.
     compared: usize,
     partition: u16,
     index: u32,
-    /// The numbers and stamps, for the first piece.
+    /// The origins' numbers and the partition's stamps, which travel in the first piece.
     head: Contents,
     /// The rest of a topic that has begun in the last piece.
     begun: Option<TopicEntries>,
@@ -125,7 +126,7 @@ impl Snapshot {
     }
 }
 
-/// Leaves a topic the fewest entries that have so many bytes. Returns the others, if there are any.
+/// Cuts a topic after the first entries that reach this many bytes. Returns the rest, if any.
 fn split_after(topic: &mut TopicEntries, mut bytes: usize) -> Option<TopicEntries> {
     let first = topic.entries.iter().position(|it| {
         let is_beyond = bytes == 0;
@@ -143,7 +144,7 @@ fn split_after(topic: &mut TopicEntries, mut bytes: usize) -> Option<TopicEntrie
 /// Copies whose last piece has not arrived. Each piece could be merged alone, but readers would
 /// then see a resend as the current value, until its key arrives.
 ///
-/// Invariant: each has all pieces from the first one on, without a gap.
+/// Invariant: each arriving copy has all its pieces so far, without a gap.
 #[derive(Debug, Default)]
 pub(super) struct Incoming(BTreeMap<(Instance, u16), Arriving>);
 
@@ -151,7 +152,7 @@ pub(super) struct Incoming(BTreeMap<(Instance, u16), Arriving>);
 struct Arriving {
     all: Part,
     basis: Option<Basis>,
-    /// When the first piece arrived. All ages count until then.
+    /// When the first piece arrived. The ages in all pieces refer to this time.
     since: Time,
 }
 
@@ -215,7 +216,7 @@ impl Incoming {
         });
     }
 
-    /// The same for the replicas that an owner has moved away.
+    /// Drops the partly received replicas that their owner has moved to another node.
     pub(super) fn forget_replicas(&mut self, owner: Instance, partitions: &PartitionSet) {
         self.0.retain(|(from, partition), it| {
             *from != owner || it.all.offer.is_some() || !partitions.contains(*partition)

@@ -5,7 +5,8 @@ use crate::copies::{Amount, Moving};
 use crate::mesh::Coverage;
 
 impl LastValues {
-    /// The topics that are not yet where they belong, with deleted ones. It visits no topic.
+    /// Counts the topics, including deleted ones, that are not yet at their owner and its replica.
+    /// The cost depends only on the number of partitions.
     pub fn moving(&self) -> Moving {
         let (mut moving, context) = (Moving::default(), &self.context);
         let values = self.copies.values();
@@ -35,7 +36,7 @@ impl LastValues {
         moving
     }
 
-    /// Rises while other nodes write what this one has handed off.
+    /// A counter that rises while other nodes write the copies that this node has handed off.
     pub(crate) fn progress_reports(&self) -> u64 {
         self.progress_reports
     }
@@ -59,7 +60,7 @@ impl LastValues {
             return self.stats().topics;
         }
         if self.context.mesh.live().is_empty() || !self.context.mesh.has_successor() {
-            // Only a node that is apart from its mesh could still have handed them off.
+            // Without a successor, topics count only if absent members might still take them.
             let is_partial = self.context.mesh.coverage() == Coverage::Partial;
             return usize::from(is_partial || self.context.mesh.is_split()) * self.stats().topics;
         }

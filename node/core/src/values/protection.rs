@@ -1,7 +1,7 @@
 //! Topics with `when-full = refuse`: their values stay, and new ones are refused while a node is
 //! full.
 //!
-//! The prefixes travel with the rules of members, and these announce that they are full. So one
+//! The protected prefixes travel with the rules, and each member announces when it is full. So one
 //! rule protects the values at all nodes, and a message is refused before any subscriber gets it.
 
 use std::borrow::Cow;
@@ -19,13 +19,16 @@ const FULL: &str = "values full";
 pub(crate) const REFUSAL: &str = "the protected last values fill the kept-size of a node: \
                                   delete some, raise kept-size, or add nodes";
 
+/// Decides whether messages on topics with `when-full = refuse` are refused.
+///
 /// Invariant: this node announces that it is full exactly while `is_full` holds.
 #[derive(Debug, Default)]
 pub(crate) struct Protection {
-    /// Those of all members.
+    /// The protected prefixes in the rules of all members.
     prefixes: Vec<Vec<u8>>,
-    /// The versions of the rules and of the announcements that were last followed.
+    /// The version of the merged rules from which `prefixes` were taken.
     rules_version: u64,
+    /// The version of the members' announcements that was last checked.
     version: u64,
     is_full: bool,
     is_any_full: bool,
@@ -56,7 +59,8 @@ impl Protection {
         }
     }
 
-    /// Follows the announcements, and this node's values. It is cheap if neither has changed.
+    /// Announces whether this node is full, and checks the other members' announcements. The call
+    /// is cheap if nothing has changed.
     pub(crate) fn update(&mut self, router: &mut Router, kept: &LastValues, mesh: &Mesh) {
         if self.is_full != kept.is_full() {
             self.is_full = !self.is_full;
@@ -73,7 +77,7 @@ impl Protection {
         }
     }
 
-    /// Members may have died or returned.
+    /// Checks again whether any live member is full, for example after a member has died.
     pub(crate) fn review(&mut self, router: &Router, mesh: &Mesh) {
         let is_other_full = || router.announcers_of(FULL).any(|it| mesh.is_live(it));
         self.is_any_full = !self.prefixes.is_empty() && (self.is_full || is_other_full());

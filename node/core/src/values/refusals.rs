@@ -1,8 +1,8 @@
 //! Which records an owner refuses, so that their origin sends them again.
 //!
-//! After a refusal, the origin sends all records again that are not done, in order. The owner uses
-//! this to keep their order, and to get a current record instead of an old one. Another owner may
-//! have stored and acked that one long ago, so it must not overwrite a value that was acked since.
+//! After a refusal, the origin resends all records that are not done, in order. That keeps their
+//! order, and weeds out old records: another owner may have acked such a record long ago, so it
+//! must not overwrite a value that was acked since.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +11,8 @@ use super::log::Log;
 use crate::mesh::Instance;
 use crate::wire::values::Record;
 
+/// The origins whose records this node has refused, until they resend them.
+///
 /// Invariant: the origin is notified of each refusal that is noted here.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
@@ -30,9 +32,8 @@ impl Refusals {
         self.last.remove(&(record.origin, record.partition()));
     }
 
-    /// Whether earlier records of the origin can be missing, because this node has refused them.
-    /// If the origin begins again with this one, the earlier ones are done, and went to another
-    /// owner.
+    /// Whether earlier records of the origin can be missing, because this node has refused them. If
+    /// the origin's resend starts with this record, the earlier records are done at another owner.
     pub(super) fn follows_a_gap(&self, record: &Record, known: Option<&Log>) -> bool {
         let next = known.and_then(|log| log.next_of(record.origin));
         let is_first = || !self.last.contains_key(&(record.origin, record.partition()));

@@ -13,8 +13,8 @@ use crate::wire::values::{Message, Stamped};
 
 /// The streams of changes from owners.
 ///
-/// Invariant: an ack counts every change of its stream, and the refusals among them are sent before
-/// it. A request to sync is answered only after a batch that was taken later.
+/// Invariant: an ack counts every change of its stream, even refused ones, and follows their
+/// refusals. A request to sync is answered only after a batch that was taken later.
 #[derive(Debug, Default)]
 pub(super) struct Replicas {
     receiving: BTreeMap<Instance, Receiving>,
@@ -180,23 +180,24 @@ impl Replicas {
         !self.asked.next().is_empty()
     }
 
-    /// Whether one of them cannot be told that a batch has left partitions out.
+    /// Whether the next batch must have all changes, because a waiting owner runs a version that
+    /// cannot be told which partitions were left out.
     pub(super) fn awaits_all(&self, context: &Context) -> bool {
         let mut owners = self.asked.next().keys();
         owners.any(|it| context.mesh.live().contains(it) && !context.knows_deltas(*it))
     }
 
-    /// The disk takes the next batch.
+    /// The disk takes the next batch, whose sync will answer all requests so far.
     pub(super) fn note_batch(&mut self) {
         self.asked.note_batch();
     }
 
-    /// It has synced that batch, which has left out awaited changes of the `lagging` partitions.
+    /// Answers the owners' requests after a sync. The batch lacked changes of `lagging` partitions.
     pub(super) fn handle_synced(&mut self, context: &mut Context, lagging: &PartitionSet) {
         for (owner, request) in self.asked.take_synced() {
             let answer = match lagging.is_empty() {
                 true => Message::Synced(request),
-                // The owner asks again.
+                // An older owner cannot read a partial answer. It repeats its request instead.
                 false if !context.knows_deltas(owner) => continue,
                 false => Message::SyncedExcept(request, lagging.clone()),
             };
@@ -206,7 +207,8 @@ impl Replicas {
 }
 
 impl Receiving {
-    /// Messages for the owner were dropped. Its next ack must not overtake the refusals among them.
+    /// Repeats the refusals, which may have been dropped. The owner must get them before the next
+    /// ack, or it would count the refused changes as stored.
     fn repeat_refusals(&self, context: &mut Context, owner: Instance) {
         for partition in &self.refused {
             context.reply(owner, Message::Incomplete(*partition));

@@ -1,5 +1,5 @@
-//! The streams of changes from an owner to its replicas. It publishes a message when the
-//! replica has acked it.
+//! The streams of changes from an owner to its replicas. The owner publishes a message only when
+//! the replica has acked it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,7 +17,7 @@ pub(super) struct Change {
     pub(super) partition: u16,
     /// The last number of the log after the change.
     pub(super) last: u64,
-    /// The copy that it is, or that it continues. See [`Replica::copy`].
+    /// The number of the copy that this change is, or follows. See [`Replica::copy`].
     pub(super) copy: u64,
 }
 
@@ -28,11 +28,11 @@ pub(super) struct Replica {
     /// The number of the last queued copy. An ack also counts refused changes, but each
     /// refusal arrives first and leads to a new copy. So only the acks since that copy are valid.
     pub(super) copy: u64,
-    /// Whether it has acked that copy.
+    /// Whether the replica has acked the last queued copy.
     pub(super) is_complete: bool,
 }
 
-/// What is replicated to other nodes.
+/// The streams of changes from this node, as an owner, to its replicas.
 ///
 /// Invariant: a stream lists its unacked changes in the order in which they were sent, because an
 /// ack only counts them. No two streams or copies have the same number.
@@ -56,8 +56,8 @@ struct Sending {
 }
 
 impl Replication {
-    /// A session to a node begins, so the stream to it begins again. What this node has answered as
-    /// its replica may be lost, too.
+    /// Begins a new stream to a node, because earlier messages may be lost. For the same reason,
+    /// repeats the answers that this node has sent as that node's replica.
     pub(super) fn begin(&mut self, context: &mut Context, replicas: &mut Replicas, to: Instance) {
         self.last += 1;
         let stream = self.last;
@@ -95,8 +95,8 @@ impl Replication {
             .retain(|node, _| context.mesh.live().contains(node));
     }
 
-    /// Replicas that have everything on their way, but have not acked anything for a while, because
-    /// a message was lost with a session.
+    /// The replicas whose acks are overdue although all changes were sent. A message was probably
+    /// lost with a session.
     pub(super) fn stalled(&self, context: &Context) -> Vec<Instance> {
         let is_stalled = |(node, it): &(&Instance, &Sending)| {
             let is_late = context.now.saturating_sub(it.progress_at) >= REPLICA_ACK_TIMEOUT;
@@ -123,7 +123,7 @@ impl Replication {
         }
     }
 
-    /// A replica has stored a number of changes. Returns the new ones.
+    /// A replica has acked `count` changes of a stream in total. Returns the newly acked changes.
     pub(super) fn handle_ack(
         &mut self,
         from: Instance,

@@ -1,8 +1,7 @@
-//! Leaves values at other nodes if this one lacks the memory to take them over.
+//! Leaves values at other nodes if this node lacks the memory to take them over.
 //!
-//! It still takes their log, so that new messages continue. As a replica, it leaves the owner with
-//! the only copy. As the owner, it sends no receipt, so that the sender keeps and repeats its
-//! offer.
+//! The node still takes the log, so that new messages continue. As a replica, it leaves the owner
+//! with the only copy. As the owner, it sends no receipt, so the sender keeps offering its copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +16,9 @@ use crate::mesh::{Awake, Coverage, Instance, Time};
 use crate::output::Output;
 use crate::wire::values::{Contents, Message};
 
-/// Invariant: exactly the skipped partitions are hidden from readers as lacking.
+/// The partitions whose values this node has skipped for lack of memory.
+///
+/// Invariant: `Ownership::lacking` has exactly these partitions, and hides them from readers.
 #[derive(Debug, Default)]
 pub(super) struct Room {
     /// The memory limit of the process, if it has one.
@@ -32,13 +33,13 @@ pub(super) struct Room {
 #[derive(Debug, Default)]
 struct Skipped {
     bytes: usize,
-    /// The sender of the copy with that size.
+    /// The sender of the last copy that did not fit.
     from: Option<Instance>,
-    /// The time of the last offer or request.
+    /// When a copy last did not fit, or this node last asked for the values.
     at: Awake,
     /// The live nodes whose offers did not fit. Any of them can have the newest values.
     holders: BTreeSet<Instance>,
-    /// Whether a copy of that size, or a later one of that sender, has fitted since.
+    /// Whether the skipped values have since arrived in a copy that did fit.
     has_fitted: bool,
 }
 
@@ -65,7 +66,7 @@ impl Skipped {
 }
 
 impl LastValues {
-    /// The live nodes with the only copy of values for which this one lacks the memory.
+    /// The live nodes with the only copy of values for which this node lacks the memory.
     pub(crate) fn only_sources(&self) -> impl Iterator<Item = Instance> {
         let sources = self.room.skipped.values().filter_map(Skipped::only_source);
         sources.filter(|it| self.context.mesh.live().contains(it))
@@ -90,14 +91,14 @@ impl Room {
         self.skipped.values().map(|it| it.bytes).sum()
     }
 
-    /// How much more the values may take. Replicas leave room for the partitions to be owned.
+    /// How many more bytes the values may take. Replicas get less, to leave room for owned copies.
     fn free(&self, copies: &Copies, is_replica: bool) -> usize {
         let (stats, share) = (copies.values().stats(), if is_replica { 4 } else { 3 });
         let most = self.memory.map_or(usize::MAX, |it| it / share);
         most.max(stats.limit).saturating_sub(stats.bytes)
     }
 
-    /// Whether a copy that builds on this node's fits, and none of its partition was skipped.
+    /// Whether a partial copy can be merged: it fits, and no values of its partition were skipped.
     pub(super) fn takes_delta(&self, copies: &Copies, whole: &Whole) -> bool {
         let bytes: usize = whole.contents.topics.iter().map(cost_of).sum();
         !self.skipped.contains_key(&whole.partition) && bytes <= self.free(copies, true)
@@ -128,8 +129,8 @@ impl Room {
         }
         if !fits {
             whole.contents = Contents::default();
-            // Values were overwritten or evicted since the first attempt. Its receipt ends the
-            // repetitions, so readers must not wait for another.
+            // This offer was merged before, and its values have since been overwritten or evicted.
+            // Its receipt will end the repeats, so readers must not wait for another offer.
             if offer.is_some() && self.merged.get(&source) == offer.as_ref() {
                 return true;
             }
@@ -138,7 +139,7 @@ impl Room {
             it.from = Some(whole.from);
             it.holders.extend((!whole.is_replica).then_some(whole.from));
         } else if let Some(it) = self.skipped.get_mut(&partition) {
-            // A smaller offer can be that of another node without room.
+            // A smaller offer proves nothing, because its sender may have skipped the values, too.
             it.has_fitted |= whole.is_replica || bytes >= it.bytes || it.from == Some(whole.from);
             it.holders.remove(&whole.from);
             if it.is_merged() {
@@ -156,7 +157,8 @@ impl Room {
         is_first.then_some(Output::Evicting)
     }
 
-    /// Asks for the replicas that fit by now, and forgets the partitions that need nothing.
+    /// Asks for the skipped replicas that fit by now, and stops waiting for values that cannot
+    /// come.
     pub(super) fn check(&mut self, context: &mut Context, copies: &mut Copies, parked: &Parked) {
         if !self.skipped.is_empty() {
             copies.values_mut().trim(Time::MAX);
@@ -170,7 +172,7 @@ impl Room {
             let is_mine = context.mine.contains(*partition);
             it.holders
                 .retain(|node| is_mine && context.mesh.live().contains(node));
-            // Readers then get what there is, and an error.
+            // While data may be missing anyway, readers get the available values and an error.
             if context.mesh.coverage() == Coverage::Partial {
                 it.give_up(context);
             }

@@ -7,7 +7,7 @@ use super::transfers::{Purpose, Transfer};
 use crate::mesh::Instance;
 use crate::wire::PartitionSet;
 
-/// For a smaller copy, a digest saves too little to risk a second round trip.
+/// A copy below this size is sent whole. A digest would save too little to risk another round trip.
 const LEAST_COMPARED_BYTES: usize = 1 << 10;
 
 impl LastValues {
@@ -25,8 +25,8 @@ impl LastValues {
         self.answers.send(&mut self.context);
     }
 
-    /// Whether a node has this one's copies of its partitions, or gets them with the messages
-    /// that wait now. Copies that its claim awaits may follow: it serves nobody without them.
+    /// Whether a node has this node's copies of its partitions, or gets them with the queued
+    /// messages. Copies that its claim awaits may follow, because it serves nobody without them.
     pub fn has_handed_off(&mut self, to: Instance) -> bool {
         self.send_copies();
         let is_theirs = |it: &u16| self.context.owner_of(*it) == Some(to);

@@ -1,9 +1,9 @@
 //! Which stamp a record has in the log of its owner.
 //!
-//! Its origin stamps it when it enters. The owner raises that stamp above those before it, so that
-//! the order of the log decides. But an acked message that has waited while nodes were apart may
-//! have been resent and acked elsewhere. It must not replace a value that has entered since. So it
-//! fails instead, and a publisher that still waits for its ack sends it again.
+//! The origin stamps a record when it enters the mesh. The owner raises that stamp above all
+//! earlier ones, so that the order of the log decides. But an acked message that has waited while
+//! nodes were apart may have been resent and acked elsewhere, and must not replace a newer value.
+//! So that message fails instead, and a publisher that still waits for the ack sends it again.
 
 mod edges;
 mod guarded;
@@ -28,9 +28,9 @@ const MOST_SEARCHED: u32 = 1024;
 #[derive(Debug)]
 pub(super) struct Arrival {
     pub(super) record: Record,
-    /// The stamp of its origin, if it has sent one.
+    /// The stamp that the origin has given the record, if any.
     pub(super) stamp: Option<u64>,
-    /// Whether it has waited for an owner, at its origin or here.
+    /// Whether the record has waited for an owner, at its origin or at this node.
     pub(super) has_waited: bool,
 }
 
@@ -45,8 +45,8 @@ impl Arrival {
         }
     }
 
-    /// Whether a log has had this record, and its acked message is not stored. Its origin has
-    /// missed the failure, and must not get an ack instead.
+    /// Whether this record repeats one that has failed: the log has seen it, but its acked message
+    /// is not stored. The origin has missed the failure, and must not get an ack instead.
     pub(super) fn has_failed(&self, values: &mut Store, log: &Log) -> bool {
         let record = &self.record;
         log.next_of(record.origin) > Some(record.header.last())
@@ -55,7 +55,7 @@ impl Arrival {
             && values.lacks_acked(record)
     }
 
-    /// The record for the end of a log, and its stamp there.
+    /// Chooses the record's stamp in the log. A record that comes too late is returned empty.
     pub(super) fn place(self, context: &Context, values: &mut Store, log: &Log) -> (Record, u64) {
         let (record, now) = (self.record, context.now);
         let present = values.clock().read(now);
@@ -74,8 +74,8 @@ impl Arrival {
             && !was_whole
             && log.next_of(record.origin) <= Some(record.header.first);
         let Some((_, name)) = is_late.then(|| key_of(&record)).flatten() else {
-            // A merge has given this record its place already. Its subscribers must not take it
-            // for a new one.
+            // A merge has already stored this record. It keeps its stamp, so that subscribers do
+            // not take it for a new value.
             if self.stamp.is_some() && values.has_seen(&record) {
                 return (record, entered);
             }
@@ -83,7 +83,7 @@ impl Arrival {
             return (record, stamp);
         };
         let (last, id) = last_since(entered, name, log, MOST_SEARCHED).max(values.last_of(name));
-        // Stamps that were raised do not tell when their messages have entered.
+        // An earlier message of the same origin is older, even if its raised stamp is higher.
         let is_earlier = id.is_some_and(|it| it.0 == record.origin && it.1 <= record.header.first);
         if last > entered && !is_earlier {
             return (record.emptied(), entered);
@@ -99,8 +99,9 @@ pub(super) fn is_of_edge(record: &Record) -> bool {
     ClientId(record.header.publisher).is_internal()
 }
 
-/// The last stamp and id of the last unpublished record with a topic. It may ignore those before
-/// a stamp.
+/// The last stamp and id of the latest unpublished record with the topic `name`. Records before
+/// `stamp` may be ignored. After `most` messages, the search gives up and returns the highest
+/// stamp.
 fn last_since(stamp: u64, name: &[u8], log: &Log, most: u32) -> (u64, Option<Id>) {
     let (entries, mut searched) = (log.unfinished.iter().rev(), 0_u32);
     for entry in entries.take_while(|it| it.logged.first > log.stored) {
@@ -130,8 +131,8 @@ fn has_topic(record: &Record, name: &[u8]) -> bool {
     is_found
 }
 
-/// Sorts records by the time at which they have entered, so that none of them is late for another.
-/// The records of each stream must be neighbours. They keep their order.
+/// Sorts records by their origins' stamps, so that none fails as late because of another. The
+/// records of one origin and partition must be adjacent in the input, and keep their order.
 pub(super) fn sorted(arrivals: impl Iterator<Item = Arrival>) -> Vec<Arrival> {
     let mut last = None;
     let mut all = Vec::from_iter(arrivals.map(|it| {

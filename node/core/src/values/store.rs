@@ -1,4 +1,4 @@
-//! The kept messages of all partitions that this node stores.
+//! The last values of all partitions that this node stores.
 //!
 //! A copy of a partition has the last entries of each topic. `merging` joins two copies by their
 //! stamps, and `forgetting` keeps them within their limits.
@@ -48,13 +48,13 @@ fn clock(now: Time) -> Time {
     now + AGE_CLOCK_OFFSET
 }
 
-/// The kept messages of a node.
+/// The last values of a node.
 #[derive(Debug, Default)]
 pub(super) struct Store {
     rules: Orders,
     /// The memory that messages may take, once the rules are known.
     limit: Option<usize>,
-    /// What they may take instead, after a merge or a lower limit.
+    /// A temporary higher limit, so that a merge or a lowered `kept-size` evicts no acked value.
     taken_over: usize,
     /// The wall clock, and the time at which it was read.
     wall: (Time, Time),
@@ -62,24 +62,27 @@ pub(super) struct Store {
     copies: PartitionMap<PartitionCopy>,
     index: Index,
     keys: Keys,
-    /// Memory for neighbouring messages of one topic, empty between calls.
+    /// A reused buffer for consecutive messages of one topic. It is empty between calls.
     run: Vec<Span>,
     /// Topics that lost their messages to stay within the limit.
     evicted: u64,
-    /// When the newest entry that was forgotten without a trace had arrived, by partition.
+    /// For each partition, when the newest entry arrived that has since been forgotten completely.
+    /// Disks from before that time are stale.
     forgotten_at: BTreeMap<u16, Time>,
     /// When the messages beyond a lowered `keep` are forgotten.
     trim_at: Option<Time>,
-    /// The partitions that are still to be searched for these, and for expired topics.
+    /// The partitions that may still have messages beyond a lowered `keep`.
     untrimmed: Vec<u16>,
+    /// The partitions that are still to be searched for expired topics.
     unsearched: BTreeSet<u16>,
     /// The last partition that was searched for expired topics.
     searched: u16,
-    /// The rules before a change, and the partitions whose topics may have lost theirs with it.
+    /// The previous rules, and the partitions that may have topics which only those rules covered.
     former: Option<(Orders, Vec<u16>)>,
     /// The partitions that have lost a value with `notify-expiry`.
     unannounced: PartitionSet,
-    /// The resends that the current input has undone.
+    /// The topics whose value a merge has restored after a resend had overwritten it, until the
+    /// router is told.
     restored: Vec<Restored>,
 }
 
@@ -87,17 +90,18 @@ pub(super) struct Store {
 #[derive(Debug, Default)]
 struct PartitionCopy {
     topics: Topics,
-    /// The numbers of each origin, up to the highest one that was stored. They decide no merge.
+    /// The sequence numbers of each origin, up to the highest stored one. Merges go by stamps
+    /// instead.
     numbers: Ids,
     /// The highest stamp that was seen or given out.
     latest: u64,
-    /// See the same field of [`Contents`](crate::wire::values::Contents).
+    /// The highest stamp of the topics that were removed from this copy completely.
     forgotten: u64,
-    /// When another copy was last merged into it.
+    /// When another copy was last merged into this copy.
     merged_at: Time,
     /// No topic with `notify-expiry` expires before this time of [`clock`].
     expires_at: Option<Time>,
-    /// Whether none of its topics can expire, so that it needs no search.
+    /// Whether no topic of the partition can expire, so that the sweep can skip it.
     is_lasting: bool,
 }
 
@@ -105,20 +109,21 @@ struct PartitionCopy {
 struct Run<'a> {
     record: &'a Record,
     spans: &'a [Span],
-    /// The id and the stamp of the first one.
+    /// The node at which the messages have entered the mesh.
     origin: Instance,
     number: u64,
     stamp: u64,
-    /// Whether a merge may have brought them already, or later ones of their origin.
+    /// Whether a merge may already have brought these messages, or later ones of their origin.
     may_be_seen: bool,
-    /// See [`Length`].
+    /// How many overwritten entries the topic may retain for a later merge.
     hidden: usize,
     clock: Time,
-    /// For how long it has waited at an edge.
+    /// For how long the messages have waited at an edge; zero for other messages.
     age: Time,
 }
 
-/// How many entries of a topic are kept. Without a rule, all are, because it may be on its way.
+/// How many entries a topic stores. Without a rule it is the maximum, because a rule may yet
+/// arrive.
 fn keep_of(rules: &mut Orders, name: &[u8]) -> usize {
     keep_in(rules.rule_of(name))
 }
@@ -143,8 +148,8 @@ pub(super) fn key_of(record: &Record) -> Option<(u128, &[u8])> {
     }
 }
 
-/// The id of the entry for an acked message. An edge's write can be older than the earlier messages
-/// of its origin, so only its stamp may count against those.
+/// The id of the entry for an acked message. An edge's write gets a made-up id, so that only its
+/// stamp orders it: it can be older than the messages that its origin has numbered before.
 fn id_of(record: &Record) -> Id {
     match is_of_edge(record) {
         true => stand_in(record.origin.0 ^ mix(record.header.first)),
@@ -160,9 +165,9 @@ pub(super) fn is_acked(record: &Record) -> bool {
 /// The first attempt of a message that was resent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FirstAttempt {
-    /// It is the last message of its topic, with this stamp.
+    /// The first attempt is the last message of its topic, and has this stamp.
     Current(u64),
-    /// A later message has followed it.
+    /// A later message has followed the first attempt.
     Outdated,
 }
 
@@ -320,7 +325,7 @@ impl Store {
         self.rules.rule_of(name).is_some_and(|it| it.is_removed) || self.has_lost_rule(name)
     }
 
-    /// Whether topics of a partition may have ended without a trace.
+    /// Whether the partition has had deleted, evicted or expired topics whose names are forgotten.
     pub(super) fn has_lost_names(&self, partition: u16) -> bool {
         let copy = self.copies.get(&partition);
         copy.is_some_and(|it| it.forgotten > 0)
@@ -337,7 +342,7 @@ impl Store {
         self.copies.get(&partition).map_or(0, |it| it.topics.len())
     }
 
-    /// The work of forgetting a partition's messages, in small topics.
+    /// The work of forgetting a partition, as the number of small topics that would take as long.
     pub(super) fn work_in(&self, partition: u16) -> usize {
         self.topics_in(partition) + self.bytes_in(partition) / (16 << 10)
     }
@@ -361,14 +366,14 @@ pub(super) fn unmarked_body(record: &Record) -> Bytes {
     }
 }
 
-/// Whether the messages of a topic have been silent for too long. Deletions do not expire so.
+/// Whether a topic with messages has been silent for its `keep-for`. Deletions never expire by it.
 fn has_expired(topic: &Topic, keep_for: Option<Time>, now: Time) -> bool {
     let silence = clock(now).saturating_sub(topic.touched);
     topic.messages() > 0 && keep_for.is_some_and(|most| silence >= most)
 }
 
 impl PartitionCopy {
-    /// Stores a run. Returns `false` if its topic has a later message.
+    /// Stores consecutive messages of one topic. Returns `false` if the topic has a later message.
     fn store(&mut self, run: &Run, rules: &mut Orders, index: &mut Index, keys: &mut Keys) -> bool {
         let (record, body) = (run.record, &run.record.body);
         let Some(last) = run.spans.last() else {
@@ -407,7 +412,7 @@ impl PartitionCopy {
         id != attempt.id || self.store_plain(&run, &message, rules, index)
     }
 
-    /// Stores a run of messages without marks, which are in `body`.
+    /// Stores consecutive messages from `body` that carry no idempotency key or trace mark.
     fn store_plain(
         &mut self,
         run: &Run,
@@ -442,7 +447,7 @@ impl PartitionCopy {
             if topic.is_void() && Partition::of_topic(name).get() != run.record.partition() {
                 return true;
             }
-            // Expired messages wait for the next search. A new one must not bring them back.
+            // Expired messages stay until the next sweep. A new message must not revive them.
             let silence = run.clock.saturating_sub(topic.touched);
             if keep_for.is_some_and(|most| silence >= most) && run.stamp > topic.stamp() {
                 topic.forget();

@@ -26,7 +26,7 @@ impl LastValues {
         entries.map(|it| it.message.0).collect()
     }
 
-    /// This node has a disk. Until it has restored it, no claim gets an answer.
+    /// Begins to note changes for a disk. No claim gets an answer until that disk is merged.
     pub(crate) fn open_disk(&mut self) {
         self.copies.values_mut().note_changes();
         self.is_restoring = true;
@@ -75,7 +75,8 @@ impl LastValues {
         }
     }
 
-    /// Something was merged into a copy that the partition's owner and its replica may lack.
+    /// Passes on values that were merged into a copy: to the replica if this node is the owner, and
+    /// otherwise to the owner.
     pub(super) fn spread(&mut self, partition: u16) {
         let (context, copies, replicas) = (&mut self.context, &mut self.copies, &mut self.replicas);
         copies.note_merged(partition, true);
@@ -113,12 +114,12 @@ impl LastValues {
         (batch.partitions, recent.values) = values.take_rows(batch.header.clocks, now);
     }
 
-    /// Whether the disk must keep old keys, because the memory does.
+    /// Whether the disk must keep old idempotency keys, because nodes are or were recently apart.
     pub(crate) fn holds_keys(&self) -> bool {
         self.copies.values().holds_keys()
     }
 
-    /// The disk takes the batch with these changes. It must have synced the one before.
+    /// The disk takes the next batch. It must have synced the previous batch.
     pub(crate) fn note_batch(&mut self) {
         self.owner.syncs_mut().note_batch();
         self.replicas.note_batch();
@@ -171,7 +172,7 @@ impl LastValues {
         backup::read(self.copies.values(), self.owned(), after, bytes, page, now)
     }
 
-    /// Adds the topics of a backup to the partitions that this node owns, and returns these.
+    /// Adds the topics of a backup that this node owns, and returns their partitions.
     pub(crate) fn add_backup(
         &mut self,
         partitions: impl IntoIterator<Item = (u16, PartitionRows)>,

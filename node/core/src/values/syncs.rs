@@ -16,12 +16,12 @@ use crate::pubsub::MISSED;
 use crate::wire::PartitionSet;
 use crate::wire::values::{LastRecord, Message, Receipt};
 
-/// An ack that waits.
+/// An ack that may have to wait for disks or a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Ack {
     /// A record of this origin is done: its last number, and how many nodes have it.
     Done(Instance, u64, u32),
-    /// The receipt for this node's offer with this number.
+    /// The receipt for an offer: the offering node, and the number of its offer.
     Receipt(Instance, u64),
     /// Topics of a backup were added.
     Restored,
@@ -29,28 +29,31 @@ pub(super) enum Ack {
 
 #[derive(Clone, Copy, Debug)]
 struct Wait {
-    /// Its number, or 0 if it does not wait for this node's disk.
+    /// The ack's number among those that wait for this node's disk, or 0 if it does not wait for
+    /// it.
     number: u64,
-    /// The copy at the replica, and the request for which it must have synced, or 0 once it has.
+    /// The number of the replica's copy, and of the request to sync that the replica must answer.
+    /// The request is 0 once it is answered.
     request: Option<(u64, u64)>,
 }
 
-/// The requests to one replica: the last one that is needed, sent and answered.
+/// The numbers of the last requests to sync that are needed from, sent to and answered by a
+/// replica.
 #[derive(Debug, Default)]
 struct Requests {
     needed: u64,
     sent: u64,
     answered: u64,
-    /// The partitions for which that answer does not count.
+    /// The partitions that the replica's last sync has left out.
     lagging: PartitionSet,
-    /// Those of them that it must write first, because acks of messages wait for them.
+    /// The partitions that the replica must write first, because acks of messages wait for them.
     hurried: BTreeSet<u16>,
 }
 
-/// The acks of an owner.
+/// The acks that an owner holds back until the disks have the data.
 ///
 /// Invariant: if this node or the replica has a disk, an ack is sent only after that disk has
-/// synced a batch that was taken after the ack was added, and in which its partition did not lag.
+/// synced a batch that was taken after the ack was added, and did not leave out its partition.
 #[derive(Debug, Default)]
 pub(super) struct Syncs {
     waiting: BTreeMap<(u16, Ack), Wait>,
@@ -58,12 +61,12 @@ pub(super) struct Syncs {
     batches: SyncWaiters<Option<u64>>,
     last_ack: u64,
     synced: u64,
-    /// The partitions for which the last synced batch does not count.
+    /// The partitions with awaited changes that the last synced batch has left out.
     lagging: PartitionSet,
     replicas: BTreeMap<Instance, Requests>,
     last_request: u64,
-    /// Receipts that are not sent yet, and whether their node must park. A new session must not
-    /// separate the two.
+    /// The unsent receipts for each node, and whether that node must park its copies. Both are sent
+    /// together, so that a new session cannot drop only the order to park.
     receipts: BTreeMap<Instance, (Vec<Receipt>, bool)>,
 }
 
@@ -82,7 +85,7 @@ impl Syncs {
         self.waiting.range(key(0)..=key(u32::MAX)).next().is_some()
     }
 
-    /// The same for any message of a partition.
+    /// Whether the ack of any message in a partition waits for a disk.
     pub(super) fn holds_any_ack(&self, partition: u16) -> bool {
         let [first, end] = [Ack::Done(Instance(0), 0, 0), Ack::Receipt(Instance(0), 0)];
         self.waiting
@@ -91,7 +94,7 @@ impl Syncs {
             .is_some()
     }
 
-    /// The lagging partitions of this node's disk for which acks of messages wait.
+    /// The partitions that this node's last batch has left out, although acks of messages wait.
     pub(super) fn delayed(&self) -> impl Iterator<Item = u16> {
         let all = (!self.lagging.is_empty()).then(|| self.waiting.keys());
         let done = all
@@ -105,12 +108,12 @@ impl Syncs {
         self.batches.next().is_some() || !self.lagging.is_empty()
     }
 
-    /// The disk takes the next batch.
+    /// The disk takes the next batch, whose sync will cover the acks so far.
     pub(super) fn note_batch(&mut self) {
         self.batches.note_batch();
     }
 
-    /// Sends an ack about a partition, once the disks have everything that it has now.
+    /// Sends an ack once the disks of the owner and the replica have the partition's current state.
     pub(super) fn ack_when_synced(
         &mut self,
         context: &mut Context,
@@ -157,7 +160,7 @@ impl Syncs {
         self.waiting = waiting;
     }
 
-    /// The same for one partition.
+    /// Sends the acks of one partition that need not wait any longer.
     pub(super) fn check_acks_of(&mut self, context: &mut Context, copies: &Copies, partition: u16) {
         let all = (partition, Ack::Done(Instance(0), 0, 0))..=(partition, Ack::Restored);
         let waiting = self.waiting.range(all).map(|(key, wait)| (*key, *wait));
@@ -169,7 +172,7 @@ impl Syncs {
         }
     }
 
-    /// Returns whether an ack is settled.
+    /// Sends an ack if its disks and its replica are ready. Returns `false` if it must still wait.
     fn try_ack(
         &mut self,
         context: &mut Context,
@@ -180,7 +183,8 @@ impl Syncs {
     ) -> bool {
         let log = copies.log(partition);
         let Some(log) = log.filter(|_| copies.owns(partition)) else {
-            // The next owner acks it. Offers are repeated anyway.
+            // This node is no longer the owner, so the origin must resend. Offers repeat by
+            // themselves.
             if let Ack::Done(origin, ..) = ack {
                 context.send_elsewhere(origin, partition);
             }
@@ -194,7 +198,7 @@ impl Syncs {
                 mesh.is_stopping(origin)
             }
             (None, _) => true,
-            // Only then is it certain that the replica has said whether it has a disk.
+            // Only after the replica's ack is it certain that it has said whether it has a disk.
             (Some(replica), _) if !replica.is_complete => false,
             (Some(replica), _) if !mesh.has_disk(replica.node) => true,
             (Some(replica), _) => {

@@ -1,4 +1,4 @@
-//! The kept messages of one topic.
+//! The last values of one topic.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -11,11 +11,12 @@ use crate::mesh::{Instance, Time, mix};
 use crate::names::{deletes, name_of};
 use crate::wire::values::{StoredEntry, TopicEntries};
 
-/// Estimated memory of a kept message and of a topic, without their bytes.
+/// The estimated memory of a stored message, without its bytes.
 pub(super) const MESSAGE_BYTES: usize = 64;
+/// The estimated memory of a topic, without its name and messages.
 pub(super) const TOPIC_BYTES: usize = 256;
 
-/// This many successive resends on a topic can be undone.
+/// How many overwritten entries a topic retains, and so how many successive resends can be undone.
 pub(super) const MOST_HIDDEN: usize = 16;
 
 /// Longer messages of another copy are copied on arrival, so that its merge takes little time.
@@ -24,17 +25,17 @@ const DETACHED_BYTES: usize = 512;
 /// A message of a topic, or its deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
-    /// The node that received it from the publisher.
+    /// The node that received the message from the publisher.
     pub(crate) origin: Instance,
-    /// Its sequence number in the origin's stream for the partition.
+    /// The message's sequence number in the origin's stream for the partition.
     pub(crate) number: u64,
     /// Orders the entries of a topic: a reading of the [clock](super::clock) of the mesh.
     pub(crate) stamp: u64,
     pub(crate) message: Bytes,
 }
 
-/// An id for a message that must not rank by the numbers of its origin. Version 0.2.0 gives odd
-/// ones another meaning.
+/// A made-up id for a message that only its stamp may order. The number is even, because version
+/// 0.2.0 gives odd numbers another meaning.
 pub(super) fn stand_in(seed: u64) -> Id {
     (STAND_IN, mix(seed) & !1)
 }
@@ -49,7 +50,7 @@ impl Entry {
         (self.stamp, self.id())
     }
 
-    /// Whether it deletes the value.
+    /// Whether the entry deletes the value of its topic.
     pub(crate) fn is_deletion(&self) -> bool {
         is_deletion(&self.message)
     }
@@ -81,24 +82,24 @@ pub(super) fn detach(topic: &mut TopicEntries) {
 #[derive(Clone, Debug)]
 pub(super) struct Topic {
     pub(super) name: Bytes,
-    /// Sorted by rank. Only the first one can be a deletion.
+    /// The visible entries, oldest first. Only the first can be a deletion.
     entries: VecDeque<Entry>,
     has_deletion: bool,
-    /// The entries before them. They show again if a merge finds that later ones are resends.
+    /// Overwritten entries. They become visible again if a merge finds that later ones are resends.
     hidden: Vec<Entry>,
     /// The memory of the entries, without the hidden ones.
     bytes: usize,
-    /// The stamp of the last entry that was forgotten, or 0. No earlier one can be the last again.
+    /// The stamp of the last evicted or expired entry, or 0. No older entry can become the value.
     pub(super) forgotten: u64,
     /// When the last entry arrived, or was forgotten.
     pub(super) touched: Time,
-    /// An earlier value of `touched`, by which it is found when memory is needed.
+    /// The topic's key in the order of eviction. It follows `touched` in coarse steps.
     pub(super) listed: Time,
     /// Counts the changes of the entries, except additions at the end and removals at the start.
     edits: u32,
 }
 
-/// How many entries a topic shows, and how many it hides before them.
+/// How many entries a topic shows, and how many overwritten entries it retains for a merge.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Length {
     pub(super) keep: usize,
@@ -120,7 +121,7 @@ impl Topic {
     pub(super) fn new(name: Bytes) -> Self {
         Self {
             name,
-            // Most topics never have more.
+            // Most topics never have more than one entry.
             entries: VecDeque::with_capacity(1),
             has_deletion: false,
             hidden: Vec::new(),
@@ -141,43 +142,43 @@ impl Topic {
         }
     }
 
-    /// Its entries, oldest first.
+    /// The visible entries, oldest first.
     pub(super) fn entries(&self) -> &VecDeque<Entry> {
         &self.entries
     }
 
-    /// The same, after the hidden ones.
+    /// The hidden entries and then the visible ones, oldest first.
     pub(super) fn all(&self) -> impl DoubleEndedIterator<Item = &Entry> {
         self.hidden.iter().chain(&self.entries)
     }
 
-    /// The number of its messages.
+    /// The number of visible entries, without a deletion.
     pub(super) fn messages(&self) -> usize {
         self.entries.len() - usize::from(self.has_deletion)
     }
 
-    /// The highest stamp that it has had.
+    /// The highest stamp that the topic has had.
     pub(super) fn stamp(&self) -> u64 {
         let last = self.entries.back();
         last.map_or(0, |it| it.stamp).max(self.forgotten)
     }
 
-    /// Whether nothing is known about it.
+    /// Whether the topic has neither an entry nor a forgotten stamp, so that it can be removed.
     pub(super) fn is_void(&self) -> bool {
         self.entries.is_empty() && self.forgotten == 0
     }
 
-    /// Memory that it takes.
+    /// The memory of the topic, without its hidden entries.
     pub(super) fn cost(&self) -> usize {
         self.bytes + TOPIC_BYTES + self.name.len()
     }
 
-    /// The number of its hidden entries.
+    /// The number of overwritten entries that the topic retains for a merge.
     pub(super) fn hidden(&self) -> usize {
         self.hidden.len()
     }
 
-    /// Their memory.
+    /// The memory of the hidden entries.
     pub(super) fn hidden_cost(&self) -> usize {
         self.hidden.iter().map(Entry::cost).sum()
     }
@@ -203,7 +204,7 @@ impl Topic {
         self.entries.push_back(entry);
     }
 
-    /// Adds entries at any place. Those that it has keep their stamps.
+    /// Adds entries in the order of their stamps. Entries that the topic already has are ignored.
     pub(super) fn insert(&mut self, entries: impl Iterator<Item = Entry>, mut length: Length) {
         let known = BTreeSet::from_iter(self.all().map(Entry::id));
         let new = entries.filter(|it| !known.contains(&it.id()));
@@ -211,9 +212,11 @@ impl Topic {
         self.set(self.all().cloned().chain(new).collect(), length);
     }
 
-    /// Replaces the entries with the last of these, back to a deletion.
+    /// Replaces the topic's entries with the latest of `entries`. None before a deletion is
+    /// visible.
     pub(super) fn set(&mut self, mut entries: Vec<Entry>, mut length: Length) {
-        // The replica may have the higher stamp, so it must get that entry, too.
+        // If a stamp was lowered, the replica may still have the higher one. So the entry is
+        // retained even if overwritten, and reaches the replica with the next copy.
         if rank(&mut entries) {
             length.hidden = MOST_HIDDEN;
         }
@@ -235,7 +238,7 @@ impl Topic {
         self.entries = entries.into();
     }
 
-    /// Whether these are some of its last entries, followed by later ones.
+    /// Whether `entries` are some of the topic's last entries, followed by later ones.
     fn is_continued_by(&self, entries: &[Entry]) -> bool {
         let last = self.entries.back().map(|it| it.stamp);
         let known = entries.partition_point(|it| Some(it.stamp) <= last);
@@ -248,7 +251,7 @@ impl Topic {
         (self.touched, self.edits) = (touched, self.edits.wrapping_add(1));
     }
 
-    /// Removes all but the last `keep` entries, and so many hidden ones before them.
+    /// Shows only the last `keep` entries, and retains at most `hidden` entries before them.
     pub(super) fn cut(&mut self, keep: usize, hidden: usize) {
         while self.entries.len() > keep
             && let Some(oldest) = self.entries.pop_front()
@@ -276,9 +279,9 @@ impl Topic {
     }
 }
 
-/// Sorts entries by rank. Of two with one id, the lower stamp counts. An entry also moves below the
-/// later ones of its origin, which may have gone to an owner that raised their stamps less.
-/// Returns whether it has lowered a stamp.
+/// Sorts entries by rank. Of two entries with one id, the lower stamp counts. An entry also moves
+/// below later entries of its origin, whose owner may have raised their stamps less. Returns
+/// whether any stamp was lowered.
 fn rank(entries: &mut Vec<Entry>) -> bool {
     entries.sort_by(|a, b| (b.id(), a.stamp, &a.message).cmp(&(a.id(), b.stamp, &b.message)));
     let mut pairs = entries.windows(2);

@@ -18,12 +18,14 @@ pub(super) enum Purpose {
 pub(super) struct Transfer {
     /// Whether the receiver's copy is known to differ, so that a digest would not help.
     pub(super) differs: bool,
-    /// Whether an operation waits for it.
+    /// Whether an operation waits for the copy, so that it goes first.
     pub(super) is_hurried: bool,
     /// The remaining pieces, once the first one is sent.
     pub(super) rest: Option<Box<Snapshot>>,
 }
 
+/// The queued copies, in one lane for each receiving node.
+///
 /// Invariant: no lane is empty, and each hurried transfer is in the `hurried` of its lane.
 #[derive(Debug, Default)]
 pub(super) struct Transfers(BTreeMap<Instance, Lane>);
@@ -31,7 +33,7 @@ pub(super) struct Transfers(BTreeMap<Instance, Lane>);
 #[derive(Debug, Default)]
 struct Lane {
     all: BTreeMap<Purpose, Transfer>,
-    /// These take turns, so that a large copy does not delay the others.
+    /// The copies that operations wait for. They take turns, so a large copy delays no others.
     hurried: VecDeque<Purpose>,
 }
 
@@ -61,7 +63,8 @@ impl Transfers {
         lane.all.entry(purpose).or_default().rest = None;
     }
 
-    /// The receiver lacks something of a queued copy.
+    /// Notes that the receiver's copy differs, so that the queued copy is sent whole, not as a
+    /// digest.
     pub(super) fn note_difference(&mut self, to: Instance, purpose: Purpose) {
         if let Some(transfer) = self.0.get_mut(&to).and_then(|it| it.all.get_mut(&purpose)) {
             transfer.differs = true;
@@ -102,7 +105,7 @@ impl Transfers {
         next
     }
 
-    /// Returns a copy that has further pieces.
+    /// Queues a copy again that has further pieces.
     pub(super) fn put_back(&mut self, to: Instance, purpose: Purpose, transfer: Transfer) {
         let lane = self.0.entry(to).or_default();
         lane.hurried.extend(transfer.is_hurried.then_some(purpose));

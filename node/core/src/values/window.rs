@@ -4,20 +4,22 @@ use super::timers::WINDOW_TIMEOUT;
 use crate::invariants::invariant;
 use crate::mesh::Time;
 
-/// The size of a window, in the bytes that values count as: about 5000 small ones. Copies for
+/// How many bytes of copies may be on their way to one node: about 5000 small values. Copies for
 /// which an operation waits may use as much again.
 const WINDOW_BYTES: usize = 2 << 20;
 
 /// The receiver is asked to sync after this many bytes, so that its link and its disk overlap.
 const SPAN_BYTES: usize = WINDOW_BYTES / 4;
 
-/// It only sets the pace. Receipts and acks decide what is safe.
+/// The flow control for copies to one node. It only sets the pace: safety rests on receipts and
+/// acks.
 #[derive(Debug, Default)]
 pub(super) struct Window {
-    /// The bytes before each unanswered request to sync, and those since the last one.
+    /// Each unanswered request to sync, with the bytes sent between the previous request and it.
     closed: Vec<(u64, usize)>,
+    /// The bytes sent since the last request to sync.
     open: usize,
-    /// The time of the last request or answer.
+    /// When a request to sync was last sent or answered.
     active_at: Time,
 }
 

@@ -6,18 +6,18 @@ use crate::mesh::{Instance, Mesh};
 /// What this node can say about the copies of a process that has gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Copies {
-    /// The live nodes have them, or an operator has accepted that they are lost for good.
+    /// The live nodes have the data, or an operator has accepted that it is lost for good.
     Replaced,
-    /// Its partners are still replacing them.
+    /// The nodes that shared data with the process are still making new replicas.
     Undecided,
-    /// It may have had the last ones, however long ago that was.
+    /// The process may have had the last copies of some data, however long ago it went.
     Missing,
-    /// No node has a record of it, or it may be on the other side of a network partition.
+    /// No node has a record of the process, or it may be running behind a network partition.
     Unknown,
 }
 
 impl Absences {
-    /// Judges a process that is dead or unreachable.
+    /// Whether the live nodes have replaced the copies of a dead or unreachable process.
     pub fn copies_of(&self, mesh: &Mesh, node: Instance) -> Copies {
         let Some(process) = self.processes.get(&node) else {
             return match self.accepted.contains(&node) {
@@ -86,7 +86,7 @@ impl Absences {
         }
     }
 
-    /// Whether it may be taking writes on the other side of a network partition: it has fallen
+    /// Whether an absent process may be taking writes behind a network partition: it has fallen
     /// silent together with another owner, or this node has no peer left.
     fn may_be_split_from(&self, mesh: &Mesh, one: &Record) -> bool {
         let may_write = |it: &Record| !it.fate.has_ended && !it.statement.is_empty;

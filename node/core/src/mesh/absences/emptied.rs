@@ -11,9 +11,9 @@ use crate::mesh::{Mesh, Standing, Time};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cut {
     None,
-    /// It has fallen silent, and neither it nor its disk has returned.
+    /// The process has fallen silent, and neither it nor its disk has returned.
     Open,
-    /// Since this time, its data is known to be gone.
+    /// Since this time, the data of the silent process is known to be gone.
     Lost(Time),
 }
 
@@ -23,7 +23,7 @@ impl Absences {
         &self.emptied
     }
 
-    /// Returns the names that are new.
+    /// Updates the list of members whose data is gone, and returns the names that are new in it.
     pub(crate) fn review_emptied(&mut self, mesh: &Mesh) -> Vec<String> {
         let lost = self.processes.values().filter(|it| {
             matches!(it.cut, Cut::Lost(_))
@@ -46,7 +46,7 @@ impl Absences {
     fn cut_of(&self, mesh: &Mesh, process: &Process, now: Time) -> Cut {
         let (one, state) = (&process.record, mesh.state_of(process.record.process));
         let may_ack = one.fate.has_joined && !one.statement.is_drained;
-        // Its statement then tells whether it has the only copy of anything.
+        // Once the process is back, its own statement tells whether it has an only copy.
         let is_back = || process.away.is_none() && !mesh.is_apart_from(one.process);
         let is_silent = state.is_cut_off() && state.standing() != Standing::Unreachable;
         match process.cut {
@@ -65,7 +65,8 @@ impl Absences {
         }
     }
 
-    /// What the next process of its node has found. After a long absence, no record tells that.
+    /// The state in which the next process of the same node has found its disk. After a long
+    /// absence, the record lacks that state, so the live process's statement is used.
     fn found_after(&self, one: &Record) -> Option<Stored> {
         let mut live = self.live().map(|it| &it.record.statement);
         let next = live.find(|it| it.version > 0 && it.name == one.name());

@@ -9,7 +9,7 @@ use super::Absences;
 use super::lineage::Lineage;
 use crate::mesh::Instance;
 
-/// The facts that outlast a process. A disk without them proves nothing.
+/// The facts on a disk that spare a restarted mesh the wait for some absent members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Evidence {
     /// The members whose acked data is also on the disks of others: see `vouching`.
@@ -23,15 +23,17 @@ pub(crate) struct Evidence {
     pub(crate) lineage: Lineage,
 }
 
-/// The facts that accompany the statement of a process. No node passes them on.
+/// The facts that a process sends along with its statement. Unlike statements, they are never
+/// passed on to third nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Attestation {
     pub(crate) min_copies: u8,
-    /// It has a disk, and has sent the records of the absent members that this disk remembers.
+    /// The sender has a disk, and has sent the records of the absent members that it remembers.
     pub(super) has_recalled: bool,
-    /// The absent members that may have had last copies, and whether it vouches for each.
+    /// The absent members that may have had last copies, and for each whether the sender vouches
+    /// that other disks have all its acked data.
     pub(super) vouches: BTreeMap<String, bool>,
-    /// Processes whose complete drain it has seen.
+    /// The processes that the sender has seen drain completely.
     pub(super) retired: Vec<Instance>,
     pub(super) lineage: Lineage,
 }
@@ -56,14 +58,15 @@ impl Absences {
         (self.drained_predecessor, self.evidence) = (evidence.drained_as, evidence);
     }
 
-    /// A peer needs only the facts about its own node. Returns `None` before the first statement.
+    /// This node's attestation, without the retired processes and the lineage of members other than
+    /// the peer. Returns `None` before this node's first statement.
     pub(crate) fn attestation_for(&self, peer: Instance) -> Option<Attestation> {
         let name = self.processes.get(&peer).map_or("", |it| it.record.name());
         let retired = self.evidence.retired.iter();
         let retired = retired.filter(|it| name.is_empty() || it.0 == name);
         let mut lineage = self.evidence.lineage.clone();
         lineage.retain(|it| name.is_empty() || it == name);
-        // A doubt may have come up since the last statement.
+        // This node may have stopped vouching for a member since its last statement.
         let mut vouches = self.own.attested.vouches.clone();
         for (member, is_vouched) in &mut vouches {
             *is_vouched &= self.evidence.vouched.contains(member);

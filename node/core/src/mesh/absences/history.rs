@@ -4,32 +4,32 @@ use bincode::{Decode, Encode};
 
 use crate::mesh::Instance;
 
-/// What one node knows.
+/// One node's knowledge of its own disk and of earlier members, as sent to its peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct History {
-    /// What it has found at its start.
+    /// The state in which the sender has found its disk at its start.
     pub stored: Stored,
     /// The members that the mesh has met or remembered since it last restarted as a whole, each
     /// with its first process that has joined.
     pub roster: Vec<(String, Option<Instance>)>,
-    /// Always empty. It keeps its place in the encoding.
+    /// Always empty. The field remains so that the encoding does not change.
     pub lost: Vec<(String, u64)>,
-    /// The same.
+    /// Always empty. The field remains so that the encoding does not change.
     pub unmounted: Vec<String>,
 }
 
-/// What a node finds at its start.
+/// The state in which a node finds its disk at its start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub enum Stored {
-    /// It has no disk.
+    /// The node has no disk.
     #[default]
     NoDisk,
-    /// Its disk has all that it has synced.
+    /// The disk has all data that the node has synced.
     Intact,
-    /// Its disk has lost data of which other disks had replicas.
+    /// The disk has lost data of which other disks had replicas.
     Empty,
-    /// Its disk has lost data that no other one had.
+    /// The disk has lost data that no other disk had.
     Lost,
-    /// Its folder is new, so it cannot tell what an earlier one had.
+    /// The data folder is new, so the node cannot tell whether an earlier folder had data.
     New,
 }

@@ -9,15 +9,16 @@ use serde::{Deserialize, Serialize};
 use super::{Absences, Stored};
 use crate::mesh::Instance;
 
-/// If a node restarts more often while a peer is down, that peer takes its folder for outdated.
+/// How many of its own processes a data folder remembers. If a node restarts more often while a
+/// peer is down, that peer considers the node's folder outdated.
 const MAX_PROCESSES: usize = 8;
 
-/// Which processes a folder has served, and which ones it has met.
+/// The processes that have used a data folder, and the processes of other members that they met.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, Encode, Decode)]
 pub(crate) struct Lineage {
-    /// The latest comes first.
+    /// The processes that have used this data folder, latest first.
     own: Vec<u64>,
-    /// The last process of each member.
+    /// The last process of each member that this data folder's node has met.
     met: BTreeMap<String, u64>,
 }
 
@@ -38,8 +39,8 @@ impl Lineage {
 }
 
 impl Absences {
-    /// A peer has sent its attestation. Both nodes compare, because either could cover a member
-    /// before it hears the other's verdict.
+    /// Stops vouching for any member if a peer's attestation shows that its data folder or this
+    /// node's is outdated. Both nodes check, because either could act before it hears the other.
     pub(super) fn compare_folders(&mut self, peer: Instance) {
         let Some(process) = self.processes.get(&peer) else {
             return;

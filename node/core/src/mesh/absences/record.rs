@@ -18,24 +18,25 @@ pub struct Record {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Fate {
     pub(super) has_joined: bool,
-    /// A node has seen it go that would have got a later statement.
+    /// Some node was in contact with the process until it went, so no later statement can exist.
     pub(super) is_witnessed: bool,
-    /// It is not merely cut off.
+    /// The process is known to have ended, and is not merely cut off.
     pub(super) has_ended: bool,
-    /// What the next process of its node has found.
+    /// The state in which the next process of the same node has found its disk.
     pub(super) successor: Option<Stored>,
-    /// That process has brought the copies on the disk to their owners and replicas.
+    /// The next process of the node has brought the disk's copies to their owners and replicas.
     pub(super) is_merged: bool,
-    /// Its disk is gone, and no other copy was left.
+    /// The disk of the process is gone, and no other copy was left.
     pub(super) is_lost: bool,
-    /// An operator has accepted the loss of its data, or has removed its node. `is_forgotten`
-    /// alone means covered. That has no field of its own, because older nodes would drop it.
+    /// An operator has accepted the loss of the process's data, or has removed its node, which also
+    /// sets `is_forgotten`. `is_forgotten` alone means that other disks have all its data
+    /// (*covered*). That has no field of its own, because older nodes would drop the field.
     pub(super) is_accepted: bool,
     pub(super) is_forgotten: bool,
 }
 
 impl Record {
-    /// A process that has stated nothing. It may have a disk, and is everybody's partner.
+    /// The record of a process that has stated nothing, and so may share copies with any node.
     pub(super) fn unknown(process: Instance) -> Self {
         Self {
             process,
@@ -52,12 +53,12 @@ impl Record {
         self.statement.stored != Stored::NoDisk
     }
 
-    /// Whether it has stated that it has never had a queue or a value.
+    /// Whether the process has stated that it has never had a queue or a value.
     pub(super) fn is_unused(&self) -> bool {
         self.statement.released.contains(&self.process)
     }
 
-    /// Whether other nodes are known to have all its data.
+    /// Whether other nodes are known to have all data of the process.
     pub(super) fn is_dispensable(&self) -> bool {
         self.statement.is_drained || self.fate.is_covered()
     }
@@ -66,8 +67,8 @@ impl Record {
         self.fate.is_lost && !self.fate.is_accepted && !self.is_dispensable()
     }
 
-    /// Whether neither has said that it no longer depends on the other. Two processes of one node
-    /// have the same copies.
+    /// Whether two processes went at about the same time: neither has stated that it has replaced
+    /// the other's copies. Processes of one node do not count, because they have the same copies.
     pub(super) fn went_with(&self, other: &Self) -> bool {
         let depends = |one: &Self, on: &Self| {
             one.fate.has_joined
@@ -77,24 +78,25 @@ impl Record {
         depends(self, other) && depends(other, self) && self.name() != other.name()
     }
 
-    /// Whether the two may have both copies of something.
+    /// Whether these two processes may together have both copies of some data.
     pub(super) fn is_partner_of(&self, other: &Self) -> bool {
         self.went_with(other) && self.statement.is_in_reach(&other.statement)
     }
 
-    /// Whether its copies still exist: on a disk, or in the memory of a node that is only cut off.
+    /// Whether unmerged copies of the process may still exist: on a disk, or in memory behind a
+    /// cut.
     pub(super) fn may_return(&self) -> bool {
         !self.fate.has_ended || !self.is_emptied() && !self.fate.is_merged
     }
 
-    /// Whether its copies are gone.
+    /// Whether the process has ended, and no disk has its copies.
     pub(super) fn is_emptied(&self) -> bool {
         let is_gone = self.fate.successor.is_some_and(|it| it != Stored::Intact);
         self.fate.has_ended && (is_gone || !self.has_disk())
     }
 
-    /// Adds what another node knows. A fate belongs to its statement, because the process may have
-    /// returned since, unless it has a successor.
+    /// Merges another node's record of the same process. The fate beside an older statement is
+    /// dropped, because the process has run since, unless that fate already names a successor.
     pub(super) fn merge(&mut self, other: &Self) {
         let version = self.statement.version.max(other.statement.version);
         let [own, theirs] = [&*self, other].map(|it| match it.fate {
@@ -113,7 +115,7 @@ impl Record {
 }
 
 impl Fate {
-    /// Whether all other disks have vouched for it.
+    /// Whether all other nodes have vouched that their disks have the acked data of the process.
     pub(super) fn is_covered(self) -> bool {
         self.is_forgotten && !self.is_accepted
     }
@@ -123,7 +125,7 @@ impl Fate {
         !self.is_accepted && !std::mem::replace(&mut self.is_forgotten, true)
     }
 
-    /// That of a process that runs.
+    /// The fate of a process that turns out to be running: only `has_joined` stays.
     pub(super) fn reset(self) -> Self {
         Self {
             has_joined: self.has_joined,
@@ -132,7 +134,7 @@ impl Fate {
     }
 
     pub(super) fn union(self, other: Self) -> Self {
-        // A node that has returned without any disk may still bring its own.
+        // `NoDisk` gives way to any other state, because the node may still return with its disk.
         let successor = match (self.successor, other.successor) {
             (None | Some(Stored::NoDisk), Some(found))
             | (Some(found), None | Some(Stored::NoDisk)) => Some(found),

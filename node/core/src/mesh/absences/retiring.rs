@@ -1,26 +1,30 @@
 //! A member that has handed everything off is *retired*: no disk waits for it.
 //!
-//! Its own disk still names the members of that time, because they have its data. That list is
-//! *superseded* when the node meets a witness of its drain, whose disk has a later list.
+//! The retired node's own disk still names the members of that time, because they have its data.
+//! That list is *superseded* when the node meets a witness of its drain, whose list is later.
 
 use super::{Absences, Stored};
 use crate::mesh::{Instance, Mesh};
 
-/// The list is short, because each batch writes it. Dropping an entry only causes a needless wait.
+/// How many retired members a disk remembers. The list is short, because each batch writes it.
+/// Dropping an entry only causes a needless wait.
 const MAX_RETIRED: usize = 64;
 
 impl Absences {
-    /// Whether a witness of this node's last drain has named the members to wait for.
+    /// Whether the member list on this node's disk no longer counts, because a peer that saw this
+    /// node's last drain has a later list.
     pub(crate) fn is_superseded(&self) -> bool {
         self.is_superseded
     }
 
-    /// A peer has sent its statement.
+    /// Evaluates a peer's statement: the peer may have retired, or have seen this node's last
+    /// drain.
     pub(super) fn review_retired(&mut self, mesh: &Mesh, peer: Instance) {
         let Some(process) = self.processes.get(&peer) else {
             return;
         };
-        // The peer has parked its copies if this node stops too, or if a member has no disk.
+        // The peer does not retire if this node stops too, or if a member has no disk, because the
+        // peer then parks its copies.
         let mut others = mesh.live().iter().filter(|it| **it != peer);
         if process.record.statement.is_drained
             && !mesh.is_leaving
@@ -61,8 +65,8 @@ impl Absences {
     }
 }
 
-/// Stands for the unknown last process of a remembered member. A node that has `drained` gets
-/// records of its own, so that it cannot withdraw the doubts of another disk.
+/// A made-up id for the unknown last process of a member that the disk remembers. A node that has
+/// `drained` derives other ids, so that withdrawing its records leaves those of other nodes alone.
 pub(super) fn remembered_process(name: &str, drained: Option<u64>) -> Instance {
     let hash = blake3::hash(name.as_bytes());
     let id = hash.as_bytes().first_chunk().expect("a hash has 32 bytes");

@@ -8,9 +8,10 @@ use crate::mesh::{Instance, Time};
 /// needless wait.
 const MAX_NAMES: usize = 512;
 
-/// Nodes pass it on, so it lasts for as long as any of them runs.
+/// The names of the members that the mesh has known. Nodes pass the roster on, so it lasts for as
+/// long as any node runs.
 ///
-/// Invariant: a name keeps the first process that is known of it.
+/// Invariant: the first process that is noted for a name is never replaced.
 #[derive(Debug, Default)]
 pub(super) struct Roster {
     members: BTreeMap<String, Entry>,
@@ -18,7 +19,7 @@ pub(super) struct Roster {
 
 #[derive(Debug, Default)]
 struct Entry {
-    /// `None` if the member has only been remembered.
+    /// The member's first known process; `None` if only a disk has remembered its name.
     process: Option<Instance>,
     seen_at: Time,
 }

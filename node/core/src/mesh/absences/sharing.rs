@@ -10,13 +10,13 @@ use crate::mesh::timers::ABSENCE_REPORTED_FOR;
 use crate::mesh::{Instance, Mesh, Time};
 
 impl Absences {
-    /// A session to a peer begins.
+    /// A session to a peer begins, so the peer must get all records again.
     pub(crate) fn handle_session(&mut self, mesh: &Mesh, peer: Instance) {
         self.told
             .retain(|it, _| *it != peer && mesh.contacts.contains_key(it));
     }
 
-    /// Rises whenever peers must learn something.
+    /// A counter that rises whenever a statement or record must be sent to the peers.
     pub(crate) fn changes(&self) -> u64 {
         self.changes
     }
@@ -79,9 +79,10 @@ impl Absences {
         }
         self.compare_folders(from);
         self.review_retired(mesh, from);
-        // A disk remembers names. If this process has met the sender's predecessor, and has none
-        // itself, that disk remembers this very process. A predecessor that only gossip has
-        // named proves nothing, because its roster has not told who ran before this process.
+        // A disk remembers only names. If this process has met the sender's predecessor, and is its
+        // own node's first, then the name on the sender's disk means this very process. A
+        // predecessor that only gossip has named proves nothing, because its roster has not told
+        // who ran before this process.
         let sender = self.processes.get(&from).map(|it| it.record.name());
         let earlier = sender.and_then(|it| self.roster.first_process(it));
         let was_met = earlier.is_some_and(|it| it != from && self.informants.contains(&it));
@@ -90,8 +91,8 @@ impl Absences {
         }
     }
 
-    /// A new record of this node's name stands for this process, so nothing is missing. One that
-    /// has a successor is of an earlier process.
+    /// Resolves a new record of an absent process with this node's name: it means this process, so
+    /// no data is missing. A record that has a successor belongs to an earlier process.
     fn adopt_own_record(&mut self) {
         let own = self.own.statement();
         let is_new = |it: &Record| it.name() == own.name && it.fate.successor.is_none();
@@ -114,14 +115,15 @@ impl Absences {
     /// This node begins to merge a disk that remembers these members.
     pub(crate) fn note_remembered(&mut self, names: &[String], now: Time) {
         self.has_recalled = true;
-        // A node that may withdraw its records must not keep others from making their own.
+        // A drained node may withdraw its records later. So it leaves the names out of the roster,
+        // where they would stop other nodes from making their own records.
         if self.drained_predecessor.is_none() {
             names.iter().for_each(|it| self.roster.note(it, None, now));
         }
     }
 
-    /// The whole mesh has restarted, so nobody has seen the end of the remembered members. Those
-    /// that are `missing` or have returned without data get a record. Some had `disks`.
+    /// Records the remembered members that are `missing` or have returned without data, after a
+    /// restart of the whole mesh. `disks` names the members that had a disk.
     pub(crate) fn note_restart(
         &mut self,
         (names, disks): (&[String], &BTreeSet<String>),
@@ -136,7 +138,7 @@ impl Absences {
         let emptied = live.filter(|it| it.stored != Stored::Intact && names.contains(&it.name));
         let all = emptied.map(|it| &it.name).chain(missing);
         let mut all = Vec::from_iter(all.map(|it| (it.clone(), disks.contains(it))));
-        // A new folder remembers no earlier one.
+        // A new data folder does not count as a loss, because it knows of no earlier folder.
         let has_lost_data = matches!(self.own.stored(), Stored::Empty | Stored::Lost);
         all.extend(has_lost_data.then(|| (self.own.statement().name.clone(), true)));
         for (name, had_disk) in all {
@@ -153,7 +155,7 @@ impl Absences {
         }
     }
 
-    /// Its part of the news about disks.
+    /// The state of this node's disk and the roster, for the `DiskNews` that peers get.
     pub(crate) fn news(&self) -> History {
         History {
             stored: self.own.stored(),
@@ -175,7 +177,7 @@ impl Absences {
         }
     }
 
-    /// Fills in what processes have not stated. One that cannot link to this node may have a disk.
+    /// Assumes that a live process has a disk if it cannot link to this node to state otherwise.
     pub(super) fn assume(&mut self, mesh: &Mesh) {
         for (id, it) in self.processes.iter_mut().filter(|it| mesh.is_live(*it.0)) {
             let statement = &mut it.record.statement;

@@ -1,5 +1,5 @@
-//! What this process says about its own data. It widens its statement at once, and narrows it only
-//! when all its copies have complete replicas.
+//! The statement of this process about who may have its second copies. The process adds partners at
+//! once, and removes them only when all its copies have complete replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,66 +11,68 @@ use crate::mesh::placement::{Distance, Site};
 use crate::mesh::timers::DATA_LOST_AFTER;
 use crate::mesh::{Awake, Instance, Mesh, Time};
 
-/// Who may have the second copies of a process. Its partners are all processes within its reach,
-/// except the released ones. So a join changes no other statement.
+/// A process's statement of who may have its second copies. These *partners* are all processes at
+/// least `reach` away, except the `released` ones. So a join changes no other statement.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Statement {
-    /// 0 if the process has stated nothing.
+    /// Rises with each new statement of the process; 0 if it has stated nothing.
     pub(super) version: u64,
     pub(super) name: String,
     pub(super) stored: Stored,
     site: Site,
-    /// The least distance of a node with its replicas.
+    /// The least distance between the process and a node that has one of its replicas.
     reach: Distance,
-    /// It has no copies, because it has weight 0.
+    /// The process has no copies, because it has weight 0.
     pub(super) is_empty: bool,
-    /// It has handed off everything.
+    /// The process has handed off all its data.
     pub(super) is_drained: bool,
     pub(super) has_only_copy: bool,
-    /// It has started with data that the owners may lack.
+    /// The process has started with data from its disk that the owners may still lack.
     pub(super) is_merging: bool,
-    /// Processes that are away. What it shared with them has new replicas. A process without a disk
-    /// lists itself until it has a queue or a value, because older nodes pass on no new field.
+    /// The absent processes whose shared data has new replicas. A process without a disk also lists
+    /// itself until it has a queue or a value, because older nodes would not pass on a new field.
     pub(super) released: BTreeSet<Instance>,
-    /// The processes with the only copy of values for which it lacks the memory.
+    /// The peers with the only copy of values for which the stating process lacks the memory.
     sources: BTreeSet<Instance>,
-    /// The live processes that have not answered its claims.
+    /// The live peers that have not answered a claim of the stating process in time.
     pub(super) overdue: BTreeSet<Instance>,
 }
 
 /// What the core knows about the data of this node.
 #[derive(Debug)]
 pub(crate) struct Holdings {
-    /// A number that grows when it stores values or commits tasks for its own clients.
+    /// A number that grows when this node stores values or commits tasks for its own clients.
     pub(crate) writes: u64,
     pub(crate) sources: BTreeSet<Instance>,
     pub(crate) overdue: BTreeSet<Instance>,
 }
 
+/// This process's own statement, and the facts from which the next version is made.
+///
 /// Invariant: the version rises with each change of the statement or the attestation, and after
 /// each suspicion.
 #[derive(Debug, Default)]
 pub(super) struct Own {
     stated: Statement,
     pub(super) attested: Attestation,
-    /// It has acked something alone, or may.
+    /// This node may have acked data while no other node could take a replica.
     was_alone: bool,
-    /// It has had a queue or a value.
+    /// This node has had a queue or a value.
     is_used: bool,
     is_merging: bool,
     is_drained: bool,
     stored: Stored,
-    /// Its [`Holdings::writes`] at the last check, if it was alone then.
+    /// [`Holdings::writes`] at the last check, if this node was alone then.
     writes: Option<u64>,
-    /// When the values of each overdue process count as lost.
+    /// The peers that have not answered a claim, each with the time when its values count as lost.
     overdue: BTreeMap<Instance, Awake>,
     suspected_at: Option<Time>,
-    /// The change with which peers last had to learn the statement.
+    /// The value of `Absences::changes` when the own statement last became due for the peers.
     pub(super) shared: u64,
 }
 
 impl Statement {
-    /// Whether one of the two may have replicas of the other.
+    /// Whether two processes are far enough apart for either to place replicas at the other.
     pub(super) fn is_in_reach(&self, other: &Self) -> bool {
         let distance = self.site.distance(&other.site);
         !self.is_empty && !other.is_empty && distance >= self.reach.min(other.reach)
@@ -112,8 +114,8 @@ impl Own {
         awaited.map(|it| *it.0).collect()
     }
 
-    /// Behind a cut, a node is alone without knowing whether the others continue. Unless it acks
-    /// something there, they must not wait for it when it returns and goes again.
+    /// Notes whether this node may have an only copy. Being alone behind a cut counts only if the
+    /// node acks something there. Otherwise, its peers would needlessly wait when it next goes.
     fn note_writes(&mut self, mesh: &Mesh, writes: u64) {
         let is_alone = !mesh.has_successor();
         let serves = mesh.is_in_ring() || mesh.stops_on_disk();
@@ -145,7 +147,7 @@ impl Absences {
         self.own.stored == Stored::Intact || others.any(|it| it == Stored::Intact)
     }
 
-    /// This node has handed everything off, unless no other one stays, or its disk is unread.
+    /// Marks this node as drained, unless no other node stays, or its disk was never merged.
     pub(crate) fn note_withdrawal(&mut self, mesh: &Mesh) {
         let is_unread = self.own.is_merging && !self.has_recalled;
         self.own.is_drained = mesh.has_successor() && !is_unread;
@@ -209,7 +211,8 @@ impl Absences {
         self.succeed(self.own.stored, is_settled);
     }
 
-    /// A node that nobody can link to learns nothing, so its statement would only grow stale.
+    /// Makes a changed statement due for the peers. A node that nobody can link to publishes none,
+    /// because it learns nothing, and its statement would grow stale.
     fn publish(&mut self, mesh: &Mesh, mut new: Statement) {
         let attested = self.attest(mesh);
         let own = &mut self.own;
@@ -227,7 +230,8 @@ impl Absences {
         earlier.any(|it| it.may_return())
     }
 
-    /// Adds what this process has found to the records of its node's earlier ones.
+    /// Notes in the records of this node's earlier processes that they have ended, and in which
+    /// state this process has found the disk.
     pub(super) fn succeed(&mut self, stored: Stored, is_settled: bool) {
         let (all, name) = (self.processes.values_mut(), &self.own.stated.name);
         for it in all.filter(|it| !name.is_empty() && it.record.name() == name) {

@@ -1,7 +1,7 @@
 //! With `min-copies = 2`, all acked data is on two disks, so one absent member has no last copies.
 //!
-//! A node *vouches* for a member if it has seen that this holds, and its disk remembers that. An
-//! absent member is *covered* when all other disks are here, and each vouches for it.
+//! A node *vouches* for a member if it has seen that all the member's acked data has a replica. Its
+//! disk remembers that. An absent member is *covered* when all other disks are here and vouch.
 
 use std::collections::BTreeSet;
 
@@ -9,19 +9,20 @@ use super::{Absences, Attestation, Coverage, Process, Record, Stored};
 use crate::mesh::Mesh;
 
 impl Absences {
-    /// The covered members that gossip does not list, because the whole mesh has restarted.
+    /// The absent members that nobody waits for, because other disks have their data, and that
+    /// gossip does not list, because the whole mesh has restarted.
     pub fn unreturned(&self) -> &BTreeSet<String> {
         &self.unreturned
     }
 
     pub(crate) fn retain_vouched(&mut self, keeps: impl Fn(&str) -> bool) {
         self.evidence.vouched.retain(|it| keeps(it));
-        // A new process can link to this one before gossip lists it.
+        // A new process can link to this node before gossip lists it.
         let has_run = |name: &str| self.processes.values().any(|it| it.record.name() == name);
         self.evidence.lineage.retain(|it| keeps(it) || has_run(it));
     }
 
-    /// Decides for which members this node vouches.
+    /// Decides for which members this node vouches that other disks have all their acked data.
     pub(super) fn attest(&mut self, mesh: &Mesh) -> Attestation {
         let mut attestation = Attestation {
             min_copies: 1 + u8::from(mesh.needs_replica()),
@@ -51,7 +52,7 @@ impl Absences {
             }
         }
         for it in self.live().filter(|it| it.record.statement.version > 0) {
-            // A doubt must outlast the node that has raised it.
+            // If a peer refuses to vouch for a member, so does this node, because the peer may go.
             vouched.retain(|name| it.record.has_disk() && it.vouches_for(name) != Some(false));
         }
         let others = open.iter().filter(|it| **it != self.own.statement().name);
@@ -82,7 +83,8 @@ impl Absences {
             && !self.away().any(|it| one.is_partner_of(it))
     }
 
-    /// Whether this node has met the last process of a member, and it may have an only copy.
+    /// Whether this node must not vouch for a member, because it has met the member's last process,
+    /// and that process may have an only copy.
     fn is_doubted(&self, mesh: &Mesh, process: &Process) -> bool {
         let (statement, fate) = (&process.record.statement, process.record.fate);
         let is_met = process.attestation.is_some()
@@ -95,8 +97,8 @@ impl Absences {
             && (!process.needs_replica() || statement.is_merging || is_alone)
     }
 
-    /// Marks the records of a covered member. The mark is final, because the disks that have
-    /// returned count as only copies until they are merged.
+    /// Marks an absent member as covered if all other nodes vouch for it. The mark is final,
+    /// because the returned disks count as only copies until they are merged, which would undo it.
     pub(super) fn cover(&mut self) {
         let mut names = self.own.attested.vouches.keys();
         let covered = names.find(|it| self.is_vouched_by_all(it) && self.is_only_absent(it));
@@ -114,8 +116,8 @@ impl Absences {
         }
     }
 
-    /// At least two nodes must vouch. While a single one was down, the member may have got another
-    /// partner, or `min-copies = 1`.
+    /// Whether all live nodes vouch for a member. They must be at least two: while a single node
+    /// was down, the member may have got another partner, or `min-copies = 1`.
     fn is_vouched_by_all(&self, name: &str) -> bool {
         let mut others = self.live().filter(|it| it.record.name() != name).peekable();
         self.has_recalled

@@ -1,4 +1,4 @@
-//! The writes of an edge at an owner of its hub.
+//! How an owner in a hub stamps the writes that come from an edge.
 //!
 //! A write counts from when it was made, but no later than it has entered the hub: an edge cannot
 //! move the clock. It loses against a later value, and waits while such a value may be missing.
@@ -17,10 +17,12 @@ use crate::wire::edges::offers::date_in;
 use crate::wire::edges::{IF_LOST, URGENT, stamp_in};
 use crate::wire::values::Record;
 
-/// Lower stamps mark values from before an edge's first contact, and those that fill a gap.
+/// The lowest stamp that is a time. Lower stamps mark values from before an edge's first contact,
+/// and values that only replace lost ones.
 const FIRST_DATE: u64 = 1_000_000;
 
-/// If a record is a write: that record or an empty one, and its stamp.
+/// Stamps an edge's write, and empties the record if the write loses or must wait. Returns `None`
+/// if the record has no acked message.
 pub(super) fn place(
     context: &Context,
     record: &Record,
@@ -49,7 +51,7 @@ pub(super) fn place(
     let age = Time::from_nanos(values.clock().read(now).saturating_sub(written));
     let may_have_lost = last == 0 && incomplete_since.is_some_and(|it| it + age > now);
     if may_have_lost && delay >= TRANSIT && may_postpone(record, values) {
-        // It fails as the record of a client does, so the edge sends it again.
+        // The write fails like a client's record, so that the edge sends it again.
         let mut failed = record.clone().emptied();
         failed.header.publisher = 0;
         return Some((failed, entered));
@@ -74,8 +76,8 @@ fn has_expired(record: &Record, name: &[u8], stamp: u64, values: &mut Store, now
     }
 }
 
-/// Whether a record is a write that can wait. In a topic that keeps several messages, later writes
-/// would overtake it. The key of a guard has the same bit as an urgent write.
+/// Whether an edge's write may fail now and be resent later. That excludes urgent writes, guarded
+/// records, whose keys have the same bit, and topics with a history, which would get out of order.
 pub(super) fn may_postpone(record: &Record, values: &mut Store) -> bool {
     key_of(record)
         .is_some_and(|(key, name)| stamp_in(key) & URGENT == 0 && !values.has_history(name))

@@ -1,8 +1,8 @@
-//! The values of a hub at an owner of its edge.
+//! How an owner in an edge stamps the values that come from the hub.
 //!
-//! The node that publishes them may not know the latest write of the edge's programs. Only the
-//! owner can tell, so such a record names the value that it replaces. If it fails, that node
-//! compares both sides again.
+//! The node that publishes the hub's values may not know the latest local write. Only the owner can
+//! tell, so each record has a *guard* that names the value to replace. If the guard fails, the
+//! publishing node compares both sides again.
 
 use bytes::Bytes;
 use zmesh_zmtp::frames::{Item, Span, WIDEST, item_at};
@@ -17,7 +17,8 @@ use crate::values::timers::{GUARD_CLOCK_ERROR, GUARD_WAIVED_AFTER};
 use crate::wire::edges::guard::Guard;
 use crate::wire::values::Record;
 
-/// If a record has a guard: the record without it, or an empty one, and its stamp.
+/// Checks a record's guard, if it has one. Returns the record without the guard, or emptied if the
+/// topic has an unexpected value, together with its stamp.
 pub(super) fn place(
     record: &Record,
     entered: u64,
@@ -49,7 +50,7 @@ pub(super) fn place(
     Some((record, stamp))
 }
 
-/// The last message of a topic that only the log has, after its stamp.
+/// The stamp and the bytes of a topic's last message that is in the log but not yet in the store.
 fn last_unpublished(name: &[u8], log: &Log) -> Option<(u64, Bytes)> {
     let entries = log.unfinished.iter().rev();
     let mut entries = entries.take_while(|it| it.logged.first > log.stored);

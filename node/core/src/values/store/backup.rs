@@ -51,7 +51,7 @@ impl Store {
         };
         let mut is_changed = self.merge(partition, of(theirs.clone()), now);
         if again && current(self).is_none() {
-            // Otherwise, a history would repeat the messages that were evicted or have expired.
+            // A deletion goes first, so that the evicted or expired messages cannot appear twice.
             let mut deletion = last.clone();
             deletion.message = topic::deletion_of(&last.message);
             theirs.entries.insert(0, deletion.into());

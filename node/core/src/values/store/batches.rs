@@ -13,26 +13,28 @@ use crate::mesh::Time;
 use crate::wire::PartitionSet;
 use crate::wire::values::TopicEntries;
 
-/// What acked messages may take of a batch, and what all other changes may: about 3000 small rows.
+/// Acked messages may take this much of a batch, and other changes as much: about 3000 small rows.
 const SHARE_BYTES: usize = 2 << 20;
 
-/// What a row counts as without its message, and what a key counts as.
+/// The size that a batch counts for a row, without its message.
 const ROW_BYTES: usize = 512;
+/// The size that a batch counts for an idempotency key.
 const KEY_BYTES: usize = 128;
 
-/// A disk writes whole pages. So the unchanged rows before a changed one count, up to a page.
+/// A disk writes whole pages. So a batch also counts up to this many unchanged rows before a
+/// change.
 const PAGE_ROWS: usize = 16;
 const SKIPPED_BYTES: usize = 256;
 
-/// While copies arrive or leave, these rows count so many times. They are about to change, too, and
-/// their page would be written again.
+/// While copies arrive or leave, the unchanged rows between changes count this many times. They are
+/// about to change, too, and their page would be written again.
 const MOVING_WEIGHT: usize = 8;
 
 /// A batch that is being built.
 struct Builder {
     partitions: BTreeMap<u16, PartitionRows>,
     keys: Vec<KeyRow>,
-    /// The bytes that are left of the current share.
+    /// The bytes that still fit into the batch: first for acked messages, then for other changes.
     room: usize,
     clocks: Clocks,
     now: Time,
@@ -68,7 +70,7 @@ impl Store {
         }
     }
 
-    /// An ack waits for the changes of a partition.
+    /// Writes the changes of a partition first, because an ack waits for them.
     pub(in crate::values) fn hurry_rows(&mut self, partition: u16) {
         if let Some(changed) = &mut self.index.changed {
             changed.hurry(partition);
@@ -151,7 +153,7 @@ impl Store {
         {
             let copy = self.copies.get(&partition);
             let topic = copy.and_then(|it| it.topics.get(&name));
-            // The partition's row says that a topic has ended without a trace.
+            // A topic that is removed completely leaves its stamp in the partition's row.
             needs_seen |= topic.is_none() && copy.is_some();
             let right = match written {
                 Written::UpTo(stamp) => Some(stamp),
@@ -208,7 +210,7 @@ impl Builder {
     }
 }
 
-/// What the rows of a topic count as.
+/// The size that a batch counts for the rows of a topic.
 pub(super) fn row_bytes(topic: &TopicEntries) -> usize {
     let rows = topic.entries.iter().map(|it| ROW_BYTES + it.message.len());
     rows.sum::<usize>().max(ROW_BYTES)
@@ -218,8 +220,8 @@ fn bytes_of(row: &EntryRow) -> usize {
     ROW_BYTES + row.message.as_ref().map_or(0, |it| it.len())
 }
 
-/// Leaves out the rows after so many bytes. The first ones are an earlier state of the topic, so
-/// the disk stays a valid copy. Returns the stamp of the last row, if any were left out.
+/// Leaves out the rows after this many bytes. The first rows are an earlier state of the topic, so
+/// the disk stays a valid copy. Returns the stamp of the last remaining row, if any were left out.
 fn truncate(rows: &mut TopicRows, mut bytes: usize) -> Option<u64> {
     let last = rows.entries.windows(2).position(|pair| {
         let (((stamp, ..), row), ((next, ..), _)) = (&pair[0], &pair[1]);

@@ -1,7 +1,7 @@
 //! The changes that the disk lacks, and the order in which they are written.
 //!
 //! Partitions with acked messages go first. All other changes are written in rounds, in the order
-//! of their names: a disk sorts its rows by name, so each row of one partition has another page.
+//! of their topics' names. A disk sorts its rows by name, so that order touches the fewest pages.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -12,9 +12,11 @@ use crate::invariants::invariant;
 use crate::values::topic::{Outline, Topic};
 use crate::wire::PartitionSet;
 
-/// A round, and a name in it.
+/// A place in the order of writing: the number of a pass through all names, and a topic's name.
 type Position = (u64, Bytes);
 
+/// The changes of values that are in no batch yet.
+///
 /// Invariant: each of the `partitions` is in exactly one of `acked`, `heads` and `unplaced`.
 #[derive(Debug, Default)]
 pub(in crate::values) struct Changed {
@@ -26,7 +28,7 @@ pub(in crate::values) struct Changed {
     cursor: Position,
     /// Whether the last batch has left changes out.
     pub(super) has_left: bool,
-    /// Whether copies have arrived or left since then.
+    /// Whether copies have arrived or left since the last batch.
     pub(super) is_moving: bool,
     /// Whether the next batch must have all changes.
     pub(super) is_unlimited: bool,
@@ -40,7 +42,7 @@ pub(super) struct Unwritten {
     /// count, because acks would wait for ever if they arrived faster than they are written.
     pub(super) bulk: usize,
     is_acked: bool,
-    /// The round since which the sender of a copy has waited.
+    /// The round of writing in which a copy was merged whose sender still waits for the disk.
     merged_in: Option<u64>,
     head: Option<Position>,
 }
@@ -50,7 +52,7 @@ pub(super) struct Unwritten {
 pub(super) enum Written {
     Nothing,
     Outdated,
-    /// They are right up to this stamp.
+    /// The topic's rows on the disk are correct up to this stamp.
     UpTo(u64),
 }
 
@@ -72,13 +74,13 @@ impl Changed {
         awaited.map(|it| *it.0).collect()
     }
 
-    /// How many topics of a merged copy wait.
+    /// How many topics of a merged copy wait for the disk.
     pub(super) fn backlog_in(&self, partition: u16) -> usize {
         let it = self.partitions.get(&partition);
         it.filter(|it| it.bulk > 0).map_or(0, |it| it.topics.len())
     }
 
-    /// Notes a topic, if it differs from its outline before a change.
+    /// Marks a topic for the disk, if it differs from its state `before` a change.
     pub(super) fn note(&mut self, partition: u16, topic: &Topic, before: Outline, was_void: bool) {
         let after = topic.outline();
         if after == before {
@@ -91,7 +93,8 @@ impl Changed {
             after.edits == before.edits && (after.forgotten == before.forgotten || is_trimmed);
         let topics = &mut self.changes_of(partition).topics;
         match topics.get_mut(&topic.name) {
-            // Otherwise, topics that come and go would fill the memory while the disk is stuck.
+            // A topic that ends before it is written leaves no change. Otherwise, short-lived
+            // topics would fill the memory while the disk is stuck.
             Some(Written::Nothing) if topic.is_void() => _ = topics.remove(&topic.name),
             Some(written @ Written::UpTo(_)) if !is_appended => *written = Written::Outdated,
             Some(_) => {}
@@ -112,7 +115,7 @@ impl Changed {
         self.changes_of(partition);
     }
 
-    /// An ack waits for the changes of a partition, if there are any.
+    /// Writes the changes of a partition first, because an ack waits for them.
     pub(super) fn hurry(&mut self, partition: u16) {
         if self
             .partitions
@@ -125,8 +128,8 @@ impl Changed {
         }
     }
 
-    /// A copy of this size was merged. Its sender also waits for the earlier changes, because they
-    /// may be the reason why it has added nothing.
+    /// Notes that a copy of this size was merged. Its sender also waits for the partition's earlier
+    /// changes, because these may contain the same values.
     pub(super) fn note_merged(&mut self, partition: u16, bytes: usize) {
         if let Some(it) = self.partitions.get_mut(&partition) {
             it.merged_in.get_or_insert(self.cursor.0);
@@ -153,8 +156,9 @@ impl Changed {
         self.partitions.remove_entry(&self.acked.pop_front()?)
     }
 
-    /// Removes the partition with the next name of the round. Without a name, all its changes are
-    /// due: new messages must not keep the sender of a copy waiting.
+    /// Takes the partition whose changed topic is next in the order of names, and that name.
+    /// Without a name, all its changes are due, because the sender of a copy has waited for a whole
+    /// round.
     pub(super) fn take_next(&mut self) -> Option<(u16, Unwritten, Option<Bytes>)> {
         while let Some(partition) = self.unplaced.pop_first() {
             self.place(partition);
@@ -170,7 +174,7 @@ impl Changed {
         Some((partition, it, (!is_overdue).then_some(name)))
     }
 
-    /// Returns a partition that is partly written.
+    /// Queues the rest of a partition's changes again, after a part was written.
     pub(super) fn put_back(&mut self, partition: u16, rest: Unwritten) {
         let is_acked = rest.is_acked;
         self.partitions.insert(partition, rest);

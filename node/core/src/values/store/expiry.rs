@@ -1,5 +1,5 @@
-//! Finds the values with `notify-expiry` when they expire. Others can wait for the next search of
-//! their partition, because readers skip them.
+//! Removes expired values. Values with `notify-expiry` are found on the next tick. Other values can
+//! wait for the regular search of their partition, because readers skip them.
 
 use super::{PartitionCopy, Store, clock, has_expired};
 use crate::invariants::invariant;
@@ -21,7 +21,7 @@ impl Store {
         self.rules.rule_of(name)?.keep_for
     }
 
-    /// Plans a search of the partitions in which one of these values may have expired.
+    /// Plans a search of the partitions in which a value with `notify-expiry` may have expired.
     pub(crate) fn plan_notifying(&mut self, now: Time) {
         let is_due = |it: &PartitionCopy| it.expires_at.is_some_and(|at| at <= clock(now));
         if self.rules.notifies_any() {
@@ -84,12 +84,12 @@ impl Store {
 }
 
 impl PartitionCopy {
-    /// One of its values may expire at this time.
+    /// Notes that a value with `notify-expiry` in this partition may expire at this time.
     pub(super) fn search_at(&mut self, at: Time) {
         self.expires_at = Some(self.expires_at.map_or(at, |known| known.min(at)));
     }
 
-    /// Finds the next expiry, after its topics or their rules have changed.
+    /// Finds the time at which the partition's next value with `notify-expiry` expires.
     pub(super) fn find_expiry(&mut self, rules: &mut Orders) {
         let live = self.topics.values().filter(|it| it.messages() > 0);
         let ends = live.filter_map(|it| Some(it.touched + rules.notifies_after(&it.name)?));

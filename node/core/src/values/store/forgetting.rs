@@ -20,7 +20,7 @@ use crate::values::timers::{DELETION_LIFETIME, ORIGIN_LISTED_FOR};
 use crate::values::topic::Topic;
 use crate::wire::values::Record;
 
-/// They take at most this fraction of `kept-size` in addition, but may always have [`LEAST_BYTES`].
+/// Remembered deletions may take `kept-size` divided by this in addition, or [`LEAST_BYTES`].
 const HISTORY_SHARE: usize = 4;
 const LEAST_BYTES: usize = 1 << 20;
 
@@ -32,7 +32,7 @@ pub(super) fn is_kept(rules: &mut Orders, name: &[u8]) -> bool {
 }
 
 impl Store {
-    /// Replaces the topics of restricted clients.
+    /// Sets which topics belong to each restricted client, so that none can evict all other values.
     pub(crate) fn set_shares(&mut self, shares: Shares) {
         let topics = self.copies.values().flat_map(|it| it.topics.values());
         self.index.set_shares(shares, topics);
@@ -44,7 +44,7 @@ impl Store {
         self.index.set_protected(prefixes, topics);
     }
 
-    /// Whether these alone fill the limit.
+    /// Whether the topics with `when-full = refuse` alone fill `kept-size`.
     pub(crate) fn is_full(&self) -> bool {
         self.limit.is_some_and(|it| self.index.protected.bytes > it)
     }
@@ -54,7 +54,7 @@ impl Store {
         self.copies.get(&partition).map_or(0, |it| it.topics.bytes)
     }
 
-    /// Everything that is here may stay, also beyond the limit.
+    /// Lets all stored values stay, even if they exceed `kept-size`.
     pub(super) fn accept_size(&mut self) {
         self.taken_over = self.taken_over.max(self.index.bytes());
         self.limit_history();
@@ -98,7 +98,8 @@ impl Store {
         (self.limit.unwrap_or(usize::MAX) / HISTORY_SHARE).max(LEAST_BYTES)
     }
 
-    /// Deletions may also use the room that values leave. So deleting many at once forgets none.
+    /// Forgets the oldest deletions beyond their memory limit. They may also use the room that
+    /// values leave, so deleting many values at once forgets no deletion.
     fn limit_history(&mut self) {
         let budget = self.limit.unwrap_or(0).max(self.taken_over);
         let room = budget.saturating_sub(self.index.bytes());
@@ -129,7 +130,8 @@ impl Store {
         let copy = self.copies.get_mut(&partition);
         let copy = copy.expect("each topic is in its partition");
         let topic = copy.topics.get(name).expect("it is listed");
-        // A disk from before its last write may have an older value, unless that has expired, too.
+        // A disk from before the topic's last write may have an older value, so it becomes stale.
+        // With `keep-for`, that value expires anyway.
         let keep_for = self.rules.rule_of(name).and_then(|it| it.keep_for);
         let start = Time::from_nanos(self.stamps.start());
         let written = match topic.entries().is_empty() {
@@ -145,12 +147,12 @@ impl Store {
         copy.forgotten = copy.forgotten.max(stamp);
     }
 
-    /// Other owners may know keys that this node lacks.
+    /// Suspends the expiry of idempotency keys, because nodes that are apart may store resends.
     pub(crate) fn note_split(&mut self, now: Time) {
         self.keys.hold(clock(now));
     }
 
-    /// Whether old keys stay for that reason.
+    /// Whether old idempotency keys stay, because nodes are or were recently apart.
     pub(crate) fn holds_keys(&self) -> bool {
         self.keys.are_held()
     }
@@ -158,7 +160,8 @@ impl Store {
     /// Forgets old deletions. Also forgets old keys and hidden entries, unless the keys are held.
     pub(super) fn expire_history(&mut self, budget: &mut Budget, now: Time) {
         while let Some((since, name)) = self.index.ended.oldest() {
-            // Deletions beyond their share wait for a node that is cut off, or restarts.
+            // Even deletions beyond their share of memory stay a while, for a node that is cut off
+            // or restarts.
             let is_excess = self.index.ended.bytes > self.history_limit() && !self.holds_keys();
             let end = since
                 + if is_excess {
@@ -186,7 +189,7 @@ impl Store {
         }
     }
 
-    /// Forgets the numbers of a partition that no reader compares any more.
+    /// Forgets a partition's sequence numbers of origins that have long gone.
     pub(crate) fn forget_origins(
         &mut self,
         partition: u16,

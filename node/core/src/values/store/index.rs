@@ -1,4 +1,4 @@
-//! Finds the topics of all partitions by name and by silence, and counts their memory.
+//! Finds the topics of all partitions by name and by their last write, and counts their memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::settings::Shares;
 use crate::values::timers::EVICTION_ORDER_PRECISION;
 use crate::values::topic::{MOST_HIDDEN, Topic};
 
-/// Once hidden entries take this much memory, topics hide no more.
+/// The memory limit for overwritten entries that topics retain for a later merge.
 const HIDDEN_BYTES: usize = 4 << 20;
 
 /// All topics. Each change of a topic goes through [`Index::change`].
@@ -19,24 +19,26 @@ const HIDDEN_BYTES: usize = 4 << 20;
 pub(super) struct Index {
     /// Each name with its partition.
     pub(super) names: BTreeMap<Bytes, u16>,
-    /// Topics with messages that may be evicted, and those with one of the `prefixes`.
+    /// The topics with messages that may be evicted.
     pub(super) live: List,
+    /// The topics with messages that are never evicted, because they have one of the `prefixes`.
     pub(super) protected: List,
     prefixes: Vec<Vec<u8>>,
     /// Topics whose messages are deleted or forgotten.
     pub(super) ended: List,
-    /// Topics with hidden entries, and the memory of those.
+    /// The topics that retain overwritten entries for a later merge.
     pub(super) hiding: BTreeSet<Bytes>,
     pub(super) hidden_bytes: usize,
     pub(super) messages: usize,
-    /// The topics with messages that each restricted client may publish on.
+    /// Assigns topics to the restricted clients that may publish on them.
     shares: Shares,
+    /// The evictable topics of each restricted client.
     shared: Vec<List>,
-    /// Only a node with a disk notes this.
+    /// The changes that the disk lacks; `None` if the node has no disk.
     pub(super) changed: Option<Changed>,
 }
 
-/// Topics by [`Topic::listed`], and their memory.
+/// Topics in the order of their last write ([`Topic::listed`]), and their total memory.
 #[derive(Debug, Default)]
 pub(super) struct List {
     pub(super) by_silence: BTreeSet<(Time, Bytes)>,
@@ -108,7 +110,8 @@ impl Index {
         result
     }
 
-    /// The hidden entries of a topic had this cost before a change.
+    /// Updates the count of hidden entries after a change of a topic. `cost` is their former
+    /// memory.
     fn note_hidden(&mut self, topic: &Topic, cost: usize) {
         self.hidden_bytes = self.hidden_bytes + topic.hidden_cost() - cost;
         match (cost > 0, topic.hidden() > 0) {
@@ -118,12 +121,12 @@ impl Index {
         }
     }
 
-    /// How many entries a topic may hide, if there is a need.
+    /// How many overwritten entries a topic may retain: none without a need, or without memory.
     pub(super) fn room_to_hide(&self, is_needed: bool) -> usize {
         usize::from(is_needed && self.hidden_bytes < HIDDEN_BYTES) * MOST_HIDDEN
     }
 
-    /// The numbers of a partition have changed.
+    /// Marks a partition's row for the disk, because the numbers of its origins have changed.
     pub(super) fn note_numbers(&mut self, partition: u16) {
         if let Some(changed) = &mut self.changed {
             changed.note_numbers(partition);
@@ -173,14 +176,14 @@ impl Index {
         self.live.bytes + self.protected.bytes
     }
 
-    /// The topic that loses its messages if the limit is exceeded: the one that has been silent
-    /// longest, but one of a restricted client if that has more than half of the limit.
+    /// The topic to evict next: the one that has been silent longest. If a restricted client has
+    /// more than half of the limit, only that client's topics are considered.
     pub(super) fn next_evicted(&self, limit: usize) -> Option<Bytes> {
         let greedy = self.shared.iter().find(|it| it.bytes > limit / 2);
         greedy.unwrap_or(&self.live).oldest().map(|(_, name)| name)
     }
 
-    /// Removes a topic without a trace. Returns its stamp.
+    /// Removes a topic completely, even its name. Returns its highest stamp.
     pub(super) fn remove(&mut self, partition: u16, topics: &mut Topics, name: &[u8]) -> u64 {
         self.change(partition, topics, name, |topic| {
             let stamp = topic.stamp();

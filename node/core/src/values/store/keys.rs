@@ -14,9 +14,9 @@ use crate::values::budget::Budget;
 pub(super) struct Attempt {
     pub(super) stamp: u64,
     pub(super) id: Id,
-    /// The stamp of the entry that it has displaced without hiding it, or 0.
+    /// The stamp of the entry that this attempt has overwritten for good, or 0.
     pub(super) displaced: u64,
-    /// When it was stored.
+    /// When the attempt was stored.
     pub(super) at: Time,
 }
 
@@ -25,24 +25,24 @@ pub(super) struct Attempt {
 pub(super) struct Keys {
     attempts: HashMap<u16, HashMap<u128, Attempt, FixedState>, FixedState>,
     order: KeyOrder<(u16, u128)>,
-    /// Until when none is forgotten, because a copy with other attempts may arrive.
+    /// Until when no key expires, because a copy with other attempts may still arrive.
     held_until: Option<Time>,
     /// The keys that the disk lacks, if this node has one.
     pub(super) new: Option<BTreeSet<(u16, u128)>>,
 }
 
-/// What an attempt means for its key.
+/// The result of comparing an attempt with the known attempt for the same idempotency key.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Noted {
-    /// Whether the key has changed.
+    /// Whether the attempt is now the one that is stored for its key.
     pub(super) is_new: bool,
     /// The later one of two attempts for one message.
     pub(super) resend: Option<Attempt>,
 }
 
 impl Keys {
-    /// Notes an attempt that is about to be stored, unless its key is known. Returns the one that
-    /// counts: whatever the stamps are, a known one may already have been published.
+    /// Notes an attempt that is about to be stored, unless its key is known. Returns the attempt
+    /// that counts. A known attempt wins regardless of stamps, because it may have been published.
     pub(super) fn admit(&mut self, partition: u16, key: u128, attempt: Attempt) -> Attempt {
         let known = self.get(partition, key).copied();
         let known = known.filter(|it| attempt.at < it.at + KEY_LIFETIME);
@@ -58,7 +58,7 @@ impl Keys {
         let rank = |it: &Attempt| (it.stamp, it.id);
         let (is_new, resend) = match attempts.get(&key) {
             None => (true, None),
-            // After this time, a publisher may use its id for another message.
+            // Once a key's lifetime is over, a publisher may use its id for another message.
             Some(known) if known.at.abs_diff(attempt.at) >= KEY_LIFETIME => {
                 (attempt.at > known.at, None)
             }
@@ -95,7 +95,8 @@ impl Keys {
         self.attempts.remove(&partition);
     }
 
-    /// Two attempts on two sides of a split meet only after it, so keys wait.
+    /// Suspends the expiry of keys. Attempts on two sides of a split can be compared only
+    /// afterwards.
     pub(super) fn hold(&mut self, clock: Time) {
         self.held_until = Some(clock + KEY_LIFETIME);
     }
@@ -118,7 +119,7 @@ impl Keys {
         }
     }
 
-    /// Returns `false` if no key was stored by this time.
+    /// Forgets the oldest key. Returns `false` if no key was stored by the time `until`.
     fn forget_oldest(&mut self, until: Time) -> bool {
         let Some((at, (partition, key))) = self.order.pop(until) else {
             return false;

@@ -20,7 +20,7 @@ use crate::values::topic::{self, Entry, Length, MOST_HIDDEN, Topic};
 use crate::wire::pubsub::Restored;
 use crate::wire::values::{Contents, FinishedIds, Key, TopicEntries};
 
-/// The later attempts that a merge has revealed, by id: what each has displaced, and the first one.
+/// The resends that a merge has found, by id: the stamp that each overwrote, and its first attempt.
 type Resends = BTreeMap<Id, (u64, Attempt)>;
 
 pub(super) fn age_ms(since: Time, now: Time) -> u64 {
@@ -55,7 +55,7 @@ impl Store {
         }
     }
 
-    /// The same with only these topics, and without keys.
+    /// A copy of a partition with only the named topics, and without idempotency keys.
     pub(crate) fn export_only(&self, partition: u16, names: &[Bytes], now: Time) -> Contents {
         let Some(copy) = self.copies.get(&partition) else {
             return Contents::default();
@@ -76,7 +76,7 @@ impl Store {
         ended.filter_map(|it| export(it, now).last()).collect()
     }
 
-    /// Merges those of these topics that this node has. Returns whether any had something new.
+    /// Merges only the topics that this node already has. Returns whether any had something new.
     pub(crate) fn merge_known(
         &mut self,
         partition: u16,
@@ -106,7 +106,7 @@ impl Store {
         is_new
     }
 
-    /// The same, but the result may exceed the limits.
+    /// Merges a copy without adjusting the memory limits. Returns whether it had anything new.
     pub(super) fn merge_copy(&mut self, partition: u16, mut other: Contents, now: Time) -> bool {
         other.topics.retain(|it| is_sound(it, partition));
         let listed = other.topics.chunk_by(|one, other| one.name == other.name);
@@ -117,7 +117,7 @@ impl Store {
         let (resends, mut is_new) = self.merge_keys(partition, &other.keys, now);
         let copy = self.copies.get_or_default(partition);
         copy.forgotten = copy.forgotten.max(other.forgotten).max(other.converted);
-        // Their keys can also reveal resends in topics that they do not have.
+        // The other copy's keys can also reveal resends in topics that only this node has.
         let is_hit = |it: &&Topic| it.all().any(|it| resends.contains_key(&it.id()));
         let hit = copy
             .topics
@@ -128,7 +128,7 @@ impl Store {
         for parts in listed.chain(hit.chunks(1)) {
             let theirs = &parts[parts.len() - 1];
             if let Some(last) = theirs.entries.last() {
-                // After a restart, this is all that a node knows about the clock of its mesh.
+                // After a restart, stamps and ages are all that a node knows of the mesh's clock.
                 let age = nanos(Time::from_millis(theirs.silent_ms));
                 self.stamps.estimate(last.stamp.saturating_add(age), now);
             }
@@ -216,7 +216,7 @@ fn export(topic: &Topic, now: Time) -> impl Iterator<Item = TopicEntries> {
     parts(all, topic.hidden())
 }
 
-/// Lists a topic for a copy: first with so many hidden entries, if any, and then with the others.
+/// Splits a topic for a copy into its first `hidden` entries, if any, and its visible entries.
 pub(super) fn parts(mut topic: TopicEntries, hidden: usize) -> impl Iterator<Item = TopicEntries> {
     let hidden = (hidden > 0).then(|| TopicEntries {
         name: topic.name.clone(),
@@ -229,7 +229,8 @@ pub(super) fn parts(mut topic: TopicEntries, hidden: usize) -> impl Iterator<Ite
     hidden.into_iter().chain([topic])
 }
 
-/// Merges the [`parts`] of a topic. Returns whether this has changed what it shows.
+/// Merges the [`parts`] of another copy's topic. Returns whether the visible entries or age
+/// changed.
 fn merge_topic(
     topic: &mut Topic,
     parts: &[TopicEntries],
@@ -268,7 +269,8 @@ fn merge_topic(
     if is_replaced && !(other.entries.is_empty() && other.forgotten == 0) {
         topic.touched = touched;
     }
-    // Each disk counts its own downtime. In doubt, less time has passed.
+    // Each disk estimates its own downtime, so ages can differ. The lower age wins, because an
+    // expired value is gone for good.
     let is_same = last == other.entries.last().map(|it| (it.origin, it.number));
     if topic.messages() > 0 && is_same && touched > topic.touched + AGE_ERROR {
         topic.correct_age(touched);
@@ -280,7 +282,7 @@ fn merge_topic(
 /// A resend that a copy shows as its value.
 struct Shown {
     stamp: u64,
-    /// Its own id, and that of its first attempt.
+    /// The id of the resend, and the id of its first attempt.
     ids: [Id; 2],
 }
 
@@ -304,8 +306,8 @@ fn restored(topic: &Topic, resend: Shown) -> Option<Restored> {
     })
 }
 
-/// Gives resends the id and the stamp of their first attempt. If one has displaced a later entry
-/// that is gone, it takes that place instead: the topic must not go back to an even older value.
+/// Gives resends the id and the stamp of their first attempt. A resend that has overwritten a later
+/// entry for good takes that entry's place instead, or the topic would go back to an older value.
 fn lower_resends(entries: &mut [Entry], resends: &Resends) {
     let is_resend = |it: &Entry| resends.contains_key(&it.id());
     if !entries.iter().any(is_resend) {
@@ -326,7 +328,7 @@ fn lower_resends(entries: &mut [Entry], resends: &Resends) {
     }
 }
 
-/// Whether a topic from another node belongs to this partition, and its messages belong to it.
+/// Whether a received topic belongs to this partition, and all its messages to that topic.
 fn is_sound(topic: &TopicEntries, partition: u16) -> bool {
     let mut names = topic.entries.iter().map(|it| topic::name_in(&it.message));
     Partition::of_topic(&topic.name).get() == partition && names.all(|it| it == Some(&topic.name))

@@ -11,18 +11,18 @@ use crate::wire::PartitionSet;
 /// Listing this many names takes as long as reading one topic, or searching one partition.
 const NAMES_PER_TOPIC: usize = 32;
 
-/// With more topics than this, a prefix is in most partitions.
+/// A search lists at most this many names. A prefix with more topics is in most partitions anyway.
 const MOST_LISTED: usize = 32_768;
 
 impl Store {
-    /// The names of the topics whose messages can match a prefix, after this one, in order, each
-    /// with its partition. Some have no messages any more.
+    /// The sorted names from `after` on of the topics whose messages can match a prefix, each with
+    /// its partition. Some of these topics have no messages any more.
     pub(in crate::values) fn names<'a>(
         &'a self,
         prefix: &'a [u8],
         after: Bound<&'a [u8]>,
     ) -> impl Iterator<Item = (&'a Bytes, u16)> {
-        // A message with one frame has more in it than the name of its topic.
+        // A prefix can reach into the body of a one-frame message, whose name ends at a space.
         let stem = stem(prefix);
         let from = match after {
             Bound::Unbounded => Bound::Included(stem),
@@ -33,7 +33,7 @@ impl Store {
         names.take_while(move |it| it.0.starts_with(stem))
     }
 
-    /// Those of one partition.
+    /// The names of a partition's topics whose messages can match a prefix.
     pub(in crate::values) fn names_in(&self, partition: u16, prefix: &[u8]) -> Vec<Bytes> {
         let copy = self.copies.get(&partition).into_iter();
         copy.flat_map(|it| it.topics.names(stem(prefix)))
@@ -41,7 +41,7 @@ impl Store {
             .collect()
     }
 
-    /// Those of these partitions that may have such a topic, and the work of the search in topics.
+    /// The partitions in `among` that may have a topic with a prefix, and the work done, in topics.
     pub(in crate::values) fn partitions_with(
         &self,
         prefix: &[u8],

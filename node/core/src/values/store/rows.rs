@@ -48,8 +48,8 @@ impl Store {
         clocks: Clocks,
         now: Time,
     ) {
-        // The rows are right as they are. A copy that has arrived before is merged into them, so
-        // that only the difference is written.
+        // The disk's rows need no rewrite. So they are loaded first, and a copy that has arrived
+        // earlier is merged into them. Only the difference is then written.
         let has_arrived = self.copies.contains_key(&partition);
         let arrived = has_arrived.then(|| self.export(partition, now));
         let latest = self.latest_stamp(partition);
@@ -64,7 +64,7 @@ impl Store {
             age_ms: clocks.elapsed.saturating_sub(it.at),
             follows: it.follows,
         };
-        // The nodes that have other attempts may not have been met since.
+        // Stored keys must not expire yet: nodes with other attempts may still be absent.
         if !keys.is_empty() {
             self.note_split(now);
         }
@@ -101,7 +101,7 @@ impl Store {
     }
 }
 
-/// The time on a stored clock at which something happened.
+/// Converts the store's time `at` to a disk's clock, which shows `stored` now.
 fn before(stored: u64, at: Time, now: Time) -> u64 {
     stored.saturating_sub(millis(clock(now).saturating_sub(at)))
 }

@@ -36,7 +36,8 @@ impl Store {
                 if is_dropped {
                     dropped.unite(&found);
                 } else if !found.is_empty() {
-                    // This may be a mistake, and readers get no more than `keep` in any case.
+                    // Erasing waits, because the lower `keep` may be a mistake. Readers get no more
+                    // than `keep` in any case.
                     (self.trim_at, self.untrimmed) = (Some(now + RULE_GRACE), Vec::new());
                 }
             }
@@ -64,7 +65,8 @@ impl Store {
         former.is_some_and(|it| is_kept(&mut it.0, name)) && !is_kept(&mut self.rules, name)
     }
 
-    /// Forgets these topics in the next partition. Returns the work, if there was a partition.
+    /// Forgets the topics that have lost their rule in one more partition. Returns the work, or
+    /// `None` if no partition is left.
     fn drop_next(&mut self, now: Time) -> Option<usize> {
         self.former.take_if(|it| it.1.is_empty());
         let partition = self.former.as_mut()?.1.pop()?;
@@ -89,7 +91,7 @@ impl Store {
         }
     }
 
-    /// Forgets them at once, as far as they take room that others need.
+    /// Forgets the messages beyond a lowered `keep` early, while the store exceeds its limit.
     pub(super) fn trim_for_room(&mut self) {
         while self.limit.is_some_and(|it| self.index.bytes() > it) {
             self.plan_trim(Time::MAX);

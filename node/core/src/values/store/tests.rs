@@ -164,7 +164,7 @@ fn of_two_messages_of_one_origin_in_different_orders_the_second_stays() {
     assert_eq!(read(&mut merged(1, copies)), ["second"]);
 }
 
-/// A node that knows that it is apart from others.
+/// An empty store that expects a merge, as during a network partition.
 fn apart(keep: u32) -> Store {
     let mut values = keeping(keep);
     values.note_split(NOW);
@@ -431,7 +431,7 @@ fn evicted_topics_make_only_older_disks_stale_and_do_not_pile_up_for_a_stuck_one
         write(&mut values, (1, number), &format!("t {number}"), "x", 1);
         values.enforce_limits(NOW);
     }
-    // It is the time since their writes, not since their eviction.
+    // The age counts from the topics' writes, not from their eviction.
     assert_eq!(values.take_forgotten(NOW)[&partition()].as_secs(), 98);
     let changed = unwritten(&mut values);
     assert_eq!(changed, values.topics_in(partition()));

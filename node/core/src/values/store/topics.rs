@@ -7,14 +7,15 @@ use bytes::Bytes;
 
 use crate::values::topic::Topic;
 
-/// Most partitions have one topic. It needs no tree, whose smallest node has room for eleven.
+/// The topics of a partition. Most partitions have only one, so the first topic is stored outside
+/// the tree, whose smallest node has room for eleven.
 ///
 /// Invariant: `first` has the lowest name, and is only missing if there is no topic.
 #[derive(Debug, Default)]
 pub(super) struct Topics {
     first: Option<Topic>,
     others: BTreeMap<Bytes, Topic>,
-    /// Their memory, which the index counts.
+    /// The memory of the partition's topics. `Index::change` keeps it up to date.
     pub(super) bytes: usize,
 }
 

@@ -12,7 +12,7 @@ fn dice(seed: u64) -> impl FnMut(u64) -> u64 {
     }
 }
 
-/// A node that is apart, after it has merged these.
+/// A new store that has merged the copies of `others` during a network partition.
 fn meeting<'a>(keep: u32, others: impl IntoIterator<Item = &'a Store>) -> Store {
     let mut values = apart(keep);
     for other in others {
@@ -32,8 +32,8 @@ struct Faults {
     evictions: bool,
 }
 
-/// The copies of three nodes, which store so many messages and deletions of one topic. A record can
-/// go to several of them, and they merge at random moments.
+/// The copies of three nodes, which store this many messages and deletions of one topic. A record
+/// can go to several nodes, and the nodes merge at random moments.
 fn history(keep: u32, messages: u64, faults: Faults, seed: u64) -> [Store; 3] {
     let (mut nodes, mut random) = ([(); 3].map(|()| apart(keep)), dice(seed));
     for step in 1..=messages {
@@ -61,7 +61,7 @@ fn history(keep: u32, messages: u64, faults: Faults, seed: u64) -> [Store; 3] {
     nodes
 }
 
-/// A topic hides 16 entries, so none of these is cut.
+/// A topic retains 16 overwritten entries, so histories of 17 messages lose none.
 #[test]
 fn the_merge_is_commutative_associative_and_idempotent() {
     for seed in 0..1000 {
