@@ -73,7 +73,7 @@ mod tests {
                 millis(core::UPLINK_PING),
             ),
             (
-                "core::settings::workers::MAX_AGE",
+                "core::settings::timers::MAX_AGE",
                 millis(settings::MAX_AGE),
             ),
         ] {

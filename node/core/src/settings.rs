@@ -4,6 +4,7 @@ mod rights;
 mod scope;
 mod subject;
 mod subscribers;
+mod timers;
 mod topics;
 pub mod units;
 mod workers;
@@ -14,8 +15,9 @@ pub(crate) use self::scope::Shares;
 pub use self::subject::RuleSubject;
 pub(crate) use self::subject::{MAX_RULE_NAME_BYTES, RuleSet};
 pub use self::subscribers::{MAX_RULES, QueueConfig, QueuePolicy, QueueRule};
-pub use self::topics::{MAX_KEEP, TopicOrder, TopicRule};
-pub use self::workers::{
-    JobRule, MAX_AGE, MAX_DEADLINE, MAX_RETRY_DELAY, MAX_TASK_TIME, MIN_DEADLINE, OUTAGE,
-    RETRY_DELAY, ServiceRule, WARN_AFTER, WorkQueueRule,
+pub use self::timers::{
+    MAX_AGE, MAX_DEADLINE, MAX_RETRY_DELAY, MAX_TASK_TIME, MIN_DEADLINE, OUTAGE, RETRY_DELAY,
+    RULES_REMEMBERED_FOR, WARN_AFTER,
 };
+pub use self::topics::{MAX_KEEP, TopicOrder, TopicRule};
+pub use self::workers::{JobRule, ServiceRule, WorkQueueRule};

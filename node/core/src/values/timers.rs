@@ -33,6 +33,7 @@
 //! - `storage`: a value without an ack is due for the disk within 100 ms, an acked value at once.
 
 use crate::mesh::Time;
+use crate::settings::RULES_REMEMBERED_FOR;
 
 // The tick, and long work
 
@@ -55,7 +56,7 @@ pub(super) const DELETION_LIFETIME: Time = Time::from_secs(7 * 24 * 3600);
 
 /// Messages that no rule covers are erased this long after they arrived, or after `keep` was
 /// lowered. The member with the rule may be absent, or the change may be a mistake.
-pub(super) const RULE_GRACE: Time = Time::from_secs(3600);
+pub(super) const RULE_GRACE: Time = RULES_REMEMBERED_FOR;
 
 /// When a node has been gone for this long, its streams, its partly received copies and its numbers
 /// in the logs are forgotten. Until then, it may only be cut off, and resend its records.
