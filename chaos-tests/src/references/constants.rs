@@ -72,10 +72,7 @@ mod tests {
                 "core::edges::timers::UPLINK_PING",
                 millis(core::UPLINK_PING),
             ),
-            (
-                "core::settings::timers::MAX_AGE",
-                millis(settings::MAX_AGE),
-            ),
+            ("core::settings::timers::MAX_AGE", millis(settings::MAX_AGE)),
         ] {
             assert_eq!(value(path).unwrap(), compiled, "{path}");
         }
