@@ -58,7 +58,8 @@ impl Core {
             kept,
             ..
         } = &mut self.base.patterns;
-        let (mesh, now) = (&self.base.context.mesh, self.base.context.now);
+        let context = &mut self.base.context;
+        let (mesh, now) = (&context.mesh, context.now);
         let replies = self.base.clients.replies_mut();
         match name_missing_replica(inner, mesh) {
             Inner::Began(peer) => {
@@ -93,11 +94,7 @@ impl Core {
                 receivers,
             } => notify_published(replies, client, &id, receivers),
             Inner::Unpublished { client, id, why } => notify_unpublished(replies, client, &id, why),
-            Inner::AskForAcks => self
-                .base
-                .context
-                .sessions
-                .ask_for_acks(&mut self.base.context.outputs),
+            Inner::AskForAcks => context.sessions.ask_for_acks(&mut context.outputs),
             Inner::Joined(client, name, is_new) => self.confirm_join(client, &name, is_new),
             Inner::Missed(client, name) => self.report_gap(client, &name),
             Inner::Left(client, group) => router.handle_unsubscribe(client, &group),
