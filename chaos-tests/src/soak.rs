@@ -1,12 +1,14 @@
 //! Runs clients of all kinds on three nodes for half an hour, and pauses each node in turn.
 
-mod account;
 mod client;
 mod clients;
+mod memory;
 mod plan;
-mod verdict;
+mod record;
 
+use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::LazyLock;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -15,10 +17,10 @@ use clap::Args;
 
 use crate::live::Mesh;
 use crate::live::mesh::wait_subscribed;
-use crate::live::namespace::monotonic;
+use crate::oracle::{History, Kind, Time, Verdict};
 use crate::sim::dice::Dice;
 use clients::Clients;
-use verdict::Outcome;
+use record::Record;
 
 /// Nodes of the mesh.
 const NODES: usize = 3;
@@ -32,15 +34,19 @@ const LEAST_CLIENTS: usize = 40;
 const QUEUE_RATE: f64 = 256.0 * 1024.0;
 const DETECTION_SECONDS: f64 = 5.0;
 
-/// Settings with long deadlines, because the machine can be busy.
+/// The services, and their deadline. The deadline is long, because the machine can be busy.
 const SERVICES: [&str; 3] = [
-    "service.dealer:deadline=30s",
-    "service.majordomo:deadline=30s",
-    "service.rep:deadline=30s:rep-port=0",
+    "service.dealer",
+    "service.majordomo",
+    "service.rep:rep-port=0",
 ];
+const DEADLINE: Time = Time::from_secs(30);
 
 /// Interval of the memory measurements.
 const SAMPLE: Duration = Duration::from_secs(1);
+
+/// Maximum number of printed violations of each kind.
+const PRINTED: usize = 10;
 
 /// `soak`
 #[derive(Clone, Debug, Args)]
@@ -64,15 +70,13 @@ pub struct SoakArgs {
 struct Pause {
     node: usize,
     /// From SIGSTOP until all subscriptions are ready again.
-    from: u64,
-    in_force: u64,
+    from: Time,
+    in_force: Time,
 }
 
 /// The pauses and the memory use of the nodes.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Timeline {
-    /// The beginning of the load, on the monotonic clock. All times use this clock.
-    began: u64,
     pauses: Vec<Pause>,
     /// Memory use of each node in bytes, once a second.
     memory: Vec<[u64; NODES]>,
@@ -114,10 +118,18 @@ pub fn run(args: &SoakArgs) -> Result<()> {
         clients.load_until(|| timeline.is_finished());
         timeline.join().expect("the nodes recover from each pause")
     });
-    clients.finish(&mesh.nodes);
-    let checks = Outcome::of(&mesh.nodes, &clients.accounts(), &timeline).checks();
-    checks.iter().for_each(|it| print!("{it}"));
-    if checks.iter().any(|it| !it.problems.is_empty()) {
+    let verdict = judge(clients.finish(&mesh.nodes), &mesh, &timeline);
+    for kind in verdict.violated.keys() {
+        let found = verdict.violations.iter().filter(|it| it.0 == *kind);
+        found
+            .take(PRINTED)
+            .for_each(|it| println!("{kind:?}: {}", it.1));
+    }
+    println!(
+        "allowed: {:?}\nviolated: {:?}",
+        verdict.allowed, verdict.violated
+    );
+    if !verdict.violated.is_empty() {
         anyhow::bail!(
             "there are violations; the logs of the nodes are in {}",
             logs.keep().display()
@@ -126,12 +138,45 @@ pub fn run(args: &SoakArgs) -> Result<()> {
     Ok(())
 }
 
+/// Prints the figures of a run, and returns its violations.
+fn judge(record: Record, mesh: &Mesh, timeline: &Timeline) -> Verdict {
+    let mut dropped = BTreeMap::new();
+    for (reason, count) in mesh
+        .nodes
+        .iter()
+        .flat_map(|it| it.status().dropped_messages)
+    {
+        *dropped.entry(reason).or_default() += count;
+    }
+    let History {
+        messages,
+        requests,
+        tasks,
+        ..
+    } = &record.history;
+    let dead = tasks.iter().filter(|it| it.is_dead).count();
+    let (messages, requests, tasks) = (messages.len(), requests.len(), tasks.len());
+    println!("{messages} messages, {requests} requests, {tasks} tasks, {dead} dead letters");
+    println!("dropped: {dropped:?}");
+    let mut verdict = record.judge(&timeline.pauses, &dropped);
+    for node in 0..NODES {
+        let samples = Vec::from_iter(timeline.memory.iter().map(|it| it[node]));
+        let (is_constant, summary) = memory::check(&samples);
+        let text = format!("memory of n{}: {summary}", node + 1);
+        println!("{text}");
+        if !is_constant {
+            verdict.report(Kind::Unbounded, || text);
+        }
+    }
+    verdict
+}
+
 fn start(logs: &Path, queue_size: u64) -> Mesh {
     Mesh::start_each(NODES, |_, mut options| {
         options = options.flags(&["--queue-size", &queue_size.to_string()]);
         options = options.flags(&["--work-queue", "tasks.pull:pull-port=0"]);
         for service in SERVICES {
-            options = options.flags(&["--service", service]);
+            options = options.flags(&["--service", &format!("{service}:deadline={DEADLINE:?}")]);
         }
         options.log_file = Some(logs.join(&options.name));
         options
@@ -142,11 +187,7 @@ impl Timeline {
     /// Pauses each node in turn. The first pauses have the maximum length, the others a random one.
     fn run(mesh: &Mesh, length: Duration, longest: Duration, seed: u64) -> Self {
         let mut dice = Dice::new(seed);
-        let mut timeline = Self {
-            began: monotonic(),
-            pauses: Vec::new(),
-            memory: Vec::new(),
-        };
+        let mut timeline = Self::default();
         let (end, between) = (Instant::now() + length, longest / 3);
         for node in (0..NODES).cycle() {
             let is_first = timeline.pauses.len() < NODES;
@@ -163,15 +204,15 @@ impl Timeline {
     }
 
     fn pause(&mut self, mesh: &Mesh, node: usize, time: Duration) {
-        let from = monotonic();
+        let from = now();
         mesh.nodes[node].signal("STOP");
         self.hold(mesh, time);
         mesh.nodes[node].signal("CONT");
-        let to = monotonic();
+        let to = now();
         mesh.settle();
         wait_subscribed(&mesh.nodes.iter().collect::<Vec<_>>());
-        let in_force = monotonic();
-        let [begin, end, again] = [from, to, in_force].map(|at| self.seconds(at));
+        let in_force = now();
+        let [begin, end, again] = [from, to, in_force].map(|at| at.as_secs_f64());
         println!(
             "n{} paused from {begin:.1} to {end:.1} s, subscriptions ready again at {again:.1} s",
             node + 1
@@ -192,9 +233,10 @@ impl Timeline {
             thread::sleep(SAMPLE.min(until.saturating_duration_since(Instant::now())));
         }
     }
+}
 
-    /// Seconds since the beginning of the load.
-    fn seconds(&self, at: u64) -> f64 {
-        (at as f64 - self.began as f64) / 1e9
-    }
+/// The time since the first client has connected.
+fn now() -> Time {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    START.elapsed()
 }

@@ -1,17 +1,17 @@
-//! One client of a soak run: a libzmq socket with its sent and received messages.
+//! One client of a soak run: a libzmq socket that records what it sends and receives.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use zmq::{DONTWAIT, SocketEvent};
 
-use super::account::{Account, Failure};
 use super::plan::{Kind, NAMES};
+use super::record::{Item, Record};
+use super::{NODES, now};
 use crate::live::client::READY;
-use crate::live::history::{RECORD_BYTES, Record};
-use crate::live::namespace::monotonic;
 use crate::live::socket::{connect, receive_data, subscriber};
 use crate::live::wait;
+use crate::oracle::{self, Id, Time};
 
 /// Size of most messages. One of this number of messages is larger.
 const SMALL: usize = 120;
@@ -34,38 +34,55 @@ const HEARTBEAT_TIMEOUT: i32 = 100_000;
 
 /// A client with its socket.
 pub(super) struct Client {
-    pub account: Account,
+    pub kind: Kind,
+    number: u16,
+    node: usize,
+    prefix: &'static str,
+    /// Its position among the subscribers of the history, if it subscribes.
+    subscriber: Option<usize>,
     /// Whether its node has reported that its subscriptions are ready.
     pub is_ready: bool,
-    /// Number of received messages of the last round, and the beginning of this round.
-    pub got_last: usize,
-    pub last_round: u64,
     context: zmq::Context,
     endpoint: String,
     socket: zmq::Socket,
     /// Reports the end of connections.
     monitor: zmq::Socket,
-    /// The time of its next message, on the monotonic clock.
-    due: u64,
+    /// The time of its next message.
+    due: Time,
+    sent: usize,
+    /// Unanswered messages, by the id in their command.
+    unanswered: BTreeMap<String, Item>,
     /// Messages to be published again.
-    again: VecDeque<Record>,
+    again: VecDeque<Item>,
 }
 
 impl Client {
     /// Connects, and subscribes or registers as a worker.
-    pub(super) fn new(context: &zmq::Context, account: Account, endpoint: &str) -> Self {
-        let kind = account.kind;
-        let (socket, monitor) = open(context, account.number, kind, endpoint);
+    pub(super) fn new(
+        context: &zmq::Context,
+        number: usize,
+        kind: Kind,
+        endpoint: &str,
+        record: &mut Record,
+    ) -> Self {
+        let (node, prefix, number) = (number % NODES, kind.prefix(number), number as u16);
+        let (socket, monitor) = open(context, number, kind, endpoint);
         let client = Self {
-            account,
+            kind,
+            number,
+            node,
+            prefix,
+            subscriber: kind
+                .subscribes()
+                .then(|| record.add_subscriber(node, prefix)),
             is_ready: !(kind.subscribes() || matches!(kind, Kind::Xpub | Kind::Member)),
-            got_last: 0,
-            last_round: u64::MAX,
             context: context.clone(),
             endpoint: endpoint.into(),
             socket,
             monitor,
-            due: 0,
+            due: Time::ZERO,
+            sent: 0,
+            unanswered: BTreeMap::new(),
             again: VecDeque::new(),
         };
         client.register();
@@ -73,13 +90,13 @@ impl Client {
     }
 
     fn register(&self) {
-        let subscribe = |prefix: &str| match self.account.kind {
+        let subscribe = |prefix: &str| match self.kind {
             Kind::Xsub => self.send_frames(&[&[b"\x01", prefix.as_bytes()].concat()]),
             _ => self.socket.set_subscribe(prefix.as_bytes()).expect("valid"),
         };
-        match self.account.kind {
-            _ if self.account.kind.subscribes() => {
-                let prefixes = [READY, "$zmesh.dropped", self.account.prefix()];
+        match self.kind {
+            _ if self.kind.subscribes() => {
+                let prefixes = [READY, "$zmesh.dropped", self.prefix];
                 prefixes.into_iter().for_each(subscribe);
             }
             Kind::Pub => self.reach(),
@@ -93,7 +110,7 @@ impl Client {
     /// A PUB socket drops messages until its node has subscribed to it, and does not report when
     /// this has happened. So it publishes until a message arrives.
     fn reach(&self) {
-        let probe = format!("probe.{}.", self.account.number);
+        let probe = format!("probe.{}.", self.number);
         let reader = subscriber(&zmq::Context::new(), self.endpoint.clone(), &[&probe]);
         wait::until_true("the node to subscribe to a PUB socket", || {
             self.send_frames(&[probe.as_bytes()]);
@@ -104,54 +121,71 @@ impl Client {
     /// The queue of its socket has no limit, so this never fails.
     fn send_frames(&self, frames: &[&[u8]]) {
         let sent = self.socket.send_multipart(frames.iter().copied(), DONTWAIT);
-        sent.unwrap_or_else(|error| panic!("{}: {error}", self.account));
+        sent.unwrap_or_else(|error| panic!("client {}: {error}", self.number));
     }
 
     /// Receives messages, and sends the next one if it is time.
-    pub(super) fn work(&mut self, now: u64, every: Duration, is_loaded: bool) {
-        let hangs = is_loaded && self.account.kind == Kind::HungSub;
+    pub(super) fn work(&mut self, record: &mut Record, every: Duration, is_loaded: bool) {
+        let hangs = is_loaded && self.kind == Kind::HungSub;
         while !hangs && let Ok(message) = self.socket.recv_multipart(DONTWAIT) {
             let frames: Vec<&[u8]> = message.iter().map(Vec::as_slice).collect();
-            self.receive(&frames);
+            if self.receive(&frames, record).is_none() {
+                let starts = Vec::from_iter(frames.iter().map(|it| text(&it[..it.len().min(40)])));
+                self.complain(record, &format!("got {starts:?}"));
+            }
         }
-        if now < self.due {
+        if now() < self.due {
             return;
         }
-        self.due = now + every.as_nanos() as u64;
+        self.due = now() + every;
         while self.monitor.recv_multipart(DONTWAIT).is_ok() {
-            self.account.disconnected.push(now);
+            self.complain(record, "was disconnected");
         }
-        if !self.account.kind.registrations().is_empty() {
-            self.send_frames(self.account.kind.registrations());
+        if !self.kind.registrations().is_empty() {
+            self.send_frames(self.kind.registrations());
         }
-        let has_room = match self.account.kind.socket() {
-            zmq::REQ => self.account.unanswered.is_empty(),
-            _ => self.account.unanswered.len() < WINDOW,
+        let has_room = match self.kind.socket() {
+            zmq::REQ => self.unanswered.is_empty(),
+            _ => self.unanswered.len() < WINDOW,
         };
-        if let Some(record) = self.again.pop_front() {
-            self.send(&record);
-        } else if is_loaded && has_room && !self.account.kind.names().is_empty() {
-            self.send_next();
+        if let Some(item) = self.again.pop_front() {
+            record.note_resend(item.id);
+            self.send(item);
+        } else if is_loaded && has_room && !self.kind.names().is_empty() {
+            self.send_next(record);
         }
     }
 
     /// Sends its next message.
-    pub(super) fn send_next(&mut self) {
-        let (names, count) = (self.account.kind.names(), self.account.sent.len());
-        let record = Record {
-            publisher: self.account.number,
-            topic: names.start + (count % names.len()) as u16,
-            number: (count / names.len()) as u32,
-            at: monotonic(),
-        };
-        self.send(&record);
-        self.account.sent.push(record);
+    pub(super) fn send_next(&mut self, record: &mut Record) {
+        let names = self.kind.names();
+        let name = names.start + (self.sent % names.len()) as u8;
+        let item = record.add(name, self.number.into(), self.node);
+        record.sent(item).expect("it was added").wants_answer = self.kind.is_answered();
+        self.sent += 1;
+        self.send(item);
     }
 
-    fn send(&mut self, record: &Record) {
-        let name = NAMES[usize::from(record.topic)].as_bytes();
-        let (id, body) = (format!("{}-{}", record.topic, record.number), body(record));
-        match self.account.kind {
+    /// Whether the client has all its answers, and all its messages from this id on.
+    pub(super) fn has_all(&self, first: usize, record: &Record) -> bool {
+        let has_messages = |subscriber: usize| {
+            let sent = record.history.messages[first..].iter();
+            let received = record.history.subscribers[subscriber].received.iter();
+            let wanted = sent.filter(|it| it.name.starts_with(self.prefix)).count();
+            received
+                .rev()
+                .filter(|it| it.0 as usize >= first)
+                .take(wanted)
+                .count()
+                == wanted
+        };
+        self.unanswered.is_empty() && self.subscriber.is_none_or(has_messages)
+    }
+
+    fn send(&mut self, item: Item) {
+        let name = NAMES[usize::from(item.name)].as_bytes();
+        let (id, body) = (item.id.to_string(), body(item));
+        match self.kind {
             Kind::AckedPublisher => {
                 self.send_frames(&[b"$zmesh.publish", id.as_bytes(), name, &body])
             }
@@ -159,105 +193,93 @@ impl Client {
             Kind::MajordomoClient => self.send_frames(&[b"MDPC01", name, &body]),
             _ => self.send_frames(&[name, &body]),
         }
-        if self.account.kind.is_answered() {
-            self.account.unanswered.insert(id, *record);
+        if self.kind.is_answered() {
+            self.unanswered.insert(id, item);
         }
     }
 
-    fn receive(&mut self, frames: &[&[u8]]) {
-        use Kind::{HungSub, Member, Pull, Rep, Server, Sub, Worker, Xpub, Xsub};
-        match (self.account.kind, frames) {
-            (Sub | Xsub | HungSub, [b"$zmesh.ready", prefix]) => {
-                self.is_ready |= *prefix == self.account.prefix().as_bytes();
+    /// Returns `None` if the client must not get this message. For example, only the queue of a
+    /// hung subscriber may drop messages.
+    fn receive(&mut self, frames: &[&[u8]], record: &mut Record) -> Option<()> {
+        use Kind::{HungSub, MajordomoWorker, Member, Pull, Rep, Server, Sub, Worker, Xpub, Xsub};
+        let (prefix, number) = (self.prefix, self.number.into());
+        let mut take = |body: &[u8]| {
+            let item = read(body)?;
+            record.sent(item)?.name.starts_with(prefix).then_some(item)
+        };
+        match (self.kind, frames) {
+            (Sub | Xsub | HungSub, [b"$zmesh.ready", ready]) => {
+                self.is_ready |= *ready == prefix.as_bytes();
             }
-            (Sub | Xsub | HungSub, [b"$zmesh.dropped", count, ..]) => {
-                self.account.dropped += text(count).parse::<u64>().expect("a decimal number");
+            (HungSub, [b"$zmesh.dropped", count, ..]) => {
+                let count: u64 = text(count).parse().ok()?;
+                record.history.subscribers[self.subscriber?].dropped += count;
             }
             (Member, [b"$zmesh.subscribed", ..]) | (Xpub, _) => self.is_ready = true,
-            (Sub | Xsub | HungSub, [_, body]) | (Pull, [body]) => self.take(body),
-            (Worker | Member | Server, [b"$zmesh.error", ..]) => self.complain(frames),
+            (Sub | Xsub | HungSub, [_, body]) => {
+                let arrival = (take(body)?.id, now());
+                record.history.subscribers[self.subscriber?]
+                    .received
+                    .push(arrival);
+            }
+            (Pull, [body]) => take(body).map(|it| record.finish(it, number, None))?,
             (Worker | Member, [id, .., body]) => {
-                self.account.redelivered += u64::from(id.contains(&b'.'));
-                self.take(body);
+                let item = take(body)?;
+                record.finish(item, number, Some(id.contains(&b'.')));
                 self.send_frames(&[b"$zmesh.done", *id]);
             }
-            (Server | Rep, _) => self.send_frames(frames),
-            (Kind::MajordomoWorker, _) => self.serve_majordomo(frames),
-            _ => self.receive_answer(frames),
-        }
-    }
-
-    /// Reads a message. Returns whether it is valid.
-    fn take(&mut self, message: &[u8]) {
-        match read(message) {
-            Some(record) => {
-                self.got_last += usize::from(record.at >= self.last_round);
-                let at = monotonic();
-                self.account.received.push(Record { at, ..record });
+            (Server | Rep, [.., body]) | (MajordomoWorker, [_, _, b"\x02", .., body]) => {
+                let (id, mut reply) = (take(body)?.id as usize, frames.to_vec());
+                record.history.requests[id].workers.push(number);
+                if self.kind == MajordomoWorker {
+                    reply[2] = b"\x03";
+                }
+                self.send_frames(&reply);
             }
-            None => self.complain(&[message]),
-        }
-    }
-
-    fn serve_majordomo(&mut self, frames: &[&[u8]]) {
-        match frames {
-            [_, _, b"\x02", request @ ..] => {
-                let mut answer: Vec<&[u8]> = vec![b"", b"MDPW01", b"\x03"];
-                answer.extend(request);
-                self.send_frames(&answer);
-            }
-            // The node considers it dead. As the protocol requires, it registers again.
-            [_, _, b"\x05"] => {
-                (self.socket, self.monitor) = open(
-                    &self.context,
-                    self.account.number,
-                    self.account.kind,
-                    &self.endpoint,
-                );
+            // The node considers the worker dead. As the protocol requires, it registers again.
+            (MajordomoWorker, [_, _, b"\x05"]) => {
+                (self.socket, self.monitor) =
+                    open(&self.context, self.number, self.kind, &self.endpoint);
                 self.register();
             }
-            _ => {}
+            (MajordomoWorker, _) => {}
+            _ => self.receive_answer(frames, record)?,
         }
+        Some(())
     }
 
-    /// Handles the answer to a request or to a published message.
-    fn receive_answer(&mut self, frames: &[&[u8]]) {
+    /// Handles the answer to a request or to a published message. Returns `None` if it is wrong.
+    fn receive_answer(&mut self, frames: &[&[u8]], record: &mut Record) -> Option<()> {
         let (id, error) = match frames {
             [b"$zmesh.published" | b"$zmesh.reply", id, ..] => (text(id), None),
             [.., b"$zmesh.error", code, _, id] => (text(id), Some(text(code))),
             _ => (String::new(), None),
         };
         // A REQ socket has only one request at a time, without an id.
-        let record = match self.account.kind.socket() {
-            zmq::REQ => self.account.unanswered.pop_first().map(|it| it.1),
-            _ => self.account.unanswered.remove(&id),
+        let item = match self.kind.socket() {
+            zmq::REQ => self.unanswered.pop_first()?.1,
+            _ => self.unanswered.remove(&id)?,
         };
-        let Some(record) = record else {
-            return self.complain(frames);
-        };
-        match error {
-            Some(code) if self.account.kind == Kind::AckedPublisher => {
-                *self.account.republished.entry(code).or_default() += 1;
-                self.account.unanswered.insert(id, record);
-                self.again.push_back(record);
+        match (self.kind == Kind::AckedPublisher, error) {
+            (true, Some(_)) => {
+                self.unanswered.insert(id, item);
+                self.again.push_back(item);
             }
-            Some(code) => self.account.failures.push(Failure {
-                service: NAMES[usize::from(record.topic)],
-                code,
-                asked: record.at,
-                answered: monotonic(),
-            }),
-            None if self.account.kind == Kind::AckedPublisher => {}
-            None if frames.last() == Some(&&body(&record)[..]) => {}
-            None => self.complain(frames),
+            (false, None) if *frames.last()? != body(item) => return None,
+            (_, error) => record.note_answer(item, error),
         }
+        Some(())
     }
 
-    fn complain(&mut self, frames: &[&[u8]]) {
-        let starts = frames.iter().map(|it| text(&it[..it.len().min(40)]));
-        self.account
-            .wrong
-            .push(format!("{:?}", starts.collect::<Vec<_>>()));
+    fn complain(&self, record: &mut Record, what: &str) {
+        let (number, kind, node) = (self.number, self.kind, self.node + 1);
+        let text = || {
+            format!(
+                "{:.1?}: client {number} ({kind:?}) at n{node} {what}",
+                now()
+            )
+        };
+        record.verdict.report(oracle::Kind::Refused, text);
     }
 }
 
@@ -269,7 +291,7 @@ fn open(
     endpoint: &str,
 ) -> (zmq::Socket, zmq::Socket) {
     let [socket, monitor] = [kind.socket(), zmq::PAIR].map(|it| connect(context, it, &[]));
-    let ends = format!("inproc://ends-{number}-{}", monotonic());
+    let ends = format!("inproc://ends-{number}-{:?}", now());
     let set = || -> zmq::Result<()> {
         match kind {
             Kind::HungSub => socket.set_rcvhwm(HUNG_HWM)?,
@@ -290,19 +312,23 @@ fn open(
     (socket, monitor)
 }
 
-/// The body of a message. It contains its record.
-pub(super) fn body(record: &Record) -> Vec<u8> {
-    let is_large = record.number % LARGE.0 == LARGE.0 - 1;
-    let size = if is_large { LARGE.1 } else { SMALL };
-    let mut body = vec![record.number as u8; size];
-    body[..RECORD_BYTES].copy_from_slice(&record.to_bytes());
+/// The body of a message. It begins with the name and the id of its item.
+pub(super) fn body(item: Item) -> Vec<u8> {
+    let is_large = item.id.is_multiple_of(LARGE.0);
+    let mut body = vec![item.id as u8; if is_large { LARGE.1 } else { SMALL }];
+    body[0] = item.name;
+    body[1..5].copy_from_slice(&item.id.to_le_bytes());
     body
 }
 
-/// The record in a message's body, or `None` if the body was changed.
-fn read(message: &[u8]) -> Option<Record> {
-    let record = Record::from_bytes(message.first_chunk()?);
-    (message == body(&record)).then_some(record)
+/// The item in a message's body, or `None` if the body was changed.
+fn read(message: &[u8]) -> Option<Item> {
+    let [name, id @ ..] = *message.first_chunk::<5>()?;
+    let item = Item {
+        name,
+        id: Id::from_le_bytes(id),
+    };
+    (message == body(item)).then_some(item)
 }
 
 fn text(frame: &[u8]) -> String {

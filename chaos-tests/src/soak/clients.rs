@@ -4,16 +4,15 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::account::{self, Account};
 use super::client::{Client, body};
-use super::plan::{ALL, FIRST_MESSAGES, Kind, LIVING, NAMES, QUEUES, SHARED, TOPICS};
-use super::verdict::dead_letters;
-use crate::live::history::Record;
-use crate::live::namespace::monotonic;
+use super::now;
+use super::plan::{ALL, FIRST_MESSAGES, Kind, LIVING, NAMES, QUEUES, TOPICS};
+use super::record::Record;
 use crate::live::process::Node;
 use crate::live::raw::Raw;
 use crate::live::socket::connect;
 use crate::live::wait::{self, TIMEOUT};
+use crate::oracle::Time;
 use crate::sim::dice::Dice;
 
 /// Interval at which all sockets are read.
@@ -39,9 +38,9 @@ const ROUND: Duration = Duration::from_secs(2);
 
 /// A client that repeatedly connects, sends a message and disconnects.
 struct ShortLived {
-    account: Account,
+    number: u64,
     socket: Option<zmq::Socket>,
-    due: u64,
+    due: Time,
 }
 
 /// All clients of a run.
@@ -55,6 +54,7 @@ pub(super) struct Clients {
     context: zmq::Context,
     endpoints: Vec<String>,
     dice: Dice,
+    record: Record,
 }
 
 impl Clients {
@@ -69,18 +69,18 @@ impl Clients {
             context: zmq::Context::new(),
             endpoints: nodes.iter().map(Node::endpoint).collect(),
             dice: Dice::new(seed),
+            record: Record::default(),
         };
         for number in 0..count {
-            let node = number % nodes.len();
             if number < count - 2 * few {
                 clients.add(nodes, number, LIVING[number % LIVING.len()]);
             } else if number < count - few {
                 clients.add_hung(nodes, number);
             } else {
                 clients.short_lived.push(ShortLived {
-                    account: Account::new(number as u16, Kind::Push, node),
+                    number: number as u64,
                     socket: None,
-                    due: 0,
+                    due: Time::ZERO,
                 });
             }
         }
@@ -98,8 +98,7 @@ impl Clients {
             Kind::Pull => nodes[node].worker_endpoint_of("tasks.pull"),
             _ => nodes[node].endpoint(),
         };
-        let account = Account::new(number as u16, kind, node);
-        let client = Client::new(&self.context, account, &endpoint);
+        let client = Client::new(&self.context, number, kind, &endpoint, &mut self.record);
         self.living.push(client);
     }
 
@@ -136,7 +135,7 @@ impl Clients {
     fn work(&mut self, is_loaded: bool) {
         let interval = INTERVAL * (self.living.len() + self.short_lived.len()) as u32;
         for client in &mut self.living {
-            client.work(monotonic(), interval, is_loaded);
+            client.work(&mut self.record, interval, is_loaded);
         }
         if is_loaded {
             let mut clients = std::mem::take(&mut self.short_lived);
@@ -147,7 +146,7 @@ impl Clients {
 
     /// Connects or disconnects a client if it is time.
     fn turn(&mut self, client: &mut ShortLived) {
-        let now = monotonic();
+        let now = now();
         if now < client.due {
             return;
         }
@@ -157,32 +156,26 @@ impl Clients {
         } else {
             CONNECTED
         };
-        client.due = now + self.dice.time(Duration::ZERO, longest).as_nanos() as u64;
+        client.due = now + self.dice.time(Duration::ZERO, longest);
         if was_connected {
             return;
         }
         let node = self.dice.below(self.endpoints.len());
         let which = self.dice.below(FIRST_MESSAGES.len() + 1);
         client.socket = Some(match which {
-            0 => self.push(node, &mut client.account),
+            0 => self.push(node, client.number),
             _ => self.send_first(node, which - 1),
         });
     }
 
     /// Pushes a task, and closes the socket immediately. The task must be done nevertheless.
-    fn push(&self, node: usize, account: &mut Account) -> zmq::Socket {
+    fn push(&mut self, node: usize, client: u64) -> zmq::Socket {
         let socket = connect(&self.context, zmq::PUSH, &self.endpoints[node..=node]);
-        let record = Record {
-            publisher: account.number,
-            topic: QUEUES.start,
-            number: account.sent.len() as u32,
-            at: monotonic(),
-        };
+        let item = self.record.add(QUEUES.start, client, node);
         let queue = NAMES[usize::from(QUEUES.start)].as_bytes();
-        let sent = socket.send_multipart([queue, &body(&record)], zmq::DONTWAIT);
+        let sent = socket.send_multipart([queue, &body(item)], zmq::DONTWAIT);
         sent.and_then(|()| socket.set_linger(LINGER))
             .expect("there is room");
-        account.sent.push(record);
         socket
     }
 
@@ -191,53 +184,42 @@ impl Clients {
     /// Publishers send another round of messages. Because topics keep their order, a subscriber
     /// that receives this round has received all earlier messages. The queue of a hung subscriber
     /// may still be full, so there can be further rounds.
-    pub(super) fn finish(&mut self, nodes: &[Node]) {
+    pub(super) fn finish(mut self, nodes: &[Node]) -> Record {
         self.hung.clear();
         self.stopped.clear();
         self.short_lived.iter_mut().for_each(|it| it.socket = None);
         let deadline = Instant::now() + 2 * TIMEOUT;
         while Instant::now() < deadline {
-            let (begin, round) = (Instant::now(), monotonic());
-            for client in &mut self.living {
-                (client.last_round, client.got_last) = (round, 0);
+            let (begin, first) = (Instant::now(), self.record.history.messages.len());
+            for client in self
+                .living
+                .iter_mut()
+                .filter(|it| it.kind.names() == TOPICS)
+            {
+                TOPICS.for_each(|_| client.send_next(&mut self.record));
             }
-            let publishers = self.living.iter_mut();
-            publishers
-                .filter(|it| it.account.kind.names() == TOPICS)
-                .for_each(|it| TOPICS.for_each(|_| it.send_next()));
-            while begin.elapsed() < ROUND && !self.is_answered() {
+            while begin.elapsed() < ROUND && !self.have_all(first) {
                 self.work(false);
                 thread::sleep(TICK);
             }
-            if self.is_answered() && self.undone() <= dead_letters(nodes) {
-                return;
+            if self.have_all(first) && self.record.unfinished().count() <= dead_letters(nodes) {
+                break;
             }
         }
+        // Hung and short-lived workers cause dead letters. Their count excuses as many tasks.
+        for task in self.record.unfinished().take(dead_letters(nodes)) {
+            task.is_dead = true;
+        }
+        self.record
     }
 
-    /// Whether all subscribers have received the last round, and all messages are answered.
-    fn is_answered(&self) -> bool {
-        let publishes = |it: &&Client| it.account.kind.names() == TOPICS;
-        let publishers = self.living.iter().filter(publishes).count();
-        let has_all = |it: &Client| {
-            let topics = TOPICS.filter(|topic| it.account.wants(*topic)).count();
-            !it.account.kind.subscribes() || it.got_last == publishers * topics
-        };
-        let mut clients = self.living.iter();
-        clients.all(|it| it.account.unanswered.is_empty() && has_all(it))
+    fn have_all(&self, first: usize) -> bool {
+        self.living.iter().all(|it| it.has_all(first, &self.record))
     }
+}
 
-    /// Tasks and messages of groups that are not done yet.
-    fn undone(&self) -> u64 {
-        let accounts = self.accounts();
-        let sent = account::sent(&accounts);
-        let lost = SHARED.map(|kind| account::shared(&accounts, &sent, kind).lost);
-        lost.iter().sum()
-    }
-
-    pub(super) fn accounts(&self) -> Vec<&Account> {
-        let living = self.living.iter().map(|it| &it.account);
-        let short_lived = self.short_lived.iter().map(|it| &it.account);
-        living.chain(short_lived).collect()
-    }
+/// The number of tasks and messages of groups that became dead letters.
+fn dead_letters(nodes: &[Node]) -> usize {
+    let dead = |it: &Node| it.metric("zmesh_tasks_ended_total", "outcome=\"dead\"") as usize;
+    nodes.iter().map(dead).sum()
 }

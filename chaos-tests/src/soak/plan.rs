@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use zmq::SocketType;
 
-/// Topics, services and queues. A [`Record`](crate::live::history::Record) contains their index.
+/// Topics, services and queues. The body of a message contains their index.
 pub(super) const NAMES: [&str; 11] = [
     "load.10",
     "load.11",
@@ -18,9 +18,9 @@ pub(super) const NAMES: [&str; 11] = [
     "tasks.dealer",
     "tasks.pull",
 ];
-pub(super) const TOPICS: Range<u16> = 0..6;
-const SERVICES: Range<u16> = 6..9;
-pub(super) const QUEUES: Range<u16> = 9..11;
+pub(super) const TOPICS: Range<u8> = 0..6;
+const SERVICES: Range<u8> = 6..9;
+pub(super) const QUEUES: Range<u8> = 9..11;
 
 /// The prefixes of subscribers: all topics, or some. Groups use the latter.
 pub(super) const ALL: &str = "load.";
@@ -74,9 +74,6 @@ pub(super) const LIVING: [Kind; 16] = [
     Kind::MajordomoWorker,
 ];
 
-/// The kinds whose clients share their messages.
-pub(super) const SHARED: [Kind; 3] = [Kind::Worker, Kind::Pull, Kind::Member];
-
 /// Messages of clients that then hang or disconnect. Those that hang send one of the first three.
 pub(super) const FIRST_MESSAGES: [(SocketType, &[&[u8]]); 6] = [
     (zmq::DEALER, &[b"$zmesh.work", b"tasks.dealer", b"3"]),
@@ -106,12 +103,27 @@ impl Kind {
     }
 
     /// The indexes of its destinations, which it uses in turn.
-    pub(super) fn names(self) -> Range<u16> {
+    pub(super) fn names(self) -> Range<u8> {
         match self {
             Self::Pub | Self::Xpub | Self::AckedPublisher => TOPICS,
             Self::Req | Self::Requester | Self::MajordomoClient => SERVICES,
             Self::Push => QUEUES,
             _ => 0..0,
+        }
+    }
+
+    /// The prefix of the names that the client with this number receives. The subscribers of every
+    /// second round have the longer prefix.
+    pub(super) fn prefix(self, number: usize) -> &'static str {
+        match self {
+            Self::Worker => "tasks.dealer",
+            Self::Pull => "tasks.pull",
+            Self::Server => "service.dealer",
+            Self::Rep => "service.rep",
+            Self::MajordomoWorker => "service.majordomo",
+            Self::Sub | Self::Xsub if number / LIVING.len() % 2 == 1 => SOME,
+            Self::Member => SOME,
+            _ => ALL,
         }
     }
 
