@@ -1,11 +1,13 @@
 //! Real `zmesh` processes and ZeroMQ clients, controlled by tests.
 //!
 //! All functions wait for conditions with a deadline and use free ports. All processes end with the
-//! test, even if it fails. A failing test prints the logs of its nodes.
+//! test, even if it fails. A failing test prints the logs of its nodes, the faults that it did not
+//! inject, and the command that repeats it.
 
 pub mod alertmanager;
 pub mod browser;
 pub mod client;
+mod diagnosis;
 pub mod history;
 pub mod http;
 pub mod keys;

@@ -37,6 +37,7 @@ pub struct Options {
 /// # Panics
 /// If it does not exist.
 pub fn program() -> PathBuf {
+    super::diagnosis::print_command();
     if let Some(path) = std::env::var_os("ZMESH_PROGRAM") {
         return path.into();
     }

@@ -11,7 +11,7 @@ use zmesh_node::report;
 
 use super::options::Options;
 use super::port::ReservedPort;
-use super::{http, running, wait};
+use super::{diagnosis, http, running, wait};
 
 /// Maximum size of the stored output of a process, which is sufficient for error messages.
 const MAX_LOG_BYTES: usize = 4 << 20;
@@ -209,6 +209,10 @@ impl Node {
 
     /// `kill -9`.
     pub fn kill(&mut self) {
+        if let Ok(Some(status)) = self.child.try_wait() {
+            diagnosis::note_exit(&self.options, status);
+        }
+        diagnosis::begin_fault(&self.options);
         // An error means that it has already ended.
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -219,6 +223,11 @@ impl Node {
     /// # Panics
     /// If the signal or the process does not exist.
     pub fn signal(&self, signal: &str) {
+        match signal {
+            "STOP" | "KILL" | "TERM" | "INT" => diagnosis::begin_fault(&self.options),
+            "CONT" => diagnosis::end_fault(&self.options),
+            _ => {}
+        }
         running::send(signal, self.child.id());
     }
 
@@ -236,6 +245,7 @@ impl Node {
 
     /// Waits until it has ended by itself and its log is complete. Returns its exit code.
     pub fn wait_end(&mut self) -> Option<i32> {
+        diagnosis::begin_fault(&self.options);
         let name = format!("{} to end", self.options.name);
         let status = wait::until(&name, || {
             self.child
@@ -365,6 +375,7 @@ fn reserve_ports(options: &mut Options) -> Vec<ReservedPort> {
 }
 
 fn spawn(options: &Options, output: &Captured) -> (Child, [JoinHandle<()>; 2]) {
+    diagnosis::end_fault(options);
     let mut command = options.command();
     command
         .stdin(Stdio::null())
@@ -385,11 +396,13 @@ fn spawn(options: &Options, output: &Captured) -> (Child, [JoinHandle<()>; 2]) {
             stdout.expect("stdout is piped"),
             output.stdout.clone(),
             None,
+            |_| {},
         ),
         keep(
             stderr.expect("stderr is piped"),
             output.stderr.clone(),
             file,
+            diagnosis::log_reader(options),
         ),
     ];
     (child, readers)
@@ -400,6 +413,7 @@ fn keep(
     stream: impl Read + Send + 'static,
     into: Arc<Mutex<String>>,
     mut file: Option<File>,
+    on_line: impl Fn(&str) + Send + 'static,
 ) -> JoinHandle<()> {
     thread::spawn(move || {
         let mut reader = BufReader::new(stream);
@@ -412,9 +426,11 @@ fn keep(
                 // If the disk is full, the test fails elsewhere.
                 let _ = file.write_all(&line);
             }
+            let text = String::from_utf8_lossy(&line);
+            on_line(&text);
             let mut kept = into.lock().expect("no reader panics");
             if kept.len() < MAX_LOG_BYTES {
-                kept.push_str(&String::from_utf8_lossy(&line));
+                kept.push_str(&text);
             }
             line.clear();
         }

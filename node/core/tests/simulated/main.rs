@@ -47,7 +47,7 @@ fn each_seed<T>(run: impl Fn(u64) -> T) -> Vec<T> {
             let thread = std::thread::current();
             let test = thread.name().unwrap_or_default();
             panic!(
-                "TEST_SEED={seed} TEST_SEEDS=1 cargo test -p zmesh-core --test simulated \
+                "TEST_SEED={seed} TEST_SEEDS=1 cargo test --workspace --test simulated \
                  -- {test}"
             )
         })
