@@ -9,7 +9,7 @@ export PATH := $(PATH):/usr/sbin:/sbin
 export TEST_SEED ?= 0
 export PROPTEST_RNG_SEED = $(TEST_SEED)
 
-.PHONY: help setup build build-pgo fmt tidy quick lint lint-python lint-js lint-boards lint-shell lint-windows check test \
+.PHONY: help setup build build-pgo fmt tidy lint lint-scripts lint-python lint-js lint-boards lint-shell lint-windows check test \
 	test-long test-nightly live chaos soak test-memory test-power test-full sim detect fuzz console performance \
 	deb test-deb test-chart test-findings test-image test-operations test-upgrade windows wheels dist test-dist \
 	test-gunicorn python-performance test-three-hosts test-go test-csharp test-java \
@@ -110,7 +110,7 @@ tidy: ## Check the format, the rules for the code, and the pages, without compil
 	$(CARGO) fmt --all --check
 	$(CARGO) test --locked --quiet --no-fail-fast -p zmesh-tidy
 
-quick: tidy lint-python lint-js lint-boards lint-shell ## The same, and the linters of all scripts
+lint-scripts: lint-python lint-js lint-boards lint-shell ## Run the linters of all scripts
 
 lint: ## Run clippy with warnings as errors
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
@@ -152,7 +152,7 @@ AS_ROOT := $(shell [ "$$(id -u)" = 0 ] || \
 TESTS = $(AS_ROOT) $(CARGO) test --locked --workspace --no-fail-fast
 
 test: ## Run the linters and tests, with fixed seeds: TEST_SEED=0
-	@.ci/test $(TESTS)
+	@AS_ROOT='$(AS_ROOT)' .ci/test $(TESTS)
 
 # A seed that nobody has run, unless one is given.
 NEW_SEED := $(if $(filter file,$(origin TEST_SEED)),$(shell date +%s)000,$(TEST_SEED))
@@ -219,18 +219,16 @@ test-power: ## Kill all nodes with disks under load, ROUNDS=100 times: three nod
 	target/release/chaos-tests power --nodes 3 --rounds $(ROUNDS)
 	target/release/chaos-tests power --nodes 1 --rounds $(ROUNDS)
 
-EDGES = TEST_ZMESH=$(CURDIR)/target/release/zmesh unshare --net --pid --fork --kill-child \
-	--mount-proc target/programs/bin/python -B chaos-tests/clients/edges
+EDGES = TEST_ZMESH=target/release/zmesh $(LAB) edges
 
 test-edges: build setup ## Run edges behind NAT on a slow line, ten minutes offline; needs root
-	$(EDGES)/line.py 600
+	$(EDGES).line 600
 
 test-many-edges: build setup ## Run a hub with 100 edges, and with 1000 generated uplinks; needs root
-	$(EDGES)/crowd.py 100 1000
+	$(EDGES).crowd 100 1000
 
 edge-performance: build setup ## Compare an uplink with a NATS leaf node; needs nats-server
-	TEST_ZMESH=$(CURDIR)/target/release/zmesh target/programs/bin/python -B \
-		chaos-tests/clients/edges/rate.py nats-server 3000000
+	$(EDGES).rate nats-server 3000000
 
 sim-edges: ## Simulate hubs and their edges with faults, SEEDS=1000 of them
 	$(CARGO) run --locked --release -p chaos-tests -- sim --edges --first $(NEW_SEED) --seeds $(SEEDS)

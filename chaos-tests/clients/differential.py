@@ -5,15 +5,10 @@ They must see the same, except for the differences in the first table of "From p
 
 import argparse
 import itertools
-import json
-import os
 import re
 import signal
-import subprocess
 import sys
-import tempfile
 import time
-import urllib.request
 from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
@@ -22,7 +17,7 @@ from pathlib import Path
 
 import zmq
 from differential_program import FORK, Process, Program, Seen
-from lab import reserve_port
+from lab import Lab, LocalNode, wait_for_mesh
 
 MANUAL = Path(__file__).resolve().parents[2] / "docs/from-plain-zeromq.md"
 
@@ -190,33 +185,15 @@ def run(route: Route, options: argparse.Namespace) -> dict[str, Seen]:
     return results
 
 
-def reserve_address(stack: ExitStack) -> str:
-    return f"tcp://127.0.0.1:{reserve_port(stack)}"
+def reserve_address(lab: Lab) -> str:
+    return f"tcp://127.0.0.1:{lab.new_port('127.0.0.1')}"
 
 
-def start_node(zmesh: str, flags: list[str], stack: ExitStack) -> dict[str, str]:
-    """Returns the fields of the node's `ready` line."""
-    variables = {key: it for key, it in os.environ.items() if not key.startswith("ZMESH_")}
-    variables["XDG_RUNTIME_DIR"] = stack.enter_context(tempfile.TemporaryDirectory())
-    command = [zmesh, "node", "--port=0", "--log=error", *flags]
-    node = subprocess.Popen(command, env=variables, stdout=subprocess.PIPE, text=True)
-    stack.enter_context(node)
-    stack.callback(node.kill)
-    assert node.stdout
-    return dict(it.split("=") for it in node.stdout.readline().split()[1:])
-
-
-def start_mesh(routes: list[Route], options: argparse.Namespace, stack: ExitStack) -> None:
+def start_mesh(lab: Lab, routes: list[Route]) -> None:
     routes = [it for it in routes if it.way != "direct"]
-    first = start_node(options.zmesh, ["--name=a", *(it.flag(True) for it in routes)], stack)
-    flags = ["--name=b", f"--seed={first['gossip']}", *(it.flag(False) for it in routes)]
-    second = start_node(options.zmesh, flags, stack)
-    http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    for node in (first, second):
-        for _ in attempts("the mesh", options.timeout):
-            with http.open(f"http://{node['client']}/api/v1/node") as response:
-                if json.load(response)["view_size"] == 2:
-                    break
+    first = LocalNode(lab, "a", *(it.flag(True) for it in routes))
+    second = LocalNode(lab, "b", f"--seed={first.gossip}", *(it.flag(False) for it in routes))
+    wait_for_mesh([first, second])
 
 
 def compare(way: str, direct: Seen, seen: Seen) -> Iterator[str]:
@@ -230,18 +207,17 @@ def compare(way: str, direct: Seen, seen: Seen) -> Iterator[str]:
             yield f"{len(changes)} {aspect} differ, first {changes[0]}"
 
 
-def check(cases: list[Case], options: argparse.Namespace) -> Iterator[str]:
+def check(lab: Lab, cases: list[Case], options: argparse.Namespace) -> Iterator[str]:
     """Runs the cases on one mesh, and yields their faults."""
-    with ExitStack() as stack:
-        routes = []
-        for case in cases:
-            for way in case.ways:
-                sender = reserve_address(stack)
-                receiver = sender if way == "direct" else reserve_address(stack)
-                routes.append(Route(case, way, sender, receiver))
-        start_mesh(routes, options, stack)
-        with ProcessPoolExecutor(len(routes), FORK) as pool:
-            runs = {(it.case, it.way): pool.submit(run, it, options) for it in routes}
+    routes = []
+    for case in cases:
+        for way in case.ways:
+            sender = reserve_address(lab)
+            receiver = sender if way == "direct" else reserve_address(lab)
+            routes.append(Route(case, way, sender, receiver))
+    start_mesh(lab, routes)
+    with ProcessPoolExecutor(len(routes), FORK) as pool:
+        runs = {(it.case, it.way): pool.submit(run, it, options) for it in routes}
     for (case, way), result in runs.items():
         direct = runs[case, "direct"].result()
         for scenario, seen in result.result().items():
@@ -264,8 +240,10 @@ def main() -> int:
     cases = [it for it in cases if re.search(options.only, str(it))]
     if not cases:
         parser.error("no case matches --only: names look like PUSH-binds-PULL")
-    faults += check(cases, options)
+    lab = Lab.of_program(options.zmesh)
+    faults += check(lab, cases, options)
     print(*faults, f"{len(cases)} cases, {len(faults)} faults", sep="\n")
+    lab.close(keeps_logs=bool(faults))
     return 1 if faults else 0
 
 

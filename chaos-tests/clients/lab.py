@@ -1,6 +1,7 @@
-"""Real nodes and programs in a private network, for the scenarios and the test of operations."""
+"""Starts the nodes and programs of the tests in Python, and ends them."""
 
 import argparse
+import atexit
 import itertools
 import json
 import os
@@ -13,17 +14,22 @@ import tempfile
 import threading
 import time
 import urllib.request
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
+
+import diagnosis
 
 ROOT = Path(__file__).resolve().parents[2]
 # The longest wait for anything. It is above the default of `drain-timeout`.
 TIMEOUT = 45
 PORT = 5555
+# A failed test of pytest prints this much of the log of each node.
+SHOWN_LOG_CHARACTERS = 6000
 
 T = TypeVar("T")
+L = TypeVar("L", bound="Lab")
 
 
 def until(what: str, condition: Callable[[], T | None]) -> T:
@@ -56,6 +62,13 @@ def parser(description: str | None) -> argparse.ArgumentParser:
     return parser
 
 
+def repetition(options: argparse.Namespace, module: str, *arguments: str) -> str:
+    """The line with the command that repeats a part of a suite, with the same programs."""
+    given, defaults = vars(options), vars(parser(None).parse_args([]))
+    flags = [f"--{it}={given[it]}" for it in defaults if str(given[it]) != str(defaults[it])]
+    return f"To repeat it: {diagnosis.command('-m', module, *arguments, *flags)}\n"
+
+
 def isolate() -> None:
     """Restarts this program in namespaces, which end with it, together with all its children.
 
@@ -76,7 +89,7 @@ class Process:
     """A program that reports by lines. Its stderr goes to a log."""
 
     def __init__(
-        self, popen: subprocess.Popen[str], log: Path, on_line: Callable[[str], None] | None
+        self, popen: diagnosis.Popen, log: Path, on_line: Callable[[str], None] | None
     ) -> None:
         self.popen, self.log = popen, log
         self.lines: list[str] = []
@@ -85,8 +98,28 @@ class Process:
         self._reader.start()
 
     def _read(self) -> None:
-        for line in self.popen.stdout or ():
-            self._on_line(line.rstrip("\n"))
+        assert self.popen.stdout
+        with self.popen.stdout as lines:
+            for line in lines:
+                self._on_line(line.rstrip("\n"))
+
+    def ready_fields(self) -> dict[str, str]:
+        """The name and the addresses that a node prints when it is ready, or nothing."""
+        line = next((it for it in self.lines if it.startswith("ready name=")), "")
+        return dict(it.split("=", 1) for it in line.split()[1:])
+
+    def pause(self) -> None:
+        self.popen.send_signal(signal.SIGSTOP)
+        # Until one thread has got the processor to take the signal, the others go on.
+        flags = os.WSTOPPED | os.WNOHANG | os.WNOWAIT
+        until(f"the pause of {self.log.stem}", lambda: os.waitid(os.P_PID, self.popen.pid, flags))
+
+    def resume(self) -> None:
+        self.popen.send_signal(signal.SIGCONT)
+
+    def kill(self) -> None:
+        self.popen.kill()
+        self.popen.wait()
 
     def tell(self, line: str) -> None:
         assert self.popen.stdin
@@ -133,6 +166,28 @@ class Lab:
         self._processes: list[Process] = []
         self._ports = ExitStack()
         self._numbers, self._hosts = itertools.count(1), itertools.count(2)
+        # A lab that is still open at the exit has met an exception.
+        atexit.register(self.close, keeps_logs=True)
+
+    @classmethod
+    def of_program(cls: type[L], zmesh: str | None = None) -> L:
+        """A lab for this program, or for that of TEST_ZMESH."""
+        zmesh = zmesh or os.environ.get("TEST_ZMESH")
+        flags = [f"--zmesh={shutil.which(zmesh) or zmesh}"] if zmesh else []
+        return cls(parser(None).parse_args(flags))
+
+    @classmethod
+    @contextmanager
+    def of_test(cls: type[L]) -> Iterator[L]:
+        """A lab for one test of pytest, which shows the output only if the test fails."""
+        lab, test = cls.of_program(), os.environ["PYTEST_CURRENT_TEST"].rpartition(" ")[0]
+        try:
+            yield lab
+        finally:
+            for name, _, log in lab._nodes():
+                print(f"---- log of {name} ----\n{log[-SHOWN_LOG_CHARACTERS:]}")
+            lab._explain("-m", "pytest", test)
+            lab.close(keeps_logs=False)
 
     def new_host(self) -> str:
         high, low = divmod(next(self._hosts), 250)
@@ -150,14 +205,13 @@ class Lab:
     ) -> Process:
         log = self.folder / f"logs/{next(self._numbers):04}-{name}.log"
         with log.open("w") as stderr:
-            popen = subprocess.Popen(
+            popen = diagnosis.Popen(
                 command,
                 cwd=self.folder,
                 env={**self._environment, **(variables or {})},
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=stderr,
-                text=True,
             )
         self._processes.append(process := Process(popen, log, on_line))
         return process
@@ -173,10 +227,25 @@ class Lab:
         assert program.exists(), f"no {program}: run `cargo build -p zmesh-client --examples`"
         return program
 
+    def unplanned_faults(self) -> list[str]:
+        """The pauses and deaths of nodes that no signal of the test has caused."""
+        return list(diagnosis.unplanned_faults(self._nodes()))
+
+    def _nodes(self) -> list[tuple[str, diagnosis.Popen, str]]:
+        named = ((it.ready_fields().get("name"), it) for it in self._processes)
+        return [(name, it.popen, it.errors()) for name, it in named if name]
+
+    def _explain(self, *arguments: str) -> None:
+        title = "Pauses and deaths that were not injected, unless by a network fault:"
+        print(title, *self.unplanned_faults() or ["none"], sep="\n  ")
+        print(f"To repeat this test: {diagnosis.command(*arguments)}")
+
     def close(self, keeps_logs: bool) -> None:
+        atexit.unregister(self.close)
+        if keeps_logs:
+            self._explain(*sys.orig_argv[1:])
         for process in self._processes:
-            process.popen.kill()
-            process.popen.wait()
+            process.kill()
         self._ports.close()
         if keeps_logs:
             print(f"The logs are in {self.folder / 'logs'}")
@@ -227,6 +296,31 @@ class Node:
     def metric(self, name: str, label: str) -> float:
         lines = self.http("/metrics").splitlines()
         return sum(float(it.split()[-1]) for it in lines if it.startswith(name) and label in it)
+
+
+class LocalNode(Node):
+    """A node with flags instead of a file, for tests without a private network. It starts at once.
+
+    Its ports stay reserved after its end. Otherwise its peers and clients could reach the node of
+    another test there. `enter` is a command that runs the node in another network.
+    """
+
+    def __init__(self, lab: Lab, name: str, *flags: str, enter: Sequence[str] = ()) -> None:
+        super().__init__(lab, name, {})
+        self._command = [*enter, lab.node, "node", f"--name={name}", *flags]
+        for flag in ["--port=", "--gossip-port=", "--link-port="]:
+            if not any(it.startswith(flag) for it in flags):
+                # The flags can choose any host, so the reservation is for all of them.
+                self._command.append(f"{flag}{0 if enter else lab.new_port('')}")
+        self.start()
+
+    def start(self) -> None:
+        self.process = process = self.lab.start(self.name, self._command)
+        until(f"{self.name} to be ready", lambda: process.ready_fields() or not process.runs())
+        ready = process.ready_fields()
+        assert ready, f"{self.name} has ended: {process.errors()[-400:]}"
+        self.address, self.gossip, self.link = ready["client"], ready["gossip"], ready["link"]
+        self.host = self.address.rpartition(":")[0]
 
 
 def wait_for_mesh(nodes: Sequence[Node]) -> None:

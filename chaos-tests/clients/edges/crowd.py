@@ -1,24 +1,24 @@
-"""A hub of three nodes with many edges: crowd.py PROCESSES GENERATED_UPLINKS
+"""A hub of three nodes with many edges: -m edges.crowd PROCESSES GENERATED_UPLINKS
 
-It counts the bytes on loopback: run it with `unshare --net --pid --fork --mount-proc`.
+It counts the bytes on loopback, in a network of its own.
 """
 
 import asyncio
 import itertools
-import os
 import random
 import resource
-import subprocess
 import sys
 import threading
 import time
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 
 import zmq
-from nodes import Lab, Node, until, uplink
+from lab import isolate
+
+from .stage import Lab, Node, until, uplink
 
 GREETING = (b"\xff" + bytes(8) + b"\x7f\x03\x01NULL").ljust(64, b"\0")
 READY = b"\x05READY\x0bSocket-Type\0\0\0\x06DEALER\x08X-Uplink\0\0\0\x011"
@@ -119,7 +119,7 @@ def cost(hub: list[Node]) -> tuple[float, float]:
     time.sleep(3)
     before = sent()
     time.sleep(9)
-    states = [Path(f"/proc/{it.process.pid}/status").read_text() for it in hub]
+    states = [Path(f"/proc/{it.process.popen.pid}/status").read_text() for it in hub]
     return sum(int(it.split("RssAnon:")[1].split()[0]) for it in states), (sent() - before) / 9
 
 
@@ -139,7 +139,7 @@ def trial(
             f"{numbers.stop} edges: {memory:.0f} KiB and {rate:.0f} B/s each, with the hub's links"
         )
     assert not reached()
-    hub[2].kill()
+    hub[2].process.kill()
     start, publisher = time.monotonic(), hub[0].socket(zmq.PUB)
     while len(reached()) < count:
         assert time.monotonic() < start + 60
@@ -154,7 +154,7 @@ def with_processes(lab: Lab, count: int) -> None:
     hub, subscribers = lab.mesh("hub", 3), []
 
     def add(number: int) -> None:
-        subscribers.append(Node(lab, f"edge{number}", uplink(hub), log="error").subscriber("all"))
+        subscribers.append(Node(lab, f"edge{number}", uplink(hub)).subscriber("all"))
 
     trial(hub, count, add, lambda: {at for at, it in enumerate(subscribers) if it.raw.poll(0)})
 
@@ -165,20 +165,22 @@ def with_generator(lab: Lab, count: int) -> None:
     threading.Thread(target=loop.run_forever, daemon=True).start()
 
     def add(number: int) -> None:
-        lab.callback(asyncio.run_coroutine_threadsafe(generate(number, hub, reached), loop).cancel)
+        stack.callback(
+            asyncio.run_coroutine_threadsafe(generate(number, hub, reached), loop).cancel
+        )
 
-    trial(hub, count, add, lambda: reached)
+    with ExitStack() as stack:
+        trial(hub, count, add, lambda: reached)
 
 
 def main() -> None:
-    assert os.getpid() == 1, __doc__
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    isolate()
     _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
     for run, count in zip([with_processes, with_generator], map(int, sys.argv[1:]), strict=True):
-        with Lab() as lab:
-            if count:
-                run(lab, count)
+        if count:
+            run(lab := Lab.of_program(), count)
+            lab.close(keeps_logs=False)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,4 @@
-"""Edges behind NAT, on a line of 2 Mbit/s and 150 ms: line.py SECONDS_OFFLINE
-
-It needs a network namespace of its own: run it with `unshare --net --pid --fork --mount-proc`.
-"""
+"""Edges behind NAT, on a line of 2 Mbit/s and 150 ms: -m edges.line SECONDS_OFFLINE"""
 
 import fcntl
 import itertools
@@ -15,7 +12,9 @@ import time
 from contextlib import suppress
 
 import zmq
-from nodes import ZMESH, Lab, Node, check_patterns, output, until, uplink
+from lab import isolate
+
+from .stage import Lab, Node, check_patterns, until, uplink
 
 RATE, DELAY, BUFFER_SECONDS = 250_000, 0.075, 0.3
 TUNSETIFF, TUN_WITHOUT_HEADER = 0x400454CA, 0x1001
@@ -50,10 +49,9 @@ def device(name: str) -> int:
 
 
 def namespace(lab: Lab) -> int:
-    command = ["unshare", "--net", "sh", "-c", "echo; exec cat"]
-    holder = lab.start(*command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-    output(holder).readline()
-    return holder.pid
+    holder = lab.start("host", ["unshare", "--net", "sh", "-c", "echo; exec cat"])
+    until(lambda: holder.lines)
+    return holder.popen.pid
 
 
 class Site:
@@ -65,7 +63,7 @@ class Site:
         router, host = namespace(lab), namespace(lab)
         script = NETWORK.format(n=number, router=router, host=host, hub=HUB_ADDRESS)
         subprocess.run(["sh", "-ec", script], check=True)
-        self.program = ["nsenter", "-t", str(host), "-n", ZMESH]
+        self.enter = ["nsenter", "-t", str(host), "-n"]
         self.flags = [f"--bind=10.1.{number}.2", "--data-dir=NAME", "--uplink-server-key=hub.key"]
         for way in [0, 1]:
             packets: queue.SimpleQueue = queue.SimpleQueue()
@@ -124,9 +122,9 @@ def survive_outage(hub: list[Node], edge: Node, site: Site, seconds: float) -> N
         site.is_up = elapsed < 0
         if 0 <= elapsed < seconds - 10:
             caller.send(f"audit {count}")
-        if elapsed > seconds / 2 and used.process.poll() is None:
-            edge.kill()
-            used.kill()
+        if elapsed > seconds / 2 and used.process.popen.poll() is None:
+            edge.process.kill()
+            used.process.kill()
             edge.start()
             subscriber, here = edge.subscriber("vo"), edge.socket()
             caller = edge.socket()
@@ -156,25 +154,25 @@ def survive_outage(hub: list[Node], edge: Node, site: Site, seconds: float) -> N
 
 
 def main() -> None:
-    assert os.getpid() == 1, __doc__
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    with Lab() as lab:
-        lab.run("key", "hub")
-        sites = [Site(lab, 1), Site(lab, 2)]
-        flags = ["--key=hub.key_secret", "--plain-clients=allow", "--topic=v=keep=1"]
-        hub = lab.mesh("hub", 3, f"--bind={HUB_ADDRESS}", *flags)
-        [shop] = lab.mesh("shop", 1, uplink(hub), *sites[0].flags, program=sites[0].program)
-        plant = lab.mesh("plant", 4, uplink(hub), *sites[1].flags, program=sites[1].program)
-        for node in [shop, *plant]:
-            node.wait("online")
-        # This comes first: the groups of the patterns cause traffic when they expire.
-        measure_traffic(hub[0], plant, sites[1])
-        for here, there in itertools.permutations([hub[0], shop, plant[3]], 2):
-            check_patterns(here, there)
-        print("all patterns work between the hub and two edges")
-        for node in plant:
-            node.kill()
-        survive_outage(hub, shop, sites[0], float(sys.argv[1]))
+    isolate()
+    lab = Lab.of_program()
+    lab.run("key", "hub")
+    sites = [Site(lab, 1), Site(lab, 2)]
+    flags = ["--key=hub.key_secret", "--plain-clients=allow", "--topic=v=keep=1"]
+    hub = lab.mesh("hub", 3, f"--bind={HUB_ADDRESS}", *flags)
+    [shop] = lab.mesh("shop", 1, uplink(hub), *sites[0].flags, enter=sites[0].enter)
+    plant = lab.mesh("plant", 4, uplink(hub), *sites[1].flags, enter=sites[1].enter)
+    for node in [shop, *plant]:
+        node.wait("online")
+    # This comes first: the groups of the patterns cause traffic when they expire.
+    measure_traffic(hub[0], plant, sites[1])
+    for here, there in itertools.permutations([hub[0], shop, plant[3]], 2):
+        check_patterns(here, there)
+    print("all patterns work between the hub and two edges")
+    for node in plant:
+        node.process.kill()
+    survive_outage(hub, shop, sites[0], float(sys.argv[1]))
+    lab.close(keeps_logs=False)
 
 
 if __name__ == "__main__":

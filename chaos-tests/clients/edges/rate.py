@@ -1,4 +1,4 @@
-"""The rate of an uplink beside that of a NATS leaf node: rate.py NATS_SERVER MESSAGES
+"""The rate of an uplink beside that of a NATS leaf node: -m edges.rate NATS_SERVER MESSAGES
 
 The clients write prepared bytes and count what arrives, so only the servers limit the rate.
 """
@@ -8,13 +8,12 @@ import re
 import select
 import socket
 import statistics
-import subprocess
 import sys
 import threading
 import time
 
-from crowd import GREETING
-from nodes import TIMEOUT, Lab, Node, output, until, uplink
+from .crowd import GREETING
+from .stage import TIMEOUT, Lab, Node, until, uplink
 
 PAYLOAD = bytes(range(128))
 
@@ -67,31 +66,29 @@ def nats(lab: Lab, name: str, leaves: dict) -> dict[str, str]:
     (lab.folder / name).write_text(
         json.dumps({"host": "127.0.0.1", "port": -1, "leafnodes": leaves}, indent=1)
     )
-    addresses: dict[str, str] = {}
-    for line in output(lab.start(sys.argv[1], "-c", name, stderr=subprocess.PIPE)):
-        addresses.update(re.findall(r"Listening for (\w+) connections on (\S+)", line))
-        if "Server is ready" in line:
-            break
-    return addresses
+    server = lab.start("nats", [sys.argv[1], "-c", name])
+    until(lambda: "Server is ready" in server.errors())
+    return dict(re.findall(r"Listening for (\w+) connections on (\S+)", server.errors()))
 
 
 def main() -> None:
     count = int(sys.argv[2])
-    with Lab() as lab:
-        hub = Node(lab, "hub")
-        ours = [Node(lab, "edge", uplink([hub])).address, hub.address]
-        centre = nats(lab, "hub.conf", {"host": "127.0.0.1", "port": -1})
-        leaf = nats(lab, "leaf.conf", {"remotes": [{"url": f"nats://{centre['leafnode']}"}]})
-        theirs = [leaf["client"], centre["client"]]
-        framed, text = b"\x01\x01t\0\x80" + PAYLOAD, b"PUB t 128\r\n" + PAYLOAD + b"\r\n"
-        systems = [
-            (ours, [ready(b"PUB"), ready(b"SUB") + b"\0\x02\x01t"], framed, len(framed)),
-            (theirs, [CONNECT, CONNECT + b"SUB t 1\r\n"], text, len(text) + 2),
-        ]
-        for way, step in [("to the hub", 1), ("to the edge", -1)]:
-            runs = [[measure(it[0][::step], *it[1:], count) for it in systems] for _ in range(5)]
-            own, other = map(statistics.median, zip(*runs, strict=True))
-            print(f"{way}: zmesh {own:,.0f}/s, NATS {other:,.0f}/s, ratio {own / other:.2f}")
+    lab = Lab.of_program()
+    hub = Node(lab, "hub")
+    ours = [Node(lab, "edge", uplink([hub])).address, hub.address]
+    centre = nats(lab, "hub.conf", {"host": "127.0.0.1", "port": -1})
+    leaf = nats(lab, "leaf.conf", {"remotes": [{"url": f"nats://{centre['leafnode']}"}]})
+    theirs = [leaf["client"], centre["client"]]
+    framed, text = b"\x01\x01t\0\x80" + PAYLOAD, b"PUB t 128\r\n" + PAYLOAD + b"\r\n"
+    systems = [
+        (ours, [ready(b"PUB"), ready(b"SUB") + b"\0\x02\x01t"], framed, len(framed)),
+        (theirs, [CONNECT, CONNECT + b"SUB t 1\r\n"], text, len(text) + 2),
+    ]
+    for way, step in [("to the hub", 1), ("to the edge", -1)]:
+        runs = [[measure(it[0][::step], *it[1:], count) for it in systems] for _ in range(5)]
+        own, other = map(statistics.median, zip(*runs, strict=True))
+        print(f"{way}: zmesh {own:,.0f}/s, NATS {other:,.0f}/s, ratio {own / other:.2f}")
+    lab.close(keeps_logs=False)
 
 
 if __name__ == "__main__":

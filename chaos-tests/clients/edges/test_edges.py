@@ -2,19 +2,19 @@
 
 import shutil
 import signal
-import subprocess
 from collections.abc import Iterator
 
 import pytest
 import zmq
-from nodes import TIMEOUT, ZMESH, Lab, Node, Socket, check_patterns, output, reach, until, uplink
+
+from .stage import TIMEOUT, Lab, Node, Socket, check_patterns, reach, until, uplink
 
 RULES = ["--topic=v=keep=1", "--service=prefix=e:deadline=1m", "--service=prefix=h:deadline=1m"]
 
 
 @pytest.fixture
 def lab() -> Iterator[Lab]:
-    with Lab() as lab:
+    with Lab.of_test() as lab:
         yield lab
 
 
@@ -26,11 +26,11 @@ def test_all_patterns_cross_and_operators_see_the_edges(lab: Lab) -> None:
     check_patterns(one, two)
     until(lambda: "vedge1.edge2" in two.run("get", "v"))
     assert "online at hub" in one.run("status")
-    two.process.terminate()
-    assert two.process.wait(TIMEOUT) == 0
+    two.process.popen.terminate()
+    assert two.process.popen.wait(TIMEOUT) == 0
     until(lambda: [it["state"] for it in hub.edges()["edges"]] == ["offline", "online"])
     assert "edge2" not in hub.run("edges", "--forget=edge2")
-    hub.kill()
+    hub.process.kill()
     one.wait("offline")
     for command in ["check", "doctor"]:
         assert "the uplink is offline" in one.run(command)
@@ -42,13 +42,13 @@ def test_the_backlog_survives_a_kill_and_moves_to_the_next_address(lab: Lab) -> 
     name = until(lambda: edge.uplink()["hub_node"])
     until(lambda: "$zmesh.uplink rules" in edge.run("queues"))
     other, used = sorted(hub, key=lambda it: it.name == name)
-    used.pause()
+    used.process.pause()
     dealer = edge.socket()
     for number in range(5):
         assert dealer.ask(f"$zmesh.push {number} jobs {number}") == f"$zmesh.pushed {number}"
     until(lambda: dealer.ask("$zmesh.publish 9 v1 offline").startswith("$zmesh.published"))
-    edge.kill()
-    used.kill()
+    edge.process.kill()
+    used.process.kill()
     edge.start()
     worker = other.socket()
     worker.send("$zmesh.work jobs 10")
@@ -68,16 +68,16 @@ def test_a_drain_of_the_hubs_node_fails_no_call_and_loses_no_message(lab: Lab) -
         dealer, worker = here.socket(), there.socket(zmq.REP, f"serve:{topic}")
         until(lambda: dealer.ask(f"mmi.service {topic}") == "200")  # noqa: B023
         ways.append((topic, publisher, subscriber, dealer, worker))
-    used.process.terminate()
+    used.process.popen.terminate()
     count = 0
-    while used.process.poll() is None:
+    while used.process.popen.poll() is None:
         for topic, publisher, _, dealer, worker in ways:
             publisher.send(f"{topic} {count}")
             dealer.send(f"{topic} {count}")
             worker.send(worker.receive())
             assert dealer.receive() == str(count)
         count += 1
-    assert (used.process.returncode, edge.uplink()["hub_node"]) == (0, other.name)
+    assert (used.process.popen.returncode, edge.uplink()["hub_node"]) == (0, other.name)
     for topic, _, subscriber, _, _ in ways:
         assert all(subscriber.receive() == f"{topic} {it}" for it in range(count))
 
@@ -89,7 +89,7 @@ def test_another_node_of_the_edge_takes_the_uplink_over(lab: Lab) -> None:
     edge.remove(holder)
     publisher, subscriber = hub.socket(zmq.PUB), edge[0].subscriber("t")
     reach(publisher, subscriber, "t")
-    holder.kill()
+    holder.process.kill()
     reach(publisher, subscriber, "t")
     assert len(hub.edges()["edges"]) == 1
 
@@ -102,9 +102,9 @@ def test_a_starting_edge_serves_its_first_call_and_reloads_the_key_of_its_hub(la
     edge = Node(lab, "edge", uplink([hub]), "--uplink-server-key=hub.key")
     assert "check uplink-server-key" in edge.uplink()["last_error"]
     shutil.copy(lab.folder / "new.key", lab.folder / "hub.key")
-    edge.process.send_signal(signal.SIGHUP)
+    edge.process.popen.send_signal(signal.SIGHUP)
     edge.wait("online")
-    edge.kill()
+    edge.process.kill()
     edge.start()
     assert edge.values("v")[-1].startswith("$zmesh.end")
 
@@ -132,7 +132,7 @@ def test_an_edge_has_the_rights_of_its_key_until_that_is_removed(lab: Lab) -> No
     assert edge.uplink()["denied"] == ["push other"]
     until(lambda: "set uplink-server-key" in plain.run("status"))
     (lab.folder / "clients/shop.key").unlink()
-    hub.process.send_signal(signal.SIGHUP)
+    hub.process.popen.send_signal(signal.SIGHUP)
     until(lambda: "include uplink-key" in edge.run("status"))
 
 
@@ -144,7 +144,7 @@ def test_a_new_edge_takes_three_steps(lab: Lab) -> None:
     host, port = hub.address.split(":")
     lab.run("init", "--edge=shop1", "--hub-key=hub.key", f"--port={port}", host)
     shutil.copy(lab.folder / "shop1/shop1.key", lab.folder / "clients")
-    hub.process.send_signal(signal.SIGHUP)
+    hub.process.popen.send_signal(signal.SIGHUP)
     # Only an ordinary prefix is reported as ready.
     events = hub.subscriber("$zmesh.event.edge.", "ordinary")
     edge = Node(lab, "shop1", "--config=shop1/edge.toml", "--data-dir=data")
@@ -153,7 +153,7 @@ def test_a_new_edge_takes_three_steps(lab: Lab) -> None:
         edge.socket().ask(f"$zmesh.push 1 {queue} task")
     until(lambda: "shop1.orders" in hub.run("queues"))
     assert edge.uplink()["denied"] == ["push shop10.orders"]
-    edge.kill()
+    edge.process.kill()
     assert "edge shop1 is offline" in events.receive()
 
 
@@ -167,11 +167,11 @@ def test_an_older_hub_and_an_edge_refuse_with_a_reason(lab: Lab) -> None:
 
 
 def test_dev_starts_edges(lab: Lab) -> None:
-    dev = lab.start(ZMESH, "dev", "--nodes=1", "--edges=1", "--port=0", stdout=subprocess.PIPE)
-    address = next(it for it in output(dev) if it.startswith("node1")).split()[1]
-    until(lambda: "\nedge1  online" in lab.run("edges", f"--node={address}"))
-    dev.terminate()
-    assert dev.wait(TIMEOUT) == 0
+    dev = lab.start("dev", [lab.zmesh, "dev", "--nodes=1", "--edges=1", "--port=0"])
+    address = until(lambda: [it for it in dev.lines if it.startswith("node1")])[0].split()[1]
+    until(lambda: "\nedge1  online" in lab.output("edges", f"--node={address}"))
+    dev.popen.terminate()
+    dev.succeed()
 
 
 def test_endpoints_at_an_edge_reach_the_hub(lab: Lab) -> None:
@@ -204,28 +204,28 @@ def test_a_backup_of_an_edge_has_its_backlog_and_the_rules(lab: Lab) -> None:
     lost = Node(lab, "lost", *RULES)
     edge = Node(lab, "edge", uplink([lost]), "--data-dir=old")
     edge.wait("online")
-    lost.kill()
+    lost.process.kill()
     assert edge.socket().ask("$zmesh.push 1 jobs task") == "$zmesh.pushed 1"
     until(lambda: edge.socket().ask("$zmesh.publish 2 v1 1").startswith("$zmesh.published"))
     edge.run("backup", "edge.zmesh")
-    edge.kill()
+    edge.process.kill()
     hub = Node(lab, "hub", *RULES)
-    hub.pause()
+    hub.process.pause()
     edge = Node(lab, "edge", uplink([hub]), "--data-dir=new")
     # The first restore brings the rules, which the values need.
     until(lambda: edge.run("restore", "edge.zmesh") and edge.values("v1")[:-1] == ["v1 1"])
-    hub.resume()
+    hub.process.resume()
     assert hub.socket(zmq.PULL, "work:jobs").receive() == "task"
     until(lambda: hub.values("v")[:-1] == ["v1 1"])
 
 
 def test_a_drain_without_a_disk_waits_for_the_hub(lab: Lab) -> None:
     hub = Node(lab, "hub")
-    hub.pause()
+    hub.process.pause()
     edge = Node(lab, "edge", uplink([hub]), "--drain-timeout=2m")
     assert edge.socket().ask("$zmesh.push 1 jobs task") == "$zmesh.pushed 1"
-    edge.process.terminate()
+    edge.process.popen.terminate()
     until(lambda: edge.uplink()["last_error"], 1)
-    hub.resume()
+    hub.process.resume()
     assert hub.socket(zmq.PULL, "work:jobs").receive() == "task"
-    assert edge.process.wait(TIMEOUT) == 0
+    assert edge.process.popen.wait(TIMEOUT) == 0

@@ -30,7 +30,7 @@ MODULES = [
 
 class Runner:
     def __init__(self, options: argparse.Namespace) -> None:
-        self.lab = lab.Lab(options)
+        self.lab, self.options = lab.Lab(options), options
         self.catalogue = {
             it["name"]: it
             for it in json.loads(self.lab.run("check", "--list", "--json"))["findings"]
@@ -59,7 +59,9 @@ class Runner:
         except Exception:
             outcome = "FAILED"
             title = f"{scene.name} ({play.title})"
-            self.failures.append(f"\n{title}:\n{traceback.format_exc(chain=False)}")
+            flags = ["--long"] if scene.seconds >= LONG_SECONDS else []
+            command = lab.repetition(self.options, "findings", scene.name, *flags)
+            self.failures.append(f"\n{title}:\n{traceback.format_exc(chain=False)}{command}")
         finally:
             play.close()
         self.sightings += play.sightings

@@ -99,14 +99,11 @@ class Node(lab.Node):
 
     def pause(self) -> None:
         self.is_paused = True
-        self.process.popen.send_signal(signal.SIGSTOP)
-        # Until one thread has got the processor to take the signal, the others go on.
-        pid, flags = self.process.popen.pid, os.WSTOPPED | os.WNOHANG | os.WNOWAIT
-        lab.until(f"the pause of {self.name}", lambda: os.waitid(os.P_PID, pid, flags))
+        self.process.pause()
 
     def resume(self) -> None:
         self.is_paused = False
-        self.process.popen.send_signal(signal.SIGCONT)
+        self.process.resume()
 
     def scrape(self) -> str | None:
         """Returns `None` if the node is down."""

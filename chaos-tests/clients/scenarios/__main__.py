@@ -19,7 +19,7 @@ MODULES = ["watchers", "moving", "senders", "workers", "values"]
 class Runner:
     def __init__(self, options: argparse.Namespace) -> None:
         self.lab, self.is_oldest = lab.Lab(options), options.oldest
-        self.kinds = options.clients
+        self.kinds, self.options = options.clients, options
         is_own_module = str(options.pyzmesh) == str(lab.parser(None).get_default("pyzmesh"))
         self.has_released_part = bool(options.node) or not is_own_module
         self.failures: list[str] = []
@@ -59,7 +59,9 @@ class Runner:
             scenario.play(stage)
         except Exception:
             title = f"{scenario.name} with {stage.kind} ({stage.name()})"
-            self.failures.append(f"\n{title}:\n{traceback.format_exc(chain=False)}")
+            flags = [f"--clients={stage.kind}", *(["--oldest"] if self.is_oldest else [])]
+            command = lab.repetition(self.options, "scenarios", scenario.name, *flags)
+            self.failures.append(f"\n{title}:\n{traceback.format_exc(chain=False)}{command}")
             return "FAILED"
         finally:
             stage.close()

@@ -1,5 +1,5 @@
 //! Runs the suites in Python: the scenarios of the three clients, a short test of ordinary
-//! operation, a full mesh, and the findings. The first two use the examples of zmesh-client.
+//! operation, a full mesh, the findings, and edges. The first two use the examples of zmesh-client.
 
 use std::path::Path;
 use std::process::Command;
@@ -57,8 +57,22 @@ fn alone_each_finding_appears_with_its_cause_and_ends_with_it() {
 }
 
 #[test]
+fn edges_work_as_real_processes() {
+    let mut pytest = module("pytest");
+    pytest.env("TEST_ZMESH", options::program());
+    passes(pytest.args(["--tb=short", "-p", "no:cacheprovider", "edges"]));
+}
+
+#[test]
 fn the_judge_of_operations_finds_planted_faults() {
     let mut pytest = module("pytest");
     pytest.env("CHAOS_TESTS", env!("CARGO_BIN_EXE_chaos-tests"));
     passes(pytest.args(["-p", "no:cacheprovider", "operations"]));
+}
+
+#[test]
+fn a_failed_suite_names_the_faults_that_it_did_not_inject() {
+    let mut pytest = module("pytest");
+    pytest.env("TEST_ZMESH", options::program());
+    passes(pytest.args(["-p", "no:cacheprovider", "test_diagnosis.py"]));
 }

@@ -26,7 +26,6 @@ mod differential;
 mod differing_rules;
 mod disks;
 mod drain;
-mod edges;
 mod emulated;
 mod endpoints;
 mod examples;

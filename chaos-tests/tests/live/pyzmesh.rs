@@ -70,3 +70,8 @@ fn its_subscriptions_keep_their_order_and_drain() {
 fn its_workers_survive_deployments() {
     passes("tests/test_deployments.py");
 }
+
+#[test]
+fn its_watchers_reconcile_snapshots() {
+    passes("tests/test_reconciler.py");
+}

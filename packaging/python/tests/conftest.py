@@ -3,8 +3,6 @@
 import json
 import os
 import queue
-import re
-import signal
 import subprocess
 import sys
 import threading
@@ -12,9 +10,10 @@ import time
 from pathlib import Path
 
 import pytest
+from lab import ROOT, Lab, LocalNode
 
 PACKAGE = Path(__file__).parents[1]
-ZMESH = os.environ.get("TEST_ZMESH", "zmesh")
+ZMESH = os.environ.get("TEST_ZMESH", str(ROOT / "target/debug/zmesh"))
 TIMEOUT = 60
 
 
@@ -43,32 +42,26 @@ class Program:
     def line(self):
         return self.lines.get(timeout=TIMEOUT)
 
-    def pause(self):
-        self.process.send_signal(signal.SIGSTOP)
-        # On a busy machine, threads keep running until one of them handles the signal.
-        os.waitpid(self.process.pid, os.WUNTRACED)
-
-    def resume(self):
-        self.process.send_signal(signal.SIGCONT)
-
     def kill(self):
         self.process.kill()
         self.process.wait()
 
 
 class Mesh:
-    def __init__(self):
+    def __init__(self, lab):
+        self.lab = lab
         self.programs, self.nodes, self.addresses = [], {}, {}
 
     def start(self, count, *flags):
         seeds = []
         for name in "abcde"[:count]:
-            node = self.run(ZMESH, "node", "--name", name, "--port", "0", *seeds, *flags)
-            while not (ready := re.match(r"ready .* client=(\S+) gossip=(\S+)", node.line())):
-                pass
-            client, gossip = ready.groups()
-            self.nodes[name], self.addresses[name], seeds = node, client, ["--seed", gossip]
+            seeds = ["--seed", self.add(name, *seeds, *flags).gossip]
         return list(self.addresses.values())
+
+    def add(self, name: str, *flags: str | Path) -> LocalNode:
+        node = LocalNode(self.lab, name, *map(str, flags))
+        self.nodes[name], self.addresses[name] = node.process, node.address
+        return node
 
     def run(self, *command):
         self.programs.append(Program(*command))
@@ -91,7 +84,8 @@ class Mesh:
 
 @pytest.fixture
 def mesh():
-    mesh = Mesh()
-    yield mesh
-    for program in mesh.programs:
-        program.kill()
+    with Lab.of_test() as lab:
+        mesh = Mesh(lab)
+        yield mesh
+        for program in mesh.programs:
+            program.kill()

@@ -2,8 +2,6 @@
 
 import asyncio
 import json
-import os
-import re
 import signal
 import socket
 import subprocess
@@ -53,7 +51,7 @@ def publish(node: str, topic: str, numbers: range) -> None:
 
 
 def stop(mesh: Mesh, name: str, how: signal.Signals) -> None:
-    node = mesh.nodes.pop(name).process
+    node = mesh.nodes.pop(name).popen
     node.send_signal(how)
     node.wait(TIMEOUT)
 
@@ -124,16 +122,13 @@ def test_a_term_is_found_behind_the_end_of_another(count: int) -> None:
 
 
 def test_a_busy_subscriber_returns_to_a_node_that_has_restarted(mesh: Mesh) -> None:
-    # On a host of its own, no other test takes the port during the restart.
-    bind = f"--bind=127.250.{os.getpid() // 250 % 250}.{os.getpid() % 250 + 1}"
-    nodes = mesh.start(2, bind)
+    nodes = mesh.start(2)
     with pyzmesh.Client(nodes) as client, client.subscribe("news") as messages:
         delivering(mesh, ["a", "b"])
         stop(mesh, "a", signal.SIGTERM)
         seed, port = mesh.ask("members")["members"], nodes[0].rpartition(":")[2]
         seeds = [f"--seed={it['gossip']}" for it in seed if it["name"] == "b"]
-        ports = f"--port={port}", "--gossip-port=0", "--link-port=0"
-        mesh.run(ZMESH, "node", "--name=c", bind, *ports, *seeds)
+        mesh.add("c", f"--port={port}", *seeds)
         until(lambda: client.publish("news", "both") == 2)
         stop(mesh, "b", signal.SIGTERM)
         client.publish("news", "last")
@@ -222,11 +217,7 @@ def test_a_name_of_two_nodes_has_a_standby_also_at_a_later_address(
 ) -> None:
     port = mesh.start(1, "--bind", "127.0.0.1")[0].rpartition(":")[2]
     seed = mesh.ask("members")["members"][0]["gossip"]
-    ports = f"--port={port}", "--gossip-port=0", "--link-port=0"
-    node = mesh.run(ZMESH, "node", "--name=b", "--bind=127.0.0.2", *ports, "--seed", seed)
-    while not re.match("ready ", node.line()):
-        pass
-    mesh.nodes["b"], mesh.addresses["b"] = node, f"127.0.0.2:{port}"
+    mesh.add("b", "--bind=127.0.0.2", f"--port={port}", "--seed", seed)
     resolve(monkeypatch, hosts := ["127.0.0.1", "127.0.0.3"])
     with pyzmesh.Client(f"two.test:{port}") as client, client.subscribe("news") as messages:
         hosts[1] = "127.0.0.2"

@@ -270,7 +270,6 @@ impl Peer {
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
     use std::time::Instant;
 
     use super::*;
@@ -283,10 +282,10 @@ mod tests {
         inbox.bind("tcp://127.0.0.1:*").unwrap();
         let bound = inbox.get_last_endpoint().unwrap().unwrap();
         let works = bound.strip_prefix("tcp://").unwrap().parse().unwrap();
-        let refuses = TcpListener::bind("127.0.0.1:0")
-            .unwrap()
-            .local_addr()
-            .unwrap();
+        // The socket stays bound without listening, so that no other test can take its port.
+        let holder = tokio::net::TcpSocket::new_v4().unwrap();
+        holder.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let refuses = holder.local_addr().unwrap();
         let (lookup, _asked) = Lookup::unanswered();
         let metrics = Metrics::new("test", "test", "0").unwrap();
         let mut peers = Peers::new(context.clone(), lookup, metrics);

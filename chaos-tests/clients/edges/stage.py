@@ -1,19 +1,15 @@
-"""Real nodes and pyzmq sockets, for the tests and trials of edges. TEST_ZMESH is the program."""
+"""The commands and pyzmq sockets with which the tests and trials of edges use their nodes."""
 
+import argparse
 import json
 import os
-import signal
-import subprocess
-import tempfile
 import time
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack
-from pathlib import Path
-from typing import IO, Any, TypeVar
+from collections.abc import Callable
+from typing import Any, TypeVar
 
+import lab
 import zmq
 
-ZMESH = os.environ.get("TEST_ZMESH", "zmesh")
 TIMEOUT = 90
 
 T = TypeVar("T")
@@ -25,12 +21,6 @@ def until(condition: Callable[[], T | None], pause: float = 0.2) -> T:
         assert time.monotonic() < deadline, "the condition never became true"
         time.sleep(pause)
     return result
-
-
-def output(process: subprocess.Popen) -> IO[str]:
-    pipe = process.stdout or process.stderr
-    assert pipe
-    return pipe
 
 
 class Socket:
@@ -64,23 +54,26 @@ class Socket:
         return body
 
 
-class Lab(ExitStack):
-    """Ends all processes and sockets that it has started."""
+class Lab(lab.Lab):
+    """A lab that also closes its sockets."""
 
-    def __init__(self) -> None:
-        super().__init__()
-        self.folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
+    def __init__(self, options: argparse.Namespace) -> None:
+        super().__init__(options)
         self.context = zmq.Context()
-        self.callback(self.context.destroy, 0)
 
-    def start(self, *command: str, **options: Any) -> subprocess.Popen:
-        process = subprocess.Popen(command, cwd=self.folder, text=True, **options)
-        self.enter_context(process)
-        self.callback(process.kill)
-        return process
+    def close(self, keeps_logs: bool) -> None:
+        super().close(keeps_logs)
+        self.context.destroy(0)
 
-    def run(self, *arguments: str) -> str:
-        return self.start(ZMESH, *arguments, stdout=subprocess.PIPE).communicate()[0]
+    def output(self, *arguments: str) -> str:
+        """Runs a command of zmesh that may fail."""
+        process = self.start(arguments[0], [self.zmesh, *arguments])
+        process.end_input()
+        process.popen.wait(TIMEOUT)
+        process.wait()
+        if errors := process.errors():
+            print(errors)
+        return "\n".join(process.lines)
 
     def mesh(self, name: str, count: int, *flags: str, **options: Any) -> list["Node"]:
         nodes: list[Node] = []
@@ -91,35 +84,12 @@ class Lab(ExitStack):
         return nodes
 
 
-class Node:
-    def __init__(
-        self, lab: Lab, name: str, *flags: str, program: Sequence[str] = (ZMESH,), log: str = "warn"
-    ) -> None:
-        self.lab, self.name = lab, name
-        self.command = [*program, "node", f"--name={name}", "--port=0", f"--log={log}", *flags]
-        self.key = [it for it in flags if it.startswith("--key=")]
-        self.start()
-
-    def start(self) -> None:
-        self.process = self.lab.start(*self.command, stdout=subprocess.PIPE)
-        ready = dict(it.split("=") for it in output(self.process).readline().split()[1:])
-        self.address, self.gossip = ready["client"], ready["gossip"]
-        self.link = ready["link"]
-
-    def pause(self) -> None:
-        self.process.send_signal(signal.SIGSTOP)
-        # On a busy machine, threads keep running until one of them handles the signal.
-        os.waitpid(self.process.pid, os.WUNTRACED)
-
-    def resume(self) -> None:
-        self.process.send_signal(signal.SIGCONT)
-
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
+class Node(lab.LocalNode):
+    lab: Lab
 
     def run(self, *command: str) -> str:
-        return self.lab.run(*command, f"--node={self.address}", *self.key)
+        key = [it for it in self._command if it.startswith("--key=")]
+        return self.lab.output(*command, f"--node={self.address}", *key)
 
     def edges(self) -> dict[str, Any]:
         return json.loads(self.run("edges", "--json"))

@@ -1,0 +1,1 @@
+"""Tests and trials of hubs and edges. TEST_ZMESH is the program."""
