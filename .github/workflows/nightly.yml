@@ -1,4 +1,4 @@
-# The trials that are too long for every push, or draw new seeds. A release calls them, too.
+# The trials that are too long for every push, or draw new seeds. A release calls some of them.
 name: Nightly
 on:
   schedule:
@@ -6,6 +6,9 @@ on:
   workflow_dispatch:
   workflow_call:
     inputs:
+      targets:
+        description: Targets of make, as a JSON list
+        type: string
       variables:
         description: Variables for make
         type: string
@@ -17,7 +20,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-long, test-upgrade, test-three-hosts, sim-edges]
+        target: >-
+          ${{ fromJSON(inputs.targets || '[
+          "test-long", "test-upgrade", "test-three-hosts", "sim-edges",
+          "chaos", "test-power", "test-memory", "test-full",
+          "test-operations", "test-findings", "test-watchers", "test-week",
+          "test-edges", "test-many-edges", "test-gunicorn"
+          ]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:

@@ -34,7 +34,8 @@ jobs:
     needs: version
     uses: ./.github/workflows/nightly.yml
     with:
-      # A release must not fail at random.
+      # A release must not fail at random, so it omits the trials that need an idle machine.
+      targets: '["test-long", "test-upgrade", "test-three-hosts", "sim-edges"]'
       variables: TEST_SEED=0 SEEDS=500
 
   build:
