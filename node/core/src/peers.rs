@@ -13,6 +13,7 @@ mod parts;
 mod peer;
 mod session;
 mod status;
+mod timers;
 mod transfer;
 
 use std::collections::HashMap;
@@ -23,10 +24,12 @@ use zmesh_zmtp::pool::{POOL_BYTES, Pool};
 
 pub use self::acks::Urgency;
 use self::incoming::Incoming;
-pub(crate) use self::liveness::{RETURN_AFTER, STALL};
 pub(crate) use self::parts::{WHOLE_BYTES, cut};
 use self::peer::Peer;
 pub(crate) use self::status::Status;
+pub(crate) use self::timers::{
+    CLEAN_UP_EVERY, GONE_PEER_REMEMBERED_FOR, RETURN_AFTER_SILENCE, STALLED_AFTER, TICK,
+};
 pub use self::transfer::Ack;
 use crate::mesh::{Awake, Instance, Mesh, Time, mix};
 use crate::wire::pubsub::KnownMember;

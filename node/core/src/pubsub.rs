@@ -37,8 +37,8 @@ mod router;
 mod stats;
 mod subscribers;
 mod system;
+mod timers;
 
-pub use self::catch_up::reader::READ_TICK;
 pub(crate) use self::catch_up::reader::Reader;
 pub(crate) use self::interest::absent::no_credit_mark;
 pub(crate) use self::interest::prefixes::PrefixIndex;
@@ -59,3 +59,4 @@ pub use self::subscribers::matcher::LAST_CLIENT;
 pub use self::subscribers::queue::Segment;
 pub use self::system::plain;
 pub(crate) use self::system::{Mark, marked, subject};
+pub use self::timers::READ_TICK;

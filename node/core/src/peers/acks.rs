@@ -3,17 +3,11 @@
 //! An ack needs a packet of its own, and wakes two nodes. So the receiver sends one when the sender
 //! asks for it. The sender asks at once for an awaited ack, and otherwise rarely.
 
+use super::timers::{ASK_FOR_ACK_EVERY, UNASKED_ACK_EVERY};
 use crate::mesh::Time;
-
-/// How often a sender asks for other acks. With the next tick, this is well below
-/// [`STALL`](super::STALL).
-const ASK_EVERY: Time = Time::from_millis(100);
 
 /// It also asks after the messages of this many inputs, each of which can keep a read buffer alive.
 const MOST_INPUTS: u32 = 32;
-
-/// On a full link, the question can take long to arrive. Meanwhile, the receiver acks this often.
-const UNASKED_EVERY: Time = Time::from_millis(200);
 
 /// How soon a node must ack the session of a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,7 +41,7 @@ impl Asking {
 
     /// Whether the sender last asked long ago.
     pub(super) fn is_late(&self, now: Time) -> bool {
-        now >= self.asked_at + ASK_EVERY
+        now >= self.asked_at + ASK_FOR_ACK_EVERY
     }
 
     /// Asks for the messages since the last time. Returns whether the link must be woken.
@@ -81,7 +75,7 @@ pub(super) struct Owed {
 impl Owed {
     /// A message has arrived. Returns whether the ack has become more urgent.
     pub(super) fn add(&mut self, urgency: Urgency, now: Time) -> bool {
-        let least = match now >= self.acked_at + UNASKED_EVERY {
+        let least = match now >= self.acked_at + UNASKED_ACK_EVERY {
             true => Urgency::Soon,
             false => Urgency::Never,
         };
@@ -136,9 +130,9 @@ mod tests {
     #[test]
     fn a_receiver_acks_unasked_if_its_last_ack_is_old() {
         let mut owed = Owed::default();
-        assert!(!owed.add(Urgency::Never, UNASKED_EVERY / 2));
-        assert!(owed.add(Urgency::Never, UNASKED_EVERY));
-        assert!(owed.take(UNASKED_EVERY) && !owed.take(UNASKED_EVERY));
-        assert!(!owed.add(Urgency::Never, UNASKED_EVERY));
+        assert!(!owed.add(Urgency::Never, UNASKED_ACK_EVERY / 2));
+        assert!(owed.add(Urgency::Never, UNASKED_ACK_EVERY));
+        assert!(owed.take(UNASKED_ACK_EVERY) && !owed.take(UNASKED_ACK_EVERY));
+        assert!(!owed.add(Urgency::Never, UNASKED_ACK_EVERY));
     }
 }

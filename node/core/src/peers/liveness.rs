@@ -1,17 +1,7 @@
 //! When a peer last took part in its sessions.
 
+use super::timers::{RETURN_AFTER_SILENCE, SESSION_TIMEOUT, STALLED_AFTER};
 use crate::mesh::{Awake, Time};
-
-/// A session ends when its peer has accepted nothing for this long. A silent link is closed after 4
-/// s, and dialing again takes up to 3 s. On a bad network there must be time for several attempts.
-const SILENCE: Time = Time::from_secs(20);
-
-/// A node that has accepted nothing for this long is stalled: publishers no longer wait for it, as
-/// long as there is memory for its messages.
-pub(crate) const STALL: Time = Time::from_millis(500);
-
-/// A peer that sends something after this silence has returned.
-pub(crate) const RETURN_AFTER: Time = Time::from_secs(1);
 
 /// The signs of life of a peer.
 #[derive(Debug)]
@@ -50,14 +40,14 @@ impl Liveness {
         self.taken_at
     }
 
-    /// Whether its link was down at the last check, or it had acked nothing for [`STALL`].
+    /// Whether its link was down at the last check, or it had acked nothing for [`STALLED_AFTER`].
     pub(crate) fn is_stalled(&self) -> bool {
         self.is_stalled
     }
 
     /// Whether it has accepted nothing for so long that its session must end.
     pub(crate) fn is_silent(&self, now: Awake) -> bool {
-        self.silence(now) >= SILENCE
+        self.silence(now) >= SESSION_TIMEOUT
     }
 
     pub(super) fn silence(&self, now: Awake) -> Time {
@@ -78,7 +68,7 @@ impl Liveness {
     }
 
     pub(super) fn note_received(&mut self, now: Awake) -> bool {
-        let is_back = now.since(self.received_at) >= RETURN_AFTER;
+        let is_back = now.since(self.received_at) >= RETURN_AFTER_SILENCE;
         if is_back {
             self.returned_at = now;
         }
@@ -90,6 +80,6 @@ impl Liveness {
         if has_acked_all {
             self.taken_at = now;
         }
-        self.is_stalled = !is_up || now.since(self.taken_at) >= STALL;
+        self.is_stalled = !is_up || now.since(self.taken_at) >= STALLED_AFTER;
     }
 }

@@ -10,15 +10,11 @@ use super::acks::{Owed, Urgency};
 use super::liveness::Liveness;
 use super::parts::Joined;
 use super::session::Session;
+use super::timers::UNKNOWN_MEMBER_TIMEOUT;
 use crate::mesh::{Awake, Instance, PeerState, Standing, Time};
 use crate::stats::Amount;
 use crate::wire::pubsub::KnownMember;
 use crate::wire::{BadMessage, Carried};
-
-/// If another member names a node that gossip does not know, gossip is notified at once and
-/// publishes a view every second. If no view contains the node by then, a newer process has
-/// replaced it. Until then it counts as a member, and no subscription becomes ready.
-const UNKNOWN_MEMBER_TIMEOUT: Time = Time::from_secs(6);
 
 /// One peer.
 ///

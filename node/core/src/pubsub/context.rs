@@ -29,14 +29,12 @@ use super::subscribers::gates::Gates;
 use super::subscribers::lane::LaneId;
 use super::subscribers::queue::Segment;
 use super::system::subject;
+use super::timers::TICK;
 use super::{DropReason, Stats};
 use crate::mesh::{Awake, ClientId, Instance, Mesh, Ring, Time};
 use crate::output::{Inner, Output};
 use crate::peers::Slot;
 use crate::wire::values::KEPT;
-
-/// How often time-outs are checked; all of them are seconds long.
-pub(super) const TICK: Time = Time::from_millis(250);
 
 /// The slot of this node itself in `Context::nodes`.
 pub(super) const SELF: Slot = 0;

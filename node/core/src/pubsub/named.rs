@@ -17,12 +17,7 @@ use super::context::Context;
 use super::interest::subscriptions::Subscriptions;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::Output;
-use crate::peers::RETURN_AFTER;
 use crate::wire::pubsub::{Claim, ClientState, Message};
-
-/// After this silence, a node may have been replaced, or may have missed that another one was. So
-/// a node that delivers asks the others before it continues.
-pub(super) const RECHECK_AFTER: Time = RETURN_AFTER;
 
 /// How many stream positions one message reports at most.
 const MAX_POSITIONS: usize = 4096;

@@ -3,14 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::mesh::{Instance, Time};
+use crate::pubsub::timers::{READ_RETRY_AFTER, READ_TICK};
 use crate::wire::PartitionSet;
 use crate::wire::values::{Fetch, Page};
-
-/// Partitions without an owner are asked for again after this time.
-pub const READ_TICK: Time = Time::from_millis(250);
-
-/// If no page has arrived for this time, all nodes are asked again.
-const RETRY_AFTER: Time = Time::from_secs(2);
 
 /// The partitions that are still to be read, and the nodes to read them from.
 #[derive(Debug)]
@@ -38,7 +33,7 @@ impl Reader {
             pending,
             asked: BTreeMap::new(),
             active_at: None,
-            patience: RETRY_AFTER,
+            patience: READ_RETRY_AFTER,
             ignored: BTreeMap::new(),
             more: BTreeSet::new(),
         }
@@ -89,7 +84,7 @@ impl Reader {
     pub(crate) fn handle_session(&mut self, node: Instance) {
         if self.asked.contains_key(&node) {
             self.more.insert(node);
-            self.patience = RETRY_AFTER;
+            self.patience = READ_RETRY_AFTER;
         }
     }
 
@@ -123,7 +118,7 @@ impl Reader {
         for partition in read.and(stale).iter() {
             // If this does not end, the messages were lost with another owner.
             let since = *self.ignored.entry(partition).or_insert(now);
-            if now.saturating_sub(since) < RETRY_AFTER {
+            if now.saturating_sub(since) < READ_RETRY_AFTER {
                 read.remove(partition);
             }
         }

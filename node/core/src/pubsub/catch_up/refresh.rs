@@ -25,23 +25,16 @@ use crate::mesh::{ClientId, Instance, Ring, Time};
 use crate::names::is_reserved;
 use crate::names::stem;
 use crate::output::{Inner, Output};
-use crate::pubsub::context::{Context, TICK};
+use crate::pubsub::context::Context;
+use crate::pubsub::timers::{
+    MAX_REFRESH_TIMEOUT, OLD_MESSAGES_TIMEOUT, REFRESH_TIMEOUT, STALE_PAGE_RETRY_EVERY, TICK,
+};
 use crate::wire::PartitionSet;
 use crate::wire::pubsub::Restored;
 use crate::wire::values::{FIRST_REFRESH, Fetch};
 
 /// About this many bytes of missed values wait for a subscriber at a time.
 const READ_AHEAD_BYTES: usize = 256 << 10;
-
-/// A request without an answer is repeated after this time, which doubles up to [`MOST_PATIENCE`].
-/// Requests are rarely lost, but a large page can take long.
-const PATIENCE: Time = Time::from_secs(5);
-const MOST_PATIENCE: Time = Time::from_secs(80);
-
-/// Partitions whose page was behind are read again after this time.
-const RETRY_AFTER: Time = Time::from_secs(1);
-/// How long pages wait for the old messages of a member. A longer cut has ended its session.
-const MOST_UNSETTLED: Time = Time::from_secs(30);
 
 /// What this node's subscribers have, and the partitions that it reads again for them.
 #[derive(Debug, Default)]
@@ -221,7 +214,7 @@ pub(crate) fn handle_tick(context: &mut Context) {
     if refresh.retry_at <= context.now {
         let deferred = std::mem::take(&mut refresh.deferred);
         refresh.doubt(deferred.iter());
-        refresh.retry_at = context.now + RETRY_AFTER;
+        refresh.retry_at = context.now + STALE_PAGE_RETRY_EVERY;
     }
     let clients = context.clients.iter_mut();
     let behind = clients.filter_map(|(id, client)| {
@@ -247,7 +240,7 @@ fn awaits_old_messages(context: &Context) -> bool {
 /// Whether pages count. After a cut, published messages may still be on their way from a former
 /// owner. They must arrive before a page that includes them.
 pub(super) fn is_calm(context: &Context) -> bool {
-    let is_over = context.now >= context.refresh.calm_at + MOST_UNSETTLED;
+    let is_over = context.now >= context.refresh.calm_at + OLD_MESSAGES_TIMEOUT;
     !awaits_old_messages(context) || is_over && !context.mesh.was_paused()
 }
 
@@ -337,9 +330,9 @@ fn request(context: &mut Context, owner: Instance, partitions: PartitionSet) {
         Some(open) if now < open.sent_at + open.patience => return,
         Some(late) => {
             unsure.extend(late.unsure.iter());
-            (2 * late.patience).min(MOST_PATIENCE)
+            (2 * late.patience).min(MAX_REFRESH_TIMEOUT)
         }
-        None => PATIENCE,
+        None => REFRESH_TIMEOUT,
     };
     refresh.unsure.subtract(&partitions);
     refresh.sent += 1;

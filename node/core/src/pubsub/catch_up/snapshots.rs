@@ -10,22 +10,16 @@ use super::{catching_up, refresh};
 use crate::mesh::{ClientId, Coverage, Time};
 use crate::names::is_reserved;
 use crate::output::Output;
-use crate::pubsub::context::{Context, TICK};
+use crate::pubsub::context::Context;
 use crate::pubsub::subscribers::held::{Held, Kept};
 use crate::pubsub::subscribers::queue::Segment;
 use crate::pubsub::system;
+use crate::pubsub::timers::{MAX_SNAPSHOT_BACKOFF, REPEAT_COMPLETE_EVERY, TICK};
 
 const BEGIN: &str = "begin";
 const PENDING: &str = "pending";
 const COMPLETE: &str = "complete";
 const NO_RULE: &str = "no-rule";
-
-/// How often a named watcher gets [`COMPLETE`] again. Only the watcher can see that a node which
-/// is cut off has delivered, too, and that it has stopped.
-const REPEAT_EVERY: Time = Time::from_secs(1);
-
-/// The time between incomplete snapshots doubles up to this.
-const MAX_BACKOFF: Time = Time::from_secs(8);
 
 /// A full queue still takes `$zmesh.ready` up to this size. Without a limit, a client could fill
 /// the memory by subscribing and never reading.
@@ -244,11 +238,11 @@ fn enter(context: &mut Context, client: ClientId, phase: Phase) {
     let Some(watcher) = context.snapshots.watchers.get_mut(&client) else {
         return;
     };
-    let doubled = (2 * watcher.backoff).clamp(TICK, MAX_BACKOFF);
+    let doubled = (2 * watcher.backoff).clamp(TICK, MAX_SNAPSHOT_BACKOFF);
     let (word, pause, backoff) = match phase {
         Phase::Reading => (BEGIN, Time::ZERO, watcher.backoff),
         Phase::Due => (PENDING, watcher.backoff, doubled),
-        Phase::Complete => (COMPLETE, REPEAT_EVERY, Time::ZERO),
+        Phase::Complete => (COMPLETE, REPEAT_COMPLETE_EVERY, Time::ZERO),
         Phase::NoRule => (NO_RULE, Time::ZERO, Time::ZERO),
     };
     (watcher.phase, watcher.next_at, watcher.backoff) = (phase, context.now + pause, backoff);

@@ -9,10 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::prefixes::PrefixIndex;
 use crate::mesh::{Awake, ClientId, Time};
 use crate::names::groups::{ABSENCE, is_nameless};
+use crate::pubsub::timers::MAX_ABSENCE_SUSPENSION;
 use crate::settings::{RuleSet, WorkQueueRule};
-
-/// For how long an absence can be suspended. The other nodes may have gone for good.
-const MAX_SUSPENSION: Time = Time::from_secs(24 * 3600);
 
 /// How a member has gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -187,7 +185,7 @@ impl AbsentMembers {
         let tick = awake.since(self.ticked_at.replace(awake).unwrap_or(awake));
         let over = self.groups.iter_mut().filter_map(|(name, it)| {
             if is_cut_off && it.has_credit {
-                it.suspended_for = MAX_SUSPENSION.min(it.suspended_for + tick);
+                it.suspended_for = MAX_ABSENCE_SUSPENSION.min(it.suspended_for + tick);
             }
             let time = absence_of(&self.rules, name, it.has_credit).unwrap_or(ABSENCE);
             let end = *it.since.get_or_insert(awake) + time + it.suspended_for;
@@ -214,7 +212,11 @@ mod tests {
     fn an_absence_is_suspended_for_a_day_at_most() {
         let (mut absent, mesh) = (AbsentMembers::default(), Mesh::new(Instance(1)));
         absent.begin(b"$group.a b", Departure::Disconnected, true);
-        let times = [Time::ZERO, MAX_SUSPENSION, MAX_SUSPENSION + ABSENCE];
+        let times = [
+            Time::ZERO,
+            MAX_ABSENCE_SUSPENSION,
+            MAX_ABSENCE_SUSPENSION + ABSENCE,
+        ];
         let expired = times.map(|it| absent.expired(mesh.awake_time(it), true).len());
         assert_eq!(expired, [0, 0, 1]);
     }

@@ -7,12 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::absent::mark;
 use super::expired::announcement;
 use super::prefixes::PrefixIndex;
-use crate::mesh::{Awake, ClientId, Time};
+use crate::mesh::{Awake, ClientId};
+use crate::pubsub::timers::MISSED_MARK_LINGERS_FOR;
 
 const MISSED: &[u8] = b"$zmesh.announced missed ";
-
-/// A mark outlasts its warning by this time, because the nodes of a minority return one by one.
-const LINGER: Time = Time::from_secs(60);
 
 /// Further marks end with their warnings.
 const MOST_MARKS: usize = 2000;
@@ -42,7 +40,8 @@ impl Gaps {
     pub(super) fn take_ended(&mut self, warns: impl Fn(&[u8]) -> bool, now: Awake) -> Vec<Vec<u8>> {
         let (is_full, mut ended) = (self.marked.len() > MOST_MARKS, Vec::new());
         self.marked.retain(|name, until| {
-            let stays = warns(name) || !is_full && now < *until.get_or_insert(now + LINGER);
+            let stays = warns(name)
+                || !is_full && now < *until.get_or_insert(now + MISSED_MARK_LINGERS_FOR);
             ended.extend((!stays).then(|| name.clone()));
             stays
         });

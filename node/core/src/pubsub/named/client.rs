@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::RECHECK_AFTER;
 use super::progress::READ;
 use crate::mesh::{Awake, ClientId, Instance, Time};
 use crate::output::Output;
@@ -10,26 +9,12 @@ use crate::pubsub::catch_up::catching_up;
 use crate::pubsub::context::Context;
 use crate::pubsub::remote::Remote;
 use crate::pubsub::subscribers::client::Client;
+use crate::pubsub::timers::{
+    FORMER_CONNECTION_LASTS, RECHECK_TENURE_AFTER, SAME_CONNECT_TIME, TAKE_OVER_AFTER,
+    TAKEOVER_ANSWER_TIMEOUT, TAKEOVER_PRECEDENCE,
+};
 use crate::wire::pubsub::{Claim, ClientState};
 use crate::wire::values::is_kept;
-
-/// A node that delivers and has sent nothing for this long is replaced. It sends something with
-/// each tick.
-const SILENCE: Time = Time::from_secs(2);
-
-/// How long a node waits for the one that should take over.
-const PRECEDENCE: Time = Time::from_millis(500);
-
-/// A node that may have been replaced waits this long for the answers of others that are silent.
-const ANSWER_TIMEOUT: Time = Time::from_secs(3);
-
-/// Nodes that a client connected to within this time count as equal: one of them is chosen by its
-/// instance.
-const EQUAL: Time = Time::from_secs(1);
-
-/// A node may have the connection of a program's former process for this long. Then TCP keep-alive
-/// has closed it, unless data was waiting for its host.
-const FORMER: Time = Time::from_secs(120);
 
 /// How a node that is about to stop ends its work for a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +38,7 @@ pub(super) struct NamedClient {
     /// The client's host did not answer this node.
     is_silent: bool,
     is_leaving: bool,
-    /// This connection has replaced another one with the same name, less than [`FORMER`] ago.
+    /// This connection has replaced another one with the same name, less than [`FORMER_CONNECTION_LASTS`] ago.
     pub(super) has_replaced: bool,
     /// Another connection with this name is older, so it may belong to another program.
     is_younger: bool,
@@ -217,7 +202,7 @@ impl NamedClient {
     /// Decides whether this node delivers. Returns whether it has just taken over.
     pub(super) fn review(&mut self, context: &mut Context, is_known: bool) -> bool {
         let me = context.me;
-        if self.has_replaced && context.now.saturating_sub(self.since) >= FORMER {
+        if self.has_replaced && context.now.saturating_sub(self.since) >= FORMER_CONNECTION_LASTS {
             self.has_replaced = false;
             // What they reported about kept messages was ignored.
             for other in self.others.values_mut() {
@@ -294,7 +279,8 @@ impl NamedClient {
         };
         let progress = context.clients.progress(self.client);
         let stays = progress.is_some_and(|it| !it.was_leaving(self.claim.term));
-        let is_new = self.is_younger && context.now.saturating_sub(self.since) < FORMER;
+        let is_new =
+            self.is_younger && context.now.saturating_sub(self.since) < FORMER_CONNECTION_LASTS;
         stays && (is_new || is_reachable(context, node))
     }
 
@@ -306,29 +292,30 @@ impl NamedClient {
         let waited = now.saturating_sub(since);
         // Before every node knows that the client is here, another one may not know that it is not
         // alone.
-        let is_known = is_known || now.saturating_sub(self.since) >= EQUAL;
+        let is_known = is_known || now.saturating_sub(self.since) >= SAME_CONNECT_TIME;
         let reachable = |it: &(&Instance, &Other)| is_reachable(context, *it.0);
         let mut others = self.others.iter().filter(reachable);
         let is_first = others.all(|(node, other)| {
-            let is_before = match self.since.abs_diff(other.since) < EQUAL {
+            let is_before = match self.since.abs_diff(other.since) < SAME_CONNECT_TIME {
                 true => me < *node,
                 false => self.since < other.since,
             };
-            other.has_answered && (is_before || waited >= PRECEDENCE)
+            other.has_answered && (is_before || waited >= TAKEOVER_PRECEDENCE)
         });
-        let may = is_known && is_first && !self.is_silent || waited >= ANSWER_TIMEOUT;
+        let may = is_known && is_first && !self.is_silent || waited >= TAKEOVER_ANSWER_TIMEOUT;
         may && !self.is_leaving && !context.has_stood_still()
     }
 
     /// Checks whether another node may have taken over without this one knowing.
     fn update_recheck(&mut self, context: &Context) {
         let now = context.now;
-        let is_stuck = self.stuck_for(context) >= RECHECK_AFTER / 2;
+        let is_stuck = self.stuck_for(context) >= RECHECK_TENURE_AFTER / 2;
         let mut must_recheck = false;
         for (node, other) in &mut self.others {
             if let Some(peer) = context.peers.by_instance(*node) {
                 let is_cut_off = is_stuck
-                    && context.awake_time().since(peer.status().received_at) >= RECHECK_AFTER;
+                    && context.awake_time().since(peer.status().received_at)
+                        >= RECHECK_TENURE_AFTER;
                 must_recheck |= is_cut_off || peer.status().returned_at > other.returned_at;
                 other.returned_at = peer.status().returned_at;
             }
@@ -339,7 +326,7 @@ impl NamedClient {
         let has_gone = |node| context.peers.by_instance(node).is_none_or(is_out);
         let mut others = self.others.iter();
         let is_clear = others.all(|(node, other)| other.has_answered || has_gone(*node));
-        let has_waited = |since: Time| now.saturating_sub(since) >= ANSWER_TIMEOUT;
+        let has_waited = |since: Time| now.saturating_sub(since) >= TAKEOVER_ANSWER_TIMEOUT;
         if is_clear || self.recheck_since.is_some_and(has_waited) {
             self.recheck_since = None;
         }
@@ -366,7 +353,7 @@ impl NamedClient {
         let since = context.now.saturating_sub(connected);
         // A program that has restarted needs the kept messages again. The other node may still
         // have the connection of the former process.
-        let is_older = since + EQUAL < self.since;
+        let is_older = since + SAME_CONNECT_TIME < self.since;
         let is_former = self.has_replaced && is_older;
         self.is_younger |= is_older;
         let (was_mine, mut crossed) = (self.claim.node == Some(context.me), Vec::new());
@@ -393,7 +380,7 @@ impl NamedClient {
         }
         let is_behind = state.claim < self.claim;
         if let Some(other) = self.others.get_mut(&from) {
-            if since + ANSWER_TIMEOUT < other.since
+            if since + TAKEOVER_ANSWER_TIMEOUT < other.since
                 && let Some(progress) = context.clients.progress_mut(self.client)
             {
                 // The client was connected to it before. Only the nodes had lost each other.
@@ -448,7 +435,7 @@ impl NamedClient {
 /// One that has just returned gets the time for its second link.
 fn is_out(peer: &Remote) -> bool {
     let (state, status) = (peer.state(), peer.status());
-    let keeps_sending = status.received_at >= status.returned_at + SILENCE;
+    let keeps_sending = status.received_at >= status.returned_at + TAKE_OVER_AFTER;
     let is_one_way = state.is_answering() && !state.is_up() && keeps_sending;
     peer.has_probably_ended() || !state.is_awaited() && is_one_way
 }
@@ -456,6 +443,6 @@ fn is_out(peer: &Remote) -> bool {
 /// Whether a node can take part in a decision.
 fn is_reachable(context: &Context, node: Instance) -> bool {
     context.peers.by_instance(node).is_some_and(|peer| {
-        !is_out(peer) && context.awake_time().since(peer.status().received_at) < SILENCE
+        !is_out(peer) && context.awake_time().since(peer.status().received_at) < TAKE_OVER_AFTER
     })
 }

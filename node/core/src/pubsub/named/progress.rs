@@ -10,12 +10,12 @@ use zmesh_zmtp::frames::WIDEST;
 
 pub(crate) use self::marks::READ;
 use self::terms::Terms;
-use super::RECHECK_AFTER;
 use super::positions::Positions;
 use crate::mesh::{Instance, Time};
 use crate::names::CLIENT;
 use crate::pubsub::publish::owner::message_at;
 use crate::pubsub::subscribers::queue::Segment;
+use crate::pubsub::timers::RECHECK_TENURE_AFTER;
 use crate::wire::PartitionSet;
 use crate::wire::pubsub::{Position, Stream};
 
@@ -324,7 +324,7 @@ impl Progress {
     /// The client's host has acked all segments up to this one. Returns the partitions of values
     /// that have taken so long that another node may have delivered later ones.
     pub(crate) fn handle_acked(&mut self, number: u64, now: Time) -> Vec<u16> {
-        let (is_late, mut late) = (self.stuck_for(now) >= RECHECK_AFTER, Vec::new());
+        let (is_late, mut late) = (self.stuck_for(now) >= RECHECK_TENURE_AFTER, Vec::new());
         while self.sent.front().is_some_and(|it| it.number <= number)
             && let Some(sent) = self.sent.pop_front()
         {

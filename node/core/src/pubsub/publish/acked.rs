@@ -13,9 +13,7 @@ use foldhash::fast::FixedState;
 use crate::mesh::{ClientId, Time};
 use crate::output::{Inner, Output, PublishError, Receipt};
 use crate::pubsub::context::Context;
-
-/// An acked message that is not done by then is reported as [`PublishError::Late`].
-const TIMEOUT: Time = Time::from_secs(30);
+use crate::pubsub::timers::ACKED_PUBLISH_TIMEOUT;
 
 /// Stands in place of a number of receivers if an interested node did not get the message.
 pub(crate) const MISSED: u32 = u32::MAX;
@@ -137,9 +135,9 @@ impl AckedPublishing {
         }
     }
 
-    /// Reports messages as late whose publishers have waited for [`TIMEOUT`].
+    /// Reports messages as late whose publishers have waited for [`ACKED_PUBLISH_TIMEOUT`].
     pub(crate) fn give_up_late(&mut self, context: &mut Context) {
-        let Some(before) = context.now.checked_sub(TIMEOUT) else {
+        let Some(before) = context.now.checked_sub(ACKED_PUBLISH_TIMEOUT) else {
             return;
         };
         self.awaited.retain(|_, it| {

@@ -7,16 +7,14 @@
 use zmesh_partition::Partition;
 
 use super::outbox::Outbox;
-use crate::mesh::{Awake, Instance, Ring, Time};
+use crate::mesh::{Awake, Instance, Ring};
 use crate::output::Output;
 use crate::peers::Slot;
 use crate::pubsub::context::Context;
+use crate::pubsub::timers::HAND_OFF_TIMEOUT;
 use crate::wire::PartitionSet;
 use crate::wire::pubsub::Message;
 use crate::wire::values::is_kept;
-
-/// How long records wait at most. In a fault, the members may never get the same ring.
-const HAND_OFF_TIMEOUT: Time = Time::from_secs(10);
 
 /// The link version that has [`Message::AskSwitched`].
 const VERSION: u16 = 15;

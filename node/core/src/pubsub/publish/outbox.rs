@@ -12,12 +12,10 @@ use bytes::Bytes;
 use super::budgets::RECORD_BYTES;
 use crate::memory::{PartitionMap, Shrink, compact};
 use crate::mesh::{ClientId, Instance, Time};
+use crate::pubsub::timers::RESEND_VALUES_AFTER;
 use crate::stats::Times;
 use crate::wire::Header;
 use crate::wire::values::is_kept;
-
-/// A record on a topic with kept messages is sent again if it is not done after this time.
-const RESEND_AFTER: Time = Time::from_secs(5);
 
 /// A record that is not done.
 #[derive(Clone, Debug)]
@@ -303,7 +301,7 @@ impl Outbox {
         let streams = self.streams.iter_mut();
         for (_, stream) in streams.filter(|(partition, _)| is_kept(*partition)) {
             let since = stream.undone.front().map_or(now, |record| record.taken_at);
-            if now.saturating_sub(since.max(stream.sent_again)) >= RESEND_AFTER {
+            if now.saturating_sub(since.max(stream.sent_again)) >= RESEND_VALUES_AFTER {
                 stream.sent_again = now;
                 let assigned = stream.undone.iter().take(stream.assigned);
                 late.extend(assigned.map(|record| (stream.target, record.clone())));

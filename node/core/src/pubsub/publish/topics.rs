@@ -9,6 +9,7 @@ use foldhash::fast::FixedState;
 use zmesh_partition::Partition;
 
 use crate::mesh::Time;
+use crate::pubsub::timers::RANK_TOPICS_EVERY;
 
 /// How many messages are counted exactly between two ticks, before sampling begins.
 const EXACT_A_TICK: u32 = 2000;
@@ -21,9 +22,6 @@ pub(crate) const LISTED: usize = 20;
 
 /// Bytes of a key that are remembered.
 const KEY_BYTES: usize = 64;
-
-/// How often the list is updated.
-const UPDATE_EVERY: Time = Time::from_secs(2);
 
 /// A topic with fewer messages a second is not listed, and forgotten if there are too many.
 const FORGOTTEN_BELOW: f64 = 0.05;
@@ -135,7 +133,7 @@ impl Topics {
     pub(crate) fn tick(&mut self, now: Time) {
         self.exact_left = EXACT_A_TICK;
         let since = now.saturating_sub(self.updated_at);
-        if since >= UPDATE_EVERY {
+        if since >= RANK_TOPICS_EVERY {
             self.updated_at = now;
             self.update_rates(since.as_secs_f64());
         }

@@ -10,13 +10,7 @@ use crate::mesh::{ClientId, Mesh, Time};
 use crate::output::Output;
 use crate::pubsub::context::Context;
 use crate::pubsub::interest::subscriptions::Subscriptions;
-
-/// Nodes that start at the same time wait this long for a member that had joined before them.
-const TOGETHER: Time = Time::from_secs(2);
-
-/// After a pause, publishers are not read until all members have answered, but for no longer than
-/// this.
-const GREETING_TIMEOUT: Time = Time::from_secs(10);
+use crate::pubsub::timers::{GREETING_TIMEOUT, JOINT_START_WAIT};
 
 /// Tracks which members have answered this node's greeting.
 ///
@@ -45,7 +39,7 @@ impl Joining {
         is_alone
             || self.answered_since.is_some_and(|since| {
                 members.any(|peer| peer.traffic.answers.has_joined)
-                    || now.saturating_sub(since) >= TOGETHER
+                    || now.saturating_sub(since) >= JOINT_START_WAIT
             })
     }
 

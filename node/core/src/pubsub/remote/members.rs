@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use super::joining::Joining;
 use crate::mesh::{ClientId, Instance, Topology};
 use crate::output::{Inner, Output};
-use crate::peers::{STALL, Sessions, Slot};
+use crate::peers::{STALLED_AFTER, Sessions, Slot};
 use crate::pubsub::context::Context;
 use crate::pubsub::interest::absent::Orphan;
 use crate::pubsub::publish::in_flight::InFlight;
@@ -238,7 +238,11 @@ impl Members {
             self.review(sessions, context, in_flight, slot);
         }
         if context.peers.members().any(|it| it.status().is_stalled) {
-            in_flight.park(context, context.now.saturating_sub(STALL), |_, _| true);
+            in_flight.park(
+                context,
+                context.now.saturating_sub(STALLED_AFTER),
+                |_, _| true,
+            );
         }
     }
 

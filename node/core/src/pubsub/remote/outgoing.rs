@@ -11,18 +11,13 @@ use foldhash::fast::FixedState;
 use super::batches::{Addition, Batches};
 use crate::mesh::Time;
 use crate::pubsub::publish::flight::Tally;
+use crate::pubsub::timers::{MAX_BACKLOG_DELAY, THROUGHPUT_TICKS};
 use crate::wire::DIRECT;
 use crate::wire::pubsub::Message;
 use crate::wire::values::Page;
 
 /// The backlog may have at least and at most this many unacked bytes on the link.
 const WINDOW_BYTES: (usize, usize) = (256 << 10, 64 << 20);
-
-/// How long the backlog may wait in the buffers of the link. Requests and tasks wait behind it.
-const QUEUEING: Time = Time::from_millis(500);
-
-/// The number of ticks, about 10 s, over which the acked bytes are summed.
-const RECENT_TICKS: usize = 40;
 
 /// The queues of one link.
 ///
@@ -166,7 +161,7 @@ impl Outgoing {
         window.least_delay = window.least_delay.min(delay);
         window.unacked -= tally.bytes;
         // This doubles or halves the limit in one round trip.
-        let limit = match delay <= window.least_delay + QUEUEING {
+        let limit = match delay <= window.least_delay + MAX_BACKLOG_DELAY {
             true => window.limit + tally.bytes,
             false => window.limit.saturating_sub(tally.bytes / 2),
         };
@@ -175,7 +170,7 @@ impl Outgoing {
     }
 
     pub(crate) fn handle_tick(&mut self) {
-        self.recent -= self.recent / RECENT_TICKS;
+        self.recent -= self.recent / THROUGHPUT_TICKS;
     }
 
     /// Drops all batches. Returns the messages for the peer's clients.

@@ -16,23 +16,17 @@ use crate::mesh::{ClientId, Instance, Standing, Time};
 use crate::output::Output;
 use crate::peers::Slot;
 use crate::pubsub::DropReason;
-use crate::pubsub::context::{Context, PARKED, SELF, TICK};
+use crate::pubsub::context::{Context, PARKED, SELF};
 use crate::pubsub::interest::prefixes::SetId;
 use crate::pubsub::publish::budgets::RECORD_BYTES;
 use crate::pubsub::publish::flight::Tally;
 use crate::pubsub::publish::in_flight::InFlight;
 use crate::pubsub::publish::owner::for_each_message;
 use crate::pubsub::system::subject;
+use crate::pubsub::timers::{PUBLISHER_SHARED_FOR, SLOW_LINK_CERTAIN_AFTER, TICK};
 use crate::settings::QueuePolicy;
 use crate::wire::pubsub::{Pace, Policy};
 use crate::wire::{DIRECT, Header};
-
-/// Messages are only dropped if the peer has still sent acks this long after the link became slow.
-/// Until then, it may hang, or not have reported that it is busy.
-const CERTAIN_AFTER: Time = Time::from_secs(1);
-
-/// How long a publisher counts as having other receivers after its last message for them.
-const SHARED_FOR: Time = Time::from_secs(60);
 
 /// All backlogs together may take this fraction of `queue-budget`, in addition to it.
 const BACKLOGS: usize = 4;
@@ -149,7 +143,8 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
         .iter()
         .map(|peer| peer.traffic.outgoing.quotas())
         .sum();
-    own.shared_at.retain(|_, at| now < *at + SHARED_FOR);
+    own.shared_at
+        .retain(|_, at| now < *at + PUBLISHER_SHARED_FOR);
     // An owner reports a record as done only when its backlog has sent or dropped it.
     let has_slow_link = |it: &&Remote| it.traffic.told.has_slow_link();
     let owners = peers
@@ -194,7 +189,8 @@ fn speed_of(context: &Context, slot: Slot) -> Speed {
     match peer.traffic.speed {
         Speed::Slow(since)
             if has_unacked(budget / 8)
-                && peer.status().taken_at >= context.mesh.awake_time(since) + CERTAIN_AFTER =>
+                && peer.status().taken_at
+                    >= context.mesh.awake_time(since) + SLOW_LINK_CERTAIN_AFTER =>
         {
             Speed::Certain
         }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use super::queue::Segment;
 use crate::mesh::{ClientId, Instance, Time};
+use crate::pubsub::timers::GATE_SKIPS_FOR;
 use crate::wire::edges::Passed;
 use crate::wire::{DIRECT, Header};
 
@@ -20,9 +21,6 @@ const SEGMENT_BYTES: usize = 128;
 
 /// With more sources, a subscription cannot move.
 pub(crate) const MAX_SOURCES: usize = 1 << 16;
-
-/// An open gate skips records for this long. No link keeps messages for longer.
-const SKIPS_FOR: Time = Time::from_secs(120);
 
 /// The origin, partition and publisher of records that reach each node in the order of their
 /// numbers. The publisher is 0 for topics with one order.
@@ -110,7 +108,7 @@ impl Gates {
         let passed = BTreeMap::from_iter(passed);
         let new = segments.drain(..).filter(|it| is_new(&passed, it.0));
         let new = new.map(|it| it.1).collect();
-        self.set(client.0, Some(Gate::Open(passed, now + SKIPS_FOR)));
+        self.set(client.0, Some(Gate::Open(passed, now + GATE_SKIPS_FOR)));
         Some(new)
     }
 

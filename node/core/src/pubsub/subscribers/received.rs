@@ -7,15 +7,10 @@ use foldhash::fast::FixedState;
 
 use crate::memory::PartitionMap;
 use crate::mesh::{Instance, Time};
+use crate::peers::GONE_PEER_REMEMBERED_FOR;
+use crate::pubsub::timers::SESSION_START_REMEMBERED_FOR;
 use crate::wire::PartitionSet;
 use crate::wire::values::{KEPT, Page, RETIRED};
-
-/// How long a process is remembered after it has gone. If it was considered dead by mistake, or was
-/// cut off with unsent messages, it must not cause duplicates when it returns.
-const MEMORY: Time = Time::from_secs(600);
-
-/// A record is finished within this time, because sessions without acks end sooner.
-const FINISHED_AFTER: Time = Time::from_secs(60);
 
 /// The last sequence numbers of other processes.
 #[derive(Debug, Default)]
@@ -133,15 +128,16 @@ impl Received {
         last.copied().unwrap_or_default()
     }
 
-    /// Forgets processes that have been gone for [`MEMORY`].
+    /// Forgets processes that have been gone for [`GONE_PEER_REMEMBERED_FOR`].
     pub(crate) fn expire(&mut self, is_here: impl Fn(Instance) -> bool, now: Time) {
-        self.starts.retain(|_, it| now < it.at + FINISHED_AFTER);
+        self.starts
+            .retain(|_, it| now < it.at + SESSION_START_REMEMBERED_FOR);
         self.processes.retain(|instance, process| {
             if is_here(*instance) {
                 process.gone_since = None;
                 return true;
             }
-            now.saturating_sub(*process.gone_since.get_or_insert(now)) < MEMORY
+            now.saturating_sub(*process.gone_since.get_or_insert(now)) < GONE_PEER_REMEMBERED_FOR
         });
     }
 
@@ -167,9 +163,9 @@ mod tests {
         let mut received = Received::default();
         assert!(received.is_new_of(PEER, 3, 5));
         received.expire(|_| false, Time::ZERO);
-        received.expire(|_| false, MEMORY - Time::from_secs(1));
+        received.expire(|_| false, GONE_PEER_REMEMBERED_FOR - Time::from_secs(1));
         assert!(!received.is_new_of(PEER, 3, 5));
-        received.expire(|_| false, MEMORY);
+        received.expire(|_| false, GONE_PEER_REMEMBERED_FOR);
         assert!(received.is_new_of(PEER, 3, 5));
     }
 }

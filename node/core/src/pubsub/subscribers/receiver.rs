@@ -17,7 +17,7 @@ use super::received::Received;
 use crate::memory::extract;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Hop, Output};
-use crate::peers::Sessions;
+use crate::peers::{CLEAN_UP_EVERY, Sessions};
 use crate::pubsub::catch_up::catching_up;
 use crate::pubsub::catch_up::catching_up::that_have_read;
 use crate::pubsub::catch_up::digest::for_each_topic;
@@ -30,9 +30,6 @@ use crate::pubsub::system::{self, Mark, marked};
 use crate::wire::pubsub::Gap;
 use crate::wire::values::{KEPT, Page, is_kept, is_refresh};
 use crate::wire::{BadMessage, Batch, DIRECT, Header};
-
-/// How often old sequence numbers are cleaned up.
-const EXPIRY: Time = Time::from_secs(30);
 
 /// A lane in the queue of one subscriber.
 pub(crate) type ClientLane = (ClientId, LaneId);
@@ -339,7 +336,7 @@ impl Receiver {
     /// Forgets the sequence numbers of processes that have gone.
     pub(crate) fn expire(&mut self, sessions: &mut Sessions, context: &mut Context) {
         if context.now >= self.next_expiry {
-            self.next_expiry = context.now + EXPIRY;
+            self.next_expiry = context.now + CLEAN_UP_EVERY;
             let (me, peers) = (context.me, &context.peers);
             let is_here = |instance| instance == me || peers.find(instance).is_some();
             self.received.expire(is_here, context.now);

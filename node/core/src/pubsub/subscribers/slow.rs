@@ -13,9 +13,7 @@ use super::queue::Queue;
 use super::rules::Rules;
 use crate::mesh::{ClientId, Time};
 use crate::output::Slow;
-
-/// An episode ends only after this time without a dropped message.
-const QUIET: Time = Time::from_secs(2);
+use crate::pubsub::timers::SUBSCRIBER_RECOVERED_AFTER;
 
 /// The subscribers that do not keep up.
 ///
@@ -104,7 +102,8 @@ impl Episode {
         }
         let has_recovered = queue.lanes().iter().all(|lane| {
             let dropped_at = lane.dropped_at();
-            let is_quiet = dropped_at.is_none_or(|at| now.saturating_sub(at) >= QUIET);
+            let is_quiet =
+                dropped_at.is_none_or(|at| now.saturating_sub(at) >= SUBSCRIBER_RECOVERED_AFTER);
             is_quiet && lane.full_since().is_none() && lane.bytes() <= lane.config().bytes / 2
         });
         has_recovered.then(|| Slow::Relieved {

@@ -10,10 +10,8 @@ use zmesh_zmtp::intake::ARENA_BYTES;
 
 use super::client::Client;
 use crate::mesh::{ClientId, Time};
+use crate::pubsub::timers::SUBSCRIBER_STALLED_AFTER;
 use crate::settings::QueuePolicy;
-
-/// A subscriber is stalled if it has not finished a message for this long.
-const STALLED_AFTER: Time = Time::from_secs(3);
 
 /// Whether a message counts. Smaller ones take less memory than the buffers of the connection.
 pub(crate) fn is_large(bytes: &Bytes) -> bool {
@@ -55,7 +53,7 @@ fn is_stalled(client: &Client, now: Time) -> bool {
     let holds_any = client.writing().is_some() || client.queue().refill_bytes() > 0;
     holds_any
         && !client.is_closing()
-        && now.saturating_sub(client.read_at()) >= STALLED_AFTER
+        && now.saturating_sub(client.read_at()) >= SUBSCRIBER_STALLED_AFTER
         && policies.all(|it| it != QueuePolicy::Block)
 }
 

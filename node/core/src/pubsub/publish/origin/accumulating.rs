@@ -11,6 +11,7 @@ use super::{ClientId, Context, New, Origin, Owner, Receiver, Time};
 use crate::pubsub::publish::accumulator::{Accumulator, Bucket};
 use crate::pubsub::publish::buffered::Buffered;
 use crate::pubsub::publish::gather::Run;
+use crate::pubsub::timers::MAX_ACCUMULATION;
 use crate::stats::Amount;
 
 /// From this size on, a record costs less than another copy of its messages.
@@ -18,10 +19,6 @@ const SMALL_BYTES: usize = 4 << 10;
 
 /// This fraction of a publisher's budget stays in flight, so that all nodes have work.
 const WINDOW: usize = 4;
-
-/// After this time, a message leaves with the next input or tick, even if the window is full. A
-/// slow link or a stalled node must not hold up the partitions of other nodes.
-const LONGEST_WAIT: Time = Time::from_millis(125);
 
 /// The records of one publisher in one buffer.
 struct Records {
@@ -213,7 +210,7 @@ fn window(context: &Context) -> usize {
 
 fn is_late(context: &Context, accumulator: &Accumulator) -> bool {
     let since = accumulator.since();
-    since.is_some_and(|it| context.now >= it + LONGEST_WAIT)
+    since.is_some_and(|it| context.now >= it + MAX_ACCUMULATION)
 }
 
 fn bytes_in(spans: &[Span]) -> usize {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use zmesh_gossip::Member;
 
 use super::Members;
-use crate::mesh::{Standing, Time};
+use crate::mesh::{Standing, TRANSIT, Time};
 use crate::output::Output;
 use crate::peers::{Sessions, Slot};
 use crate::pubsub::context::Context;
@@ -15,9 +15,6 @@ use crate::pubsub::remote::unknown_interest::published;
 use crate::pubsub::subscribers::blocked::Blocked;
 use crate::wire::pubsub::{KnownMember, Message};
 use crate::wire::{BadMessage, OLDEST, PROTOCOL, Trailing};
-
-/// The time that a [`Message::Missed`] is assumed to take, so that the count is not too low.
-const TRANSIT: Time = Time::from_millis(500);
 
 impl Members {
     /// The next message about members and subscriptions for a peer. These go before published
