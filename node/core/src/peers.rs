@@ -31,6 +31,7 @@ pub(crate) use self::timers::{
     CLEAN_UP_EVERY, GONE_PEER_REMEMBERED_FOR, RETURN_AFTER_SILENCE, STALLED_AFTER, TICK,
 };
 pub use self::transfer::Ack;
+use crate::invariants::invariant;
 use crate::mesh::{Awake, Instance, Mesh, Time, mix};
 use crate::wire::pubsub::KnownMember;
 use crate::wire::sessions::Message;
@@ -104,6 +105,9 @@ impl Sessions {
         let slot = slot as Slot;
         self.get_mut(slot).set_state(mesh.state_of(instance));
         self.by_instance.insert(instance, slot);
+        invariant("a process has one slot", || {
+            self.iter().filter(|it| it.instance() == instance).count() == 1
+        });
         slot
     }
 
@@ -150,6 +154,7 @@ impl Sessions {
     pub(crate) fn forget(&mut self, slot: Slot) {
         let peer = &mut self.slots[slot as usize];
         if let Some(forgotten) = peer {
+            invariant("a member is never forgotten", || !forgotten.is_member());
             self.by_instance.remove(&forgotten.instance());
             peer.take_if(|it| !it.may_return());
         }

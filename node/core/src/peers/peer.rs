@@ -11,6 +11,7 @@ use super::liveness::Liveness;
 use super::parts::Joined;
 use super::session::Session;
 use super::timers::UNKNOWN_MEMBER_TIMEOUT;
+use crate::invariants::invariant;
 use crate::mesh::{Awake, Instance, PeerState, Standing, Time};
 use crate::stats::Amount;
 use crate::wire::pubsub::KnownMember;
@@ -215,12 +216,18 @@ impl Peer {
     }
 
     pub(super) fn begin_session(&mut self, epoch: u64, now: Awake) {
+        invariant(
+            "a session begins only after the previous session has ended",
+            || !self.is_member && self.session.is_empty(),
+        );
+        invariant("each session has a higher epoch", || epoch > self.epoch());
         (self.is_member, self.session) = (true, Session::new(epoch));
         self.liveness.restart(now);
     }
 
     /// Ends the session. Returns the lost messages.
     pub(crate) fn end_session(&mut self) -> Vec<(u64, Rc<Carried>)> {
+        invariant("a session ends once", || self.is_member);
         self.is_member = false;
         self.liveness.end_stall();
         self.session.end()

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use super::acks::Asking;
+use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::wire::pubsub::Message;
 use crate::wire::{Carried, sessions};
@@ -89,6 +90,10 @@ impl Session {
 
     /// Adds a message that is sent now. With `is_awaited`, its ack is needed at once.
     pub(super) fn push(&mut self, message: Carried, is_awaited: bool, now: Time) -> Rc<Carried> {
+        invariant(
+            "a link resends all unacked messages before it sends a new message",
+            || self.sent == Some(self.unacked.len()),
+        );
         let message = Rc::new(message);
         self.unacked.push_back(Unacked {
             message: Rc::clone(&message),

@@ -31,6 +31,7 @@ use super::subscribers::queue::Segment;
 use super::system::subject;
 use super::timers::TICK;
 use super::{DropReason, Stats};
+use crate::invariants::invariant;
 use crate::mesh::{Awake, ClientId, Instance, Mesh, Ring, Time};
 use crate::output::{Inner, Output};
 use crate::peers::Slot;
@@ -284,9 +285,8 @@ impl Context {
                 self.drops.insert(partition, (reason, self.now));
             }
         });
-        debug_assert!(
-            noted.is_ok(),
-            "messages are found whole before they are dropped"
-        );
+        invariant("messages are found whole before they are dropped", || {
+            noted.is_ok()
+        });
     }
 }

@@ -13,6 +13,7 @@ use std::rc::{Rc, Weak};
 use smallvec::SmallVec;
 
 use self::prefixes::Prefix;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
 
 /// The prefixes of this node, with a version that rises with each change.
@@ -94,6 +95,10 @@ impl Interest {
     pub(crate) fn acked(&mut self, version: u64) -> Vec<Waiting> {
         // A member that returns has acked less, but takes no confirmation back.
         self.ready = self.ready.max(version);
+        invariant(
+            "only existing versions of the subscriptions become ready",
+            || self.ready <= self.version,
+        );
         let mut ready = Vec::new();
         while let Some(first) = self.waiting.first_entry()
             && *first.key() <= version

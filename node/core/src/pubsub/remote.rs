@@ -32,6 +32,7 @@ pub(crate) use self::table::Remotes;
 use super::publish::flight::{Flight, Tally};
 use super::publish::hand_off::Questions;
 use super::{DropReason, PeerStats};
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, PeerState, Standing, Time};
 use crate::peers::{Ack, Sessions, Status};
 use crate::stats::Amount;
@@ -154,6 +155,9 @@ impl Remote {
         for (number, on_ack) in std::mem::take(&mut self.traffic.on_acks) {
             if let OnAck::Published(tally) = on_ack {
                 let message = unacked.find(|it| it.0 == number).map(|it| it.1);
+                invariant("a batch stays in its session until it is acked", || {
+                    message.is_some()
+                });
                 let body = match message.as_deref() {
                     Some(Carried::Core(Message::Deliver(batch, _))) => batch.body.clone(),
                     _ => Vec::new(),
@@ -253,6 +257,13 @@ impl Remote {
             tally.flights.iter().for_each(|flight| each(flight));
         }
         self.traffic.parked_bytes += parked;
+        invariant(
+            "a peer's exempt bytes are those of its exempt batches",
+            || {
+                let counted = self.tallies().filter(|it| it.parked && !it.is_droppable);
+                counted.map(|it| it.bytes).sum::<usize>() == self.traffic.parked_bytes
+            },
+        );
         !is_full
     }
 

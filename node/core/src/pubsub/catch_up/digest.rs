@@ -8,6 +8,7 @@ use std::hash::BuildHasher;
 use foldhash::quality::FixedState;
 use zmesh_zmtp::frames::{Span, WIDEST};
 
+use crate::invariants::invariant;
 use crate::names::name_of;
 use crate::pubsub::publish::owner::for_each_message;
 
@@ -39,7 +40,7 @@ pub(crate) fn for_each_topic(messages: &[u8], mut each: impl FnMut(&[u8], Span, 
             }
         }
     });
-    debug_assert!(parsed.is_ok(), "segments contain whole messages");
+    invariant("segments contain whole messages", || parsed.is_ok());
     if let Some((name, first, last)) = run {
         each(name, first, last);
     }

@@ -10,6 +10,7 @@ use zmesh_zmtp::frames::{Span, message};
 
 use super::digest::{Digest, for_each_topic};
 use super::stamps::{Deletions, Stamp};
+use crate::invariants::invariant;
 use crate::memory::{PartitionMap, Shrink};
 use crate::names::deletes;
 
@@ -241,6 +242,13 @@ impl Latest {
         self.names.remove(name);
         self.by_partition.remove(&(value.partition, shared));
         self.bytes -= cost(name);
+        invariant(
+            "both indexes have the topics of the subscribers' values",
+            || {
+                self.names.len() == self.topics.len()
+                    && self.by_partition.len() == self.topics.len()
+            },
+        );
         Some(value)
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::progress::READ;
+use crate::invariants::invariant;
 use crate::mesh::{Awake, ClientId, Instance, Time};
 use crate::output::Output;
 use crate::pubsub::catch_up::catching_up;
@@ -255,6 +256,7 @@ impl NamedClient {
             progress.forget_written();
             progress.begin_term(clock);
         }
+        invariant("a leaving node takes over no client", || !self.is_leaving);
         self.claim = self.claim.next(Some(context.me));
         self.recheck_since = self.has_rivals.then_some(context.now);
         for (node, other) in &mut self.others {

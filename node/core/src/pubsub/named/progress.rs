@@ -11,6 +11,7 @@ use zmesh_zmtp::frames::WIDEST;
 pub(crate) use self::marks::READ;
 use self::terms::Terms;
 use super::positions::Positions;
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::names::CLIENT;
 use crate::pubsub::publish::owner::message_at;
@@ -335,6 +336,10 @@ impl Progress {
             }
             late.extend(sent.kept.filter(|_| is_late));
         }
+        invariant(
+            "a named client's window is empty when its host has acked everything",
+            || !self.sent.is_empty() || self.sent_bytes == 0,
+        );
         late.iter().for_each(|it| self.mark_late(*it));
         late
     }

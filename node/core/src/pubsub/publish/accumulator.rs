@@ -11,6 +11,7 @@ use foldhash::fast::FixedState;
 use zmesh_partition::PARTITIONS;
 
 use super::gather::{Run, join};
+use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::stats::Amount;
 
@@ -104,6 +105,10 @@ impl Accumulator {
         let (index, _) = self.filled.remove(position)?;
         let bucket = std::mem::take(&mut self.buckets[index]);
         self.cost -= bucket.cost();
+        invariant(
+            "an accumulator takes budget exactly while it has messages",
+            || self.filled.is_empty() == (self.cost == 0),
+        );
         Some(bucket)
     }
 }

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Time};
 use crate::output::{Inner, Output, PublishError, Receipt};
 use crate::pubsub::context::Context;
@@ -86,6 +87,9 @@ impl AckedPublishing {
     /// Uncounts an acked message that is done.
     pub(crate) fn discharge(&mut self, of_topic: u16, bytes: usize) {
         if let Entry::Occupied(mut undone) = self.undone.entry(of_topic) {
+            invariant("an acked message is discharged once", || {
+                bytes <= *undone.get()
+            });
             *undone.get_mut() -= bytes;
             if *undone.get() == 0 {
                 undone.remove();

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use foldhash::fast::FixedState;
 
+use crate::invariants::invariant;
 use crate::mesh::ClientId;
 use crate::peers::Slot;
 
@@ -181,6 +182,13 @@ impl Publishers {
 
     /// Adds all paused clients that may be read again to `resumed`.
     pub(crate) fn resume(&mut self, resumed: &mut Vec<ClientId>) {
+        invariant(
+            "the bytes in flight are those of connected and of disconnected publishers",
+            || {
+                let connected: usize = self.clients.values().map(|it| it.undone).sum();
+                connected + self.load.left_behind == self.load.undone
+            },
+        );
         let Self { held, clients, .. } = self;
         let is_held = |id: &ClientId| held.values().any(|it| it.contains(id));
         for (id, client) in clients {

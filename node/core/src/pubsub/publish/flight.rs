@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use super::acked::MISSED;
 use super::budgets::Publishers;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::pubsub::DropReason;
 use crate::wire::Header;
@@ -119,6 +120,9 @@ impl Flight {
     /// Answers no longer wait for one node, because it is considered dead. It still gets the
     /// messages if it is alive.
     pub(crate) fn excuse(&self) {
+        invariant("only a node that has yet to ack is excused", || {
+            self.open.get() > 0
+        });
         self.open.set(self.open.get() - 1);
         self.dead.set(self.dead.get() + 1);
     }

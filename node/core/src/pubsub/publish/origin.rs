@@ -28,6 +28,7 @@ use super::in_flight::InFlight;
 use super::outbox::New;
 use super::owner::Owner;
 use super::trace::NOBODY;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::names::is_reserved;
 use crate::output::{Hop, Inner, Output};
@@ -286,10 +287,9 @@ impl Origin {
                 partition: header.partition,
             };
             let served = owner.serve(context, receiver, in_flight, source, record);
-            debug_assert!(
-                served.is_ok(),
-                "messages were found whole when they were taken"
-            );
+            invariant("messages were found whole when they were taken", || {
+                served.is_ok()
+            });
         } else if let Some(slot) = context.peers.find(target) {
             let mut addition = Addition::new(None, me, header);
             addition.stamp = stamp;

@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::budgets::RECORD_BYTES;
+use crate::invariants::invariant;
 use crate::memory::{PartitionMap, Shrink, compact};
 use crate::mesh::{ClientId, Instance, Time};
 use crate::pubsub::timers::RESEND_VALUES_AFTER;
@@ -260,6 +261,13 @@ impl Outbox {
     ) -> Option<(Instance, Vec<Undone>)> {
         let stream = self.streams.get_mut(&partition)?;
         stream.checked = version;
+        invariant(
+            "a stream holds records back only while it waits to move",
+            || {
+                stream.assigned == stream.undone.len()
+                    || stream.moving.is_some() && stream.assigned < stream.undone.len()
+            },
+        );
         let moves = stream.target != desired.owner && (stream.assigned == 0 || gone(stream.target));
         if moves {
             (stream.target, stream.assigned) = (desired.owner, 0);

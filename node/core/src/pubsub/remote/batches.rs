@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::Prefixes;
 use super::outgoing::OnAck;
+use crate::invariants::invariant;
 use crate::memory::Shrink;
 use crate::mesh::Instance;
 use crate::peers::{WHOLE_BYTES, cut};
@@ -364,6 +365,9 @@ impl Batches {
     /// A batch has left its quota. After the last one, the quota's gap is due.
     fn release(&mut self, prefix: &[u8], cost: usize) {
         let quota = self.quotas.get_mut(prefix).expect("it had the batch");
+        invariant("a quota includes each of its batches", || {
+            cost <= quota.bytes
+        });
         quota.bytes -= cost;
         match (quota.bytes, &quota.gap_policy) {
             (0, None) => drop(self.quotas.remove(prefix)),

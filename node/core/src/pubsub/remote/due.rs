@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use crate::invariants::invariant;
 use crate::memory::Shrink;
 use crate::names::MAX_PREFIX_BYTES;
 use crate::pubsub::interest::prefixes::Prefix;
@@ -124,6 +125,9 @@ impl Due {
 
     /// The next changes, and the version after them.
     pub(crate) fn take_changes(&mut self, version: u64) -> Option<(u64, Vec<Change>)> {
+        invariant("each waiting change of subscriptions has a version", || {
+            self.changes.len() as u64 <= version
+        });
         let count = self.changes.len().min(CHANGES_AT_ONCE);
         let changes = self.changes.drain(..count);
         let changes = changes.map(|(add, it)| (add, it.into_vec())).collect();

@@ -10,6 +10,7 @@ mod messages;
 use std::collections::BTreeSet;
 
 use super::joining::Joining;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Topology};
 use crate::output::{Inner, Output};
 use crate::peers::{STALLED_AFTER, Sessions, Slot};
@@ -216,6 +217,16 @@ impl Members {
         context.hold_publishers(slot, BTreeSet::new(), false);
         in_flight.revise_all(context);
         self.joining.check_answers(context);
+        invariant(
+            "the unacked messages are those that wait for members",
+            || {
+                let amounts = context
+                    .peers
+                    .members()
+                    .map(|it| it.unacked_amount().messages);
+                amounts.sum::<u64>() == context.stats.unacked_messages
+            },
+        );
         self.ended.push(instance);
     }
 

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 use super::batches::{Addition, Batches};
+use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::pubsub::publish::flight::Tally;
 use crate::pubsub::timers::{MAX_BACKLOG_DELAY, THROUGHPUT_TICKS};
@@ -159,6 +160,9 @@ impl Outgoing {
         };
         let delay = now.saturating_sub(sent_at);
         window.least_delay = window.least_delay.min(delay);
+        invariant("an acked batch of the backlog was in its window", || {
+            tally.bytes <= window.unacked
+        });
         window.unacked -= tally.bytes;
         // This doubles or halves the limit in one round trip.
         let limit = match delay <= window.least_delay + MAX_BACKLOG_DELAY {

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 
 use super::Remote;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Standing, Time};
 use crate::output::Output;
 use crate::peers::Slot;
@@ -126,6 +127,9 @@ impl SlowLinks {
 
 /// Finds the slow links, and reports this node's state to the others.
 pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
+    invariant("dropped batches are released within their input", || {
+        context.slow_links.dropped.is_empty()
+    });
     let (slots, now) = (context.peers.slots(), context.now);
     for slot in &slots {
         let speed = speed_of(context, *slot);

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::Router;
+use crate::invariants::invariant;
 use crate::mesh::{Instance, Time};
 use crate::output::Output;
 use crate::pubsub::catch_up::snapshots;
@@ -68,7 +69,7 @@ impl Router {
             ..Buffered::whole(origin, header, body)
         };
         let served = owner.serve(context, receiver, in_flight, source, record);
-        debug_assert!(served.is_ok(), "records contain whole messages");
+        invariant("records contain whole messages", || served.is_ok());
         receiver.end_buffer(context, body);
         context.close_batches(body);
         self.send_accumulated();
@@ -109,7 +110,7 @@ impl Router {
         if to == context.me {
             page.batch.join();
             let delivered = self.receiver.handle_page(context, to, &page);
-            debug_assert!(delivered.is_ok(), "pages contain whole messages");
+            invariant("pages contain whole messages", || delivered.is_ok());
             return;
         }
         let Some(slot) = context.peers.find(to) else {

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::receiver::ClientLane;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance};
 use crate::output::Output;
 use crate::pubsub::context::{Context, SELF};
@@ -70,6 +71,13 @@ impl Blocked {
                 origins.insert(publisher.0);
             }
         }
+        invariant(
+            "a publisher waits once for each full lane that lists it",
+            || {
+                self.waiting.values().sum::<usize>()
+                    == self.lanes.values().map(BTreeSet::len).sum::<usize>()
+            },
+        );
         for origin in origins {
             self.send_pause(context, origin);
         }

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::queue::Segment;
+use crate::invariants::invariant;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::pubsub::timers::GATE_SKIPS_FOR;
 use crate::wire::edges::Passed;
@@ -126,6 +127,9 @@ impl Gates {
             self.held -= held;
         }
         self.all.extend(gate.map(|it| (client, it)));
+        invariant("no bytes are held without a gate", || {
+            self.is_any() || self.held == 0
+        });
     }
 }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::held::Held;
 use super::lane::{Dropped, Lane, LaneId, Push, Pushed, Waiting};
+use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::pubsub::catch_up::missed::{Count, Missed};
 use crate::settings::{QueueConfig, QueuePolicy};
@@ -192,6 +193,9 @@ impl Queue {
 
     /// Copies entries that have waited since the last call out of their buffers.
     pub(crate) fn compact(&mut self) {
+        invariant("a queue counts the entries of its lanes", || {
+            self.len == self.all().map(Lane::len).sum::<usize>()
+        });
         let (last, before) = self.compacted;
         self.all().for_each(|lane| lane.compact(before..last));
         self.compacted = (self.next, last);

@@ -14,6 +14,7 @@ use super::held::Kept;
 use super::lane::LaneId;
 use super::queue::Segment;
 use super::received::Received;
+use crate::invariants::invariant;
 use crate::memory::extract;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Hop, Output};
@@ -317,10 +318,9 @@ impl Receiver {
     /// Ends the run that refers to a buffer.
     pub(crate) fn end_buffer(&mut self, context: &mut Context, chunk: &Bytes) {
         let full = self.end_run(context, chunk);
-        debug_assert!(
-            full.is_empty(),
-            "with the policy `block` runs end with their record"
-        );
+        invariant("with the policy `block` runs end with their record", || {
+            full.is_empty()
+        });
     }
 
     /// Removes messages from a client's queue that another node has delivered.
@@ -445,7 +445,7 @@ fn put_new(
         let kept = note_published(context, place, &segment);
         full.extend(push(context, &ids, lane, Some(kept), segment));
     });
-    debug_assert!(read.is_ok(), "segments contain whole messages");
+    invariant("segments contain whole messages", || read.is_ok());
     full
 }
 
