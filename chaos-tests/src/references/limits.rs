@@ -125,7 +125,7 @@ fn computed(sources: &Sources) -> Result<BTreeMap<&'static str, u64>> {
         + of("core::edges::timers::PING_GRACE")?;
     let outbox = of("tasks-budget")? / of("core::queues::owner::admission::OUTBOX_SHARE")?;
     let reserve = of("connection-budget")? / of("core::pubsub::publish::budgets::RESERVE")?;
-    let parked = of("node-budget")? / of("core::pubsub::context::PARKED")?;
+    let exempt = of("node-budget")? / of("core::pubsub::context::EXEMPT_SHARE")?;
     let deletions = of("kept-size")? / of("core::values::store::forgetting::HISTORY_SHARE")?;
     let id_rate =
         of("core::copies::keys::MOST_KEYS")? * 1000 / of("core::copies::timers::KEY_LIFETIME")?;
@@ -136,7 +136,7 @@ fn computed(sources: &Sources) -> Result<BTreeMap<&'static str, u64>> {
         ("uplink_silence", uplink_silence),
         ("outbox", outbox.min(tasks.queue_bytes as u64)),
         ("publisher_reserve", reserve),
-        ("parked_bytes", parked),
+        ("exempt_bytes", exempt),
         ("deletion_bytes", deletions),
         ("id_rate", id_rate),
     ];

@@ -42,7 +42,7 @@ pub(super) const SELF: Slot = 0;
 
 /// Unacked messages of one stalled node may take this fraction of the node's budget without slowing
 /// publishers down. Those of all stalled nodes may take the whole budget.
-pub(super) const PARKED: usize = 4;
+pub(super) const EXEMPT_SHARE: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct Context {
@@ -65,7 +65,7 @@ pub(super) struct Context {
     pub(super) clients: Clients,
     pub(super) gates: Gates,
     /// The last barrier that a moving subscription waits for.
-    pub(super) barrier: Option<u64>,
+    pub(super) flush: Option<u64>,
     pub(super) publishers: Publishers,
     /// The rules for topics.
     pub(super) orders: Orders,
@@ -104,7 +104,7 @@ impl Context {
             nodes: PrefixIndex::default(),
             clients: Clients::new(limits.queue),
             gates: Gates::default(),
-            barrier: None,
+            flush: None,
             publishers: Publishers::new(budgets),
             orders: Orders::default(),
             catching_up: CatchingUp::default(),
@@ -163,7 +163,7 @@ impl Context {
         let header = addition.header;
         let bytes = header.length as usize;
         let is_stalled = self.peers.get_mut(slot).status().is_stalled;
-        let may_park = is_stalled && bytes <= self.parkable_bytes(slot);
+        let may_exempt = is_stalled && bytes <= self.room_to_exempt(slot);
         let peer = self.peers.get_mut(slot);
         if !peer.is_member() {
             // The outbox sends them when the next session begins.
@@ -177,7 +177,7 @@ impl Context {
         if !self.open_batches.contains(&slot) {
             self.open_batches.push(slot);
         }
-        peer.add(addition, chunk, ranges, may_park);
+        peer.add(addition, chunk, ranges, may_exempt);
     }
 
     /// Makes the core ask all peers to ack the messages that they have received.
@@ -197,21 +197,21 @@ impl Context {
 
     /// How many more bytes may wait for a stalled node without counting towards publishers'
     /// budgets.
-    fn parkable_bytes(&self, slot: Slot) -> usize {
+    fn room_to_exempt(&self, slot: Slot) -> usize {
         let budget = self.limits.node_budget;
-        let parked = |peer: &Remote| peer.traffic.parked_bytes();
-        let all: usize = self.peers.iter().map(parked).sum();
-        let own = self.peers.get(slot).map_or(0, parked);
-        let own = (budget / PARKED).saturating_sub(own);
+        let exempt = |peer: &Remote| peer.traffic.exempt_bytes();
+        let all: usize = self.peers.iter().map(exempt).sum();
+        let own = self.peers.get(slot).map_or(0, exempt);
+        let own = (budget / EXEMPT_SHARE).saturating_sub(own);
         own.min(budget.saturating_sub(all))
     }
 
     /// Marks a stalled node's messages as parked, so that publishers do not wait for them. Returns
     /// whether there was room for all of them.
-    pub(super) fn park(&mut self, slot: Slot) -> bool {
-        let (room, mut resumed) = (self.parkable_bytes(slot), Vec::new());
+    pub(super) fn exempt(&mut self, slot: Slot) -> bool {
+        let (room, mut resumed) = (self.room_to_exempt(slot), Vec::new());
         let peer = self.peers.get_mut(slot);
-        let has_room = peer.park(room, |it| it.await_less(&mut self.publishers, &mut resumed));
+        let has_room = peer.exempt(room, |it| it.await_less(&mut self.publishers, &mut resumed));
         self.wake(resumed);
         has_room
     }
@@ -221,7 +221,7 @@ impl Context {
         self.clients.set_record(None);
         // Otherwise it would get the message from two nodes.
         let progress = self.clients.progress(client);
-        if progress.is_none_or(|it| it.has_claim()) {
+        if progress.is_none_or(|it| it.has_tenure()) {
             self.queue_notice(client, segment);
         }
     }

@@ -71,7 +71,7 @@ impl NamedClients {
                 progress.set_active(false);
             }
             // The other nodes have messages that this connection was not there for.
-            named.give_up(before.claim(), context.me);
+            named.give_up(before.tenure(), context.me);
             named.has_replaced = true;
         }
         subscriptions.hold(context, client, &name);
@@ -171,7 +171,7 @@ impl NamedClients {
             if was_paused {
                 named.recheck(now);
             }
-            if named.claim().node == Some(me) {
+            if named.tenure().node == Some(me) {
                 named.report_to_all();
             } else {
                 named.report_to_rivals(&mut covered);

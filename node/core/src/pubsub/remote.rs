@@ -1,9 +1,9 @@
 //! What publish/subscribe keeps for each peer: its subscriptions, and the published messages that
 //! wait for it.
 
-mod barrier;
 pub(super) mod batches;
 mod due;
+mod flush;
 mod gap;
 mod interest;
 mod joining;
@@ -20,9 +20,9 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use self::barrier::Barrier;
 use self::batches::Addition;
 use self::due::Due;
+use self::flush::Flush;
 use self::interest::{PeerInterest, Prefixes};
 use self::joining::Answers;
 use self::outgoing::{OnAck, Outgoing};
@@ -56,13 +56,13 @@ pub(crate) struct Traffic {
     pub(crate) due: Due,
     pub(crate) outgoing: Outgoing,
     pub(crate) told: Told,
-    pub(crate) barrier: Barrier,
+    pub(crate) flush: Flush,
     pub(crate) questions: Questions,
     /// Its last [`Message::Pause`], which has no effect while it is absent.
     pause: (BTreeSet<ClientId>, bool),
     /// What had been published here when it last added a subscription.
     published_before: Amount,
-    parked_bytes: usize,
+    exempt_bytes: usize,
     speed: Speed,
     /// The updates that wait for the peer's acks, each with the sequence number of its message.
     on_acks: VecDeque<(u64, OnAck)>,
@@ -87,8 +87,8 @@ impl Traffic {
     }
 
     /// The bytes that publishers do not wait for, because the peer is stalled.
-    pub(crate) fn parked_bytes(&self) -> usize {
-        self.parked_bytes
+    pub(crate) fn exempt_bytes(&self) -> usize {
+        self.exempt_bytes
     }
 
     /// Whether the link is too slow for its messages.
@@ -112,8 +112,8 @@ impl Traffic {
 
     /// The peer has acked a batch. Returns whether the backlog has more for the link.
     pub(crate) fn handle_acked(&mut self, tally: &Tally, now: Time) -> bool {
-        if tally.parked && !tally.is_droppable {
-            self.parked_bytes -= tally.bytes;
+        if tally.exempt && !tally.is_droppable {
+            self.exempt_bytes -= tally.bytes;
         }
         self.outgoing.handle_acked(tally, now)
     }
@@ -167,8 +167,8 @@ impl Remote {
         }
         let traffic = &mut self.traffic;
         (traffic.due, traffic.answers) = (Due::default(), Answers::default());
-        (traffic.parked_bytes, traffic.speed) = (0, Speed::Fast);
-        (traffic.barrier, traffic.pause) = Default::default();
+        (traffic.exempt_bytes, traffic.speed) = (0, Speed::Fast);
+        (traffic.flush, traffic.pause) = Default::default();
         lost.extend(traffic.outgoing.end());
         lost
     }
@@ -177,7 +177,7 @@ impl Remote {
     /// arrived and are acked.
     pub(crate) fn is_flushed(&self, sessions: &Sessions, version: u64) -> bool {
         let peer = sessions.by_instance(self.instance());
-        self.traffic.barrier.is_confirmed(version) && peer.is_none_or(|it| it.owed_ack().is_none())
+        self.traffic.flush.is_confirmed(version) && peer.is_none_or(|it| it.owed_ack().is_none())
     }
 
     /// The reason for dropped messages when there is no session.
@@ -194,21 +194,21 @@ impl Remote {
         mut addition: Addition<'_>,
         chunk: &Bytes,
         ranges: &[Range<usize>],
-        may_park: bool,
+        may_exempt: bool,
     ) {
         let (header, is_droppable) = (addition.header, addition.policy.is_some());
         self.traffic
             .given
             .add(header.messages.into(), header.length as usize);
-        let parked = may_park && addition.flight.is_some() && !is_droppable;
+        let exempt = may_exempt && addition.flight.is_some() && !is_droppable;
         addition.tally = Tally {
-            parked: parked || is_droppable,
+            exempt: exempt || is_droppable,
             excused: !self.state().is_awaited(),
             is_droppable,
             ..Tally::default()
         };
         let traffic = &mut self.traffic;
-        traffic.parked_bytes += if parked { header.length as usize } else { 0 };
+        traffic.exempt_bytes += if exempt { header.length as usize } else { 0 };
         let keeps_order = || traffic.interest.has_named_clients();
         traffic.outgoing.add(addition, chunk, ranges, keeps_order);
     }
@@ -245,23 +245,23 @@ impl Remote {
 
     /// Parks the oldest batches, up to `room` bytes, and passes their flights to `each`. Returns
     /// whether there was room for all.
-    pub(crate) fn park(&mut self, room: usize, mut each: impl FnMut(&Flight)) -> bool {
-        let (mut parked, mut is_full) = (0, false);
-        for tally in self.tallies_mut().filter(|tally| !tally.parked) {
-            if tally.bytes > room - parked {
+    pub(crate) fn exempt(&mut self, room: usize, mut each: impl FnMut(&Flight)) -> bool {
+        let (mut exempt, mut is_full) = (0, false);
+        for tally in self.tallies_mut().filter(|tally| !tally.exempt) {
+            if tally.bytes > room - exempt {
                 is_full = true;
                 break;
             }
-            tally.parked = true;
-            parked += tally.bytes;
+            tally.exempt = true;
+            exempt += tally.bytes;
             tally.flights.iter().for_each(|flight| each(flight));
         }
-        self.traffic.parked_bytes += parked;
+        self.traffic.exempt_bytes += exempt;
         invariant(
             "a peer's exempt bytes are those of its exempt batches",
             || {
-                let counted = self.tallies().filter(|it| it.parked && !it.is_droppable);
-                counted.map(|it| it.bytes).sum::<usize>() == self.traffic.parked_bytes
+                let counted = self.tallies().filter(|it| it.exempt && !it.is_droppable);
+                counted.map(|it| it.bytes).sum::<usize>() == self.traffic.exempt_bytes
             },
         );
         !is_full

@@ -66,10 +66,10 @@ impl Handover {
             return Err(Broken);
         }
         if matches!(self, Self::Running) && stream.is_moving() {
-            *self = Self::Flushing(router.begin_barrier());
+            *self = Self::Flushing(router.request_flush());
         }
-        if let Self::Flushing(barrier) = self
-            && router.has_passed(*barrier).ok_or(Broken)?
+        if let Self::Flushing(flush) = self
+            && router.has_passed(*flush).ok_or(Broken)?
             && router.has_published_all(client)
         {
             *self = Self::Sending(router.shut_gate(client).ok_or(Broken)?);

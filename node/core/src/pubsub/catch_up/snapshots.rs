@@ -182,15 +182,15 @@ pub(crate) fn notify_ready(context: &mut Context, client: ClientId, prefix: &[u8
             .into();
         segment = Segment { bytes, messages: 2 };
     }
-    let has_claim = context
+    let has_tenure = context
         .clients
         .progress(client)
-        .is_none_or(|it| it.has_claim());
+        .is_none_or(|it| it.has_tenure());
     let may_drop = context
         .clients
         .get(client)
         .is_some_and(|it| it.queue().may_drop_notice());
-    match has_claim && may_drop && unread_bytes(context, client) < MAX_UNREAD_BYTES {
+    match has_tenure && may_drop && unread_bytes(context, client) < MAX_UNREAD_BYTES {
         true => queue(context, client, segment, None),
         false => context.notify_client(client, segment),
     }
@@ -247,7 +247,7 @@ fn enter(context: &mut Context, client: ClientId, phase: Phase) {
     };
     (watcher.phase, watcher.next_at, watcher.backoff) = (phase, context.now + pause, backoff);
     let progress = context.clients.progress(client);
-    if progress.is_none_or(|it| it.has_claim()) {
+    if progress.is_none_or(|it| it.has_tenure()) {
         queue(context, client, system::current(word), None);
     }
 }

@@ -31,7 +31,7 @@ pub(super) enum End {
 pub(super) struct NamedClient {
     pub(super) client: ClientId,
     since: Time,
-    claim: Claim,
+    tenure: Claim,
     /// Since when nobody delivers, as far as this node knows.
     vacant_since: Option<Time>,
     /// Since when this node may have missed that another one took over.
@@ -72,7 +72,7 @@ impl NamedClient {
         Self {
             client,
             since: now,
-            claim: Claim::default(),
+            tenure: Claim::default(),
             vacant_since: None,
             recheck_since: None,
             is_silent: false,
@@ -86,16 +86,16 @@ impl NamedClient {
     }
 
     /// Gives this claim up if it is the node's own.
-    pub(super) fn give_up(&mut self, claim: Claim, me: Instance) {
-        self.claim = match claim.node == Some(me) {
-            true => claim.next(None),
-            false => claim,
+    pub(super) fn give_up(&mut self, tenure: Claim, me: Instance) {
+        self.tenure = match tenure.node == Some(me) {
+            true => tenure.next(None),
+            false => tenure,
         };
     }
 
     /// The highest claim.
-    pub(super) fn claim(&self) -> Claim {
-        self.claim
+    pub(super) fn tenure(&self) -> Claim {
+        self.tenure
     }
 
     pub(super) fn leave(&mut self) {
@@ -127,7 +127,7 @@ impl NamedClient {
         });
         // The queue can be empty between two pages of kept messages.
         let is_done = is_done && !context.catching_up.has_begun(self.client);
-        let is_mine = self.claim.node == Some(context.me);
+        let is_mine = self.tenure.node == Some(context.me);
         let is_replaced = !is_mine && !client.is_some_and(Client::is_only_here);
         (is_done || is_replaced).then_some(End::Replaced)
     }
@@ -156,7 +156,7 @@ impl NamedClient {
     pub(super) fn report_to_rivals(&mut self, covered: &mut BTreeSet<Instance>) {
         if self.others.len() > 1 {
             for (node, other) in &mut self.others {
-                other.is_due |= self.claim.node != Some(*node) && covered.insert(*node);
+                other.is_due |= self.tenure.node != Some(*node) && covered.insert(*node);
             }
         }
     }
@@ -211,28 +211,28 @@ impl NamedClient {
             }
         }
         self.is_silent &= self.stuck_for(context) > Time::ZERO;
-        let is_vacant = match self.claim.node {
+        let is_vacant = match self.tenure.node {
             Some(node) if node == me => false,
             Some(node) => !self.others.contains_key(&node) || !is_reachable(context, node),
             None => true,
         };
-        let takes_over = is_vacant && self.may_claim(context, is_known);
+        let takes_over = is_vacant && self.may_take_over(context, is_known);
         if takes_over {
             self.take_over(context);
         }
         if takes_over || !is_vacant {
             self.vacant_since = None;
         }
-        let is_mine = self.claim.node == Some(me);
+        let is_mine = self.tenure.node == Some(me);
         if is_mine {
             self.update_recheck(context);
         }
         let is_active = is_mine && self.recheck_since.is_none();
-        let is_elsewhere = self.claim.node.is_some_and(|it| it != me);
+        let is_elsewhere = self.tenure.node.is_some_and(|it| it != me);
         let mut has_news = false;
         if let Some(progress) = context.clients.progress_mut(self.client) {
             progress.set_elsewhere(is_elsewhere);
-            if is_mine && self.is_leaving && progress.set_leaving(self.claim.term) {
+            if is_mine && self.is_leaving && progress.set_leaving(self.tenure.term) {
                 self.report_to_all();
             }
             has_news = progress.set_active(is_active) || !is_mine && progress.end_term();
@@ -257,7 +257,7 @@ impl NamedClient {
             progress.begin_term(clock);
         }
         invariant("a leaving node takes over no client", || !self.is_leaving);
-        self.claim = self.claim.next(Some(context.me));
+        self.tenure = self.tenure.next(Some(context.me));
         self.recheck_since = self.has_rivals.then_some(context.now);
         for (node, other) in &mut self.others {
             (other.reported, other.is_due) = (0, true);
@@ -276,11 +276,11 @@ impl NamedClient {
     /// Whether the connection that delivered may have belonged to another program with this name:
     /// it has ended or hangs while its node runs, or its node has failed soon after this one began.
     fn may_succeed_another(&self, context: &Context) -> bool {
-        let Some(node) = self.claim.node else {
+        let Some(node) = self.tenure.node else {
             return true;
         };
         let progress = context.clients.progress(self.client);
-        let stays = progress.is_some_and(|it| !it.was_leaving(self.claim.term));
+        let stays = progress.is_some_and(|it| !it.was_leaving(self.tenure.term));
         let is_new =
             self.is_younger && context.now.saturating_sub(self.since) < FORMER_CONNECTION_LASTS;
         stays && (is_new || is_reachable(context, node))
@@ -288,7 +288,7 @@ impl NamedClient {
 
     /// Nobody delivers: whether this node takes over now. The one that the client has been
     /// connected to for longest goes first.
-    fn may_claim(&mut self, context: &Context, is_known: bool) -> bool {
+    fn may_take_over(&mut self, context: &Context, is_known: bool) -> bool {
         let (me, now) = (context.me, context.now);
         let since = *self.vacant_since.get_or_insert(now);
         let waited = now.saturating_sub(since);
@@ -337,9 +337,9 @@ impl NamedClient {
     /// The client's host does not answer: another node tries. If the host has not answered that one
     /// either, this node keeps the client.
     pub(super) fn handle_silent(&mut self, me: Instance) {
-        if self.claim.node == Some(me) && !self.is_silent && !self.others.is_empty() {
+        if self.tenure.node == Some(me) && !self.is_silent && !self.others.is_empty() {
             self.is_silent = true;
-            self.give_up(self.claim, me);
+            self.give_up(self.tenure, me);
             self.report_to_all();
         }
     }
@@ -358,7 +358,7 @@ impl NamedClient {
         let is_older = since + SAME_CONNECT_TIME < self.since;
         let is_former = self.has_replaced && is_older;
         self.is_younger |= is_older;
-        let (was_mine, mut crossed) = (self.claim.node == Some(context.me), Vec::new());
+        let (was_mine, mut crossed) = (self.tenure.node == Some(context.me), Vec::new());
         if let Some(progress) = context.clients.progress_mut(self.client) {
             for (stream, position) in &state.received {
                 if is_kept(stream.1) && progress.received.get(*stream) < *position {
@@ -371,16 +371,16 @@ impl NamedClient {
                 }
             }
         }
-        if state.claim > self.claim {
+        if state.claim > self.tenure {
             // A node knows its own current claim. A higher one is of an earlier connection, whose
             // queue is gone.
             self.give_up(state.claim, context.me);
         }
-        let may_continue = was_mine && self.claim.node.is_none_or(|it| it == context.me);
+        let may_continue = was_mine && self.tenure.node.is_none_or(|it| it == context.me);
         if may_continue && let Some(client) = context.clients.get_mut(self.client) {
             client.missed_mut().add_whole(crossed);
         }
-        let is_behind = state.claim < self.claim;
+        let is_behind = state.claim < self.tenure;
         if let Some(other) = self.others.get_mut(&from) {
             if since + TAKEOVER_ANSWER_TIMEOUT < other.since
                 && let Some(progress) = context.clients.progress_mut(self.client)
@@ -418,7 +418,7 @@ impl NamedClient {
         }
         Some(ClientState {
             name: name.to_vec(),
-            claim: self.claim,
+            claim: self.tenure,
             connected_ms: context.now.saturating_sub(self.since).as_millis() as u64,
             asks: std::mem::take(&mut other.asks),
             answers: std::mem::take(&mut other.answers),

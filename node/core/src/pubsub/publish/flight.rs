@@ -76,7 +76,7 @@ pub(crate) struct Tally {
     pub(crate) messages: u64,
     pub(crate) bytes: usize,
     /// The node is stalled: the batch does not count towards publishers' budgets.
-    pub(crate) parked: bool,
+    pub(crate) exempt: bool,
     /// The node is considered dead: answers to publishers do not wait for it.
     pub(crate) excused: bool,
     /// The link is slow: the batch is parked, but counts towards the limit of its policy.
@@ -187,7 +187,7 @@ impl Tally {
     pub(crate) fn add(&mut self, flight: &Rc<Flight>, messages: u32, bytes: u32) {
         self.messages += u64::from(messages);
         self.bytes += bytes as usize;
-        if !self.parked {
+        if !self.exempt {
             flight.awaited.set(flight.awaited.get() + 1);
         }
         match self.excused {

@@ -15,7 +15,7 @@ use super::outbox::{Assigned, New, Outbox, Undone};
 use super::trace::trace_of;
 use crate::mesh::{ClientId, Instance, Time};
 use crate::output::{Hop, Inner, Output};
-use crate::pubsub::context::{Context, PARKED};
+use crate::pubsub::context::{Context, EXEMPT_SHARE};
 use crate::stats::Amount;
 use crate::wire::DIRECT;
 use crate::wire::values::is_kept;
@@ -97,15 +97,15 @@ impl InFlight {
     /// Some node is stalled or slow. Publishers no longer wait for messages on topics with one
     /// order that have waited since this time, as long as there is memory for them: their owners
     /// may wait for that node. `is_meant` selects them by their owner and their publisher.
-    pub(crate) fn park(
+    pub(crate) fn exempt(
         &mut self,
         context: &mut Context,
         since: Time,
         is_meant: impl Fn(Instance, ClientId) -> bool,
     ) {
-        let max_bytes = context.limits.node_budget / PARKED;
-        let parked = self.outbox.park(since, max_bytes, is_meant);
-        discharge(context, parked);
+        let max_bytes = context.limits.node_budget / EXEMPT_SHARE;
+        let exempt = self.outbox.exempt(since, max_bytes, is_meant);
+        discharge(context, exempt);
     }
 
     /// All batches for a flight are queued: it stays in flight until the last one is acked.
@@ -142,7 +142,7 @@ impl InFlight {
         let (mut resumed, at) = (Vec::new(), context.now.saturating_sub(tally.put_off));
         for flight in tally.flights {
             flight.done_at.set(flight.done_at.get().max(at));
-            if !tally.parked {
+            if !tally.exempt {
                 flight.await_less(&mut context.publishers, &mut resumed);
             }
             flight.close(tally.excused);
@@ -228,7 +228,7 @@ impl InFlight {
         record: (u16, u64, u32),
     ) {
         let (partition, last, receivers) = record;
-        let max_bytes = context.limits.node_budget / PARKED;
+        let max_bytes = context.limits.node_budget / EXEMPT_SHARE;
         match self.outbox.reach(partition, last, max_bytes) {
             Some(record) => self.release_publisher(context, &record, receivers),
             None if !self.outbox.has(partition, last) => {}
@@ -259,7 +259,7 @@ impl InFlight {
             let receipt = (header.partition, header.last());
             self.acked.handle_published(context, receipt, receivers);
         }
-        if !record.parked {
+        if !record.exempt {
             discharge(context, [(ClientId(header.publisher), bytes)]);
         }
     }

@@ -28,7 +28,7 @@ pub(crate) struct Undone {
     /// The partition of its topic, if it is an acked message.
     pub(crate) acked_on: Option<u16>,
     /// It waits for a stalled node, and does not count towards its publisher's budget.
-    pub(crate) parked: bool,
+    pub(crate) exempt: bool,
     /// Only dead nodes lack it.
     pub(crate) is_reached: bool,
 }
@@ -38,7 +38,7 @@ pub(crate) struct Undone {
 pub(crate) struct Outbox {
     streams: PartitionMap<Stream>,
     /// What the parked records take of the node's memory.
-    parked_bytes: usize,
+    exempt_bytes: usize,
     /// The stamp at the monotonic time zero, and the lowest one for the next record.
     clock_start: u64,
     next_stamp: u64,
@@ -150,7 +150,7 @@ impl Outbox {
             body,
             taken_at,
             acked_on,
-            parked: false,
+            exempt: false,
             is_reached: false,
         });
         let to = stream.moving.is_none().then_some(stream.target);
@@ -174,8 +174,8 @@ impl Outbox {
         stream.compacted -= usize::from(index < stream.compacted);
         let record = stream.undone.remove(index);
         stream.undone.shrink();
-        let parked = record.iter().filter(|record| record.parked);
-        self.parked_bytes -= parked.map(Undone::cost).sum::<usize>();
+        let exempt = record.iter().filter(|record| record.exempt);
+        self.exempt_bytes -= exempt.map(Undone::cost).sum::<usize>();
         (record, stream.moving.is_some() && stream.assigned == 0)
     }
 
@@ -185,10 +185,10 @@ impl Outbox {
         let undone = &mut self.streams.get_mut(&partition)?.undone;
         let index = undone.binary_search_by_key(&last, |it| it.header.last());
         let record = &mut undone[index.ok()?];
-        let bytes = self.parked_bytes + if record.parked { 0 } else { record.cost() };
+        let bytes = self.exempt_bytes + if record.exempt { 0 } else { record.cost() };
         let before = (bytes <= max_bytes).then(|| record.clone())?;
-        self.parked_bytes = bytes;
-        (record.parked, record.is_reached, record.acked_on) = (true, true, None);
+        self.exempt_bytes = bytes;
+        (record.exempt, record.is_reached, record.acked_on) = (true, true, None);
         Some(before)
     }
 
@@ -225,27 +225,27 @@ impl Outbox {
 
     /// Parks records that have waited since this time, if all parked ones take at most
     /// `max_bytes`. Returns the publishers and lengths of the records.
-    pub(crate) fn park(
+    pub(crate) fn exempt(
         &mut self,
         since: Time,
         max_bytes: usize,
         is_meant: impl Fn(Instance, ClientId) -> bool,
     ) -> Vec<(ClientId, usize)> {
-        let mut parked = Vec::new();
+        let mut exempt = Vec::new();
         let is_meant = &is_meant;
         let records = self.streams.values_mut().flat_map(|stream| {
             let (owner, records) = (stream.target, stream.undone.iter_mut());
             records.filter(move |it| is_meant(owner, ClientId(it.header.publisher)))
         });
-        for record in records.filter(|record| !record.parked && record.taken_at <= since) {
-            if self.parked_bytes + record.cost() > max_bytes {
+        for record in records.filter(|record| !record.exempt && record.taken_at <= since) {
+            if self.exempt_bytes + record.cost() > max_bytes {
                 break;
             }
-            record.parked = true;
-            self.parked_bytes += record.cost();
-            parked.push((ClientId(record.header.publisher), record.body.len()));
+            record.exempt = true;
+            self.exempt_bytes += record.cost();
+            exempt.push((ClientId(record.header.publisher), record.body.len()));
         }
-        parked
+        exempt
     }
 
     /// Moves a stream to the desired owner if it can move now. Returns the owner and the records to

@@ -195,7 +195,7 @@ impl Batches {
             self.end_gaps(policy.as_deref(), chunk);
         }
         let joins = self.queue.back().is_some_and(|it| {
-            let is_alike = (it.tally.parked, it.tally.excused) == (tally.parked, tally.excused);
+            let is_alike = (it.tally.exempt, it.tally.excused) == (tally.exempt, tally.excused);
             let has_room = it.batch.has_room() && it.parts.is_empty();
             is_alike
                 && it.kind == kind

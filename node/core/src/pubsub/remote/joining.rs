@@ -28,7 +28,7 @@ pub(crate) struct Joining {
     may_be_skipped: bool,
     /// The clients whose acked messages wait for a barrier, and the last of these barriers.
     asking: BTreeSet<ClientId>,
-    barrier: Option<u64>,
+    flush: Option<u64>,
 }
 
 impl Joining {
@@ -116,19 +116,19 @@ impl Joining {
     }
 
     /// The messages of a client wait for this barrier.
-    pub(crate) fn await_barrier(&mut self, client: ClientId, barrier: u64) {
+    pub(crate) fn await_flush(&mut self, client: ClientId, flush: u64) {
         self.asking.insert(client);
-        self.barrier = Some(barrier);
+        self.flush = Some(flush);
     }
 
-    pub(crate) fn barrier(&self) -> Option<u64> {
-        self.barrier
+    pub(crate) fn flush(&self) -> Option<u64> {
+        self.flush
     }
 
     /// The subscriptions of all members are known.
-    pub(crate) fn end_barrier(&mut self) {
+    pub(crate) fn end_flush(&mut self) {
         self.asking.clear();
-        self.barrier = None;
+        self.flush = None;
     }
 
     /// Whether subscriptions may have become ready without this node, because it flaps. It must

@@ -249,7 +249,7 @@ impl Members {
             self.review(sessions, context, in_flight, slot);
         }
         if context.peers.members().any(|it| it.status().is_stalled) {
-            in_flight.park(
+            in_flight.exempt(
                 context,
                 context.now.saturating_sub(STALLED_AFTER),
                 |_, _| true,
@@ -279,7 +279,7 @@ impl Members {
         let has_messages = || peer.unacked_amount().messages > 0;
         let delays_drain = context.clients.is_withdrawn() && has_messages();
         let is_in_the_way = is_dead && is_overfull && has_messages()
-            || is_stalled && (!context.park(slot) || delays_drain);
+            || is_stalled && (!context.exempt(slot) || delays_drain);
         // A node that is probably dead must delay neither publishers nor a drain.
         if is_silent || is_dead && is_in_the_way {
             self.end_session(sessions, context, in_flight, slot);

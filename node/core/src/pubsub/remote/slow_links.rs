@@ -17,7 +17,7 @@ use crate::mesh::{ClientId, Instance, Standing, Time};
 use crate::output::Output;
 use crate::peers::Slot;
 use crate::pubsub::DropReason;
-use crate::pubsub::context::{Context, PARKED, SELF};
+use crate::pubsub::context::{Context, EXEMPT_SHARE, SELF};
 use crate::pubsub::interest::prefixes::SetId;
 use crate::pubsub::publish::budgets::RECORD_BYTES;
 use crate::pubsub::publish::flight::Tally;
@@ -138,7 +138,7 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
         let before = std::mem::replace(&mut peer.traffic.speed, speed);
         if speed != before && matches!(speed, Speed::Slow(_) | Speed::Certain) {
             // The publishers may have used up their budgets by now.
-            context.park(*slot);
+            context.exempt(*slot);
         }
     }
     let (own, peers) = (&mut context.slow_links, &context.peers);
@@ -160,7 +160,7 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
         let lossy = Rc::clone(&own.lossy);
         let is_meant =
             |owner, client: ClientId| owners.contains(&owner) && lossy.contains(&client.0);
-        in_flight.park(context, now.saturating_sub(TICK / 2), is_meant);
+        in_flight.exempt(context, now.saturating_sub(TICK / 2), is_meant);
     }
     for peer in context.peers.iter_mut() {
         let (instance, told) = (peer.instance(), &mut peer.traffic.told);
@@ -296,7 +296,7 @@ fn limit_of(context: &Context, slot: Slot, header: &Header) -> usize {
     let mut all = match header.partition {
         DIRECT => limits.queue_budget / BACKLOGS,
         // The origin keeps these records, and must have room for those of all owners.
-        _ => limits.node_budget / PARKED / (2 + context.peers.members().count()),
+        _ => limits.node_budget / EXEMPT_SHARE / (2 + context.peers.members().count()),
     };
     if let Some(peer) = context.peers.get(slot)
         && (header.partition != DIRECT || peer.traffic.interest.has_named_clients())

@@ -95,8 +95,8 @@ impl Router {
         let (message, on_ack) = next.or_else(|| {
             let asks = self.context.clients.is_withdrawn();
             let version = asks.then(|| self.subscriptions.interest().version());
-            let version = version.or(self.context.barrier)?;
-            Some((state.traffic.barrier.take_request(version)?, OnAck::Other))
+            let version = version.or(self.context.flush)?;
+            Some((state.traffic.flush.take_request(version)?, OnAck::Other))
         })?;
         let is_awaited = on_ack.is_awaited() || self.context.mesh.is_draining();
         let session = sessions.get_mut(slot);
@@ -256,7 +256,7 @@ impl Router {
         // It has resumed its publishers when it ended the last session.
         peer.traffic.due.queue_pause();
         peer.traffic.told.repeat();
-        peer.traffic.barrier.repeat();
+        peer.traffic.flush.repeat();
         peer.traffic.questions.repeat();
         self.context.outputs.push_back(Output::Link(from));
         self.origin.in_flight.give_again(from);

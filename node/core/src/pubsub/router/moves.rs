@@ -10,7 +10,7 @@ use crate::pubsub::subscribers::receiver::push;
 use crate::wire::edges::Passed;
 
 /// No version of the subscriptions, which the last barrier of a drain has, is as high.
-const FIRST_BARRIER: u64 = 1 << 63;
+const FIRST_FLUSH: u64 = 1 << 63;
 
 impl Router {
     /// The subscriptions of some clients may move to other nodes from now on.
@@ -19,20 +19,20 @@ impl Router {
     }
 
     /// Asks all members for a confirmation that follows the messages that they have matched.
-    pub(crate) fn begin_barrier(&mut self) -> u64 {
+    pub(crate) fn request_flush(&mut self) -> u64 {
         let context = &mut self.context;
         let links = context
             .peers
             .members()
             .map(|it| Output::Link(it.instance()));
         context.outputs.extend(links);
-        *(context.barrier).insert(context.barrier.map_or(FIRST_BARRIER, |it| it + 1))
+        *(context.flush).insert(context.flush.map_or(FIRST_FLUSH, |it| it + 1))
     }
 
     /// Whether these messages have arrived. `None` if the subscriptions here have ended first.
-    pub(crate) fn has_passed(&self, barrier: u64) -> Option<bool> {
+    pub(crate) fn has_passed(&self, flush: u64) -> Option<bool> {
         let mut peers = self.context.peers.awaited();
-        let has_passed = peers.all(|it| it.traffic.barrier.has_passed(barrier));
+        let has_passed = peers.all(|it| it.traffic.flush.has_passed(flush));
         (!self.context.clients.is_withdrawn()).then_some(has_passed)
     }
 

@@ -54,8 +54,8 @@ impl Router {
             rest: Bytes::copy_from_slice(rest),
         };
         if self.members.joining.may_be_skipped() && !self.members.joining.holds(client) {
-            let barrier = self.begin_barrier();
-            self.members.joining.await_barrier(client, barrier);
+            let flush = self.request_flush();
+            self.members.joining.await_flush(client, flush);
         }
         if self.members.joining.holds(client) {
             return self.origin.hold(Waiting::Acked(client, acked));
@@ -105,12 +105,12 @@ impl Router {
 
     /// Publishes what has waited for the current subscriptions, once they are known.
     pub(super) fn resume(&mut self) {
-        let barrier = self.members.joining.barrier();
-        let has_passed = barrier.is_some_and(|it| self.has_passed(it) != Some(false));
+        let flush = self.members.joining.flush();
+        let has_passed = flush.is_some_and(|it| self.has_passed(it) != Some(false));
         let joining = &mut self.members.joining;
         let was_paused = joining.take_resumed();
         if was_paused || has_passed && !joining.is_paused() {
-            joining.end_barrier();
+            joining.end_flush();
             let (context, origin) = (&mut self.context, &mut self.origin);
             origin.take_backlog(context, &mut self.owner, &mut self.receiver, was_paused);
             context.resume_publishers();

@@ -1,4 +1,4 @@
-//! The end of a drain: what it leaves behind for the dead, and its barrier with the living.
+//! The end of a drain: what it leaves behind for the dead, and its flush with the living.
 
 use zmesh_core::core::{ClientKind, Input};
 use zmesh_core::mesh::{ClientId, Time};
@@ -42,7 +42,7 @@ fn a_drain_drops_and_counts_its_messages_for_a_dead_node_at_its_end() {
 }
 
 #[test]
-fn the_barrier_waits_for_the_last_messages_and_their_acks() {
+fn the_flush_waits_for_the_last_messages_and_their_acks() {
     let mut world = World::new();
     world.subscribe(1, "P.");
     world.mesh.cut((2, 1), Time::MAX);
@@ -62,11 +62,11 @@ fn the_barrier_waits_for_the_last_messages_and_their_acks() {
             return assert_eq!(world.mesh.read(2, WRITER).len(), TOPICS);
         }
     }
-    panic!("the barrier never ends");
+    panic!("the flush never ends");
 }
 
 #[test]
-fn the_barrier_needs_no_time() {
+fn the_flush_needs_no_time() {
     let mut world = World::new();
     world.subscribe(1, "P.");
     world.mesh.input(1, Input::Withdrawal);

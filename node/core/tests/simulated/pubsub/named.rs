@@ -222,7 +222,7 @@ fn an_earlier_silence_does_not_delay_a_takeover() {
 }
 
 #[test]
-fn a_subscription_that_becomes_ready_while_its_node_confirms_its_claim_is_reported() {
+fn a_subscription_that_becomes_ready_while_its_node_confirms_its_tenure_is_reported() {
     let mut world = World::new(&Plan::direct());
     let mut program = Program::connect(&mut world, &[A, B]);
     let node = program.delivering(&world)[0];

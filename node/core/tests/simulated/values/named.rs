@@ -260,7 +260,7 @@ fn a_successor_that_stands_by_gets_the_values_when_the_other_node_crashes() {
 
 #[test]
 fn a_value_that_waits_in_the_socket_of_a_cut_off_node_is_not_the_last_one() {
-    // The node keeps its claim, gives it up, or claims again after that.
+    // The node keeps its tenure, gives it up, or takes over again after that.
     for gives_up in [None, Some(0), Some(5)] {
         let (mut mesh, mut program) = settled();
         isolate(&mut mesh, READER);

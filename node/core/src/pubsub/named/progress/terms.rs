@@ -12,7 +12,7 @@ const TERMS: Stream = (Instance(1 << 32), READ);
 pub(super) struct Terms {
     /// The number of this node's last term.
     number: u64,
-    has_claim: bool,
+    has_tenure: bool,
     /// The term that is open for the client.
     told: Option<u64>,
 }
@@ -23,23 +23,23 @@ impl Progress {
     pub(crate) fn begin_term(&mut self, clock: u64) {
         let number = clock.max(self.received.get(TERMS).last.saturating_add(1));
         self.mark(TERMS, number);
-        (self.terms.number, self.terms.has_claim) = (number, true);
+        (self.terms.number, self.terms.has_tenure) = (number, true);
     }
 
     /// Whether this node delivers, or will continue when it has confirmed its claim.
-    pub(crate) fn has_claim(&self) -> bool {
-        self.terms.has_claim
+    pub(crate) fn has_tenure(&self) -> bool {
+        self.terms.has_tenure
     }
 
     /// This node has no claim. Returns whether the client has to learn that.
     pub(crate) fn end_term(&mut self) -> bool {
-        std::mem::take(&mut self.terms.has_claim) && self.terms.told.is_some()
+        std::mem::take(&mut self.terms.has_tenure) && self.terms.told.is_some()
     }
 
     /// The open term, if the client does not know it. `first` is the position of the queue's first
     /// entry.
     pub(crate) fn take_term(&mut self, first: Option<u64>) -> Option<Option<u64>> {
-        let is_open = self.terms.has_claim || self.is_only_here(first);
+        let is_open = self.terms.has_tenure || self.is_only_here(first);
         let open = is_open.then_some(self.terms.number);
         (std::mem::replace(&mut self.terms.told, open) != open).then_some(open)
     }

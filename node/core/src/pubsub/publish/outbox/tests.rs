@@ -50,7 +50,7 @@ fn records_are_numbered_without_gaps() {
 }
 
 #[test]
-fn records_are_parked_as_long_as_there_is_room() {
+fn records_are_exempt_as_long_as_there_is_room() {
     let mut outbox = Outbox::default();
     let later = Time::from_secs(1);
     let cost = RECORD_BYTES + 2;
@@ -58,14 +58,14 @@ fn records_are_parked_as_long_as_there_is_room() {
         add(&mut outbox, A);
     }
     assert_eq!(
-        outbox.park(later, 2 * cost, |_, _| true),
+        outbox.exempt(later, 2 * cost, |_, _| true),
         [(ClientId(1), 2); 2]
     );
-    assert_eq!(outbox.park(later, 2 * cost, |_, _| true), []);
+    assert_eq!(outbox.exempt(later, 2 * cost, |_, _| true), []);
     let (done, _) = outbox.done(9, 2);
-    assert!(done.is_some_and(|record| record.parked));
+    assert!(done.is_some_and(|record| record.exempt));
     assert_eq!(
-        outbox.park(later, 2 * cost, |_, _| true),
+        outbox.exempt(later, 2 * cost, |_, _| true),
         [(ClientId(1), 2)]
     );
 }

@@ -69,11 +69,7 @@ impl Members {
             Message::Overfull
         } else if due.take_pause() {
             blocked.pause_for(instance)
-        } else if let Some(it) = peer
-            .traffic
-            .barrier
-            .take_confirmation(&peer.traffic.outgoing)
-        {
+        } else if let Some(it) = peer.traffic.flush.take_confirmation(&peer.traffic.outgoing) {
             it
         } else {
             let rules = context.clients.matcher.rules();
@@ -120,10 +116,10 @@ impl Members {
                     .count_missed(since, until, &mut context.stats);
             }
             Message::Barrier { version } => {
-                traffic.barrier.handle_request(version, &traffic.outgoing);
+                traffic.flush.handle_request(version, &traffic.outgoing);
                 context.outputs.push_back(Output::Link(instance));
             }
-            Message::Flushed { version } => traffic.barrier.handle_confirmation(version),
+            Message::Flushed { version } => traffic.flush.handle_confirmation(version),
             Message::AskSwitched { number, ring } => {
                 traffic.questions.handle_question(number, ring);
                 context.outputs.push_back(Output::Link(instance));

@@ -115,7 +115,7 @@ impl Client {
             return freed;
         };
         // While this node confirms its claim, the parts of a snapshot would count as delivered.
-        if progress.has_claim() && !progress.is_active() && self.subscribed.wants_snapshots() {
+        if progress.has_tenure() && !progress.is_active() && self.subscribed.wants_snapshots() {
             return freed;
         }
         while let Some(first) = self.queue.first()

@@ -38,7 +38,7 @@ fn the_older_of_two_nodes_that_have_no_traffic_takes_over() {
 
 /// Near the limit at which their ages count as equal, two nodes can judge them differently.
 #[test]
-fn two_nodes_that_claim_at_once_deliver_nothing_twice() {
+fn two_nodes_that_take_over_at_once_deliver_nothing_twice() {
     for apart_ms in (960..=1040).step_by(20) {
         for order in [[B, C], [C, B]] {
             let mut world = World::new(&Plan::direct());

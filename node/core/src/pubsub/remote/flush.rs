@@ -10,14 +10,14 @@ use crate::wire::pubsub::Message;
 ///
 /// Invariant: a confirmation leaves after all batches that were queued when it was asked for.
 #[derive(Debug, Default)]
-pub(crate) struct Barrier {
+pub(crate) struct Flush {
     asked: Option<u64>,
     confirmed: Option<u64>,
     /// The peer's barrier, and the last batches before it.
     theirs: Option<(u64, Tail)>,
 }
 
-impl Barrier {
+impl Flush {
     /// This node's barrier, unless it was sent for this version.
     pub(crate) fn take_request(&mut self, version: u64) -> Option<Message> {
         (self.asked.replace(version) != Some(version)).then_some(Message::Barrier { version })
