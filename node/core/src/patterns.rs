@@ -16,23 +16,23 @@ use crate::values::LastValues;
 use crate::wire::Carried;
 use crate::{pubsub, queues, services};
 
-/// How many messages about requests, and about work queues, go before the published messages of a
-/// write.
+/// In each write to a link, up to this many messages each of services, queues and last values go
+/// before the published messages.
 const AHEAD: usize = 16;
 
 /// The limits of a core.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Publish/subscribe.
+    /// The limits of publish/subscribe.
     pub router: pubsub::Limits,
-    /// Work queues.
+    /// The limits of work queues.
     pub queues: queues::Limits,
-    /// Requests.
+    /// The limits of requests.
     pub services: services::Limits,
 }
 
-/// The progress of one write. A few requests and tasks go first, because published messages can
-/// fill every write and requests have a deadline.
+/// Counts each pattern's messages in one write to a link. A few requests and tasks go first,
+/// because published messages can fill every write and requests have a deadline.
 #[derive(Debug, Default)]
 pub struct Turn {
     requests: usize,
@@ -89,7 +89,7 @@ impl Patterns {
         self.kept.handle_session(peer, now);
     }
 
-    /// Limits the room that the names of restricted clients take at their owners.
+    /// Limits the memory that the queues and last values of restricted clients may take here.
     pub(crate) fn handle_client_rules(&mut self, rules: &[ClientRule]) {
         let rights = [Right::Push, Right::Work, Right::Subscribe];
         self.queues.handle_shares(Shares::of(rules, &rights));
@@ -177,14 +177,16 @@ impl Patterns {
         context.number(peer, task().or_else(request).or_else(kept)?)
     }
 
-    /// Notes which messages wait for the link to a peer now.
+    /// Notes which messages are queued for a peer now, so that the answer to its barrier can follow
+    /// them.
     pub(crate) fn begin_flush(&mut self, peer: Instance) {
         self.router.begin_flush(peer);
         self.queues.begin_flush(peer);
         self.kept.begin_flush(peer);
     }
 
-    /// Whether the link has taken them.
+    /// Whether the link to a peer has taken all messages that were queued at the last call of
+    /// `begin_flush`.
     pub(crate) fn is_flushed(&self, peer: Instance) -> bool {
         self.router.is_flushed(peer) && self.queues.is_flushed(peer) && self.kept.is_flushed(peer)
     }

@@ -3,8 +3,8 @@
 //! There are two links between two nodes. Each node sends its session over the one that it dialed,
 //! and acks the peer's session over the other.
 //!
-//! Every process whose session has not ended is a member, whatever gossip reports: it can report a
-//! death by mistake, and then no message may be lost.
+//! Every process whose session has not ended is a member, whatever gossip reports: gossip can
+//! report a death by mistake, and then no message may be lost.
 
 mod acks;
 mod incoming;
@@ -45,15 +45,16 @@ pub(crate) type Slot = u32;
 /// Invariant: a process has at most one slot, and each session has a higher epoch than all before.
 #[derive(Debug)]
 pub struct Sessions {
-    /// Includes forgotten processes, see [`Sessions::forget`].
+    /// The peers by slot, including forgotten processes: see [`Sessions::forget`].
     slots: Vec<Option<Peer>>,
     by_instance: HashMap<Instance, Slot, FixedState>,
-    /// These outlive the slots, so that a process which returns causes no duplicates.
+    /// The received sequence numbers of each process. They outlive its slot, so that a process
+    /// which returns causes no duplicates.
     incoming: HashMap<Instance, Incoming, FixedState>,
     own_record: Bytes,
     /// The epoch of the last session that began.
     epoch: u64,
-    /// The buffers in which parts are joined.
+    /// Spare buffers for joining the parts of large messages.
     pool: Pool,
 }
 
@@ -66,11 +67,11 @@ pub struct Sessions {
 pub enum Arrival {
     /// A new session begins. Messages of the last one may be lost.
     Began,
-    /// The session continues over a new link.
+    /// The session continues over a new link, or its sender asks for an ack.
     Resumed,
     /// The message was received before.
     Duplicate,
-    /// It is a part of a message, and not the last one.
+    /// A part of a large message has arrived, and more parts follow.
     Part,
     /// The next message of the session.
     Whole(Carried),
@@ -119,7 +120,7 @@ impl Sessions {
         self.slots.get(slot as usize)?.as_ref()
     }
 
-    /// A peer whose slot was just found: slots stay valid until [`Sessions::forget`].
+    /// Panics if the slot is free. A slot stays in use at least until [`Sessions::forget`].
     pub(crate) fn get_mut(&mut self, slot: Slot) -> &mut Peer {
         self.slots[slot as usize]
             .as_mut()
@@ -148,9 +149,9 @@ impl Sessions {
         self.iter().filter(|peer| peer.is_member())
     }
 
-    /// Forgets a peer. If its process may still run, its own session can continue, and does not
-    /// repeat what this node has acked: its subscriptions, and parts of a message. They stay
-    /// until [`Sessions::expire`].
+    /// Forgets a peer. If its process may still run, its slot stays until [`Sessions::expire`]: the
+    /// peer can continue its own session, and would not resend the subscriptions and message parts
+    /// that this node has acked.
     pub(crate) fn forget(&mut self, slot: Slot) {
         let peer = &mut self.slots[slot as usize];
         if let Some(forgotten) = peer {
@@ -169,7 +170,7 @@ impl Sessions {
         }
     }
 
-    /// The states of peers may have changed.
+    /// Copies the state of each peer from the mesh.
     pub fn handle_mesh(&mut self, mesh: &Mesh) {
         for peer in self.iter_mut() {
             peer.set_state(mesh.state_of(peer.instance()));
@@ -185,13 +186,13 @@ impl Sessions {
         &self.own_record
     }
 
-    /// Equal for two nodes that have the same members, counting themselves.
+    /// A hash of all members, including this node. Two nodes compare it instead of their lists.
     pub(crate) fn digest(&self, me: Instance) -> u64 {
         let all = self.members().map(Peer::instance).chain([me]);
         all.fold(0, |sum, it| sum.wrapping_add(mix(it.0)))
     }
 
-    /// The other members, for one that has asked.
+    /// Lists all members except `requester`, for the answer to its greeting.
     pub(crate) fn list_for(&self, requester: Instance, now: Awake) -> Vec<KnownMember> {
         let others = self.members().filter(|it| it.instance() != requester);
         others.filter_map(|it| it.listing(now)).collect()
@@ -207,7 +208,7 @@ impl Sessions {
     /// The link that a peer dialed is up.
     pub(crate) fn handle_accepted(&mut self, slot: Slot) {
         let peer = self.get_mut(slot);
-        // The next message must wake the new link.
+        // Only a newly owed ack wakes a link, so the old link's owed ack must not stay.
         peer.drop_owed_ack();
         let instance = peer.instance();
         self.incoming.entry(instance).or_default().link_up();
@@ -251,8 +252,8 @@ impl Sessions {
         self.by_instance(peer).is_some_and(Peer::is_linked)
     }
 
-    /// The unacked messages on the links that are up, or down too briefly for the peer to doubt
-    /// what arrives next.
+    /// The unacked messages on links that are up, or down only briefly. Their peers will accept
+    /// these messages as current.
     pub(crate) fn in_transit(&self) -> impl Iterator<Item = &Carried> {
         let linked = self
             .iter()

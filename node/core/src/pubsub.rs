@@ -16,6 +16,10 @@
 //! `Members` knows the other nodes, and `Subscriptions` this node's subscriptions. All of them
 //! share a `Context`. [`Router`] takes the inputs and passes them to the roles.
 //!
+//! A *record* is a series of consecutive messages of one publisher, and a *batch* carries records
+//! over a link. A *page* carries last values from their owner to a reader. A *watcher* is a
+//! subscriber that asks for snapshots of last values. `timers.rs` lists all timers.
+//!
 //! The folders:
 //!
 //! - `router/`: further inputs of the router, and its queries.

@@ -10,8 +10,8 @@ use crate::wire::mesh::Message;
 
 /// The last barrier of each peer.
 ///
-/// Invariant: an answer follows all messages that had waited when it was decided. Requests do not
-/// count, because they have deadlines.
+/// Invariant: an answer follows all messages that were queued for the peer when this node decided
+/// on that answer. Requests do not count, because they have deadlines.
 #[derive(Debug, Default)]
 pub(super) struct Barriers(BTreeMap<Instance, Barrier>);
 
@@ -24,7 +24,8 @@ struct Barrier {
 }
 
 impl Core {
-    /// A peer asks what this node has for it, and whether it has this ring.
+    /// Handles a peer's barrier. This node answers behind all messages that it has queued for the
+    /// peer, and says whether it agrees with the peer's `ring`.
     pub(super) fn take_barrier(&mut self, peer: Instance, number: u64, ring: u64) {
         let barrier = Barrier {
             number,
@@ -36,14 +37,14 @@ impl Core {
         self.answer_barrier(peer, true);
     }
 
-    /// A session to a peer begins.
+    /// Repeats this node's barrier and its answer in a new session, because both may be lost.
     pub(super) fn repeat_barriers(&mut self, peer: Instance) {
         self.base.context.mesh.repeat_barrier(peer);
         self.base.context.outputs.push_back(Output::Link(peer));
         self.answer_barrier(peer, true);
     }
 
-    /// Answers again where this node agrees by now.
+    /// Answers a peer's barrier again if this node had disagreed, and agrees by now.
     pub(super) fn review_barriers(&mut self) {
         let (mesh, sessions) = (&self.base.context.mesh, &self.base.context.sessions);
         let all = &mut self.barriers.0;

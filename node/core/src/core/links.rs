@@ -68,7 +68,7 @@ impl Core {
             })
             .or_else(|| self.next_of_tunnels(peer))?;
         let is_awaited = match &*next {
-            // Their window measures the delay of acks.
+            // A tunnel sizes its window by the delay of acks.
             Carried::Tunnel(_) => true,
             Carried::Queue(it) => self.base.patterns.queues.awaits_ack(it),
             _ => false,
@@ -84,7 +84,8 @@ impl Core {
         self.base.context.number(peer, message)
     }
 
-    /// The next message for the link that the peer dialed. The router tells how urgent it is.
+    /// The next ack for the link that the peer dialed. [`Sessions::reply_urgency`] tells how soon
+    /// to send it.
     pub fn take_reply(&mut self, peer: Instance) -> Option<Carried> {
         self.base
             .context
@@ -164,7 +165,8 @@ impl Core {
                 .handle_status(context, patterns, peer, status, paused_ms),
             Carried::Session(_) | Carried::Core(_) => {}
         }
-        // An owner hears from its replica before it acks, so the statement does not lag behind.
+        // An owner hears from its replica before it acks, so its statement of who has its copies is
+        // updated before the first ack.
         if is_data && self.is_newly_used() {
             self.review_absences();
         }

@@ -6,7 +6,8 @@
 use super::timers::{ASK_FOR_ACK_EVERY, UNASKED_ACK_EVERY};
 use crate::mesh::Time;
 
-/// It also asks after the messages of this many inputs, each of which can keep a read buffer alive.
+/// A sender asks for an ack at the latest after this many inputs have sent messages, because each
+/// input can pin a read buffer until the ack.
 const MOST_INPUTS: u32 = 32;
 
 /// How soon a node must ack the session of a peer.
@@ -15,9 +16,10 @@ pub enum Urgency {
     /// Nothing waits for an ack.
     #[default]
     Never,
-    /// The peer has not asked, but may need it. The driver may gather the acks of a millisecond.
+    /// The peer has not asked, but may need an ack. The driver may gather the acks of a
+    /// millisecond.
     Soon,
-    /// The peer has asked.
+    /// The peer has asked for an ack.
     Now,
 }
 
@@ -26,7 +28,7 @@ pub enum Urgency {
 pub(super) struct Asking {
     is_due: bool,
     asked_at: Time,
-    /// The number of inputs that have sent messages since then, and the time of the last one.
+    /// How many inputs have sent messages since the last request for an ack.
     inputs: u32,
     sent_at: Time,
 }
@@ -39,22 +41,23 @@ impl Asking {
         self.is_due |= is_awaited || self.inputs >= MOST_INPUTS || self.is_late(now);
     }
 
-    /// Whether the sender last asked long ago.
+    /// Whether the last request for an ack is at least [`ASK_FOR_ACK_EVERY`] ago.
     pub(super) fn is_late(&self, now: Time) -> bool {
         now >= self.asked_at + ASK_FOR_ACK_EVERY
     }
 
-    /// Asks for the messages since the last time. Returns whether the link must be woken.
+    /// Schedules a request for an ack, if messages were sent since the last request. Returns
+    /// whether the link must be woken.
     pub(super) fn hurry(&mut self) -> bool {
         self.inputs > 0 && !std::mem::replace(&mut self.is_due, true)
     }
 
-    /// Asks again, because the question or its ack may be lost.
+    /// Schedules another request for an ack, because the last request or its ack may be lost.
     pub(super) fn repeat(&mut self) {
         self.is_due = true;
     }
 
-    /// Whether to ask now.
+    /// Returns whether to send a request for an ack now, and notes it as sent.
     pub(super) fn take(&mut self, now: Time) -> bool {
         let is_due = std::mem::take(&mut self.is_due);
         if is_due {
@@ -89,7 +92,7 @@ impl Owed {
         self.urgency
     }
 
-    /// Whether there is anything to ack. The caller does so now.
+    /// Whether there is anything to ack. If so, the caller must send the ack now.
     pub(super) fn take(&mut self, now: Time) -> bool {
         self.urgency
             .take()
@@ -97,7 +100,7 @@ impl Owed {
             .is_some()
     }
 
-    /// A new link begins by asking.
+    /// Forgets the owed ack. The peer asks for it again on its new link.
     pub(super) fn clear(&mut self) {
         self.urgency = None;
     }
@@ -109,7 +112,7 @@ mod tests {
 
     const MILLISECOND: Time = Time::from_millis(1);
 
-    /// How often a sender asks for a thousand messages with this gap.
+    /// How often a sender asks for an ack while it sends a thousand messages, `gap` apart.
     fn questions(gap: Time, is_awaited: bool) -> usize {
         let mut asking = Asking::default();
         let asks = |number: &u32| {

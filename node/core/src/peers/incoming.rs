@@ -7,7 +7,7 @@ use crate::wire::BadMessage;
 /// Invariant: the epoch never decreases, and each number in it is new exactly once, in order.
 #[derive(Debug, Default)]
 pub(super) struct Incoming {
-    /// The current session, and the last sequence number that was received in it.
+    /// The epoch of the peer's current session.
     epoch: u64,
     last: u64,
     /// The sequence number of the next message on the link; `None` until the link has announced it.
@@ -33,7 +33,7 @@ impl Incoming {
         Ok(begins)
     }
 
-    /// Whether the next message is new.
+    /// Counts an arriving message. Returns `false` if it is a duplicate.
     pub(super) fn is_new(&mut self) -> Result<bool, BadMessage> {
         let next = self.next.as_mut().ok_or(BadMessage::Unnumbered)?;
         let number = *next;

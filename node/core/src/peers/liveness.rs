@@ -6,7 +6,7 @@ use crate::mesh::{Awake, Time};
 /// The signs of life of a peer.
 #[derive(Debug)]
 pub(crate) struct Liveness {
-    /// When it last accepted anything.
+    /// When the peer last accepted anything.
     progress_at: Awake,
     received_at: Awake,
     returned_at: Awake,
@@ -25,17 +25,17 @@ impl Liveness {
         }
     }
 
-    /// When it last sent anything.
+    /// When the peer last sent anything.
     pub(crate) fn received_at(&self) -> Awake {
         self.received_at
     }
 
-    /// When it last sent something after a silence.
+    /// When the peer last sent something after a silence.
     pub(crate) fn returned_at(&self) -> Awake {
         self.returned_at
     }
 
-    /// When it last acked a message, or had no unacked ones.
+    /// When the peer last acked a message, or had no unacked ones.
     pub(crate) fn taken_at(&self) -> Awake {
         self.taken_at
     }
@@ -45,7 +45,7 @@ impl Liveness {
         self.is_stalled
     }
 
-    /// Whether it has accepted nothing for so long that its session must end.
+    /// Whether the peer has accepted nothing for so long that its session must end.
     pub(crate) fn is_silent(&self, now: Awake) -> bool {
         self.silence(now) >= SESSION_TIMEOUT
     }
@@ -58,7 +58,7 @@ impl Liveness {
         self.progress_at = at;
     }
 
-    /// It gets the full time for its next ack.
+    /// Restarts the timers for a stall and for the end of the session.
     pub(super) fn restart(&mut self, now: Awake) {
         (self.progress_at, self.taken_at) = (now, now);
     }

@@ -14,8 +14,8 @@ use crate::wire::{BadMessage, Carried, MARGIN_BYTES};
 
 const PART_BYTES: usize = 1 << 20;
 
-/// Batches with more bytes are cut. Joining copies them, so a payload of just the size of a part
-/// stays whole, also at the end of a batch.
+/// Batches with more bytes are cut into parts. Joining parts costs a copy, so this limit leaves a
+/// margin: a batch that ends with a payload of exactly [`PART_BYTES`] stays whole.
 pub(crate) const WHOLE_BYTES: usize = PART_BYTES + PART_BYTES / 4;
 
 /// Limits of a reassembled message.
@@ -26,7 +26,7 @@ const LIMITS: FrameLimits = FrameLimits {
 
 bincode::impl_borrow_decode!(Part);
 
-/// Cuts a message.
+/// Encodes a message, and cuts it into parts of [`PART_BYTES`].
 pub(crate) fn cut(message: &Message) -> VecDeque<Part> {
     let mut parts = VecDeque::new();
     let (mut body, mut left) = (Vec::new(), PART_BYTES);

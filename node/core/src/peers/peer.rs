@@ -23,17 +23,18 @@ use crate::wire::{BadMessage, Carried};
 #[derive(Debug)]
 pub(crate) struct Peer {
     instance: Instance,
-    /// Its gossip record, if that is known.
+    /// The peer's gossip record, if that is known.
     record: Bytes,
-    /// A copy from the mesh, so that messages need no lookup there.
+    /// The peer's state, copied from the mesh so that messages need no lookup there.
     state: PeerState,
-    /// Since when gossip has not known it.
+    /// Since when gossip has not known the peer.
     unknown_since: Option<Awake>,
-    /// It has left, or has been unknown for too long.
+    /// The peer has left, or has been unknown for too long.
     has_left: bool,
-    /// It was unreachable before its reported death, so its address may refuse although it runs.
+    /// The peer was unreachable before its reported death, so a refused connection does not prove
+    /// that it has ended.
     was_unreachable: bool,
-    /// Its session began when gossip revoked its death, and no link has confirmed that.
+    /// The session began because gossip revoked the peer's death, and no link has come up since.
     is_revived: bool,
     owed: Owed,
     times_up: u64,
@@ -99,7 +100,7 @@ impl Peer {
         self.times_up
     }
 
-    /// The clients' messages that were given to the dialed link.
+    /// The total of the requests, replies and tasks that were given to the link to the peer.
     pub(crate) fn given(&self) -> Amount {
         self.given
     }
@@ -108,12 +109,12 @@ impl Peer {
         &self.liveness
     }
 
-    /// The epoch of the session to it.
+    /// The epoch of the session to the peer.
     pub(crate) fn epoch(&self) -> u64 {
         self.session.epoch()
     }
 
-    /// Whether there is a session to it.
+    /// Whether there is a session to the peer.
     pub(crate) fn is_member(&self) -> bool {
         self.is_member
     }
@@ -123,12 +124,12 @@ impl Peer {
         self.state.is_up() && self.is_member
     }
 
-    /// Whether to show it to users: it is alive, or may be.
+    /// Whether to show the peer to users: it is alive, or may be.
     pub(crate) fn is_listed(&self) -> bool {
         !self.has_left && self.state.standing() != Standing::Dead
     }
 
-    /// Whether it has a session or a link, or gossip reports that it runs.
+    /// Whether the peer has a session or a link, or gossip reports that it runs.
     pub(crate) fn is_needed(&self) -> bool {
         let runs = matches!(
             self.state.standing(),
@@ -142,25 +143,25 @@ impl Peer {
         !self.is_member && !self.has_left
     }
 
-    /// Whether its process has ended. A reported death may be wrong, so it only counts if the
-    /// process's address refuses connections.
+    /// Whether the peer's process has ended. A reported death may be wrong, so it only counts if
+    /// the process's address refuses connections.
     pub(crate) fn has_certainly_ended(&self) -> bool {
         let may_run = self.was_unreachable || self.state.standing() == Standing::Alive;
         self.has_left || self.state.is_closed() && !may_run
     }
 
-    /// Whether only gossip has reported its return, and has withdrawn that. The last refutation of
-    /// a crashed process can arrive long after its death.
+    /// Whether gossip has revived the peer and then reported it dead again, with no link in
+    /// between. The last refutation of a crashed process can arrive long after its death.
     pub(crate) fn is_dead_again(&self) -> bool {
         self.is_revived && self.state.standing() == Standing::Dead
     }
 
-    /// Gossip reports that it is alive, after its last session had ended.
+    /// Gossip reports that the peer is alive, after its last session had ended.
     pub(crate) fn note_revived(&mut self) {
         self.is_revived = !self.state.is_any_up();
     }
 
-    /// Gossip, another member or the peer itself has described it.
+    /// Stores the peer's gossip record, which comes from gossip, another member or the peer itself.
     pub(crate) fn handle_record(&mut self, record: Bytes) {
         self.record = record;
     }
@@ -176,8 +177,8 @@ impl Peer {
         }
     }
 
-    /// Describes it to another member, if its record is known. That member would wait in vain for
-    /// a replaced process.
+    /// Describes the peer for another member. Returns `None` if its gossip record is unknown, or if
+    /// a newer process has replaced it: the other member would wait for it in vain.
     pub(super) fn listing(&self, now: Awake) -> Option<KnownMember> {
         (!self.record.is_empty() && !self.state.is_replaced()).then(|| KnownMember {
             instance: self.instance,
@@ -193,17 +194,18 @@ impl Peer {
         self.session.link_up();
     }
 
-    /// It has accepted bytes at this time.
+    /// The peer has accepted bytes at this time.
     pub(crate) fn note_progress(&mut self, at: Awake) {
         self.liveness.note_progress(at);
     }
 
-    /// It has sent something. Returns whether it was silent before.
+    /// The peer has sent something. Returns whether it was silent before.
     pub(crate) fn note_received(&mut self, now: Awake) -> bool {
         self.liveness.note_received(now)
     }
 
-    /// Notices that it is gone or stalled. `is_idle` says that nothing waits to enter the session.
+    /// Notices that the peer is gone or stalled. `is_idle` says that nothing waits to enter the
+    /// session.
     pub(crate) fn check(&mut self, is_idle: bool, now: Awake) {
         if self.state.standing() == Standing::Unknown {
             let since = *self.unknown_since.get_or_insert(now);
@@ -256,13 +258,14 @@ impl Peer {
         self.session.hurry()
     }
 
-    /// The same, unless this node has asked lately.
+    /// Asks for an ack, unless this node has asked lately. This covers the last messages before an
+    /// idle time. Returns whether the link must be woken.
     pub(crate) fn hurry_if_late(&mut self, now: Time) -> bool {
         self.session.hurry_if_late(now)
     }
 
-    /// It has acked everything up to this sequence number. Returns what to update, each with the
-    /// time for which this node has put off its ack.
+    /// Removes the messages that the peer has acked, up to `number`. Returns the sequence number of
+    /// the first, and for each message how long this node waited before it asked for the ack.
     pub(crate) fn take_acked(&mut self, epoch: u64, number: u64, now: Awake) -> (u64, Vec<Time>) {
         self.liveness.restart(now);
         self.liveness.end_stall();
@@ -283,22 +286,22 @@ impl Peer {
         self.session.next_number()
     }
 
-    /// Copies unacked messages out of their buffers.
+    /// Copies unacked messages out of their read buffers.
     pub(crate) fn compact(&mut self) {
         self.session.compact();
     }
 
-    /// Counts clients' messages that were given to its link.
+    /// Counts clients' messages that were given to the peer's link.
     pub(crate) fn count_given(&mut self, messages: u64, bytes: u64) {
         self.given.add(messages, bytes as usize);
     }
 
-    /// A message of its session has arrived. Returns whether its link must be woken.
+    /// Notes that this node owes the peer an ack. Returns whether the link must be woken.
     pub(crate) fn schedule_ack(&mut self, urgency: Urgency, now: Time) -> bool {
         self.state.is_accepted() && self.owed.add(urgency, now)
     }
 
-    /// How soon its link must carry an ack; `None` if there is nothing to ack.
+    /// How soon this node must send the peer an ack; `None` if there is nothing to ack.
     pub(crate) fn owed_ack(&self) -> Option<Urgency> {
         self.owed.urgency().filter(|_| self.state.is_accepted())
     }

@@ -17,10 +17,10 @@ use crate::wire::{Carried, sessions};
 #[derive(Debug)]
 struct Unacked {
     message: Rc<Carried>,
-    /// Whether it was copied out of its buffer.
+    /// Whether the message was copied out of its read buffer.
     compacted: bool,
     sent_at: Time,
-    /// When a request for an ack followed it.
+    /// When this node asked for an ack directly after this message, if it did.
     asked_at: Option<Time>,
 }
 
@@ -31,8 +31,8 @@ pub(super) struct Session {
     /// Sequence number of the first message in `unacked`.
     first: u64,
     unacked: VecDeque<Unacked>,
-    /// How many of them were sent over the current link; `None` until the link has announced its
-    /// first sequence number.
+    /// How many unacked messages were sent over the current link; `None` until the link has
+    /// announced its first sequence number.
     sent: Option<usize>,
     asking: Asking,
 }
@@ -111,13 +111,14 @@ impl Session {
         !self.unacked.is_empty() && self.asking.hurry()
     }
 
-    /// The same for the last messages before a silence, which no later one asks for.
+    /// Asks for an ack, unless this node has asked lately. This covers the last messages before an
+    /// idle time. Returns whether the link must be woken.
     pub(super) fn hurry_if_late(&mut self, now: Time) -> bool {
         self.asking.is_late(now) && self.hurry()
     }
 
-    /// The peer has acked everything up to this sequence number. Returns what to update, each with
-    /// the time for which this node has put off its ack.
+    /// Removes the messages that the peer has acked, up to `number`. Returns the sequence number of
+    /// the first, and for each message how long this node waited before it asked for the ack.
     pub(super) fn take_acked(&mut self, epoch: u64, number: u64) -> (u64, Vec<Time>) {
         let first = self.first;
         if epoch != self.epoch {
@@ -126,12 +127,13 @@ impl Session {
         let count = (number + 1).saturating_sub(self.first) as usize;
         let count = count.min(self.unacked.len());
         self.first += count as u64;
-        // The peer may have received more over the last link than this one has repeated. Then the
+        // The peer may have received more over the last link than the new link has resent. Then the
         // link announces its next sequence number again.
         self.sent = self.sent.and_then(|sent| sent.checked_sub(count));
         let mut asked_at = None;
         let newest_first = self.unacked.drain(..count).rev().map(|it| {
-            // Without a request, the last message has caused the ack.
+            // If this node never asked for the ack, the wait ends when the last acked message was
+            // sent.
             let until = *asked_at.insert(it.asked_at.or(asked_at).unwrap_or(it.sent_at));
             until.saturating_sub(it.sent_at)
         });
@@ -164,7 +166,7 @@ impl Session {
         self.first + self.unacked.len() as u64
     }
 
-    /// Copies messages that have waited since the last call out of their buffers.
+    /// Copies messages that have waited since the last call out of their read buffers.
     pub(super) fn compact(&mut self) {
         for unacked in self.unacked.iter_mut().rev() {
             if std::mem::replace(&mut unacked.compacted, true) {
@@ -196,7 +198,7 @@ mod tests {
         session.push(message, false, Time::from_millis(version));
     }
 
-    /// Numbers of what goes over the link now.
+    /// Drains the resends. Returns the version of each message, or 100 + `next` for a `Begin`.
     fn again(session: &mut Session) -> Vec<u64> {
         let all = std::iter::from_fn(|| session.take_resend(Time::from_millis(9)));
         let number = |message: Rc<Carried>| match &*message {

@@ -1,4 +1,4 @@
-//! What every pattern needs of the sessions: to send a message, to receive one, and to ack it.
+//! Sends, receives and acks the messages of all patterns.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -161,7 +161,7 @@ impl Sessions {
 fn urgency_of(arrival: &Arrival, mesh: &Mesh) -> Urgency {
     match arrival {
         Arrival::Began | Arrival::Resumed => Urgency::Now,
-        // An owner does not know the budgets that wait for these at their origin.
+        // The sending owner cannot know whether a publisher at the origin waits for this ack.
         Arrival::Whole(Carried::Core(Message::Deliver(batch, _)))
             if batch.headers.iter().any(|it| it.partition != DIRECT) =>
         {

@@ -40,8 +40,8 @@ use crate::wire::values::KEPT;
 /// The slot of this node itself in `Context::nodes`.
 pub(super) const SELF: Slot = 0;
 
-/// Unacked messages of one stalled node may take this fraction of the node's budget without slowing
-/// publishers down. Those of all stalled nodes may take the whole budget.
+/// Unacked messages of one stalled node may take the node's budget divided by this number, without
+/// slowing publishers down. Those of all stalled nodes may take the whole budget.
 pub(super) const EXEMPT_SHARE: usize = 4;
 
 #[derive(Debug)]
@@ -56,7 +56,8 @@ pub(super) struct Context {
     pub(super) next_tick: Time,
     /// This node has joined the mesh.
     pub(super) has_joined: bool,
-    /// It has joined without a greeting, although members were alive, and has got none since.
+    /// This node has joined although no live member had greeted it, and still has no greeting. So
+    /// it may not know the topic rules of the mesh.
     pub(super) lacks_rules: bool,
     pub(super) ring: Arc<Ring>,
     pub(super) peers: Remotes,
@@ -64,7 +65,7 @@ pub(super) struct Context {
     pub(super) nodes: PrefixIndex,
     pub(super) clients: Clients,
     pub(super) gates: Gates,
-    /// The last barrier that a moving subscription waits for.
+    /// The number of the last flush that `Router::request_flush` has asked the members for.
     pub(super) flush: Option<u64>,
     pub(super) publishers: Publishers,
     /// The rules for topics.
@@ -166,7 +167,7 @@ impl Context {
         let may_exempt = is_stalled && bytes <= self.room_to_exempt(slot);
         let peer = self.peers.get_mut(slot);
         if !peer.is_member() {
-            // The outbox sends them when the next session begins.
+            // The outbox resends these messages when the next session begins.
             return;
         }
         if peer.traffic.outgoing.may_be_idle() {
@@ -206,8 +207,8 @@ impl Context {
         own.min(budget.saturating_sub(all))
     }
 
-    /// Marks a stalled node's messages as parked, so that publishers do not wait for them. Returns
-    /// whether there was room for all of them.
+    /// Exempts a stalled node's messages from their publishers' budgets. Returns whether there was
+    /// room for all of them.
     pub(super) fn exempt(&mut self, slot: Slot) -> bool {
         let (room, mut resumed) = (self.room_to_exempt(slot), Vec::new());
         let peer = self.peers.get_mut(slot);
@@ -219,14 +220,15 @@ impl Context {
     /// Puts a message on a system topic into a client's queue.
     pub(super) fn notify_client(&mut self, client: ClientId, segment: Segment) {
         self.clients.set_record(None);
-        // Otherwise it would get the message from two nodes.
+        // Only the delivering node notifies a named client, or the client would get the message
+        // twice.
         let progress = self.clients.progress(client);
         if progress.is_none_or(|it| it.has_tenure()) {
             self.queue_notice(client, segment);
         }
     }
 
-    /// Queues a message of this node, also if it stands by for the client.
+    /// Queues a message on a system topic, even if another node delivers for the client.
     pub(super) fn queue_notice(&mut self, client: ClientId, segment: Segment) {
         self.clients.set_record(None);
         let lane = LaneId::default();

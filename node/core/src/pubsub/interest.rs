@@ -27,7 +27,7 @@ pub(crate) struct Interest {
     waiting: BTreeMap<u64, SmallVec<[Waiting; 1]>>,
     /// The version that every member has acked.
     ready: u64,
-    /// The last snapshot, and its version.
+    /// The last list of all prefixes that was built for a greeting, and its version.
     snapshot: (u64, Weak<Vec<Vec<u8>>>),
 }
 
@@ -59,7 +59,8 @@ impl Interest {
         is_new
     }
 
-    /// The same for a subscription without a connection.
+    /// Adds a subscription that belongs to no connection. Returns `true` if the other nodes must be
+    /// notified.
     pub(crate) fn keep(&mut self, prefix: &[u8]) -> bool {
         let version = self.version + 1;
         let held = self.prefixes.entry(prefix.into());
@@ -93,7 +94,7 @@ impl Interest {
 
     /// Every member has acked `version`. Returns the subscriptions that are now ready.
     pub(crate) fn acked(&mut self, version: u64) -> Vec<Waiting> {
-        // A member that returns has acked less, but takes no confirmation back.
+        // A returning member may have acked a lower version, but ready subscriptions stay ready.
         self.ready = self.ready.max(version);
         invariant(
             "only existing versions of the subscriptions become ready",
@@ -163,7 +164,6 @@ impl Interest {
         self.ready
     }
 
-    /// The current version.
     pub(crate) fn version(&self) -> u64 {
         self.version
     }

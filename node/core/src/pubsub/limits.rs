@@ -15,7 +15,7 @@ pub struct Limits {
     pub node_budget: usize,
     /// How many subscriptions one client may have.
     pub subscriptions: usize,
-    /// A subscriber's queue.
+    /// The default limit and policy of a subscriber's queue.
     pub queue: QueueConfig,
     /// Memory that all subscribers' queues may take together, see
     /// [`super::Router::handle_queue_budget`].

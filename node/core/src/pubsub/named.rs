@@ -3,7 +3,8 @@
 //! them takes over when the node fails.
 //!
 //! A node announces its named clients like subscriptions (`names::announced`), so each node knows
-//! where else a client is connected. The nodes of a client agree by claims: the highest one counts.
+//! where else a client is connected. The nodes of a client agree on a tenure, which is a term and
+//! the node that delivers in it. The highest tenure counts.
 
 pub(super) mod client;
 pub(super) mod positions;
@@ -31,12 +32,12 @@ const MAX_SPARES: usize = 8;
 #[derive(Debug, Default)]
 pub(super) struct NamedClients {
     clients: BTreeMap<Vec<u8>, NamedClient>,
-    /// Nodes that a report is due for, and about which clients.
+    /// For each other node, the names of the clients about which it must get a report.
     due: BTreeMap<Instance, BTreeSet<Vec<u8>>>,
     /// Clients for which something has changed that may affect who delivers. With many clients,
     /// looking at all of them after each change would take too long.
     changed: BTreeSet<Vec<u8>>,
-    /// Something has changed for all clients.
+    /// Whether this node must decide again for all named clients which node delivers.
     is_changed: bool,
     /// Clients whose queues may have messages that another node has delivered.
     released: Vec<ClientId>,
@@ -44,9 +45,9 @@ pub(super) struct NamedClients {
 
 impl NamedClients {
     /// A client has named itself. An earlier connection with this name is closed: it is left over
-    /// from a broken network, or another program uses the name by mistake. One that has asked for
-    /// terms stays as a spare: its client may have two addresses of this node, and would reconnect
-    /// for ever.
+    /// from a broken network, or another program uses the name by mistake. A connection that
+    /// subscribes to `$zmesh.term` stays as a spare: its client may have two addresses of this
+    /// node, and would reconnect for ever.
     pub(super) fn open(
         &mut self,
         context: &mut Context,
@@ -70,7 +71,7 @@ impl NamedClients {
             if let Some(progress) = context.clients.progress_mut(before.client) {
                 progress.set_active(false);
             }
-            // The other nodes have messages that this connection was not there for.
+            // Another node should deliver, because it has the messages from before this connection.
             named.give_up(before.tenure(), context.me);
             named.has_replaced = true;
         }
@@ -96,7 +97,7 @@ impl NamedClients {
         if named.is_some_and(|it| it.others().next().is_some())
             && let Some(progress) = context.clients.progress_mut(client)
         {
-            // The messages in its queue are not lost: another node has them, too.
+            // The messages in the client's queue are not lost: another node has them, too.
             progress.hand_over();
         }
         self.remove(context, &name, client);
@@ -120,7 +121,8 @@ impl NamedClients {
         }
     }
 
-    /// A connection no longer has a name. If it was the current one, the spares connect again.
+    /// Removes a connection from its name. If it was the current connection, the spare connections
+    /// are closed, so that their clients reconnect.
     fn remove(&mut self, context: &mut Context, name: &[u8], client: ClientId) {
         let Some(named) = self.clients.get_mut(name) else {
             return;
@@ -163,8 +165,8 @@ impl NamedClients {
         }
     }
 
-    /// Notifies the other nodes that this one is there. If it was paused, it may have been
-    /// replaced.
+    /// Schedules the reports that show the clients' other nodes that this node is alive. After a
+    /// pause, also asks whether another node has taken over.
     pub(super) fn handle_tick(&mut self, me: Instance, was_paused: bool, now: Time) {
         let mut covered = BTreeSet::new();
         for named in self.clients.values_mut() {
@@ -180,7 +182,7 @@ impl NamedClients {
         self.is_changed = true;
     }
 
-    /// Decides who delivers, if something has changed.
+    /// Decides again which node delivers, for each named client whose state has changed.
     pub(super) fn review_changed(
         &mut self,
         context: &mut Context,
@@ -238,7 +240,7 @@ impl NamedClients {
         std::mem::take(&mut self.released)
     }
 
-    /// The host of a client has acked all segments up to this one.
+    /// The host of a client has acked all segments up to `number`.
     pub(super) fn handle_acked(&mut self, context: &mut Context, client: ClientId, number: u64) {
         let state = context.clients.get_mut(client);
         let is_news = state.is_some_and(|it| it.handle_acked(number, context.now));
@@ -269,7 +271,7 @@ impl NamedClients {
         }
     }
 
-    /// What another node knows about clients that are connected to both.
+    /// Handles another node's report on the named clients that are connected to both nodes.
     pub(super) fn handle_message(
         &mut self,
         context: &mut Context,
@@ -285,7 +287,7 @@ impl NamedClients {
         }
     }
 
-    /// The next message for another node.
+    /// The next report on named clients for another node.
     pub(super) fn next_due(&mut self, context: &Context, node: Instance) -> Option<Message> {
         let names = self.due.remove(&node)?;
         let mut left = MAX_POSITIONS;
@@ -318,8 +320,8 @@ impl NamedClients {
     }
 }
 
-/// Makes a connection a spare, if it has asked for terms. It still gets the messages that no other
-/// node has.
+/// Lets a replaced connection stay open as a spare, if it subscribes to `$zmesh.term`. It still
+/// gets the messages that no other node has. Returns whether it stays.
 fn set_aside(context: &mut Context, named: &NamedClient) -> bool {
     let client = context.clients.get_mut(named.client);
     let Some(client) = client.filter(|it| it.subscribed().wants_terms()) else {

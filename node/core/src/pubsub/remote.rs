@@ -1,4 +1,4 @@
-//! What publish/subscribe keeps for each peer: its subscriptions, and the published messages that
+//! The state of publish/subscribe for each peer: its subscriptions, and the published messages that
 //! wait for it.
 
 pub(super) mod batches;
@@ -48,7 +48,7 @@ pub(crate) struct Remote {
 
 /// The parts of publish/subscribe for one peer.
 ///
-/// Invariant: `parked_bytes` are those of the unacked batches that are parked and not droppable.
+/// Invariant: `exempt_bytes` are those of the unacked batches that are exempt and not droppable.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
     pub(crate) interest: PeerInterest,
@@ -58,9 +58,10 @@ pub(crate) struct Traffic {
     pub(crate) told: Told,
     pub(crate) flush: Flush,
     pub(crate) questions: Questions,
-    /// Its last [`Message::Pause`], which has no effect while it is absent.
+    /// The peer's last [`Message::Pause`]: the publishers that must wait, and whether its queues
+    /// are overfull. It has no effect while the peer is absent.
     pause: (BTreeSet<ClientId>, bool),
-    /// What had been published here when it last added a subscription.
+    /// How much this node's clients had published when the peer last added a subscription.
     published_before: Amount,
     exempt_bytes: usize,
     speed: Speed,
@@ -71,7 +72,8 @@ pub(crate) struct Traffic {
 }
 
 impl Traffic {
-    /// A forgotten process has returned. It does not repeat subscriptions that were acked.
+    /// Resets the state for a forgotten process that has returned. Its subscriptions stay, because
+    /// it does not resend what this node has acked.
     fn renew(self) -> Self {
         Self {
             interest: self.interest,
@@ -79,7 +81,7 @@ impl Traffic {
         }
     }
 
-    /// A new session begins with a greeting.
+    /// Schedules the greeting and the other first messages of a new session.
     fn begin(&mut self) {
         self.due = self.due.for_new_session();
         self.told.repeat();
@@ -173,8 +175,8 @@ impl Remote {
         lost
     }
 
-    /// Whether it has this version of the subscriptions, and its messages for earlier ones have
-    /// arrived and are acked.
+    /// Whether the peer has confirmed the flush for this version of the subscriptions, and this
+    /// node has acked all its messages.
     pub(crate) fn is_flushed(&self, sessions: &Sessions, version: u64) -> bool {
         let peer = sessions.by_instance(self.instance());
         self.traffic.flush.is_confirmed(version) && peer.is_none_or(|it| it.owed_ack().is_none())
@@ -213,7 +215,7 @@ impl Remote {
         traffic.outgoing.add(addition, chunk, ranges, keeps_order);
     }
 
-    /// Published messages that it has not acked.
+    /// Published messages that the peer has not acked.
     fn tallies(&self) -> impl Iterator<Item = &Tally> {
         let sent = self.traffic.on_acks.iter().filter_map(|(_, it)| match it {
             OnAck::Published(tally) => Some(tally),
@@ -243,8 +245,8 @@ impl Remote {
         flights.collect()
     }
 
-    /// Parks the oldest batches, up to `room` bytes, and passes their flights to `each`. Returns
-    /// whether there was room for all.
+    /// Exempts the oldest batches from their publishers' budgets, up to `room` bytes, and passes
+    /// their flights to `each`. Returns whether there was room for all.
     pub(crate) fn exempt(&mut self, room: usize, mut each: impl FnMut(&Flight)) -> bool {
         let (mut exempt, mut is_full) = (0, false);
         for tally in self.tallies_mut().filter(|tally| !tally.exempt) {
@@ -280,7 +282,7 @@ impl Remote {
         })
     }
 
-    /// The sum of the published messages that it has not acked.
+    /// The sum of the published messages that the peer has not acked.
     pub(crate) fn unacked_amount(&self) -> Amount {
         let mut sum = Amount::default();
         self.tallies().for_each(|it| sum.add(it.messages, it.bytes));

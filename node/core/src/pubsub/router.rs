@@ -52,7 +52,7 @@ pub struct Router {
 }
 
 impl Router {
-    /// Creates a core that knows no other node.
+    /// Creates a router that knows no other node.
     pub fn new(me: Instance, limits: Limits, now: Time) -> Self {
         Self {
             context: Context::new(me, limits, now),
@@ -65,7 +65,6 @@ impl Router {
         }
     }
 
-    /// Its limits.
     pub(crate) fn limits(&self) -> Limits {
         self.context.limits
     }
@@ -202,7 +201,7 @@ impl Router {
         }
     }
 
-    /// The knowledge of the other nodes has changed. The sessions must have got `mesh` before.
+    /// Takes the new state of the mesh. Call [`Sessions::handle_mesh`] first.
     pub fn handle_mesh(&mut self, sessions: &mut Sessions, mesh: &Mesh) {
         self.context.mesh.clone_from(mesh);
         self.context.peers.update_all(sessions);
@@ -228,7 +227,7 @@ impl Router {
         self.propagate();
     }
 
-    /// The node has joined. Some members may not have answered.
+    /// The node has joined. Some members may not have answered its greeting.
     pub fn handle_joined(&mut self, now: Time) {
         let context = self.context.at(now);
         self.members.joining.handle_joined(context);
@@ -248,12 +247,13 @@ impl Router {
         self.context.slow_links.set_busy(is_busy);
     }
 
-    /// A client drops messages when it is not read.
+    /// Notes that a client's socket, such as PUB, drops messages while this node does not read it.
     pub fn handle_lossy(&mut self, client: ClientId) {
         self.context.slow_links.set_lossy(client, true);
     }
 
-    /// A client's acks are estimated, and come late.
+    /// Notes that a client's TCP acks are only estimated, and come too late to limit what is
+    /// written to it.
     pub(crate) fn handle_late_acks(&mut self, client: ClientId) {
         if let Some(client) = self.context.clients.get_mut(client) {
             client.note_late_acks();
@@ -346,7 +346,8 @@ impl Router {
         let withdrawn = self.subscriptions.withdraw(&mut self.context);
         self.named.withdraw();
         self.propagate();
-        // A client without another node has lost its name by now.
+        // This must follow `propagate`, in which a named client without another node becomes an
+        // ordinary client.
         for (client, prefix) in withdrawn {
             self.context.clients.linger(client, prefix);
         }
@@ -384,7 +385,7 @@ impl Router {
         let was_full = is_catching_up && !catching_up::has_room(context, client);
         if context.clients.is_named(client) {
             if context.has_stood_still() {
-                // This node has just stood still: another one may have taken over.
+                // This node has just been paused, so another node may have taken over the client.
                 return None;
             }
             self.receiver.release(context, client);

@@ -1,4 +1,4 @@
-//! The counters of the core, in plain numbers. The node exports them.
+//! The counters of publish/subscribe, in plain numbers. The node exports them.
 
 use crate::mesh::{Instance, Time};
 use crate::settings::QueuePolicy;
@@ -34,14 +34,14 @@ pub enum DropReason {
 pub enum DropStage {
     /// The publisher's node.
     Origin,
-    /// The node that matched it.
+    /// The node that matched the message against the subscriptions of all nodes.
     Owner,
     /// The subscriber's node.
     Subscriber,
 }
 
 impl DropStage {
-    /// Its name in metrics.
+    /// The stage's name in metrics.
     pub fn name(self) -> &'static str {
         match self {
             Self::Origin => "origin",
@@ -65,7 +65,7 @@ impl DropReason {
         ("slow_link", Self::SlowLink),
     ];
 
-    /// Its name in metrics.
+    /// The reason's name in metrics.
     pub fn name(self) -> &'static str {
         Self::ALL[self as usize].0
     }
@@ -95,33 +95,33 @@ impl DropReason {
 pub struct Stats {
     /// Messages that clients have published.
     pub taken_messages: u64,
-    /// Bytes of those.
+    /// Bytes that clients have published.
     pub taken_bytes: u64,
-    /// Of those, the ones that are done: all interested nodes have them.
+    /// Published messages that are done: all interested nodes have them.
     pub done_messages: u64,
     /// How long messages took from the publisher until they were done.
     pub done_times: Times,
     /// Pairs of a message that this node matched and an interested node, which can be this one.
     pub routed_messages: u64,
-    /// Of those, the ones that the interested node has acked.
+    /// Routed messages that the interested node has acked.
     pub acked_messages: u64,
     /// Messages given to links, counted each time.
     pub forwarded_messages: u64,
-    /// Bytes of those.
+    /// Bytes of the messages given to links.
     pub forwarded_bytes: u64,
     /// Pairs of a message and an interested client of this node.
     pub matched_messages: u64,
-    /// Their bytes, without reports of dropped messages.
+    /// Bytes of the messages matched for this node's clients, without reports of dropped messages.
     pub matched_bytes: u64,
     /// Messages handed to clients' sockets.
     pub delivered_messages: u64,
-    /// Bytes of those.
+    /// Bytes handed to clients' sockets.
     pub delivered_bytes: u64,
-    /// Of those, the ones that another node has delivered to the same client.
+    /// Messages that count as delivered because another node has delivered them to the same client.
     pub elsewhere_messages: u64,
     /// Dropped messages, in the order of [`DropReason::ALL`].
     pub dropped: [u64; DropReason::ALL.len()],
-    /// Bytes of those.
+    /// Bytes of the dropped messages, in the order of [`DropReason::ALL`].
     pub dropped_bytes: [u64; DropReason::ALL.len()],
     /// Duplicate records, which were skipped.
     pub duplicate_records: u64,
@@ -129,28 +129,28 @@ pub struct Stats {
     pub superseded_messages: u64,
     /// Messages from clients that are not done.
     pub undone_messages: u64,
-    /// Bytes of those.
+    /// Bytes of unfinished messages that count towards the publishers' budgets.
     pub undone_bytes: usize,
     /// Messages that wait in subscribers' queues.
     pub queued_messages: u64,
-    /// Bytes of those.
+    /// Bytes that wait in subscribers' queues.
     pub queued_bytes: usize,
-    /// Memory that they take, without queues with the policy `block`. A message in several queues
-    /// counts once.
+    /// Memory of the subscribers' queues, without those with the policy `block`. A message in
+    /// several queues counts once.
     pub queue_memory_bytes: usize,
-    /// Routed, and neither acked nor dropped.
+    /// Messages routed to other nodes, and neither acked nor dropped.
     pub unacked_messages: u64,
     /// Bytes that other nodes have not acked.
     pub unacked_bytes: usize,
     /// Partitions whose stream waits to move to another owner.
     pub moving_partitions: usize,
-    /// How long streams waited to move.
+    /// How long partitions' streams waited to move to another owner.
     pub move_times: Times,
     /// Times that a subscriber's queue became full, in the order of [`QueuePolicy::ALL`].
     pub became_slow: [u64; QueuePolicy::ALL.len()],
     /// Subscribers whose queue is full now.
     pub full_queues: usize,
-    /// Slow subscribers.
+    /// The number of subscribers whose queue has become full and has not recovered yet.
     pub slow: usize,
     /// Publishers that are paused now.
     pub throttled: usize,
@@ -218,31 +218,32 @@ impl Stats {
     }
 }
 
-/// One client connection.
+/// The counters and sizes of one client connection.
 #[derive(Clone, Debug)]
 pub struct ClientStats {
-    /// Subscriptions it holds.
+    /// The number of the client's subscriptions.
     pub subscriptions: usize,
-    /// Messages that it has published.
+    /// Messages that the client has published.
     pub taken_messages: u64,
-    /// Messages handed to it.
+    /// Messages handed to the client.
     pub delivered_messages: u64,
-    /// Messages dropped because its queue was full.
+    /// Messages dropped because the client's queue was full.
     pub dropped_messages: u64,
-    /// Messages that wait for it.
+    /// Messages that wait for the client.
     pub queue_messages: u64,
-    /// Bytes that wait for it.
+    /// Bytes that wait for the client.
     pub queue_bytes: usize,
-    /// Since when its queue has been full, under one rule at least.
+    /// Since when the client's queue has been full, under one rule at least.
     pub full_since: Option<Time>,
-    /// Bytes of its published messages that are not done.
+    /// Bytes of the client's published messages that are not done.
     pub undone_bytes: usize,
-    /// Whether it is paused.
+    /// Whether the node has stopped reading the client's messages.
     pub paused: bool,
-    /// The name under which it is connected to several nodes, and whether this one delivers.
+    /// The name under which the client is connected to several nodes, and whether this node
+    /// delivers.
     pub name: Option<(Vec<u8>, bool)>,
-    /// The lanes of its queue: first the one for topics without a rule, then the others in the
-    /// order of their first use.
+    /// The lanes of the client's queue: first the one for topics without a rule, then the others in
+    /// the order of their first use.
     pub lanes: Vec<LaneStats>,
 }
 
@@ -251,40 +252,41 @@ pub struct ClientStats {
 pub struct LaneStats {
     /// Prefix of the rule; empty for topics without one.
     pub prefix: Vec<u8>,
-    /// What happens when it is full.
+    /// What happens when the lane is full.
     pub policy: QueuePolicy,
-    /// When it is full, in bytes.
+    /// The number of bytes at which the lane is full.
     pub limit_bytes: usize,
-    /// Messages that wait.
+    /// Messages that wait in the lane.
     pub messages: u64,
-    /// Their bytes, including overhead.
+    /// Bytes that wait in the lane, including overhead.
     pub bytes: usize,
-    /// Messages dropped because it was full.
+    /// Messages dropped because the lane was full.
     pub dropped_messages: u64,
-    /// Bytes of those.
+    /// Bytes of the messages that the lane has dropped.
     pub dropped_bytes: u64,
-    /// The reason that they are counted under.
+    /// The reason under which the lane's dropped messages are counted.
     pub reason: DropReason,
-    /// When it last dropped something.
+    /// When the lane last dropped something.
     pub dropped_at: Option<Time>,
-    /// Since when it has been full.
+    /// Since when the lane has been full.
     pub full_since: Option<Time>,
 }
 
-/// One peer.
+/// The counters and sizes of the link to one peer.
 #[derive(Clone, Debug)]
 pub struct PeerStats {
-    /// Which process.
+    /// The peer's process.
     pub instance: Instance,
-    /// Whether the link to it is up.
+    /// Whether the link to the peer is up.
     pub up: bool,
-    /// Clients' messages given to its link: published messages, requests, replies and tasks.
+    /// Clients' messages given to the peer's link: published messages, requests, replies and tasks.
     pub messages: u64,
-    /// Bytes of those, including messages between the nodes about requests and tasks.
+    /// Bytes given to the peer's link, including messages between the nodes about requests and
+    /// tasks.
     pub bytes: u64,
     /// Bytes that wait for the link.
     pub pending_bytes: usize,
-    /// Prefixes that its clients subscribe to.
+    /// Prefixes that the peer's clients subscribe to.
     pub prefixes: usize,
     /// How often the link came up.
     pub sessions: u64,

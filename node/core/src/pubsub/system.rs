@@ -20,13 +20,13 @@ const TRACE_TOPIC: &[u8] = b"$zmesh.trace ";
 const ACKED_TOPIC: &[u8] = b"$zmesh.once ";
 const ACKED_DIGITS: usize = 32;
 
-/// Says that the message is in the outbox of an edge.
+/// Follows the deduplication key of an acked message that is also in the outbox of an edge.
 const STORED: u8 = b'+';
 
 /// Bytes before the topic in a trace message.
 const TRACE_BYTES: usize = TRACE_TOPIC.len() + 17;
 
-/// The topic that a message is matched by: without the mark, if it has one.
+/// The topic that a message is matched by: without the prefix that marks an acked or trace message.
 #[inline]
 pub(crate) fn subject(topic: &[u8]) -> &[u8] {
     match topic.first() {
@@ -66,12 +66,12 @@ pub(crate) fn acked(key: u128, topic: &[u8], rest: &[u8]) -> Segment {
     with_key(key, b' ', topic, rest)
 }
 
-/// The same for a message that enters the outbox of an edge.
+/// Builds an acked message that is marked as being in the outbox of an edge.
 pub(crate) fn stored(key: u128, topic: &[u8], rest: &[u8]) -> Segment {
     with_key(key, STORED, topic, rest)
 }
 
-/// Whether this first frame of an acked message has that mark.
+/// Whether the first frame of an acked message marks it as being in the outbox of an edge.
 pub(crate) fn is_stored(first: &[u8]) -> bool {
     first.get(ACKED_TOPIC.len() + ACKED_DIGITS) == Some(&STORED)
 }
@@ -84,7 +84,7 @@ fn with_key(key: u128, separator: u8, topic: &[u8], rest: &[u8]) -> Segment {
     with_rest(&first, rest)
 }
 
-/// Removes the mark from a message, if it has one.
+/// Removes the prefix that marks an acked or trace message, if there is any.
 pub fn plain(message: &Bytes) -> Bytes {
     let limits = frames::WIDEST;
     match frames::item_at(message, 0, limits) {
@@ -122,7 +122,6 @@ fn traced(topic: &[u8]) -> Option<(u64, &[u8])> {
     Some((u64::from_str_radix(digits, 16).ok()?, subject))
 }
 
-/// A trace message.
 pub(crate) fn trace(id: u64, topic: &[u8]) -> Segment {
     let mut frame = TRACE_TOPIC.to_vec();
     frame.extend_from_slice(format!("{id:016x} ").as_bytes());
@@ -146,7 +145,7 @@ pub(crate) fn term(number: Option<u64>) -> Segment {
     message(&[TERM_TOPIC, number.as_bytes()])
 }
 
-/// A mark of a snapshot.
+/// The `$zmesh.current` message that tells a watcher the state of its snapshot.
 pub(crate) fn current(word: &str) -> Segment {
     message(&[CURRENT_TOPIC, word.as_bytes()])
 }
@@ -172,7 +171,7 @@ pub(crate) fn dropped(count: u64, reason: DropReason, total: u64, prefix: &[u8])
     message(&frames)
 }
 
-/// The same for an unknown number of messages that have not crossed an uplink.
+/// The `$zmesh.dropped` message for an unknown number of messages that have not crossed an uplink.
 pub(crate) fn lost_by_uplink(total: u64) -> Segment {
     message(&[
         DROPPED_TOPIC,

@@ -10,8 +10,7 @@
 //!   dropped after 20 s.
 //! - `mesh/timers.rs`: messages go to an owner's successor when the link has been down for 2 s.
 //! - `copies::KEY_LIFETIME`: how long a receiver recognizes a resent acked message.
-//! - The setting `absence`: how long a group collects messages without members. See
-//!   `WorkQueueRule::absence_for` and `names::groups::ABSENCE` for its defaults.
+//! - The setting `absence`: how long a group collects messages without members, 30 s by default.
 
 use crate::mesh::Time;
 use crate::peers::RETURN_AFTER_SILENCE;

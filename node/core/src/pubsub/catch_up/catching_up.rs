@@ -1,11 +1,11 @@
-//! New subscribers of topics with kept messages.
+//! New subscribers of topics with `keep`.
 //!
-//! A new subscription first receives the kept messages, then the new ones. The subscriber's node
+//! A new subscription first receives the last values, then new messages. The subscriber's node
 //! reads them from the owners, each partition at once. Until a partition is read, its new messages
-//! are left out, because the kept ones will include them. They travel in the same session, so none
-//! is missed or received twice.
+//! are left out, because the last values will include them. Pages and new messages travel in the
+//! same session, so none is missed or received twice.
 //!
-//! If a client is connected to several nodes, only the one that delivers reads kept messages. The
+//! If a client is connected to several nodes, only the one that delivers reads last values. The
 //! others learn when the client has received them. If that node fails before, the next one reads
 //! them again.
 
@@ -32,27 +32,27 @@ use crate::wire::values::FIRST_SNAPSHOT;
 /// The next page is read when fewer bytes than this wait for the client.
 const READ_AHEAD_BYTES: usize = 256 << 10;
 
-/// A subscription that does not have all kept messages yet.
+/// A subscription that does not have all last values yet.
 #[derive(Debug)]
 struct Reading {
     reader: Reader,
     /// Every member knows the subscription, so the owners can be asked.
     is_ready: bool,
-    /// The partitions of new messages that were left out.
+    /// The partitions in which new messages were withheld, because their page had yet to arrive.
     left_out: PartitionSet,
-    /// Another node has delivered for the client, which may have read the kept messages there. So
-    /// it gets all new ones: the kept ones include only the last of them.
+    /// The client may have read the last values before, here or at another node. So it gets all new
+    /// messages during the read: a page would include only the latest.
     is_again: bool,
-    /// A watcher has read them before, and needs only the last one of each topic.
+    /// The read repeats a watcher's snapshot, and needs only the newest message of each topic.
     is_repeated: bool,
 }
 
-/// The subscriptions of this node's clients that do not have all kept messages yet.
+/// The subscriptions of this node's clients that do not have all last values yet.
 #[derive(Debug, Default)]
 pub(crate) struct CatchingUp {
-    /// By client and prefix.
+    /// The unfinished reads, by client and prefix.
     clients: BTreeMap<ClientId, BTreeMap<Vec<u8>, Reading>>,
-    /// Which subscription each request is for.
+    /// The client and the prefix of each request for a page, by the request's id.
     asked: HashMap<u64, (ClientId, Vec<u8>), FixedState>,
     last_id: u64,
     large: LargeValues,
@@ -72,35 +72,35 @@ impl Reading {
 }
 
 impl CatchingUp {
-    /// Whether any of these clients has not read all kept messages.
+    /// Whether any of these clients has not read all last values.
     pub(crate) fn is_any_of(&self, ids: &[u32]) -> bool {
         !self.clients.is_empty() && ids.iter().any(|id| self.contains(ClientId(*id)))
     }
 
-    /// Whether a client has not read all kept messages.
+    /// Whether a client has not read all last values.
     pub(crate) fn contains(&self, client: ClientId) -> bool {
         self.clients.contains_key(&client)
     }
 
-    /// Whether kept messages are being read for a client.
+    /// Whether last values are being read for a client.
     pub(crate) fn has_begun(&self, client: ClientId) -> bool {
         let readings = self.clients.get(&client);
         readings.is_some_and(|all| all.values().any(|it| it.is_ready))
     }
 
-    /// A client has subscribed to a prefix whose topics can have kept messages.
+    /// A client has subscribed to a prefix whose topics can have last values.
     pub(crate) fn begin(&mut self, client: ClientId, prefix: &[u8]) {
         let readings = self.clients.entry(client).or_default();
         readings.insert(prefix.to_vec(), Reading::new(prefix.to_vec()));
     }
 
-    /// Whether this subscription is to read kept messages.
+    /// Whether this subscription is to read last values.
     pub(crate) fn is_reading(&self, client: ClientId, prefix: &[u8]) -> bool {
         let readings = self.clients.get(&client);
         readings.is_some_and(|all| all.contains_key(prefix))
     }
 
-    /// The client has unsubscribed.
+    /// Ends the read of a prefix, because it is complete or the client has unsubscribed.
     pub(crate) fn end(&mut self, client: ClientId, prefix: &[u8]) {
         if let Some(readings) = self.clients.get_mut(&client) {
             readings.remove(prefix);
@@ -115,7 +115,7 @@ impl CatchingUp {
         self.clients.remove(&client);
     }
 
-    /// A client does not get a new message, because the kept ones will include it.
+    /// A client does not get a new message, because the last values will include it.
     fn note_left_out(&mut self, client: ClientId, partition: u16, topic: &[u8]) {
         let Some(readings) = self.clients.get_mut(&client) else {
             return;
@@ -129,7 +129,7 @@ impl CatchingUp {
         }
     }
 
-    /// A session to or from a node begins.
+    /// Repeats the open requests to a node, because a new session to or from that node begins.
     pub(crate) fn handle_session(&mut self, node: Instance) {
         let readings = self.clients.values_mut().flatten();
         readings.for_each(|(_, it)| it.reader.handle_session(node));
@@ -163,13 +163,13 @@ impl CatchingUp {
     }
 }
 
-/// What a client can subscribe to in order to receive a topic.
+/// All prefixes that match a topic.
 fn prefixes_of(topic: &[u8]) -> impl Iterator<Item = &[u8]> {
     (0..=topic.len().min(MAX_PREFIX_BYTES)).map(|end| &topic[..end])
 }
 
-/// Another node may have begun or ended to deliver a client's messages. `is_ready` returns whether
-/// every member knows a subscription.
+/// Starts or stops a named client's reads of last values, depending on which node delivers.
+/// `is_ready` returns whether every member knows a subscription.
 pub(crate) fn review(context: &mut Context, client: ClientId, is_ready: impl Fn(&[u8]) -> bool) {
     if context.clients.is_elsewhere(client) {
         stand_by(context, client);
@@ -182,7 +182,7 @@ pub(crate) fn review(context: &mut Context, client: ClientId, is_ready: impl Fn(
     }
 }
 
-/// Another node reads the kept messages for a client. If this one takes over before the client has
+/// Another node reads the last values for a client. If this node takes over before the client has
 /// received them, it reads them from the start.
 fn stand_by(context: &mut Context, client: ClientId) {
     context.snapshots.doubt(client);
@@ -215,7 +215,7 @@ fn stand_by(context: &mut Context, client: ClientId) {
 }
 
 /// This node takes over from a connection that may have belonged to another program. So it reads
-/// the kept messages that only the other connection has received.
+/// the last values that only the other connection has received.
 pub(crate) fn read_again(context: &mut Context, client: ClientId) {
     let Some(state) = context.clients.get_mut(client) else {
         return;
@@ -245,8 +245,8 @@ pub(super) fn repeat(context: &mut Context, client: ClientId, prefixes: &BTreeSe
     prefixes.iter().for_each(|it| start(context, client, it));
 }
 
-/// Whether a watcher may have got a value since its snapshot began, although no page has it. The
-/// snapshot does not delete such a value.
+/// Whether a watcher may have received a new value during its snapshot that no page contains. The
+/// watcher does not delete that topic at the end of the snapshot.
 pub(super) fn may_be_ahead(context: &Context, client: ClientId) -> bool {
     let mut readings = context
         .catching_up
@@ -257,7 +257,7 @@ pub(super) fn may_be_ahead(context: &Context, client: ClientId) -> bool {
     context.snapshots.is_watcher(client) && readings.any(|it| it.1.is_again && it.1.is_ready)
 }
 
-/// Every member knows a subscription: its kept messages can be read.
+/// Every member knows a subscription: its last values can be read.
 pub(crate) fn start(context: &mut Context, client: ClientId, prefix: &[u8]) {
     if context.clients.stands_by(client) {
         return;
@@ -309,7 +309,7 @@ pub(crate) fn ask(context: &mut Context, client: ClientId, only: Option<&[u8]>) 
     }
 }
 
-/// Partitions have new owners. Asks them at once for what the former ones did not send.
+/// Asks the new owners of partitions at once for the pages that the former owners did not send.
 pub(crate) fn handle_ring(context: &mut Context) {
     let members = context.peers.members();
     let live = members.filter(|it| it.state().standing() == Standing::Alive);
@@ -332,7 +332,8 @@ pub(crate) fn retry(context: &mut Context) {
         .for_each(|client| ask(context, client, None));
 }
 
-/// Whether a client has read a message of a topic with another subscription than this one.
+/// Whether a client has already read message `at` of a topic through a subscription other than
+/// `prefix`.
 pub(crate) fn has_read_other(
     context: &Context,
     client: ClientId,
@@ -349,7 +350,7 @@ pub(crate) fn has_read(context: &Context, client: ClientId, partition: u16, topi
     has_read_except(context, client, partition, topic, None)
 }
 
-/// The same, with another subscription than `except`.
+/// Whether a client has read a topic's partition through a subscription other than `except`.
 pub(crate) fn has_read_except(
     context: &Context,
     client: ClientId,
@@ -364,7 +365,8 @@ pub(crate) fn has_read_except(
     }
 }
 
-/// The clients in a set that get a new message on a topic with kept messages.
+/// Selects the clients that get a new message on a topic with `keep`. The others will find it in a
+/// page that they have yet to read.
 pub(crate) fn that_have_read(
     context: &mut Context,
     ids: &[u32],

@@ -1,7 +1,7 @@
-//! Recognises kept messages by a hash of their bytes.
+//! Recognises last values by a hash of their bytes.
 //!
-//! Sequence numbers would not do: a node receives only parts of some records. Equal messages
-//! on one topic leave a subscriber with the same value.
+//! Sequence numbers would not do: a node receives only parts of some records. Equal messages on one
+//! topic leave a subscriber with the same value.
 
 use std::hash::BuildHasher;
 

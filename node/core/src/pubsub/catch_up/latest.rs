@@ -1,4 +1,4 @@
-//! The last value of each topic that this node has passed to its subscribers. Each of them has
+//! The last value of each topic that this node has passed to its subscribers. Each subscriber has
 //! this value, unless its queue has noted it as [missed](super::missed).
 
 use std::collections::{BTreeSet, HashMap};
@@ -17,7 +17,7 @@ use crate::names::deletes;
 /// Estimated memory of a topic, without its name.
 const TOPIC_BYTES: usize = 168;
 
-/// A topic, as one of its messages names it.
+/// A topic's name and partition, and whether its messages have a single frame.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Name<'a> {
     partition: u16,
@@ -49,8 +49,8 @@ pub(crate) struct Latest {
     names: BTreeSet<Rc<[u8]>>,
     by_partition: BTreeSet<(u16, Rc<[u8]>)>,
     bytes: usize,
-    /// The memory that they may take. A forgotten value can be sent again, and its deletion can be
-    /// missed.
+    /// The memory that the remembered values may take. A forgotten value can be sent again, and its
+    /// deletion can be missed.
     pub(crate) limit: usize,
     /// Rises whenever a value is set or deleted.
     version: u64,
@@ -71,7 +71,8 @@ pub(crate) struct Value {
 /// What all subscribers had of a topic before a message, if that is known: a value, or none.
 pub(crate) type Before = Option<Option<Digest>>;
 
-/// The same for each run of messages on one topic in a segment. Most segments have only one.
+/// The previous value for each run of messages on one topic in a segment. Most segments have only
+/// one run.
 #[derive(Debug, Default)]
 pub(crate) struct Replaced {
     first: Before,
@@ -92,7 +93,8 @@ impl Latest {
         self.topics.get(name)
     }
 
-    /// Published messages are passed to the subscribers.
+    /// Records the values in messages that go to the subscribers. Returns the values that they
+    /// replace.
     pub(crate) fn note_published(
         &mut self,
         partition: u16,
@@ -112,7 +114,8 @@ impl Latest {
         replaced.unwrap_or_default()
     }
 
-    /// Whether all subscribers of its topic have this value, or no value if it is a deletion.
+    /// Whether the subscribers already have this message as their value. For a deletion: whether
+    /// they have no value.
     pub(crate) fn is_known(&self, message: &[u8]) -> bool {
         let mut is_known = false;
         for_each_topic(message, |name, _, last| {
@@ -129,7 +132,7 @@ impl Latest {
         self.find_stamp(name).unwrap_or_default()
     }
 
-    /// The same, or `None` if subscribers have got neither.
+    /// The stamp of a topic's value or deletion, or `None` if subscribers have received neither.
     pub(crate) fn find_stamp(&self, name: &[u8]) -> Option<Stamp> {
         self.find(name).map(|it| it.0)
     }
@@ -156,18 +159,19 @@ impl Latest {
         self.version
     }
 
-    /// Whether a topic has changed since that version.
+    /// Whether a topic has changed since the version `since`.
     pub(crate) fn has_changed(&self, name: &[u8], since: u64) -> bool {
         self.find(name).is_some_and(|it| it.1 > since)
     }
 
-    /// Whether any topic of a partition may have a later stamp. That is rare, and cheap to ask.
+    /// Whether any topic of a partition may have a later stamp than `stamp`. This cheap check saves
+    /// a lookup for each message.
     pub(crate) fn may_supersede(&self, partition: u16, stamp: Stamp) -> bool {
         let highest = self.highest.get(&partition);
         highest.is_some_and(|it| (1..*it).contains(&stamp.time))
     }
 
-    /// All subscribers of a topic have this value, or none.
+    /// Records the value that all subscribers of a topic have; `None` stands for a deletion.
     pub(crate) fn set(&mut self, name: Name<'_>, digest: Option<Digest>, stamp: Stamp) {
         self.replace(name, digest, stamp);
     }
@@ -188,7 +192,8 @@ impl Latest {
             stamp,
         };
         if let Some(known) = self.topics.get_mut(name) {
-            // Another node has chosen the partition, and a wrong one must not break the index.
+            // The partition comes from another node, and may be wrong. Keeping the first one
+            // protects the index.
             let partition = known.partition;
             return Some(Some(
                 std::mem::replace(known, Value { partition, ..value }).digest,
@@ -227,7 +232,6 @@ impl Latest {
         }
     }
 
-    /// Forgets all topics.
     pub(crate) fn clear(&mut self) {
         *self = Self {
             limit: self.limit,
@@ -235,7 +239,6 @@ impl Latest {
         };
     }
 
-    /// Forgets a topic.
     pub(crate) fn remove(&mut self, name: &[u8]) -> Option<Value> {
         let (shared, value) = self.topics.remove_entry(name)?;
         self.topics.shrink();

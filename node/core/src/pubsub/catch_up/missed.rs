@@ -1,5 +1,5 @@
-//! The topics whose last value a subscriber has missed. Its queue reports here which kept messages
-//! it takes, drops and passes on, and [`refresh`](super::refresh) sends the missed values again.
+//! The topics whose last value a subscriber has missed. Its queue reports here which last values it
+//! takes, drops and passes on, and [`refresh`](super::refresh) sends the missed values again.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use crate::wire::PartitionSet;
 /// subscriber gets the last value of every topic in the partition, even if it has it.
 const MOST_TOPICS: usize = 1_000_000;
 
-/// A missed deletion counts as one more topic for each such part of its size.
+/// A missed deletion is stored whole, and counts as one more topic for each this many bytes.
 const TOPIC_BYTES: usize = 100;
 
 /// How many topics one search looks at, so that a slow subscriber does not delay the others.
@@ -35,15 +35,17 @@ pub(crate) type Key = (u16, Digest);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Count(Rc<Cell<usize>>);
 
-/// What one subscriber has missed.
+/// The last values that one subscriber has missed.
 #[derive(Debug, Default)]
 pub(crate) struct Missed {
     topics: BTreeMap<Key, Gap>,
-    /// The deletions in these gaps. Their owner may lose them before the subscriber reads again.
+    /// The deletions that the subscriber has missed. They are stored here, because their owner may
+    /// forget them before the subscriber reads again.
     deletions: BTreeMap<Key, Box<[u8]>>,
-    /// Partitions of which it may have missed any topic.
+    /// Partitions of which the subscriber may have missed any topic.
     whole: PartitionSet,
-    /// The last written message of each topic, while it is being recorded.
+    /// The last message of each topic that was written to the client; `None` unless
+    /// [`Missed::record_written`] is in effect.
     written: Option<BTreeMap<Key, Digest>>,
     /// The partition at which the next search begins, so that each gets its turn.
     next: u16,
@@ -54,22 +56,23 @@ pub(crate) struct Missed {
 #[derive(Clone, Copy, Debug)]
 struct Gap {
     start: Start,
-    /// The size of the last one, and its position in the queue.
+    /// The size of the last missed message.
     bytes: usize,
     at: u64,
     /// Later messages of the topic may wait before this position. If one of them is written, the
     /// subscriber needs nothing else.
     until: u64,
-    /// What the subscriber had before it.
+    /// The value that the subscriber had before the gap.
     before: Before,
 }
 
 /// Where a gap begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
-    /// At this message, which the queue has dropped.
+    /// The gap begins at this message, which the queue has dropped.
     At(Digest),
-    /// After this value, or no value. The subscriber has it, or it waits in the queue.
+    /// The gap begins after this value, which the subscriber has or will get from its queue. `None`
+    /// means that the topic had no value.
     After(Option<Digest>),
 }
 
@@ -85,7 +88,8 @@ impl Gap {
         }
     }
 
-    /// Whether no later message waits in a queue that begins at this position.
+    /// Whether the gap still needs filling: no later message of its topic can wait in the queue,
+    /// which begins at `start`.
     fn is_open(&self, start: u64) -> bool {
         self.until <= start
     }
@@ -102,7 +106,8 @@ impl Missed {
         self.topics.is_empty() && self.whole.is_empty()
     }
 
-    /// Messages were queued at this position.
+    /// Notes messages that enter the queue at position `at`. They may close the gaps of their
+    /// topics.
     #[inline]
     pub(crate) fn note_queued(&mut self, held: &Held, at: u64) {
         if !self.topics.is_empty() {
@@ -114,7 +119,7 @@ impl Missed {
         }
     }
 
-    /// Messages were refused at this position, the end of the queue.
+    /// Notes as missed the messages that a full queue has refused at its end, position `at`.
     pub(crate) fn note_refused(&mut self, held: &Held, at: u64) {
         let mut replaced = held.replaced();
         for_each_key(held, |key, first, last| {
@@ -127,7 +132,8 @@ impl Missed {
         });
     }
 
-    /// The oldest messages were dropped. The queue covers these positions, beginning with theirs.
+    /// Notes as missed the oldest messages, which the queue has dropped. `queue` spans from their
+    /// position to the queue's end.
     pub(crate) fn note_dropped(&mut self, held: &Held, queue: Range<u64>) {
         let (at, until) = (queue.start, queue.end);
         let mut replaced = held.replaced();
@@ -157,7 +163,7 @@ impl Missed {
         });
     }
 
-    /// The messages at this position are written, or another node has delivered them.
+    /// Closes the earlier gaps of the topics whose messages leave the queue from position `at`.
     #[inline]
     pub(crate) fn note_taken(&mut self, held: &Held, at: u64) {
         if !self.topics.is_empty() {
@@ -172,20 +178,20 @@ impl Missed {
         }
     }
 
-    /// The `current` message of a topic differs from the `value` that was passed to the subscriber.
-    /// Its queue ends at this position.
+    /// Notes that the subscriber has `value`, but lacks the topic's `current` message. `at` is the
+    /// end of its queue.
     pub(crate) fn add(&mut self, key: Key, value: Option<Digest>, current: &[u8], at: u64) {
         let (start, before) = match self.topics.get(&key) {
             None => (Start::After(value), None),
             Some(known) if known.until == 0 => (known.start, known.before),
-            // It is unknown whether that value waits or was dropped.
+            // It is unknown whether `value` still waits in the queue, or was dropped.
             Some(_) => (Start::At(Digest::of(current)), None),
         };
         self.insert(key, Gap::last(start, current.len(), at, before));
         self.note_message(key, current);
     }
 
-    /// Keeps a message of a gap if it is a deletion.
+    /// Stores a missed message if it is a deletion.
     fn note_message(&mut self, key: Key, message: &[u8]) {
         if is_deletion(message)
             && self.topics.contains_key(&key)
@@ -217,7 +223,7 @@ impl Missed {
         self.whole = PartitionSet::all();
     }
 
-    /// The same for these partitions.
+    /// Notes that the subscriber may have missed any value of these partitions.
     pub(crate) fn add_whole(&mut self, partitions: Vec<u16>) {
         self.whole.extend(partitions);
     }
@@ -239,8 +245,8 @@ impl Missed {
         Some(gap.start)
     }
 
-    /// The subscriber has got all that the owner has of a partition. Other missed values have
-    /// expired, or it no longer subscribes to them.
+    /// Forgets a partition's open gaps, after the subscriber has got all values that the owner has.
+    /// The remaining topics have expired, or are no longer subscribed to.
     pub(crate) fn settle(&mut self, partition: u16, start: u64) {
         self.whole.remove(partition);
         let topics = self.topics.range(keys_of(partition));
@@ -281,7 +287,7 @@ impl Missed {
         self.written.get_or_insert_default();
     }
 
-    /// Ends this, and forgets them.
+    /// Stops recording the written messages, and forgets the recorded messages.
     pub(crate) fn forget_written(&mut self) {
         if let Some(written) = self.written.take() {
             self.count.subtract(written.len());
@@ -300,7 +306,7 @@ impl Missed {
         }
     }
 
-    /// The last recorded message of a topic.
+    /// The last message of a topic that was written to the client while recording was on.
     pub(crate) fn written(&self, key: Key) -> Option<Digest> {
         self.written.as_ref()?.get(&key).copied()
     }
@@ -358,8 +364,8 @@ fn keys_of(partition: u16) -> RangeInclusive<Key> {
     (partition, Digest::MIN)..=(partition, Digest::MAX)
 }
 
-/// If these are kept messages, calls `each` for neighbours on one topic, with the first and the
-/// last of them.
+/// If a segment has last values, calls `each` for every run of messages on one topic, with the
+/// run's first and last message.
 pub(crate) fn for_each_key(held: &Held, mut each: impl FnMut(Key, &[u8], &[u8])) {
     if let Some(partition) = held.kept() {
         let bytes = held.segment().bytes;

@@ -1,4 +1,4 @@
-//! Reads the kept messages of topics with a prefix from the owners of all partitions.
+//! Reads the last values of topics with a prefix from the owners of all partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,13 @@ pub(crate) struct Reader {
     asked: BTreeMap<Instance, Vec<u64>>,
     /// When the last request was sent, or a page arrived.
     active_at: Option<Time>,
-    /// When all nodes are asked again. This doubles each time: if many subscribers read at the same
-    /// time, pages can take long, and more requests would only add to that.
+    /// How long to wait for a page before all nodes are asked again. This doubles each time: if
+    /// many subscribers read at the same time, pages can take long, and more requests would only
+    /// add to that.
     patience: Time,
     /// Since when pages of former owners have been ignored, by partition.
     ignored: BTreeMap<u16, Time>,
-    /// Nodes that have more, or may have, once there is room.
+    /// The nodes to ask for a further page, once the client has room.
     more: BTreeSet<Instance>,
 }
 
@@ -73,7 +74,8 @@ impl Reader {
         to.into_iter().map(ask).collect()
     }
 
-    /// Partitions have new owners, and these nodes are alive. The others will not answer.
+    /// Drops the requests to nodes that are not `live`, and schedules requests to the live nodes,
+    /// which may own other partitions now.
     pub(crate) fn handle_ring(&mut self, live: &BTreeSet<Instance>) {
         self.asked.retain(|node, _| live.contains(node));
         let others = live.iter().filter(|it| !self.asked.contains_key(it));
@@ -104,8 +106,8 @@ impl Reader {
         !self.asked.is_empty()
     }
 
-    /// A page has arrived. Returns the partitions that are read with it. If the sender has missed
-    /// messages of the `stale` ones, it is no longer their owner, and the new one will be asked.
+    /// Takes a page, and returns the partitions that it completes. In the `stale` partitions, the
+    /// sender lacks messages, so it is probably a former owner, and the reader will ask again.
     pub(crate) fn take(
         &mut self,
         from: Instance,
@@ -116,7 +118,8 @@ impl Reader {
         // While a partition moves, two nodes can send it.
         let mut read = page.partitions.and(&self.pending);
         for partition in read.and(stale).iter() {
-            // If this does not end, the messages were lost with another owner.
+            // If the pages stay outdated, the newer messages were lost with their owner, so the
+            // page counts.
             let since = *self.ignored.entry(partition).or_insert(now);
             if now.saturating_sub(since) < READ_RETRY_AFTER {
                 read.remove(partition);
@@ -130,7 +133,7 @@ impl Reader {
         }
         self.active_at = Some(now);
         self.pending.subtract(&read);
-        // Without progress, it would send the same page again.
+        // Without progress, the node would send the same page again.
         if page.more && !read.is_empty() {
             self.more.insert(from);
         }

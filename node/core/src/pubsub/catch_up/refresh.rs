@@ -36,17 +36,17 @@ use crate::wire::values::{FIRST_REFRESH, Fetch};
 /// About this many bytes of missed values wait for a subscriber at a time.
 const READ_AHEAD_BYTES: usize = 256 << 10;
 
-/// What this node's subscribers have, and the partitions that it reads again for them.
+/// The values that this node's subscribers have, and the partitions that it reads again for them.
 #[derive(Debug, Default)]
 pub(crate) struct Refresh {
     pub(crate) latest: Latest,
-    /// At an edge, an evicted value is still at the hub.
+    /// Whether this node is an edge, whose evicted values still exist at the hub.
     pub(crate) is_cache: bool,
     /// A prefix of all subscriptions that can match topics with `keep`, if there are any.
     prefix: Option<Vec<u8>>,
     /// Partitions of which this node may have missed a value.
     unsure: PartitionSet,
-    /// Such partitions that are not requested before `retry_at`.
+    /// Partitions whose last page could not be used. They are requested again at `retry_at`.
     deferred: PartitionSet,
     retry_at: Time,
     /// The subscribers that wait for missed values.
@@ -57,7 +57,7 @@ pub(crate) struct Refresh {
     /// The open request to each owner.
     requests: BTreeMap<Instance, Request>,
     sent: u64,
-    /// When this node last knew that no old messages were on their way.
+    /// The last tick at which no messages from before a cut or a pause could be on their way.
     calm_at: Time,
     /// Partitions of this node whose values have changed by a merge since the last tick.
     merged: PartitionSet,
@@ -67,7 +67,8 @@ pub(crate) struct Refresh {
 #[derive(Debug, Default)]
 struct Waiting {
     partitions: PartitionSet,
-    /// Some of them did not fit into its queue. They go before others.
+    /// Whether some partitions did not fit into the subscriber's queue. No further partitions are
+    /// chosen before their next turn.
     was_full: bool,
 }
 
@@ -76,9 +77,9 @@ struct Request {
     id: u64,
     prefix: Vec<u8>,
     partitions: PartitionSet,
-    /// Those that were taken out of [`Refresh::unsure`].
+    /// The partitions that this request has taken out of [`Refresh::unsure`].
     unsure: PartitionSet,
-    /// That of the subscribers' values when it was sent.
+    /// The version of [`Refresh::latest`] when the request was sent.
     version: u64,
     sent_at: Time,
     patience: Time,
@@ -87,7 +88,7 @@ struct Request {
 impl Refresh {
     /// A client has subscribed to a prefix that can match topics with `keep`.
     pub(crate) fn include(&mut self, prefix: &[u8]) {
-        // The owner must not leave out some messages of a topic.
+        // A prefix that reaches beyond a topic's name would match only some of its messages.
         let prefix = stem(prefix);
         let common = self.prefix.get_or_insert_with(|| prefix.to_vec());
         let same = common.iter().zip(prefix).take_while(|(a, b)| a == b);
@@ -122,7 +123,7 @@ impl Refresh {
         self.merged.insert(partition);
     }
 
-    /// Whether subscribers wait for an owner that lacks a message.
+    /// Whether this node has yet to read partitions in which it may have missed a value.
     pub(crate) fn is_waiting(&self) -> bool {
         let mut open = self.requests.values().map(|it| &it.unsure);
         !self.deferred.is_empty() || !self.unsure.is_empty() || open.any(|it| !it.is_empty())
@@ -141,7 +142,8 @@ impl Refresh {
         self.discard_requests();
     }
 
-    /// If subscribers have an undone resend, the current value counts as a later one.
+    /// A merge has restored a value that a resent older message had overwritten. If subscribers
+    /// have that resend, lowers its stamp so that the restored value replaces it.
     pub(crate) fn handle_restored(&mut self, restored: &Restored) {
         let (name, below) = (&restored.name, restored.current.saturating_sub(1));
         if self.latest.lower_stamp(name, restored.resend, below) {
@@ -166,7 +168,7 @@ impl Refresh {
     }
 }
 
-/// Changes the topic rules. Subscriptions that they give kept messages get the current values.
+/// Changes the topic rules. Subscriptions whose topics gain `keep` get the current values.
 pub(crate) fn change_rules(context: &mut Context, change: impl FnOnce(&mut Context)) {
     let are_kept = |context: &Context| {
         let all = subscriptions(context).map(|it| context.orders.may_keep(it));
@@ -181,7 +183,8 @@ pub(crate) fn change_rules(context: &mut Context, change: impl FnOnce(&mut Conte
     }
 }
 
-/// Finds the prefix of the current subscriptions. Without any, the values are forgotten.
+/// Recomputes the common prefix of all subscriptions to topics with `keep`. If there are none,
+/// forgets the subscribers' values.
 pub(crate) fn narrow(context: &mut Context) {
     let mut refresh = std::mem::take(&mut context.refresh);
     let had_subscribers = refresh.prefix.take().is_some();
@@ -237,8 +240,8 @@ fn awaits_old_messages(context: &Context) -> bool {
     members.any(|it| context.mesh.is_apart_from(it.instance()))
 }
 
-/// Whether pages count. After a cut, published messages may still be on their way from a former
-/// owner. They must arrive before a page that includes them.
+/// Whether pages may change the subscribers' values now. After a cut, published messages may still
+/// be on their way from a former owner. They must arrive before a page that includes them.
 pub(super) fn is_calm(context: &Context) -> bool {
     let is_over = context.now >= context.refresh.calm_at + OLD_MESSAGES_TIMEOUT;
     !awaits_old_messages(context) || is_over && !context.mesh.was_paused()
@@ -264,8 +267,9 @@ fn announce_merged(context: &mut Context) {
 
 /// Chooses the partitions that a subscriber gets next. Returns whether it waits for any.
 ///
-/// It must be reading, and have read the last ones. So a subscriber that has stopped costs nothing,
-/// and one that stays slow gets its values at its own pace.
+/// The subscriber must be reading, and must have read the missed values that it got before. So a
+/// subscriber that has stopped costs nothing, and one that stays slow gets its values at its own
+/// pace.
 fn choose(context: &mut Context, id: ClientId) -> bool {
     let must_wait = context.clients.stands_by(id);
     let Some(client) = context.clients.get_mut(id) else {
@@ -312,7 +316,7 @@ fn ask(context: &mut Context) {
     }
 }
 
-/// Whether a request reaches a node after this one's subscriptions. Only then do published
+/// Whether a request reaches a node after this node's subscriptions. Only then do published
 /// messages follow its page without a gap.
 fn knows_subscriptions(context: &Context, node: Instance) -> bool {
     let peer = context.peers.by_instance(node);

@@ -39,7 +39,7 @@ pub(crate) struct Snapshots {
 #[derive(Debug, Default)]
 struct Watcher {
     phase: Phase,
-    /// The earliest time for its next snapshot or mark.
+    /// The earliest time for the watcher's next snapshot or mark.
     next_at: Time,
     backoff: Time,
 }
@@ -66,7 +66,8 @@ impl Snapshots {
         self.watchers.contains_key(&client)
     }
 
-    /// A client needs another snapshot, if it is a watcher. An open one does not count.
+    /// A client needs another snapshot, if it is a watcher. A snapshot in progress will not become
+    /// complete.
     pub(crate) fn doubt(&mut self, client: ClientId) {
         if let Some(watcher) = self.watchers.get_mut(&client) {
             watcher.phase = Phase::Due;
@@ -103,7 +104,8 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
         }
         if phase == Phase::Complete {
             if take_skipped_value(context, client) {
-                // The snapshot may have replaced that value with an older one.
+                // Another node has delivered a value, which the snapshot may have replaced with an
+                // older value.
                 context.snapshots.doubt(client);
             } else if context.clients.is_named(client) {
                 enter(context, client, Phase::Complete);
@@ -124,8 +126,8 @@ pub(crate) fn handle_tick(context: &mut Context, is_ready: impl Fn(ClientId, &[u
     }
 }
 
-/// Partitions have new owners. `refresh` finds what has changed, except the values that may just
-/// have expired without `notify-expiry`. Other watchers are spared the cost of a snapshot.
+/// After a change of owners, repeats the snapshots of watchers whose values can expire without
+/// `notify-expiry`. For other watchers, `refresh` finds all changes at a lower cost.
 pub(crate) fn handle_ring(context: &mut Context) {
     for client in Vec::from_iter(context.snapshots.watchers.keys().copied()) {
         if context.snapshots.phase(client) == Some(Phase::Complete)
@@ -136,7 +138,8 @@ pub(crate) fn handle_ring(context: &mut Context) {
     }
 }
 
-/// A subscription is about to be read. That begins a snapshot, if the others are unread, too.
+/// Begins a snapshot when a watcher's subscription is about to be read, unless another of its
+/// subscriptions has been read already.
 pub(super) fn handle_start(context: &mut Context, client: ClientId) {
     if context.snapshots.is_watcher(client)
         && !context.catching_up.has_begun(client)
@@ -151,7 +154,8 @@ pub(super) fn handle_start(context: &mut Context, client: ClientId) {
     }
 }
 
-/// A page has arrived, from the owner of its partitions or not.
+/// Makes a watcher's snapshot incomplete if a page did not come from the owner, or data may be
+/// missing.
 pub(super) fn handle_page(context: &mut Context, client: ClientId, is_of_owner: bool) {
     if !is_of_owner || !may_complete(context, client) {
         context.snapshots.doubt(client);
@@ -163,7 +167,7 @@ pub(super) fn is_valid(context: &Context, client: ClientId) -> bool {
     context.snapshots.phase(client) == Some(Phase::Reading) && may_complete(context, client)
 }
 
-/// A subscription has been read.
+/// Ends a watcher's snapshot with a mark, once all its subscriptions have been read.
 pub(super) fn handle_end(context: &mut Context, client: ClientId) {
     match context.snapshots.phase(client) {
         _ if context.catching_up.contains(client) => {}
@@ -173,7 +177,8 @@ pub(super) fn handle_end(context: &mut Context, client: ClientId) {
     }
 }
 
-/// Sends `$zmesh.ready`. The mark before it tells a watcher that this node has snapshots.
+/// Sends `$zmesh.ready`. A watcher first gets the mark `pending`, which shows that this node
+/// supports snapshots.
 pub(crate) fn notify_ready(context: &mut Context, client: ClientId, prefix: &[u8]) {
     let mut segment = system::ready(prefix);
     if context.snapshots.is_watcher(client) {
@@ -196,7 +201,8 @@ pub(crate) fn notify_ready(context: &mut Context, client: ClientId, prefix: &[u8
     }
 }
 
-/// Queues a part of a snapshot. The watcher would take a dropped value for a deleted one.
+/// Queues a part of a snapshot so that it cannot be dropped. The watcher would mistake a dropped
+/// value for a deleted topic.
 pub(super) fn queue(context: &mut Context, id: ClientId, segment: Segment, kept: Option<Kept>) {
     let held = Held::new(segment, context.clients.memory(), false).of(kept);
     let client = context.clients.get_mut(id);
@@ -205,7 +211,7 @@ pub(super) fn queue(context: &mut Context, id: ClientId, segment: Segment, kept:
     }
 }
 
-/// How much of what [`queue`] has added still waits.
+/// The bytes of snapshots and missed values that wait in a client's queue.
 pub(super) fn unread_bytes(context: &Context, client: ClientId) -> usize {
     let client = context.clients.get(client);
     client.map_or(0, |it| it.queue().refill_bytes())

@@ -1,8 +1,8 @@
 //! The stamps of the values that subscribers have, so that no older message follows them.
 //!
 //! Around a network partition, a topic has two owners, and the messages of one can arrive late.
-//! Subscribers get them only if the topic keeps a history. Only a complete page can take a topic
-//! back.
+//! Subscribers get them only if the topic keeps a history. Only a complete page can return a topic
+//! to an older value.
 
 use std::collections::HashMap;
 
@@ -17,16 +17,16 @@ const DELETIONS: usize = 100_000;
 /// The place of a message among those of its topic. The default is unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stamp {
-    /// In the owner's log, or 0.
+    /// The message's stamp in the owner's log, or 0 if it is unknown.
     pub(crate) time: u64,
-    /// Pages do not name it. Nor does it count for a message that an uplink has brought, which can
-    /// be older than those before it.
+    /// The publisher's node. `None` for a value from a page, which names no origin, and for a
+    /// message from an uplink, which can be older than the messages before it.
     pub(crate) origin: Option<Instance>,
 }
 
 impl Stamp {
-    /// Whether this message wins a merge against another. Those of one origin keep the order of
-    /// their numbers instead, which one owner's stamps can contradict.
+    /// Whether this message wins a merge against `other`. Between messages of the same origin,
+    /// sequence numbers decide instead, so the result is `false`.
     pub(crate) fn supersedes(self, other: Self) -> bool {
         let is_numbered = other.origin.is_some() && self.origin == other.origin;
         (1..self.time).contains(&other.time) && !is_numbered

@@ -1,7 +1,7 @@
 //! The prefixes of groups that this node announces for members that may return.
 //!
 //! Such a prefix is announced like one with members, so the previous release fills its queue, too.
-//! While it has no member here, a second announcement, its mark, says how the last one has gone.
+//! While it has no member here, a second announcement, its mark, says how the last member has gone.
 //! Another mark says that its members here have no credit.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,10 +12,10 @@ use crate::names::groups::{ABSENCE, is_nameless};
 use crate::pubsub::timers::MAX_ABSENCE_SUSPENSION;
 use crate::settings::{RuleSet, WorkQueueRule};
 
-/// How a member has gone.
+/// How a group member has gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Departure {
-    /// Its connection or its node has ended.
+    /// The member's connection or its node has ended.
     Disconnected,
     Unsubscribed,
 }
@@ -29,37 +29,40 @@ impl Departure {
     }
 }
 
-/// A group counts as having a credit without this mark, because the previous release has none.
+/// The announcement that a group's members at this node have no credit. Its absence means a credit,
+/// because the previous release sends no marks.
 pub(crate) fn no_credit_mark(name: &[u8]) -> Vec<u8> {
     mark(b"$zmesh.announced no-credit ", name)
 }
 
-/// A mark has a hash, because the name can have the maximum length.
+/// Builds an announcement about a group. It contains a hash of the group's name, because the name
+/// alone can have the maximum length.
 pub(super) fn mark(start: &[u8], name: &[u8]) -> Vec<u8> {
     [start, &blake3::hash(name).to_hex().as_bytes()[..32]].concat()
 }
 
-/// Whether any node has a member with a credit for this name, or awaits one.
+/// Whether any node has a member with a credit for this group, or waits for such a member to
+/// return.
 pub(crate) fn has_credit(nodes: &PrefixIndex, name: &[u8]) -> bool {
     let without = nodes.ids_of(&no_credit_mark(name));
     nodes.ids_of(name).iter().any(|it| !without.contains(it))
 }
 
-/// What a node takes over from one that has gone, from its disk or from a backup.
+/// A group that this node takes over from a node that has gone, from its disk or from a backup.
 #[derive(Debug)]
 pub(crate) enum Orphan {
-    /// A group that collects messages.
+    /// A group that collects messages until its members return.
     Absent {
         name: Vec<u8>,
         departure: Departure,
         has_credit: bool,
     },
-    /// The name of a group whose absence has ended.
+    /// The name of a group whose members have not returned in time.
     Expired(Vec<u8>),
 }
 
 impl Orphan {
-    /// A group, with those of its marks that are `announced`.
+    /// Describes a group without members by its marks. `announced` returns whether a mark exists.
     pub(crate) fn absent(name: &[u8], announced: impl Fn(&[u8]) -> bool) -> Self {
         Self::Absent {
             name: name.into(),
@@ -77,12 +80,15 @@ struct Absence {
     departure: Departure,
     /// Whether any of the members that have gone had a credit.
     has_credit: bool,
-    /// The awake time of its first tick. The time of an unsubscription can be from before a pause.
+    /// When the absence began, which the next tick sets. The time of the unsubscription itself
+    /// could be from before a pause.
     since: Option<Awake>,
     suspended_for: Time,
 }
 
-/// Invariant: each absence stands for one subscription of this node, and so does each mark.
+/// The groups that wait for members to return.
+///
+/// Invariant: each absence holds one subscription of this node, and so does each mark.
 #[derive(Debug, Default)]
 pub(super) struct AbsentMembers {
     groups: BTreeMap<Vec<u8>, Absence>,
@@ -117,15 +123,15 @@ impl AbsentMembers {
         &self.with_credit
     }
 
-    /// Whether a group outlives a member. One without a credit or a rule does not mind missing
-    /// messages, so it can end its group.
+    /// Whether a group keeps collecting messages after a member has gone. The group ends only if a
+    /// member without a credit unsubscribes, and no rule sets an `absence` for it.
     pub(super) fn outlives(&self, name: &[u8], how: Departure, had_credit: bool) -> bool {
         had_credit
             || how == Departure::Disconnected
             || absence_of(&self.rules, name, false).is_some()
     }
 
-    /// Whether a name fits, if there may be this many.
+    /// Whether a group can wait for absent members, if at most `most` groups may.
     pub(super) fn has_room_for(&self, name: &[u8], most: usize) -> bool {
         self.groups.len() < most || self.groups.contains_key(name)
     }
@@ -134,7 +140,8 @@ impl AbsentMembers {
         self.groups.get(name).map(|it| it.departure)
     }
 
-    /// Begins an absence, or begins it again. Returns whether the name is new.
+    /// Starts or restarts a group's wait for its members. Returns whether the group was not waiting
+    /// before.
     pub(super) fn begin(&mut self, name: &[u8], departure: Departure, has_credit: bool) -> bool {
         let absence = Absence {
             departure,
@@ -145,7 +152,8 @@ impl AbsentMembers {
         self.groups.insert(name.into(), absence).is_none()
     }
 
-    /// Notes how many subscriptions a name has here. Returns its old and its new marks.
+    /// Recomputes the marks that this node announces for a group with `count` subscriptions here.
+    /// Returns the old and the new marks.
     pub(super) fn set_marks(&mut self, name: &[u8], count: u32) -> [Vec<Vec<u8>>; 2] {
         let absence = self.groups.get(name);
         let has_credit =
@@ -163,7 +171,7 @@ impl AbsentMembers {
         [old.unwrap_or_default(), new]
     }
 
-    /// Ends an absence. Returns whether there was one.
+    /// Ends a group's wait for its members. Returns whether the group was waiting.
     pub(super) fn end(&mut self, name: &[u8]) -> bool {
         self.groups.remove(name).is_some()
     }
@@ -172,14 +180,14 @@ impl AbsentMembers {
         self.groups.is_empty()
     }
 
-    /// Starts the time of an absence again, if there is one.
+    /// Restarts a group's wait for its members, if the group is waiting.
     pub(super) fn prolong(&mut self, name: &[u8]) {
         if let Some(absence) = self.groups.get_mut(name) {
             (absence.since, absence.suspended_for) = (None, Time::ZERO);
         }
     }
 
-    /// The names whose members have not returned in time, and whether these had a credit. A node
+    /// The groups whose members have not returned in time, and whether these had a credit. A node
     /// that `is_cut_off` cannot see them return.
     pub(super) fn expired(&mut self, awake: Awake, is_cut_off: bool) -> Vec<(Vec<u8>, bool)> {
         let tick = awake.since(self.ticked_at.replace(awake).unwrap_or(awake));

@@ -1,7 +1,7 @@
 //! The groups that miss messages, because their members had a credit and have not returned in time.
 //!
-//! A node announces each of them. So other nodes inherit it and disks store it, and no restart ends
-//! its warning.
+//! A node announces each such group. So other nodes inherit the announcement and disks store it,
+//! and no restart ends its warning.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,39 +10,43 @@ use super::prefixes::PrefixIndex;
 use crate::names::MAX_PREFIX_BYTES;
 use crate::names::groups::{GROUP, parts};
 
-/// The start of such an announcement. The name follows.
+/// The start of the announcement of an expired group. The group's name follows.
 pub(crate) const EXPIRED: &[u8] = b"$zmesh.announced expired ";
 
-/// Further groups are only logged. Those that are remembered keep the warning up.
+/// How many expired groups are remembered. Further groups are only logged: the warning is raised
+/// anyway.
 const MOST_EXPIRED: usize = 1000;
 
-/// The announcement for a name, unless it would be too long.
+/// The announcement that a group has expired, unless it would be too long.
 pub(crate) fn announcement(name: &[u8]) -> Option<Vec<u8>> {
     Some([EXPIRED, name].concat()).filter(|it| it.len() <= MAX_PREFIX_BYTES)
 }
 
-/// The name in an announcement.
+/// The group's name in the announcement of an expired group.
 pub(crate) fn name_in(announcement: &[u8]) -> Option<&[u8]> {
     announcement
         .strip_prefix(EXPIRED)
         .filter(|it| parts(it).is_some())
 }
 
-/// Invariant: this node announces each name.
+/// The groups whose members have not returned in time.
+///
+/// Invariant: this node announces each of these groups as expired.
 #[derive(Debug, Default)]
 pub(super) struct ExpiredGroups {
-    /// Whether each has missed messages. That begins when its absence has ended at all nodes.
+    /// Whether each expired group has missed messages, which begins when no node waits for its
+    /// members.
     names: BTreeMap<Vec<u8>, bool>,
     /// The version of the subscriptions at the last review.
     seen: Option<u64>,
 }
 
-/// The result of a review.
+/// The result of [`ExpiredGroups::review`].
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    /// These have begun to miss messages.
+    /// The groups that have begun to miss messages.
     pub(super) missing: Vec<Vec<u8>>,
-    /// These have members again, or are beyond the limit.
+    /// The groups to forget, because they have members again or exceed the limit.
     pub(super) over: Vec<Vec<u8>>,
 }
 
@@ -66,8 +70,8 @@ impl ExpiredGroups {
         self.names.iter().filter(|it| *it.1).map(|it| &it.0[..])
     }
 
-    /// Compares them with the groups of all nodes. A shorter prefix of the same group gets all
-    /// messages of a name.
+    /// Compares the expired groups with the current groups of all nodes. A group misses nothing
+    /// while it still exists with a shorter prefix.
     pub(super) fn review(&mut self, nodes: &PrefixIndex) -> Changes {
         let (mut changes, version) = (Changes::default(), nodes.changes());
         if self.names.is_empty() || self.seen.replace(version) == Some(version) {

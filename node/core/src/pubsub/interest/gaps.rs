@@ -1,4 +1,5 @@
-//! Tells members that their group has missed messages, although their own node has kept it.
+//! Tells members that their group has missed messages, although their own node never ended the
+//! group.
 //!
 //! That happens when the majority ends a group behind a cut. Its nodes then announce a mark.
 
@@ -12,31 +13,35 @@ use crate::pubsub::timers::MISSED_MARK_LINGERS_FOR;
 
 const MISSED: &[u8] = b"$zmesh.announced missed ";
 
-/// Further marks end with their warnings.
+/// With more marks than this, a group's mark ends together with its warning, instead of lingering.
 const MOST_MARKS: usize = 2000;
 
 pub(super) fn missed_mark(name: &[u8]) -> Vec<u8> {
     mark(MISSED, name)
 }
 
-/// Invariant: this node announces the mark of each name in `marked`.
+/// Tracks which groups have missed messages, and which members know that.
+///
+/// Invariant: this node announces the mark of each group in `marked`.
 #[derive(Debug, Default)]
 pub(super) struct Gaps {
-    /// With the end of each mark, once its warning has ended.
+    /// The groups that this node marks as having missed messages. Once a group's warning has ended,
+    /// the value is the time at which its mark ends.
     marked: BTreeMap<Vec<u8>, Option<Awake>>,
-    /// The members that need no notice of a current mark.
+    /// The group members that need no further notice of missed messages, each with its group.
     told: BTreeSet<(ClientId, Vec<u8>)>,
     /// The version of the subscriptions that `told` is from.
     seen: u64,
 }
 
 impl Gaps {
-    /// Returns whether the mark is new.
+    /// Marks a group as having missed messages. Returns whether the mark is new.
     pub(super) fn mark(&mut self, name: &[u8]) -> bool {
         self.marked.insert(name.into(), None).is_none()
     }
 
-    /// Removes and returns the names whose marks end now.
+    /// Removes and returns the groups that need no longer be announced as having missed messages.
+    /// `warns` returns whether a group's warning still stands.
     pub(super) fn take_ended(&mut self, warns: impl Fn(&[u8]) -> bool, now: Awake) -> Vec<Vec<u8>> {
         let (is_full, mut ended) = (self.marked.len() > MOST_MARKS, Vec::new());
         self.marked.retain(|name, until| {
@@ -61,7 +66,8 @@ impl Gaps {
         self.told.remove(&(client, name.into()));
     }
 
-    /// The members whose group has got a mark since they have joined.
+    /// Returns the members that have yet to learn that their group has missed messages since they
+    /// joined.
     pub(super) fn take_untold(
         &mut self,
         nodes: &PrefixIndex,

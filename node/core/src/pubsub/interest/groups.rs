@@ -21,8 +21,8 @@ use crate::output::Grouped;
 pub(crate) struct Groups {
     /// The version of the subscriptions that `names` was built from.
     seen: u64,
-    /// Sorted, so that the names of a group are neighbours, and longer prefixes come after shorter
-    /// ones that they begin with.
+    /// The names, each made of a group and a prefix. They are sorted, so that the names of a group
+    /// are neighbours, and longer prefixes come after shorter ones that they begin with.
     names: Vec<Bytes>,
     /// For each name, the number of its group.
     groups: Vec<u32>,
@@ -110,7 +110,8 @@ impl Groups {
     }
 
     /// The work queues of the groups that match a topic, one for each group. If several prefixes of
-    /// a group match, the longest one decides. An unsubscribed one yields to any that has members.
+    /// a group match, the longest one decides. An unsubscribed prefix yields to any prefix that has
+    /// members.
     fn of(&mut self, topic: &[u8]) -> impl Iterator<Item = &Bytes> {
         let set = self.index.find(topic);
         let Self {
@@ -132,8 +133,8 @@ impl Groups {
     }
 }
 
-/// How the members of a name have gone, unless a node has some. A node that a member has moved away
-/// from still awaits it, so an unsubscription at any node decides.
+/// How the members of a group have gone, or `None` if any node has a member. An unsubscription at
+/// any node decides, because a node that the member has moved away from only saw a disconnect.
 pub(crate) fn departure(nodes: &PrefixIndex, name: &[u8]) -> Option<Departure> {
     let all = [Departure::Disconnected, Departure::Unsubscribed];
     let [disconnected, unsubscribed] = all.map(|it| nodes.ids_of(&it.mark(name)));

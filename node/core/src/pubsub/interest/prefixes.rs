@@ -37,7 +37,7 @@ pub(crate) struct PrefixIndex {
     prefixes: BTreeMap<Prefix, SmallVec<[u32; 4]>>,
     /// How many (prefix, id) pairs there are of each prefix length.
     lengths: BTreeMap<usize, usize>,
-    /// The greatest of these lengths.
+    /// The length of the longest prefix.
     longest: usize,
     /// The memo. Its key is the beginning of a topic, as long as the longest prefix, because the
     /// rest cannot change the match. So messages of one frame with different text share an entry.
@@ -50,7 +50,7 @@ pub(crate) struct PrefixIndex {
 }
 
 impl PrefixIndex {
-    /// Adds a pair; `false` if it was there.
+    /// Adds an id to a prefix. Returns `false` if the prefix had that id.
     pub(crate) fn insert(&mut self, prefix: &[u8], id: u32) -> bool {
         let ids = self.prefixes.entry(prefix.into()).or_default();
         let Err(at) = ids.binary_search(&id) else {
@@ -62,7 +62,7 @@ impl PrefixIndex {
         true
     }
 
-    /// Removes a pair; `false` if it was not there.
+    /// Removes an id from a prefix. Returns `false` if the prefix did not have that id.
     pub(crate) fn remove(&mut self, prefix: &[u8], id: u32) -> bool {
         let Entry::Occupied(mut ids) = self.prefixes.entry(prefix.into()) else {
             return false;

@@ -55,10 +55,12 @@ pub(crate) struct Subscriptions {
     absent: AbsentMembers,
     expired: ExpiredGroups,
     gaps: Gaps,
-    /// The unconfirmed members that have begun a new group.
+    /// Group members whose confirmation will say `new`, because their group did not exist or has
+    /// missed messages.
     founders: BTreeSet<(ClientId, Vec<u8>)>,
     known_clients: BTreeSet<Vec<u8>>,
-    /// Those that wait for the hub of this edge, and whether all members know them.
+    /// At an edge, the subscriptions that wait for the hub, and whether all members know each of
+    /// them.
     withheld: BTreeMap<(ClientId, Vec<u8>), bool>,
 }
 
@@ -118,7 +120,8 @@ impl Subscriptions {
             context.catching_up.begin(client, prefix);
             context.refresh.include(prefix);
         } else {
-            // This node may learn of a rule later than the owners.
+            // Other subscribers may have last values all the same: this node can learn of a `keep`
+            // rule later than the owners.
             let (all, none) = (PartitionSet::all(), BTreeSet::new());
             refresh::note_unread(context, client, prefix, &all, &none);
         }
@@ -129,7 +132,7 @@ impl Subscriptions {
     /// Whether the limits allow a client to subscribe to this prefix, or it already does.
     fn has_room_for(&self, context: &Context, client: ClientId, prefix: &[u8]) -> bool {
         let free = NODE_PREFIX_BYTES.checked_sub(self.interest.bytes() + prefix.len());
-        // A restricted client takes no more than it leaves to others.
+        // A restricted client may take no more room for prefixes than it leaves to others.
         let is_fair = |free| free >= NODE_PREFIX_BYTES / 2 || share_of(context, client) <= free;
         let node = free.is_some_and(is_fair);
         let limits = context.limits;
@@ -245,7 +248,8 @@ impl Subscriptions {
                     .outputs
                     .push_back(Output::Inner(Inner::Joined(ready.client, name, is_new)));
             } else if ready.prefix.starts_with(CLIENT) {
-                // The client did not subscribe to it, so it is not notified.
+                // This prefix only announces a client's name, so the client gets no `$zmesh.ready`
+                // for it.
                 self.known_clients.insert(ready.prefix.into());
             } else if let Some(is_known) = self
                 .withheld
@@ -299,7 +303,7 @@ impl Subscriptions {
     }
 }
 
-/// All know a subscription. It is ready, unless it has to read last values first.
+/// Continues a subscription that all members know: reads its last values, or reports it as ready.
 fn begin(context: &mut Context, client: ClientId, prefix: &[u8]) {
     if context.catching_up.is_reading(client, prefix) {
         catching_up::start(context, client, prefix);

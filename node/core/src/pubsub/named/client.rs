@@ -20,9 +20,9 @@ use crate::wire::values::is_kept;
 /// How a node that is about to stop ends its work for a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
-    /// Another node continues.
+    /// Another node continues to deliver to the client.
     Replaced,
-    /// There is no other node.
+    /// The client is connected to no other reachable node.
     Alone,
 }
 
@@ -34,7 +34,7 @@ pub(super) struct NamedClient {
     tenure: Claim,
     /// Since when nobody delivers, as far as this node knows.
     vacant_since: Option<Time>,
-    /// Since when this node may have missed that another one took over.
+    /// Since when this node may have missed that another node took over.
     recheck_since: Option<Time>,
     /// The client's host did not answer this node.
     is_silent: bool,
@@ -43,7 +43,7 @@ pub(super) struct NamedClient {
     pub(super) has_replaced: bool,
     /// Another connection with this name is older, so it may belong to another program.
     is_younger: bool,
-    /// The client has had three nodes, so two may claim at once.
+    /// The client has been connected to three or more nodes, so two nodes may take over at once.
     has_rivals: bool,
     /// Earlier connections with this name that stay open, and get nothing.
     pub(super) spares: Vec<ClientId>,
@@ -53,17 +53,17 @@ pub(super) struct NamedClient {
 /// Another node that the client is connected to.
 #[derive(Debug)]
 struct Other {
-    /// The session in which everything was reported.
+    /// The epoch of the session to the other node. In a new session, everything is reported again.
     epoch: u64,
-    /// The version of the received positions that were reported to it.
+    /// The version of the received positions that were reported to the other node.
     reported: u64,
-    /// Since when the client is connected to it.
+    /// Since when the client is connected to the other node.
     since: Time,
     is_due: bool,
     asks: bool,
     answers: bool,
     has_answered: bool,
-    /// The last end of a silence that was noticed.
+    /// When the other node last returned from a silence, as of the last check for a takeover.
     returned_at: Awake,
 }
 
@@ -85,7 +85,8 @@ impl NamedClient {
         }
     }
 
-    /// Gives this claim up if it is the node's own.
+    /// Adopts `tenure`. If that names this node, begins the next term without a node instead, so
+    /// that another node can take over.
     pub(super) fn give_up(&mut self, tenure: Claim, me: Instance) {
         self.tenure = match tenure.node == Some(me) {
             true => tenure.next(None),
@@ -93,7 +94,7 @@ impl NamedClient {
         };
     }
 
-    /// The highest claim.
+    /// The highest known tenure, which names the delivering node.
     pub(super) fn tenure(&self) -> Claim {
         self.tenure
     }
@@ -125,7 +126,7 @@ impl NamedClient {
                 .iter()
                 .all(|other| other.reported == version && !other.is_due)
         });
-        // The queue can be empty between two pages of kept messages.
+        // The queue can be empty between two pages of last values.
         let is_done = is_done && !context.catching_up.has_begun(self.client);
         let is_mine = self.tenure.node == Some(context.me);
         let is_replaced = !is_mine && !client.is_some_and(Client::is_only_here);
@@ -141,7 +142,7 @@ impl NamedClient {
         self.others.keys().copied()
     }
 
-    /// The nodes that a report is due for.
+    /// The nodes that must get a report on this client.
     pub(super) fn due(&self) -> impl Iterator<Item = Instance> {
         let due = self.others.iter().filter(|(_, other)| other.is_due);
         due.map(|(node, _)| *node)
@@ -151,8 +152,8 @@ impl NamedClient {
         self.others.values_mut().for_each(|it| it.is_due = true);
     }
 
-    /// Nodes that stand by must hear each other, or each would take over alone. One report is
-    /// enough for a node, so those that are `covered` get none.
+    /// Schedules reports to the other standby nodes, which would otherwise each take over alone.
+    /// One report shows that this node is alive, so nodes in `covered` get no more.
     pub(super) fn report_to_rivals(&mut self, covered: &mut BTreeSet<Instance>) {
         if self.others.len() > 1 {
             for (node, other) in &mut self.others {
@@ -161,7 +162,7 @@ impl NamedClient {
         }
     }
 
-    /// This node may have missed that another one took over: it asks before it delivers again.
+    /// This node may have missed that another node took over: it asks before it delivers again.
     pub(super) fn recheck(&mut self, now: Time) {
         self.recheck_since = Some(now);
         for other in self.others.values_mut() {
@@ -205,7 +206,7 @@ impl NamedClient {
         let me = context.me;
         if self.has_replaced && context.now.saturating_sub(self.since) >= FORMER_CONNECTION_LASTS {
             self.has_replaced = false;
-            // What they reported about kept messages was ignored.
+            // Ask the other nodes again, because their reports on last values were ignored so far.
             for other in self.others.values_mut() {
                 (other.asks, other.is_due) = (true, true);
             }
@@ -244,8 +245,8 @@ impl NamedClient {
         takes_over
     }
 
-    /// Claims the next term. A rival may do so at the same time, so this node asks before it
-    /// delivers.
+    /// Makes this node the delivering node for the next term. If a third node may do the same, this
+    /// node asks before it delivers.
     fn take_over(&mut self, context: &mut Context) {
         context.snapshots.doubt(self.client);
         if self.may_succeed_another(context) {
@@ -265,7 +266,7 @@ impl NamedClient {
                 other.has_answered = !is_reachable(context, *node);
                 other.asks |= !other.has_answered;
             }
-            // Earlier silences cannot have hidden a takeover from this claim.
+            // Earlier silences cannot have hidden a takeover from the new tenure.
             other.returned_at = context
                 .peers
                 .by_instance(*node)
@@ -274,7 +275,8 @@ impl NamedClient {
     }
 
     /// Whether the connection that delivered may have belonged to another program with this name:
-    /// it has ended or hangs while its node runs, or its node has failed soon after this one began.
+    /// it has ended or hangs while its node runs, or its node has failed soon after this connection
+    /// began.
     fn may_succeed_another(&self, context: &Context) -> bool {
         let Some(node) = self.tenure.node else {
             return true;
@@ -286,14 +288,14 @@ impl NamedClient {
         stays && (is_new || is_reachable(context, node))
     }
 
-    /// Nobody delivers: whether this node takes over now. The one that the client has been
-    /// connected to for longest goes first.
+    /// Whether this node takes over a client to which no node delivers. The node with the client's
+    /// oldest connection goes first.
     fn may_take_over(&mut self, context: &Context, is_known: bool) -> bool {
         let (me, now) = (context.me, context.now);
         let since = *self.vacant_since.get_or_insert(now);
         let waited = now.saturating_sub(since);
-        // Before every node knows that the client is here, another one may not know that it is not
-        // alone.
+        // Until all nodes know of this connection, another node may believe that it is the client's
+        // only node.
         let is_known = is_known || now.saturating_sub(self.since) >= SAME_CONNECT_TIME;
         let reachable = |it: &(&Instance, &Other)| is_reachable(context, *it.0);
         let mut others = self.others.iter().filter(reachable);
@@ -308,7 +310,7 @@ impl NamedClient {
         may && !self.is_leaving && !context.has_stood_still()
     }
 
-    /// Checks whether another node may have taken over without this one knowing.
+    /// Checks whether another node may have taken over without this node knowing.
     fn update_recheck(&mut self, context: &Context) {
         let now = context.now;
         let is_stuck = self.stuck_for(context) >= RECHECK_TENURE_AFTER / 2;
@@ -334,8 +336,8 @@ impl NamedClient {
         }
     }
 
-    /// The client's host does not answer: another node tries. If the host has not answered that one
-    /// either, this node keeps the client.
+    /// Lets another node take over, because the client's host does not answer. If the client comes
+    /// back to this node still silent, this node continues to deliver.
     pub(super) fn handle_silent(&mut self, me: Instance) {
         if self.tenure.node == Some(me) && !self.is_silent && !self.others.is_empty() {
             self.is_silent = true;
@@ -344,7 +346,7 @@ impl NamedClient {
         }
     }
 
-    /// Another node has sent what it knows.
+    /// Handles another node's report on this client: the tenure, and what the client has received.
     pub(super) fn handle_state(
         &mut self,
         context: &mut Context,
@@ -353,8 +355,8 @@ impl NamedClient {
     ) {
         let connected = Time::from_millis(state.connected_ms);
         let since = context.now.saturating_sub(connected);
-        // A program that has restarted needs the kept messages again. The other node may still
-        // have the connection of the former process.
+        // A program that has restarted needs the last values again. The other node may still have
+        // the connection of the former process.
         let is_older = since + SAME_CONNECT_TIME < self.since;
         let is_former = self.has_replaced && is_older;
         self.is_younger |= is_older;
@@ -362,7 +364,7 @@ impl NamedClient {
         if let Some(progress) = context.clients.progress_mut(self.client) {
             for (stream, position) in &state.received {
                 if is_kept(stream.1) && progress.received.get(*stream) < *position {
-                    // The other node has delivered a value, which this one will leave out.
+                    // The other node has delivered a value, which this node will leave out.
                     context.snapshots.doubt(self.client);
                 }
                 crossed.extend(progress.crossed(*stream, *position));
@@ -372,8 +374,8 @@ impl NamedClient {
             }
         }
         if state.claim > self.tenure {
-            // A node knows its own current claim. A higher one is of an earlier connection, whose
-            // queue is gone.
+            // A higher tenure that names this node belongs to an earlier connection, whose queue is
+            // gone.
             self.give_up(state.claim, context.me);
         }
         let may_continue = was_mine && self.tenure.node.is_none_or(|it| it == context.me);
@@ -385,7 +387,8 @@ impl NamedClient {
             if since + TAKEOVER_ANSWER_TIMEOUT < other.since
                 && let Some(progress) = context.clients.progress_mut(self.client)
             {
-                // The client was connected to it before. Only the nodes had lost each other.
+                // The client was connected to the other node all along. Only the two nodes had lost
+                // each other.
                 progress.set_alone_until(0);
             }
             other.since = since;
@@ -433,8 +436,8 @@ impl NamedClient {
     }
 }
 
-/// Whether a node has ended, or counts as dead and can only send. Then it gets nothing to deliver.
-/// One that has just returned gets the time for its second link.
+/// Whether a peer cannot deliver: it has ended, or it counts as dead and this node has no link to
+/// it although it keeps sending. A peer that has just returned gets time for that link.
 fn is_out(peer: &Remote) -> bool {
     let (state, status) = (peer.state(), peer.status());
     let keeps_sending = status.received_at >= status.returned_at + TAKE_OVER_AFTER;
@@ -442,7 +445,7 @@ fn is_out(peer: &Remote) -> bool {
     peer.has_probably_ended() || !state.is_awaited() && is_one_way
 }
 
-/// Whether a node can take part in a decision.
+/// Whether a node is alive and was heard lately, so that it has a say in which node delivers.
 fn is_reachable(context: &Context, node: Instance) -> bool {
     context.peers.by_instance(node).is_some_and(|peer| {
         !is_out(peer) && context.awake_time().since(peer.status().received_at) < TAKE_OVER_AFTER

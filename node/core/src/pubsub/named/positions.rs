@@ -35,7 +35,7 @@ impl Positions {
     /// Another node reports that the client has received everything up to this position.
     pub(crate) fn learn(&mut self, stream: Stream, position: Position) {
         match self.positions.get_mut(&stream) {
-            // Other nodes get the same report.
+            // No new version is needed: the reporting node tells the client's other nodes itself.
             Some((known, _)) => *known = position.max(*known),
             None => self.confirm(stream, position),
         }
@@ -47,7 +47,8 @@ impl Positions {
         let changes: Vec<_> = changes.collect();
         let last = match changes.last() {
             Some((last, _)) if changes.len() == most => **last,
-            // The last changes may have been forgotten.
+            // The streams of the latest versions may have been forgotten, so skip to the current
+            // version.
             _ => self.version,
         };
         let positions = changes.iter().map(|(_, of)| (**of, self.get(**of)));
@@ -59,14 +60,13 @@ impl Positions {
         self.version
     }
 
-    /// Forgets a stream.
     pub(crate) fn forget(&mut self, stream: Stream) {
         if let Some((_, version)) = self.positions.remove(&stream) {
             self.by_version.remove(&version);
         }
     }
 
-    /// Forgets other streams.
+    /// Forgets the streams for which `is_needed` returns `false`.
     pub(crate) fn retain(&mut self, is_needed: impl Fn(Stream) -> bool) {
         self.positions.retain(|stream, _| is_needed(*stream));
         self.by_version.retain(|_, stream| is_needed(*stream));

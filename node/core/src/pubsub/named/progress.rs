@@ -24,19 +24,19 @@ use crate::wire::pubsub::{Position, Stream};
 /// most this much and one more segment arrive twice, and what was acked since the last report.
 const WINDOW_BYTES: usize = 128 << 10;
 
-/// A record that is being delivered.
+/// The stream and the last sequence number of a record that is being delivered.
 pub(crate) type Record = (Stream, u64);
 
-/// The messages of one client.
+/// Tracks which messages a named client has received, and which are queued or unacked here.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
-    /// How the client is announced to other nodes, if it is.
+    /// The prefix that announces the client to other nodes, while it is announced.
     name: Option<Vec<u8>>,
-    /// Whether this node delivers them now. Otherwise it stands by.
+    /// Whether this node delivers the client's messages now. Otherwise it stands by.
     is_active: bool,
-    /// Another node has the right to deliver them.
+    /// Another node has the right to deliver the client's messages.
     is_elsewhere: bool,
-    /// Another node has taken over for good, because this one is about to stop.
+    /// Another node has taken over for good, because this node is about to stop.
     is_over: bool,
     /// The stream position of the latest message.
     latest: Option<(Stream, Position)>,
@@ -48,10 +48,10 @@ pub(crate) struct Progress {
     /// When the host last acked something, or had nothing to ack.
     acked_at: Time,
     pub(crate) received: Positions,
-    /// Subscriptions whose kept messages are all queued, but not all received, and the position of
+    /// Subscriptions whose last values are all queued, but not all received, and the position of
     /// the queue after these messages.
     read: Vec<(Vec<u8>, u64)>,
-    /// Subscriptions whose kept messages this connection has received.
+    /// Subscriptions whose last values this connection has received.
     read_here: BTreeSet<Vec<u8>>,
     /// This node knows which values the client lacks, and has reported that it lacks some.
     is_behind: bool,
@@ -67,13 +67,13 @@ pub(crate) struct Progress {
 
 #[derive(Debug)]
 struct Sent {
-    /// Its position in the queue.
+    /// The segment's position in the queue.
     at: u64,
     /// The number of the segment on its connection.
     number: u64,
     bytes: usize,
     position: Option<(Stream, Position)>,
-    /// Its partition, if it has values.
+    /// The segment's partition, if it has values.
     kept: Option<u16>,
 }
 
@@ -101,7 +101,7 @@ impl Progress {
         self.is_over
     }
 
-    /// The client is no longer announced.
+    /// Takes the client's announced name, when this node stops announcing it.
     pub(super) fn take_name(&mut self) -> Option<Vec<u8>> {
         self.name.take()
     }
@@ -111,7 +111,7 @@ impl Progress {
         !std::mem::replace(&mut self.is_active, is_active) && is_active
     }
 
-    /// Another node delivers all messages that this one still has.
+    /// Stops delivering for good. Another node delivers the messages that still wait here.
     pub(super) fn hand_over(&mut self) {
         (self.is_active, self.is_over) = (false, true);
         self.end_term();
@@ -151,8 +151,8 @@ impl Progress {
         }
     }
 
-    /// The next messages are from this record, or from the node itself. Returns `false` if the
-    /// client has received them.
+    /// Assigns a stream position to the next messages of `record`, which is `None` for system
+    /// messages. Returns `false` if the client needs them no longer.
     pub(crate) fn admit(&mut self, record: Option<Record>, messages: u64) -> bool {
         let Some((stream, last)) = record else {
             self.latest = None;
@@ -168,7 +168,8 @@ impl Progress {
         !self.is_over && self.received.get(stream) < position
     }
 
-    /// The latest messages are in the queue, at this position. `first` is that of its first entry.
+    /// Notes that the messages of the last `admit` are at position `at` of the queue. `first` is
+    /// the position of the queue's first entry.
     pub(crate) fn queued(&mut self, at: u64, first: Option<u64>) {
         // The queue may have dropped messages.
         self.forget_before(first.unwrap_or(at));
@@ -185,12 +186,13 @@ impl Progress {
         }
     }
 
-    /// The latest record has messages that the client received before, under another number.
+    /// Counts the messages of the last `admit` as received without queuing them, because they are
+    /// duplicates or outdated.
     pub(crate) fn skip(&mut self) {
         self.include(self.latest.into_iter().collect());
     }
 
-    /// The kept messages of a subscription include everything up to these numbers of streams.
+    /// Notes that a page of last values includes all messages up to these sequence numbers.
     pub(crate) fn cover(&mut self, streams: &[(Stream, u64)]) {
         let messages = u32::MAX;
         let position = |(stream, last): &(Stream, u64)| {
@@ -244,8 +246,8 @@ impl Progress {
         self.sent.front().is_none_or(|it| it.at >= until)
     }
 
-    /// A segment from this position of the queue is written, without the messages at its beginning
-    /// that the client has received.
+    /// Notes that the segment at queue position `at` is written. Returns the segment without the
+    /// leading messages that the client has already received.
     pub(crate) fn send(&mut self, at: u64, number: u64, segment: Segment, now: Time) -> Segment {
         self.forget_before(at);
         let position = match self.waiting.front() {
@@ -322,7 +324,7 @@ impl Progress {
         }
     }
 
-    /// The client's host has acked all segments up to this one. Returns the partitions of values
+    /// The client's host has acked all segments up to `number`. Returns the partitions of values
     /// that have taken so long that another node may have delivered later ones.
     pub(crate) fn handle_acked(&mut self, number: u64, now: Time) -> Vec<u16> {
         let (is_late, mut late) = (self.stuck_for(now) >= RECHECK_TENURE_AFTER, Vec::new());

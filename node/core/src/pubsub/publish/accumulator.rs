@@ -1,7 +1,7 @@
 //! Holds the messages of one publisher on topics with one order, before they form records.
 //!
-//! It releases a range of partitions at a time, the one that has waited longest. So a range leaves
-//! with twice the bytes that the average one holds, and records flow without bursts.
+//! An accumulator releases a range of partitions at a time, the one that has waited longest. So a
+//! range leaves with twice the bytes that the average range holds, and records flow without bursts.
 
 use std::collections::VecDeque;
 use std::hash::BuildHasher;
@@ -15,7 +15,8 @@ use crate::invariants::invariant;
 use crate::mesh::Time;
 use crate::stats::Amount;
 
-/// With the default budget, a bucket fits into the processor's cache while it is sorted.
+/// The number of ranges of partitions. With the default budget, a bucket fits into the processor's
+/// cache while it is sorted.
 const BUCKETS: u16 = 64;
 
 /// Messages that have no sequence numbers yet.
@@ -41,7 +42,8 @@ pub(crate) struct Bucket {
 #[derive(Debug)]
 struct Entry {
     partition: u16,
-    /// A hash of the topic's key. Of neighbours on one topic, nodes store only the last ones.
+    /// A hash of the topic's key, for sorting. If a topic's messages are neighbours, nodes need to
+    /// store only the last of them.
     key: u16,
     length: u32,
 }
@@ -74,17 +76,17 @@ impl Accumulator {
         self.cost += message.len() + size_of::<Entry>();
     }
 
-    /// What its messages take of their publisher's budget.
+    /// The bytes that the accumulated messages take of their publisher's budget.
     pub(crate) fn cost(&self) -> usize {
         self.cost
     }
 
-    /// When its oldest message was added.
+    /// When the accumulator's oldest message was added.
     pub(crate) fn since(&self) -> Option<Time> {
         self.filled.front().map(|(_, since)| *since)
     }
 
-    /// Adds its messages to an amount.
+    /// Adds the accumulator's messages to an amount.
     pub(crate) fn count(&self, amount: &mut Amount) {
         for bucket in &self.buckets {
             amount.add(bucket.entries.len() as u64, bucket.bytes.len());
@@ -118,13 +120,13 @@ impl Bucket {
         self.bytes.len() + self.entries.len() * size_of::<Entry>()
     }
 
-    /// When its newest message was added. With an earlier stamp, that message could lose against a
-    /// value that was acked before it was sent.
+    /// When the bucket's newest message was added, which becomes the stamp of its records. With an
+    /// earlier stamp, that message could lose against a value that was acked before it was sent.
     pub(crate) fn added_at(&self) -> Time {
         self.added_at
     }
 
-    /// A run for each partition, and the buffer that has them.
+    /// Copies the messages into a new buffer, sorted by partition. Returns the buffer and its runs.
     pub(crate) fn to_runs(&self) -> (Bytes, Vec<Run>) {
         let mut end = 0;
         let mut sorted = Vec::from_iter(self.entries.iter().map(|entry| {

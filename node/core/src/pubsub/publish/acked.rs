@@ -36,15 +36,17 @@ pub(crate) struct Awaited {
     client: ClientId,
     id: Bytes,
     since: Time,
-    /// How many groups match its topic, and how many of them have not taken it yet.
+    /// How many groups match the message's topic.
     groups: u32,
     left: u32,
     error: Option<PublishError>,
-    /// The number of nodes that have it, once all interested nodes do.
+    /// The number of nodes that have the message, once all interested nodes do.
     receivers: Option<u32>,
-    /// Whether it enters the outbox of an edge, which counts as one of these nodes.
+    /// Whether the message enters the outbox of an edge. The ack then reports at least one
+    /// receiver.
     is_stored: bool,
-    /// Whether it waits for room however long that takes, because a resend would be out of order.
+    /// Whether the message waits for room however long that takes, because a resend would be out of
+    /// order.
     pub(crate) is_patient: bool,
 }
 
@@ -84,7 +86,7 @@ impl AckedPublishing {
         *self.undone.entry(of_topic).or_default() += bytes;
     }
 
-    /// Uncounts an acked message that is done.
+    /// Subtracts a finished acked message from the bytes in flight of its topic's partition.
     pub(crate) fn discharge(&mut self, of_topic: u16, bytes: usize) {
         if let Entry::Occupied(mut undone) = self.undone.entry(of_topic) {
             invariant("an acked message is discharged once", || {

@@ -12,8 +12,8 @@ use crate::peers::Slot;
 /// Without it, tiny messages on changing topics would take a multiple of their budget.
 pub(crate) const RECORD_BYTES: usize = 256;
 
-/// When the node's budget is used up, each publisher may still have this fraction of its own budget
-/// in flight: 256 KiB by default, which is enough for hundreds of megabytes a second.
+/// When the node's budget is used up, each publisher may still have its own budget divided by this
+/// number in flight: 256 KiB by default, which is enough for hundreds of megabytes a second.
 const RESERVE: usize = 16;
 
 /// Publishers can disconnect with messages in flight, again and again. Once such messages take this
@@ -41,21 +41,21 @@ pub(crate) struct Publishers {
 /// One client, as a publisher.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Publisher {
-    /// Messages that it has published.
+    /// Messages that the client has published.
     pub(crate) taken: u64,
-    /// Bytes of those that are in flight.
+    /// The bytes of the client's messages that are in flight.
     pub(crate) undone: usize,
-    /// It is not read until it is within its budget again.
+    /// The client is not read until it is within its budget again.
     pub(crate) paused: bool,
     is_restricted: bool,
 }
 
-/// What all publishers have in flight, compared with the budgets.
+/// The bytes that all publishers have in flight, and their budgets.
 #[derive(Debug)]
 struct Load {
     budgets: Budgets,
     undone: usize,
-    /// Of those bytes, the ones of publishers that have disconnected.
+    /// The bytes in flight whose publishers have disconnected.
     left_behind: usize,
     /// Nodes that reported queues far over their limits, see `Blocked`.
     full: BTreeSet<Slot>,
@@ -103,7 +103,7 @@ impl Publishers {
         self.charge_bytes(id, bytes + RECORD_BYTES);
     }
 
-    /// The same for messages that are not in a record yet.
+    /// Adds bytes to a publisher's budget in use, without the overhead of a record.
     pub(crate) fn charge_bytes(&mut self, id: ClientId, bytes: usize) {
         self.load.undone += bytes;
         match self.clients.get_mut(&id) {
@@ -149,7 +149,8 @@ impl Publishers {
             .any(|publishers| publishers.contains(&id))
     }
 
-    /// Uncounts a record that is done. Adds the clients that may be read again to `resumed`.
+    /// Gives the budget of a finished record back. Adds the clients that may be read again to
+    /// `resumed`.
     pub(crate) fn discharge(&mut self, id: ClientId, bytes: usize, resumed: &mut Vec<ClientId>) {
         self.discharge_bytes(id, bytes + RECORD_BYTES, resumed);
     }
@@ -220,7 +221,8 @@ impl Publishers {
     /// these messages, so only its own published messages can pause it.
     pub(crate) fn may_read_dealer(&mut self, id: ClientId) -> bool {
         let free = self.clients.get(&id).is_some_and(|it| it.undone == 0);
-        // If subscribers' queues are far over their limits, its messages are refused instead.
+        // A client with nothing in flight is read even if subscribers' queues are far over their
+        // limits. Its acked messages are refused instead.
         free && !self.is_held(id) || self.may_read(id)
     }
 
@@ -245,14 +247,14 @@ impl Publishers {
         &self.load.full
     }
 
-    /// What each publisher may have in flight even if the node's budget is used up.
+    /// The bytes that each publisher may have in flight even if the node's budget is used up.
     pub(crate) fn reserve(&self) -> usize {
         self.load.reserve()
     }
 
     /// How much may be read from a publisher at once: half of its budget, so that the read before
-    /// can still be in flight. Nothing if this could reach the part of the node's budget in which
-    /// publishers get less.
+    /// can still be in flight. Returns 0 if the publisher could then fill more than half of the
+    /// node's budget.
     pub(crate) fn wide_read(&self) -> usize {
         let Budgets { connection, node } = self.load.budgets;
         match self.load.undone.saturating_add(connection) <= node / 2 {
@@ -265,7 +267,8 @@ impl Publishers {
     /// accumulated messages will form.
     pub(crate) fn may_accumulate(&self, id: ClientId) -> bool {
         let Budgets { connection, node } = self.load.budgets;
-        // A value of the hub that waited at an edge could replace a later local write.
+        // Internal clients never accumulate: a hub's value that waited at an edge could replace a
+        // later local write.
         !id.is_internal() && self.of(id).undone > connection / 2 && self.load.undone < node / 2
     }
 
@@ -317,7 +320,7 @@ mod tests {
     /// A record that takes a quarter of what one client may have on its way.
     const QUARTER: usize = (64 << 10) - RECORD_BYTES;
 
-    /// Publishers with these numbers, and room for four that use all of their own.
+    /// Opens publishers with these ids. The node's budget is four times that of a connection.
     fn clients(ids: impl Iterator<Item = u32>) -> Publishers {
         let budgets = Budgets {
             connection: 256 << 10,
@@ -328,7 +331,7 @@ mod tests {
         clients
     }
 
-    /// Publishes until it is not read any more; returns how many records were taken.
+    /// Publishes until the client is not read any more; returns how many records were taken.
     fn flood(clients: &mut Publishers, id: u32) -> usize {
         let read = || {
             clients

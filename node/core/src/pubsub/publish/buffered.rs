@@ -14,7 +14,7 @@ pub(crate) struct Buffered<'a> {
     pub(crate) header: Header,
     pub(crate) chunk: &'a Bytes,
     pub(crate) range: Range<usize>,
-    /// Its stamp in the owner's log, if it has values.
+    /// The record's stamp in the owner's log, if it has values.
     pub(crate) stamp: Option<u64>,
 }
 

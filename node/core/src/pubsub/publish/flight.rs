@@ -30,8 +30,7 @@ pub(crate) struct Flight {
     pub(crate) awaited: Cell<u32>,
     /// Whether the messages count towards their publisher's budget.
     pub(crate) charged: Cell<bool>,
-    /// Number of nodes that have to ack before the source gets an answer, and of those that do not
-    /// have to because they are considered dead.
+    /// The number of living nodes that have yet to ack before the source gets an answer.
     open: Cell<u32>,
     dead: Cell<u32>,
     answered: Cell<Stage>,
@@ -47,9 +46,9 @@ pub(crate) struct Flight {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     Sent,
-    /// Only nodes that are considered dead lack them.
+    /// Only nodes that are considered dead lack the messages.
     Reached,
-    /// All nodes have them, or never will.
+    /// All nodes have the messages, or never will.
     Done,
 }
 
@@ -64,11 +63,11 @@ pub(crate) enum Source {
         /// The id of a trace, if this is its message.
         trace: Option<u64>,
     },
-    /// The origin that gave them to this node, as the owner of their topic.
+    /// The origin that gave the messages to this node, as the owner of their topic.
     Stream { origin: Instance, partition: u16 },
 }
 
-/// What has to be counted when a node acks a batch.
+/// The flights and counts to update when a node acks a batch.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) flights: Vec<Rc<Flight>>,
@@ -79,11 +78,12 @@ pub(crate) struct Tally {
     pub(crate) exempt: bool,
     /// The node is considered dead: answers to publishers do not wait for it.
     pub(crate) excused: bool,
-    /// The link is slow: the batch is parked, but counts towards the limit of its policy.
+    /// The link is slow, so the batch counts towards the limit of its queue policy, and not towards
+    /// publishers' budgets.
     pub(crate) is_droppable: bool,
-    /// When it was sent, if it was in the backlog of a slow link.
+    /// When the batch was sent, if it was in the backlog of a slow link.
     pub(crate) sent_at: Option<Time>,
-    /// For how long this node has not asked for its ack.
+    /// How long this node waited after sending the batch before it asked for the ack.
     pub(crate) put_off: Time,
 }
 
@@ -136,7 +136,8 @@ impl Flight {
         count.set(count.get() - 1);
     }
 
-    /// Returns the last stage and the current one, if they differ.
+    /// Advances the stage once all living nodes have acked. Returns the previous and the new stage,
+    /// if they differ.
     pub(crate) fn advance(&self) -> Option<(Stage, Stage)> {
         let stage = match (self.open.get(), self.dead.get()) {
             (0, 0) => Stage::Done,
@@ -158,8 +159,8 @@ impl Flight {
         }
     }
 
-    /// One node less counts towards the publisher's budget. After the last one, the publisher may
-    /// be read again.
+    /// Stops waiting for one node. After the last node, the messages leave their publisher's
+    /// budget, and clients that may be read again are added to `resumed`.
     pub(crate) fn await_less(&self, publishers: &mut Publishers, resumed: &mut Vec<ClientId>) {
         self.awaited.set(self.awaited.get() - 1);
         if self.awaited.get() == 0

@@ -25,7 +25,7 @@ pub(crate) struct Run {
 #[derive(Debug, Default)]
 pub(crate) struct Gathered {
     runs: Vec<Run>,
-    /// How many runs were taken.
+    /// How many records the gathered messages have formed so far.
     pub(crate) records: u64,
 }
 
@@ -65,7 +65,8 @@ impl Gathered {
     }
 }
 
-/// Copies runs with so many bytes into a new buffer, and joins the neighbours of one partition.
+/// Copies runs with a total of `bytes` into a new buffer, and joins the neighbours of one
+/// partition.
 pub(crate) fn join(
     source: &[u8],
     runs: impl Iterator<Item = Run>,

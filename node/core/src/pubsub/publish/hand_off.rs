@@ -25,7 +25,8 @@ const VERSION: u16 = 15;
 #[derive(Debug, Default)]
 pub(crate) struct HandOff {
     wait: Option<Wait>,
-    /// The number of the last question. It tells rings apart that have the same members.
+    /// The number of the last [`Message::AskSwitched`]. It tells apart rings that have the same
+    /// members.
     number: u64,
     /// The streams that may have unfinished records at a former owner.
     finishing: Vec<u16>,
@@ -37,7 +38,7 @@ struct Wait {
     until: Awake,
 }
 
-/// The questions between this node and a peer.
+/// The numbers of the [`Message::AskSwitched`] questions between this node and a peer.
 #[derive(Debug, Default)]
 pub(crate) struct Questions {
     asked: u64,
@@ -47,7 +48,8 @@ pub(crate) struct Questions {
 }
 
 impl HandOff {
-    /// The other origins may still use a ring that this node has never had.
+    /// Holds the records of all partitions after this node has joined, because other origins may
+    /// still use a ring that this node has never had.
     pub(super) fn handle_joined(&mut self, context: &Context) {
         self.hold(context, |_, _| true);
         self.number += 1;
@@ -74,7 +76,7 @@ impl HandOff {
         }
     }
 
-    /// Whether some member has yet to switch.
+    /// Whether records wait for some member to switch to the new owners.
     pub(crate) fn is_waiting(&self) -> bool {
         self.wait.is_some()
     }
@@ -84,7 +86,8 @@ impl HandOff {
         (self.wait.as_ref()).is_some_and(|it| !is_kept(stream) && it.partitions.contains(stream))
     }
 
-    /// Ends the wait if all members have switched, or its time is over. Returns whether it did.
+    /// Ends the wait if all members have switched to the new owners, or the wait has timed out.
+    /// Returns whether it did.
     pub(super) fn end_if_due(&mut self, context: &Context) -> bool {
         let members = context.peers.members();
         let mut open = members.filter(|it| it.traffic.questions.answered != self.number);
@@ -104,7 +107,7 @@ impl HandOff {
         }
     }
 
-    /// Wakes the links that may have a question or an answer to carry.
+    /// Wakes the links that may have to carry [`Message::AskSwitched`] or its answer.
     pub(super) fn wake_links(&self, context: &mut Context) {
         for peer in context.peers.members() {
             let questions = &peer.traffic.questions;
@@ -114,7 +117,7 @@ impl HandOff {
         }
     }
 
-    /// The next question or answer for a peer.
+    /// The next [`Message::AskSwitched`] or [`Message::Switched`] for a peer.
     pub(crate) fn next_due(&self, context: &mut Context, slot: Slot) -> Option<Message> {
         let asks = self.is_waiting() && can_answer(context, context.peers.get(slot)?.instance());
         let questions = &mut context.peers.get_mut(slot).traffic.questions;
@@ -122,7 +125,8 @@ impl HandOff {
             let (number, ring) = (self.number, context.ring.digest());
             return Some(Message::AskSwitched { number, ring });
         }
-        // A joining node has no records, and asks for itself before it sends any.
+        // A joining node counts as switched: it has no records, and asks the others before it sends
+        // any.
         let has_switched = |(_, ring): &mut (u64, u64)| {
             !context.has_joined || self.finishing.is_empty() && *ring == context.ring.digest()
         };
@@ -132,7 +136,7 @@ impl HandOff {
 }
 
 impl Questions {
-    /// A question or its answer may be lost with a session.
+    /// Asks the peer again, because the question or its answer may be lost with a session.
     pub(crate) fn repeat(&mut self) {
         self.asked = 0;
     }

@@ -22,8 +22,8 @@ use crate::wire::values::is_kept;
 
 /// The unfinished messages of this node, as their origin or owner.
 ///
-/// Invariant: a message of a client is in `outbox` or counts in `direct` until it is done. What it
-/// takes of the budgets is given back exactly once.
+/// Invariant: a message of a client is in `outbox` or counts in `direct` until it is done. Its
+/// share of the budgets is given back exactly once.
 #[derive(Debug, Default)]
 pub(crate) struct InFlight {
     /// Messages on topics with one order, until their owner reports them as done.
@@ -35,19 +35,20 @@ pub(crate) struct InFlight {
     ring_version: u64,
     /// Records that must go to an owner before the current input is finished.
     due: VecDeque<(Instance, Undone)>,
-    /// Whether an origin waits for this node to give up on the dead ones.
+    /// Whether an origin has run out of room, and waits for this node to end its sessions to dead
+    /// nodes.
     is_overfull: bool,
 }
 
 /// Totals of the messages that this node matched itself.
 #[derive(Clone, Copy, Debug, Default)]
 struct Direct {
-    /// Taken from clients of this node.
+    /// The unfinished messages of this node's clients.
     messages: u64,
     bytes: usize,
     /// Number of flights without acked messages that a living node has yet to ack.
     unasked: u64,
-    /// The time of [`InFlight::mark`], and how many of these flights had begun by then.
+    /// When [`InFlight::mark`] was last called.
     marked_at: Option<Time>,
     marked: u64,
 }
@@ -94,9 +95,9 @@ impl InFlight {
         }
     }
 
-    /// Some node is stalled or slow. Publishers no longer wait for messages on topics with one
-    /// order that have waited since this time, as long as there is memory for them: their owners
-    /// may wait for that node. `is_meant` selects them by their owner and their publisher.
+    /// Exempts records on topics with one order from their publishers' budgets, as far as memory
+    /// allows, because their owners may wait for a stalled or slow node. Applies to records taken
+    /// by `since` whose owner and publisher `is_meant` accepts.
     pub(crate) fn exempt(
         &mut self,
         context: &mut Context,
@@ -185,8 +186,8 @@ impl InFlight {
                 self.acked.handle_published(context, receipt, receivers);
             }
             Source::Client { .. } => {}
-            // The log protects the order of values, so their origin can forget them. If it sent
-            // one again after its ack, that could replace a later value.
+            // The log protects the order of values, so their origin can forget them. A resend after
+            // the ack could replace a later value.
             Source::Stream { origin, partition } if is_kept(partition) => {
                 let record = (partition, flight.number, receivers);
                 context.outputs.push_back(Output::Inner(match stage {
@@ -218,9 +219,9 @@ impl InFlight {
         }
     }
 
-    /// An owner reports that only dead nodes lack a record, so its publisher waits no longer. It
-    /// stays here, because the next owner must send it to them before newer ones. Without room for
-    /// that, the owner has to drop and count it.
+    /// An owner reports that only dead nodes lack a record, so its publisher waits no longer. The
+    /// record stays here, because the next owner must send it to them before newer ones. Without
+    /// room for that, the owner has to drop and count it.
     pub(crate) fn handle_reached(
         &mut self,
         context: &mut Context,
@@ -247,7 +248,8 @@ impl InFlight {
         self.is_overfull = true;
     }
 
-    /// Whether one has said so since the last call.
+    /// Whether an origin has reported since the last call that it has no room for the records that
+    /// dead nodes lack.
     pub(crate) fn take_overfull(&mut self) -> bool {
         std::mem::take(&mut self.is_overfull)
     }
@@ -282,7 +284,7 @@ impl InFlight {
         }
     }
 
-    /// Copies waiting records out of their buffers.
+    /// Copies waiting records out of their read buffers.
     pub(crate) fn compact(&mut self) {
         self.outbox.compact();
     }
@@ -292,8 +294,8 @@ impl InFlight {
         self.outbox.undone_messages() + self.direct.messages
     }
 
-    /// The same messages, by the node that matches them, except those that an owner keeps for
-    /// dead nodes.
+    /// The unfinished messages of this node's clients, by the node that matches them, except those
+    /// that an owner keeps for dead nodes.
     pub(crate) fn undone_by_owner(&self, me: Instance) -> BTreeMap<Instance, Amount> {
         let mut undone = BTreeMap::<Instance, Amount>::new();
         for (target, record) in self.outbox.undone().filter(|it| !it.1.is_reached) {
@@ -320,7 +322,7 @@ impl InFlight {
         }
     }
 
-    /// Marks the messages that are in flight now.
+    /// Marks the messages that are in flight now, so that a drain can wait for just these.
     pub(crate) fn mark(&mut self, now: Time) {
         (self.direct.marked_at, self.direct.marked) = (Some(now), self.direct.unasked);
     }
@@ -329,7 +331,7 @@ impl InFlight {
         Some(flight.taken_at) <= self.direct.marked_at && !flight.is_acked_publish()
     }
 
-    /// Whether a living node lacks any of them.
+    /// Whether a living node lacks a message that was in flight at [`InFlight::mark`].
     pub(crate) fn has_marked(&self) -> bool {
         let mut undone = self.outbox.undone().filter(|it| !it.1.is_reached);
         self.direct.marked > 0 || undone.any(|it| Some(it.1.taken_at) <= self.direct.marked_at)
@@ -353,7 +355,7 @@ fn discharge(context: &mut Context, messages: impl IntoIterator<Item = (ClientId
     context.wake(resumed);
 }
 
-/// All nodes have acked the messages, or never will.
+/// Counts a client's messages as done, once all nodes have acked them or never will.
 fn arrive(context: &mut Context, flight: &Flight) {
     let Source::Client { trace, .. } = flight.source else {
         return;

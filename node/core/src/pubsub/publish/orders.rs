@@ -5,7 +5,7 @@ use crate::mesh::Time;
 use crate::pubsub::interest::prefixes::PrefixIndex;
 use crate::settings::{TopicOrder, TopicRule};
 
-/// The topic rules, and the one for a topic.
+/// The topic rules, indexed by prefix.
 #[derive(Debug, Default)]
 pub(crate) struct Orders {
     /// Sorted by the length of their prefixes.
@@ -45,7 +45,7 @@ impl Orders {
         (self.rules.iter()).any(|it| it.order == TopicOrder::Topic && it.keep == 0)
     }
 
-    /// Whether some topics with this prefix can have kept messages.
+    /// Whether some topics with this prefix can have last values.
     pub(crate) fn may_keep(&self, prefix: &[u8]) -> bool {
         let mut rules = self.rules.iter();
         rules.any(|rule| rule.shows_values() && rule.overlaps(prefix))

@@ -56,15 +56,17 @@ pub(crate) struct Origin {
     backlog: VecDeque<Waiting>,
     /// Messages on topics with one order, empty between inputs.
     ordered: Gathered,
-    /// Those of publishers with a backlog, and how many have ever been accumulated.
+    /// The messages on topics with one order that wait to form larger records, for each publisher
+    /// with a backlog.
     accumulators: BTreeMap<ClientId, Accumulator>,
     accumulated_messages: u64,
-    /// Until when messages may have waited in their sockets during a pause of this node.
+    /// Until this time, acked values are refused, because they may have waited in their sockets
+    /// during a pause of this node.
     stale_until: Time,
     pub(crate) in_flight: InFlight,
     pub(crate) storing: Storing,
     pub(crate) unheard: Unheard,
-    /// All nodes stop, so no ring names the owners of values any more.
+    /// Whether acked values are refused because the whole mesh stops, which leaves them no owner.
     pub(crate) refuses_values: bool,
 }
 
@@ -201,7 +203,7 @@ impl Origin {
     }
 
     /// The partition of a topic with one order for all publishers, with the mark [`KEPT`] if it has
-    /// kept messages; otherwise [`DIRECT`].
+    /// last values; otherwise [`DIRECT`].
     pub(crate) fn stream_of(context: &mut Context, topic: &[u8]) -> u16 {
         let Some(rule) = context.orders.rule_of(topic) else {
             return DIRECT;

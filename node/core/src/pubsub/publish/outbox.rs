@@ -1,5 +1,5 @@
-//! Messages on topics with one order, at their origin. It keeps each until the topic's owner
-//! reports that all interested nodes have it. So no message is lost with an owner.
+//! Messages on topics with one order, at their origin. The origin holds each message until the
+//! topic's owner reports that all interested nodes have it. So no message is lost with an owner.
 //!
 //! A partition's stream moves to another owner only when the old one has finished all its records.
 //! Until then, new records wait in order. If the old owner is gone, or waits only for dead nodes,
@@ -25,11 +25,11 @@ pub(crate) struct Undone {
     pub(crate) stamp: u64,
     pub(crate) body: Bytes,
     pub(crate) taken_at: Time,
-    /// The partition of its topic, if it is an acked message.
+    /// The partition of the record's topic, if it is an acked message.
     pub(crate) acked_on: Option<u16>,
-    /// It waits for a stalled node, and does not count towards its publisher's budget.
+    /// The record waits for a stalled node, and does not count towards its publisher's budget.
     pub(crate) exempt: bool,
-    /// Only dead nodes lack it.
+    /// Whether all living interested nodes have the record, and only dead nodes lack it.
     pub(crate) is_reached: bool,
 }
 
@@ -37,9 +37,9 @@ pub(crate) struct Undone {
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     streams: PartitionMap<Stream>,
-    /// What the parked records take of the node's memory.
+    /// The memory of the records that are exempt from their publishers' budgets.
     exempt_bytes: usize,
-    /// The stamp at the monotonic time zero, and the lowest one for the next record.
+    /// The nodes' shared clock at the monotonic time zero, from which stamps are computed.
     clock_start: u64,
     next_stamp: u64,
 }
@@ -53,7 +53,7 @@ pub(crate) struct Stream {
     /// Ring version at which `target` was last looked up.
     checked: u64,
     undone: VecDeque<Undone>,
-    /// How many of `undone`, from the front, were copied out of their buffers.
+    /// How many of `undone`, from the front, were copied out of their read buffers.
     compacted: usize,
     /// How many of `undone`, from the front, were sent to the target. The others wait until the
     /// stream moves.
@@ -72,7 +72,7 @@ pub(crate) struct New {
     pub(crate) count: u32,
     pub(crate) body: Bytes,
     pub(crate) taken_at: Time,
-    /// The partition of its topic, if it is an acked message.
+    /// The partition of the record's topic, if it is an acked message.
     pub(crate) acked_on: Option<u16>,
 }
 
@@ -80,7 +80,7 @@ pub(crate) struct New {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Desired {
     pub(crate) owner: Instance,
-    /// Its records must wait, because other origins may still use another owner.
+    /// The stream's records must wait, because other origins may still use another owner.
     pub(crate) is_held: bool,
 }
 
@@ -169,7 +169,8 @@ impl Outbox {
         let Ok(index) = found else {
             return (None, false);
         };
-        // An ack that has waited for disks can follow the refusal of a later record.
+        // The record may no longer count as assigned: an ack that has waited for disks can follow
+        // the refusal of a later record.
         stream.assigned -= usize::from(index < stream.assigned);
         stream.compacted -= usize::from(index < stream.compacted);
         let record = stream.undone.remove(index);
@@ -179,8 +180,9 @@ impl Outbox {
         (record, stream.moving.is_some() && stream.assigned == 0)
     }
 
-    /// Parks a record that only dead nodes lack, if all parked ones take at most `max_bytes`.
-    /// Returns it as it was.
+    /// Notes that only dead nodes lack a record, and exempts it from its publisher's budget.
+    /// Returns the record as it was before, or `None` if it is unknown or the exempt records would
+    /// exceed `max_bytes`.
     pub(crate) fn reach(&mut self, partition: u16, last: u64, max_bytes: usize) -> Option<Undone> {
         let undone = &mut self.streams.get_mut(&partition)?.undone;
         let index = undone.binary_search_by_key(&last, |it| it.header.last());
@@ -223,8 +225,8 @@ impl Outbox {
         stream.is_some_and(|it| it.moving.is_some()) && !self.is_reached(partition)
     }
 
-    /// Parks records that have waited since this time, if all parked ones take at most
-    /// `max_bytes`. Returns the publishers and lengths of the records.
+    /// Exempts the records taken by `since` from their publishers' budgets, up to a total of
+    /// `max_bytes`. Returns the publisher and the length of each newly exempt record.
     pub(crate) fn exempt(
         &mut self,
         since: Time,
@@ -277,7 +279,8 @@ impl Outbox {
             return None;
         }
         let since = stream.moving.take();
-        // A refusal of values makes their stream wait, too, but is no move.
+        // A stream of values also waits after its owner has refused a record. That wait is not
+        // counted as a move.
         let has_moved = moves || since.is_some() && !is_kept(partition);
         if has_moved && !stream.undone.is_empty() {
             waited.observe(now.saturating_sub(since.unwrap_or(now)), 1);
@@ -285,8 +288,8 @@ impl Outbox {
         stream.assign_from(stream.assigned)
     }
 
-    /// The target does not own this partition. Its records wait until the stream moves, or until
-    /// the ring is looked at again.
+    /// The node that got a partition's records has refused them, because it is not the owner. The
+    /// records wait until the stream's owner is chosen again.
     pub(crate) fn refuse(&mut self, partition: u16, now: Time) {
         let stream = self.streams.get_mut(&partition);
         if let Some(stream) = stream.filter(|stream| !stream.undone.is_empty()) {
@@ -302,8 +305,8 @@ impl Outbox {
         records.cloned().collect()
     }
 
-    /// Records on topics with kept messages that have been assigned for long. A refusal by their
-    /// owner may be lost.
+    /// The records of last values to resend, because their owner has not finished them in time. The
+    /// owner's refusal may be lost.
     pub(crate) fn late(&mut self, now: Time) -> Vec<(Instance, Undone)> {
         let mut late = Vec::new();
         let streams = self.streams.iter_mut();
@@ -318,7 +321,7 @@ impl Outbox {
         late
     }
 
-    /// Copies records that have waited since the last call out of their buffers.
+    /// Copies records that have waited since the last call out of their read buffers.
     pub(crate) fn compact(&mut self) {
         for stream in self.streams.values_mut() {
             for record in stream.undone.iter_mut().skip(stream.compacted) {

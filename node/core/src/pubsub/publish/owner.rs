@@ -169,7 +169,8 @@ impl Owner {
         Ok(())
     }
 
-    /// Counts a record of a publisher here for its topics, unless it is not in the sample.
+    /// Adds a local publisher's record to the statistics of the busiest topics, if the record is
+    /// sampled.
     pub(super) fn count_topics(
         &mut self,
         limits: FrameLimits,
@@ -195,7 +196,8 @@ impl Owner {
         topics.count(key, messages * weight, bytes * weight);
     }
 
-    /// Matches the messages, with the result in `runs`. Returns the mark, if one of them has one.
+    /// Matches the messages, with the result in `runs`. Returns the mark of the first acked or
+    /// trace message, if there is any.
     fn match_messages(
         &mut self,
         context: &mut Context,

@@ -28,7 +28,6 @@ impl Partitions {
         partition
     }
 
-    /// The partition of a topic.
     pub(crate) fn of_topic(&mut self, topic: &[u8]) -> u16 {
         self.of_key(zmesh_partition::key(topic))
     }

@@ -33,11 +33,11 @@ const TAKE_OVER: f64 = 1.25;
 /// The traffic of one topic.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TopicStats {
-    /// Its key, at most 64 bytes of it.
+    /// The topic's key, at most 64 bytes of it.
     pub key: Vec<u8>,
-    /// Its partition.
+    /// The topic's partition.
     pub partition: u16,
-    /// Messages since it was listed. Never decreases while it is listed.
+    /// Messages since the topic was listed. Never decreases while it is listed.
     pub messages: u64,
     /// Messages a second, lately.
     pub messages_per_second: f64,
@@ -61,7 +61,7 @@ struct Traffic {
     partition: u16,
     listed: bool,
     listed_messages: u64,
-    /// Since the last update of the rates.
+    /// The messages since the last update of the rates.
     messages: u64,
     bytes: u64,
     messages_per_second: f64,
@@ -129,7 +129,7 @@ impl Topics {
         }
     }
 
-    /// Must be called at each tick.
+    /// Restarts exact counting, and updates the rates when that is due.
     pub(crate) fn tick(&mut self, now: Time) {
         self.exact_left = EXACT_A_TICK;
         let since = now.saturating_sub(self.updated_at);
@@ -154,7 +154,7 @@ impl Topics {
                 .retain(|_, traffic| traffic.messages_per_second >= FORGOTTEN_BELOW);
         }
         if self.topics.len() >= REMEMBERED {
-            // All of them are busy: the quieter half makes room.
+            // All remembered topics are busy, so the quieter half makes room.
             let mut rates: Vec<f64> = self.topics.values().map(Traffic::rank).collect();
             let (_, median, _) = rates.select_nth_unstable_by(REMEMBERED / 2, f64::total_cmp);
             let median = *median;
@@ -267,7 +267,7 @@ mod tests {
         let listed = topics.listed();
         assert_eq!(listed.len(), 16);
         for topic in listed {
-            // Each has 25,000 a second.
+            // Each topic has 25,000 messages a second.
             let wrong = (topic.messages_per_second - 25_000.0).abs() / 25_000.0;
             assert!(wrong < 0.1, "{topic:?}");
         }

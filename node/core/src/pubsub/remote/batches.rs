@@ -25,10 +25,10 @@ const BATCH_BYTES: usize = 512;
 #[derive(Debug, Default)]
 pub(crate) struct Batches {
     queue: VecDeque<Waiting>,
-    /// The number of the last one, and of the last one that was copied out of its buffer.
+    /// The number of the newest batch.
     last: u64,
     compacted: u64,
-    /// By the prefix of their policy. Only quotas with batches are here.
+    /// The quotas that have batches, by the prefix of their policy.
     quotas: BTreeMap<Vec<u8>, Quota>,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct Batches {
 #[derive(Debug, Default)]
 struct Quota {
     bytes: usize,
-    /// The messages that were dropped after its last batch, and their policy if there are any.
+    /// The messages that were dropped after the quota's last batch.
     gap: Gap,
     gap_policy: Option<Rc<Policy>>,
 }
@@ -44,13 +44,14 @@ struct Quota {
 #[derive(Debug)]
 struct Waiting {
     number: u64,
-    /// The batch of another queue that has to be sent before.
+    /// For a batch in a slow link's backlog: the number of the batch in the main queue that must be
+    /// sent first.
     after: u64,
     batch: Batch,
     stamps: Trailing<u64>,
     kind: Kind,
     tally: Tally,
-    /// Its policy, and what it adds to that policy's quota.
+    /// The queue policy under which the batch may be dropped, if there is any.
     policy: Option<Rc<Policy>>,
     cost: usize,
     /// The unsent parts of a large batch.
@@ -60,25 +61,26 @@ struct Waiting {
 /// What the peer does with a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Kind {
-    /// It matches the messages, as the owner of their topics.
+    /// The peer matches the messages, as the owner of their topics.
     Publish,
-    /// It delivers them to its clients.
+    /// The peer delivers the messages to its clients.
     Deliver,
-    /// It delivers these kept messages to a new subscriber.
+    /// The peer delivers these last values to a new subscriber.
     Page(Box<Page>),
-    /// It reports to its clients that messages were dropped here.
+    /// The peer reports to its clients that messages were dropped here.
     Gap(Gap),
 }
 
 /// A record for a link.
 pub(crate) struct Addition<'a> {
-    /// Without a flight, the peer will match the messages as their owner.
+    /// The flight that waits for the peer's ack. `None` if the peer gets the messages as their
+    /// owner.
     pub(crate) flight: Option<&'a Rc<Flight>>,
     pub(crate) origin: Instance,
     pub(crate) header: Header,
-    /// Its stamp, if it has values.
+    /// The record's stamp, if it has values.
     pub(crate) stamp: Option<u64>,
-    /// The tally of a new batch.
+    /// The initial tally, in case the record begins a new batch.
     pub(crate) tally: Tally,
     /// The policy, if the messages may be dropped.
     pub(crate) policy: Option<Rc<Policy>>,
@@ -129,7 +131,7 @@ impl Waiting {
         }
     }
 
-    /// Bytes of its messages.
+    /// Bytes of the batch's messages.
     fn bytes(&self) -> usize {
         match &self.kind {
             Kind::Page(page) => page.batch.bytes(),
@@ -155,7 +157,7 @@ impl Batches {
         self.last
     }
 
-    /// The batch of the other queue that the first one follows.
+    /// The number of the batch in the main queue that must be sent before this queue's first batch.
     pub(crate) fn after(&self) -> Option<u64> {
         self.queue.front().map(|it| it.after)
     }
@@ -174,7 +176,8 @@ impl Batches {
         self.quotas.get(&policy.prefix).map_or(0, |it| it.bytes)
     }
 
-    /// Adds messages to the last batch if they are alike, otherwise to a new one.
+    /// Adds messages to the last batch if it has room and the same kind, origin and policy.
+    /// Otherwise, begins a new batch.
     pub(crate) fn add(
         &mut self,
         addition: Addition<'_>,
@@ -232,7 +235,8 @@ impl Batches {
         }
     }
 
-    /// Queues the gap of a quota before its next messages. Messages without a policy can be of any.
+    /// Queues the report of a policy's dropped messages before its next messages. Without a
+    /// `policy`, queues the reports of all policies.
     fn end_gaps(&mut self, policy: Option<&Policy>, chunk: &Bytes) {
         let quotas = self
             .quotas
@@ -281,7 +285,7 @@ impl Batches {
     ) -> Vec<(Vec<Bytes>, Tally)> {
         let quota = self.quotas.get_mut(&policy.prefix).expect("it is full");
         let (mut dropped, mut passed) = (Vec::new(), Vec::<Waiting>::new());
-        // The gaps, by their position among the passed batches.
+        // The reports of dropped messages, each with its position in `passed`.
         let (mut gaps, mut is_open) = (Vec::<(usize, Gap)>::new(), false);
         while quota.bytes > most
             && let Some(oldest) = self.queue.pop_front()
@@ -325,14 +329,15 @@ impl Batches {
         dropped
     }
 
-    /// Adds kept messages.
+    /// Queues a page of last values.
     pub(crate) fn add_page(&mut self, page: Page) {
         self.last += 1;
         let waiting = Waiting::new(self.last, page.batch.origin, Kind::Page(page.into()));
         self.queue.push_back(waiting);
     }
 
-    /// Ends the open range of the last batch.
+    /// Makes the last batch take its pending bytes from `chunk`, before another buffer is
+    /// processed.
     pub(crate) fn close_batch(&mut self, chunk: &Bytes) {
         if let Some(last) = self.queue.back_mut() {
             last.batch.close(chunk);
@@ -362,7 +367,8 @@ impl Batches {
         Some((message, on_ack))
     }
 
-    /// A batch has left its quota. After the last one, the quota's gap is due.
+    /// Subtracts a sent batch from its quota. After the quota's last batch, queues the report of
+    /// its dropped messages.
     fn release(&mut self, prefix: &[u8], cost: usize) {
         let quota = self.quotas.get_mut(prefix).expect("it had the batch");
         invariant("a quota includes each of its batches", || {
@@ -376,7 +382,8 @@ impl Batches {
         }
     }
 
-    /// The next part of the first batch, except the last one.
+    /// The next part of the first batch, if that batch is large. The last part leaves with the
+    /// batch itself.
     fn take_part(&mut self) -> Option<Part> {
         let first = self.queue.front_mut()?;
         if first.parts.is_empty() && first.bytes() > WHOLE_BYTES {
@@ -405,7 +412,7 @@ impl Batches {
         self.queue.iter().map(Waiting::bytes).sum()
     }
 
-    /// Copies the batches that are new since the last call out of their buffers.
+    /// Copies the batches that are new since the last call out of their read buffers.
     pub(crate) fn compact(&mut self) {
         let compacted = std::mem::replace(&mut self.compacted, self.last);
         let new = self.queue.iter_mut().rev();

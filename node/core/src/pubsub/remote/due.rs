@@ -16,7 +16,8 @@ const CHANGES_AT_ONCE: usize = 4096;
 /// How many finished records one message reports at most.
 const MOST_DONE: usize = 4096;
 
-/// How many undone resends wait at most. For others, subscribers wait for a complete page.
+/// How many reports of restored values may wait for a peer. Without a report, its subscribers get
+/// the value with the next complete page.
 const MOST_RESTORED: usize = 4096;
 
 /// State that must be sent to a peer. The messages are built when its link is ready for them.
@@ -28,9 +29,9 @@ pub(crate) struct Due {
     greeting: bool,
     /// Changes of subscriptions, one for each version up to the current one.
     changes: VecDeque<(bool, Prefix)>,
-    /// The version of its greeting that needs an answer.
+    /// The version of the peer's greeting that needs an answer.
     answer: Option<u64>,
-    /// The digest of its members in that greeting.
+    /// The digest of the peer's members, from its last greeting.
     digest: Option<u64>,
     reached: Vec<(u16, u64, u32)>,
     overfull: bool,
@@ -43,7 +44,8 @@ pub(crate) struct Due {
 }
 
 impl Due {
-    /// The peer may have greeted before the session began.
+    /// The messages that are due in a new session. An open answer stays, because the peer may have
+    /// greeted before the session began.
     pub(super) fn for_new_session(&self) -> Self {
         Self {
             answer: self.answer,

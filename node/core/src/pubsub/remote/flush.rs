@@ -1,4 +1,5 @@
-//! The barriers of a drain: at its end, and before a subscription moves.
+//! A flush asks a peer to confirm that all messages which it has matched for this node have been
+//! sent. Drains, moving subscriptions and flapping nodes use it.
 //!
 //! A peer acks the removal of subscriptions on one link, while its last messages are still on the
 //! other. So the draining node asks for a confirmation that follows those messages.
@@ -6,24 +7,25 @@
 use super::outgoing::{Outgoing, Tail};
 use crate::wire::pubsub::Message;
 
-/// The barriers between this node and a peer, by the version of the subscriptions.
+/// The flushes between this node and a peer, by the version of the subscriptions.
 ///
 /// Invariant: a confirmation leaves after all batches that were queued when it was asked for.
 #[derive(Debug, Default)]
 pub(crate) struct Flush {
     asked: Option<u64>,
     confirmed: Option<u64>,
-    /// The peer's barrier, and the last batches before it.
+    /// The version of the peer's open request, and the last batches that must leave before the
+    /// confirmation.
     theirs: Option<(u64, Tail)>,
 }
 
 impl Flush {
-    /// This node's barrier, unless it was sent for this version.
+    /// The request for a flush, unless it was already sent for this version.
     pub(crate) fn take_request(&mut self, version: u64) -> Option<Message> {
         (self.asked.replace(version) != Some(version)).then_some(Message::Barrier { version })
     }
 
-    /// The confirmation may be lost with the peer's last session.
+    /// Requests the flush again, because the confirmation may be lost with the peer's last session.
     pub(crate) fn repeat(&mut self) {
         self.asked = None;
     }
@@ -41,7 +43,7 @@ impl Flush {
         self.confirmed = Some(version);
     }
 
-    /// Whether the peer has confirmed this barrier, or a later one.
+    /// Whether the peer has confirmed this flush, or a later one.
     pub(crate) fn has_passed(&self, version: u64) -> bool {
         self.confirmed >= Some(version)
     }

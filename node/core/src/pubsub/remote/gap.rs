@@ -14,12 +14,13 @@ use crate::wire::values::{KEPT, is_kept};
 const COUNT_BYTES: usize = 64;
 
 impl Gap {
-    /// The memory that it takes.
+    /// The memory that the gap takes.
     pub(crate) fn cost(&self) -> usize {
         self.counts.keys().map(|it| it.len() + COUNT_BYTES).sum()
     }
 
-    /// Adds messages that fall under the rule with this prefix.
+    /// Counts dropped messages by the longest subscription that matches each. `rule` is the prefix
+    /// of their queue rule.
     pub(crate) fn add(&mut self, rule: &[u8], subscriptions: &Prefixes, messages: &[u8]) {
         let read = for_each_message(messages, 0..messages.len(), WIDEST, |span| {
             let topic = subject(span.topic(messages));

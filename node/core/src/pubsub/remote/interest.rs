@@ -11,10 +11,11 @@ use crate::pubsub::interest::expired::{EXPIRED, name_in};
 use crate::pubsub::interest::prefixes::{Prefix, PrefixIndex};
 use crate::wire::pubsub::Change;
 
-/// The subscriptions of a node. In this order, the index takes them several times as fast.
+/// The subscriptions of a node. They are sorted, which makes inserting them into the index several
+/// times as fast.
 pub(crate) type Prefixes = BTreeSet<Prefix>;
 
-/// What a peer has reported about its subscriptions.
+/// The subscriptions that a peer has reported.
 ///
 /// Invariant: the index that messages are matched against has either none of them, or all except
 /// the deleted groups.
@@ -32,7 +33,7 @@ impl PeerInterest {
         &self.prefixes
     }
 
-    /// Whether the peer has sent them.
+    /// Whether the peer has sent its subscriptions.
     pub(crate) fn is_known(&self) -> bool {
         self.is_known
     }
@@ -42,8 +43,8 @@ impl PeerInterest {
         later.take_while(move |it| it.starts_with(start))
     }
 
-    /// The nodes of a named client compare positions in the order of all publishers, so no message
-    /// may overtake another on its way to such a node.
+    /// Whether the peer has named clients. The nodes of a named client compare positions in the
+    /// order of all publishers, so no message may overtake another on its way to such a node.
     pub(super) fn has_named_clients(&self) -> bool {
         self.beginning_with(CLIENT).next().is_some()
     }
@@ -74,7 +75,7 @@ impl PeerInterest {
         self.groups()
     }
 
-    /// The groups that other nodes must continue if this one has gone.
+    /// The groups that other nodes must continue if the peer has gone.
     pub(super) fn groups(&self) -> Vec<Orphan> {
         let under = |start| {
             let all = self.beginning_with(start);
@@ -122,7 +123,7 @@ impl PeerInterest {
     /// The peer has sent changes of its prefixes.
     pub(super) fn change(&mut self, slot: Slot, changes: Vec<Change>, index: &mut PrefixIndex) {
         if !self.is_known {
-            // The next greeting will contain all of them.
+            // The peer's next greeting will contain all its subscriptions.
             return;
         }
         let fits = |change: &Change| change.1.len() <= MAX_PREFIX_BYTES;

@@ -19,20 +19,20 @@ use crate::pubsub::timers::{GREETING_TIMEOUT, JOINT_START_WAIT};
 pub(crate) struct Joining {
     /// Members have to answer this version of the subscriptions, or a later one.
     version: u64,
-    /// Since when all members have answered.
+    /// Since when all members have answered this node's greeting.
     answered_since: Option<Time>,
     /// While publishers are not read: when this node continued after its last pause.
     paused_since: Option<Time>,
     /// The current input has allowed reading publishers again.
     is_resumed: bool,
     may_be_skipped: bool,
-    /// The clients whose acked messages wait for a barrier, and the last of these barriers.
+    /// The clients whose acked messages wait until all members have confirmed a flush.
     asking: BTreeSet<ClientId>,
     flush: Option<u64>,
 }
 
 impl Joining {
-    /// Whether all members have answered, so that this node may join.
+    /// Whether all members have answered this node's greeting, so that this node may join.
     pub(crate) fn may_join(&self, context: &Context, now: Time) -> bool {
         let mut members = context.peers.awaited().peekable();
         let is_alone = members.peek().is_none();
@@ -43,7 +43,7 @@ impl Joining {
             })
     }
 
-    /// The node has joined. Some members may not have answered.
+    /// The node has joined. Some members may not have answered its greeting.
     pub(crate) fn handle_joined(&mut self, context: &mut Context) {
         context.has_joined = true;
         let is_greeted = context
@@ -61,12 +61,12 @@ impl Joining {
         self.check_answers(context);
     }
 
-    /// There is a new member, which has not answered yet.
+    /// There is a new member, which has not answered this node's greeting yet.
     pub(crate) fn handle_member(&mut self) {
         self.answered_since = None;
     }
 
-    /// Checks whether all members have answered.
+    /// Checks whether all members have answered this node's greeting.
     pub(crate) fn check_answers(&mut self, context: &Context) {
         let version = Some(self.version);
         let has_answered = |peer: &Remote| {
@@ -96,7 +96,8 @@ impl Joining {
         self.check_answers(context);
     }
 
-    /// Reads publishers again if all members have answered, or one has not done so for long.
+    /// Resumes reading publishers after a pause, if all members have answered the greeting or the
+    /// wait has timed out.
     pub(crate) fn resume_if_due(&mut self, now: Time) {
         let has_waited = |since: Time| now.saturating_sub(since) >= GREETING_TIMEOUT;
         let is_over = self.answered_since.is_some() || self.paused_since.is_some_and(has_waited);
@@ -115,7 +116,7 @@ impl Joining {
         self.is_paused() || self.asking.contains(&client)
     }
 
-    /// The messages of a client wait for this barrier.
+    /// Holds a client's messages until all members have confirmed this flush.
     pub(crate) fn await_flush(&mut self, client: ClientId, flush: u64) {
         self.asking.insert(client);
         self.flush = Some(flush);
@@ -125,19 +126,21 @@ impl Joining {
         self.flush
     }
 
-    /// The subscriptions of all members are known.
+    /// Stops holding clients' messages for a flush, because the subscriptions of all members are
+    /// known.
     pub(crate) fn end_flush(&mut self) {
         self.asking.clear();
         self.flush = None;
     }
 
-    /// Whether subscriptions may have become ready without this node, because it flaps. It must
-    /// then pass a barrier before each ack.
+    /// Whether other nodes may have confirmed subscriptions without waiting for this node, because
+    /// it flaps. This node must then complete a flush before it publishes an acked message.
     pub(crate) fn may_be_skipped(&self) -> bool {
         self.may_be_skipped
     }
 
-    /// The members know of the end of its standby when they agree on a ring with it.
+    /// Updates [`Joining::may_be_skipped`]. After this node has stopped flapping, members may skip
+    /// it until all agree on a ring that includes it.
     pub(crate) fn handle_mesh(&mut self, mesh: &Mesh) {
         self.may_be_skipped = mesh.own_standby() == Some(Standby::Flapping)
             || self.may_be_skipped && !(mesh.is_in_ring() && mesh.is_agreed());
@@ -154,7 +157,7 @@ impl Joining {
 /// Invariant: the versions never decrease.
 #[derive(Debug, Default)]
 pub(crate) struct Answers {
-    /// The version of this node's greeting that it last answered.
+    /// The version of this node's greeting that the peer last answered.
     answered: Option<u64>,
     acked: Option<u64>,
     has_joined: bool,
@@ -162,7 +165,7 @@ pub(crate) struct Answers {
 }
 
 impl Answers {
-    /// The version of this node's subscriptions that it last acked.
+    /// The version of this node's subscriptions that the peer last acked.
     pub(crate) fn acked(&self) -> Option<u64> {
         self.acked
     }

@@ -52,7 +52,8 @@ impl Members {
             }
         }
         let dead = BTreeSet::from_iter(topology.dead.iter().copied());
-        // A node that joins before their sessions end cannot learn the groups from them.
+        // Inherit the groups of dead peers at once: a node that joins now cannot learn the groups
+        // from those peers.
         for peer in dead
             .difference(&self.dead)
             .filter_map(|it| context.peers.by_instance(*it))
@@ -206,7 +207,7 @@ impl Members {
         if has_ended {
             self.unindex(context, slot);
         } else {
-            // Its clients may be alive and miss messages, so this is reported.
+            // The peer's clients may be alive and miss messages, so this is reported.
             context.outputs.push_back(Output::PassedOver(instance));
         }
         for (body, tally) in lost {

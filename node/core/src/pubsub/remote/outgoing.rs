@@ -17,7 +17,8 @@ use crate::wire::DIRECT;
 use crate::wire::pubsub::Message;
 use crate::wire::values::Page;
 
-/// The backlog may have at least and at most this many unacked bytes on the link.
+/// The lower and the upper bound of the window, which limits the unacked bytes of a slow link's
+/// backlog.
 const WINDOW_BYTES: (usize, usize) = (256 << 10, 64 << 20);
 
 /// The queues of one link.
@@ -26,7 +27,8 @@ const WINDOW_BYTES: (usize, usize) = (256 << 10, 64 << 20);
 #[derive(Debug, Default)]
 pub(crate) struct Outgoing {
     main: Batches,
-    /// Messages of topics without an order of their own. They follow the earlier ones in `main`.
+    /// The backlog of a slow link, for topics without one order. Its batches never overtake earlier
+    /// batches in `main`.
     backlog: Batches,
     /// The number of each publisher's last batch in the backlog.
     publishers: HashMap<u32, u64, FixedState>,
@@ -44,10 +46,10 @@ pub(super) struct Tail(u64, u64);
 /// What to update when a message is acked or lost.
 #[derive(Debug, Default)]
 pub(crate) enum OnAck {
-    /// Nothing.
+    /// Nothing waits for this message's ack.
     #[default]
     Other,
-    /// The peer then knows this version of this node's subscriptions.
+    /// With the ack, the peer knows this version of this node's subscriptions.
     Interest(u64),
     /// The published messages of a batch.
     Published(Tally),
@@ -107,12 +109,12 @@ impl Outgoing {
         }
     }
 
-    /// Adds kept messages.
+    /// Queues a page of last values.
     pub(crate) fn add_page(&mut self, page: Page) {
         self.main.add_page(page);
     }
 
-    /// The queue that has the quotas of a partition.
+    /// The queue in which a partition's droppable messages wait.
     pub(crate) fn queue_of(&mut self, partition: u16) -> &mut Batches {
         match partition {
             DIRECT => &mut self.backlog,
@@ -125,7 +127,8 @@ impl Outgoing {
         self.main.quotas() + self.backlog.quotas()
     }
 
-    /// Ends the open ranges of the last batches.
+    /// Makes the last batch of each queue take its pending bytes from `chunk`, before another
+    /// buffer is processed.
     pub(crate) fn close_batch(&mut self, chunk: &Bytes) {
         self.main.close_batch(chunk);
         self.backlog.close_batch(chunk);
@@ -192,7 +195,8 @@ impl Outgoing {
         self.main.tallies_mut().chain(self.backlog.tallies_mut())
     }
 
-    /// The backlog does not count: it has no values, and can take very long.
+    /// Notes the batches that must leave before the answer to a barrier. A slow link's backlog does
+    /// not count: it has no last values, and can take very long.
     pub(crate) fn begin_flush(&mut self) {
         self.flushed = self.main.last();
     }
@@ -205,7 +209,7 @@ impl Outgoing {
         Tail(self.main.last(), self.backlog.last())
     }
 
-    /// Whether the link has taken all batches up to these.
+    /// Whether the link has taken all batches up to these numbers.
     pub(super) fn has_sent(&self, Tail(main, backlog): Tail) -> bool {
         let is_past = |queue: &Batches, last| queue.first().is_none_or(|it| it > last);
         is_past(&self.main, main) && is_past(&self.backlog, backlog)
@@ -224,7 +228,7 @@ impl Outgoing {
         self.main.bytes() + self.backlog.bytes()
     }
 
-    /// Copies all batches out of their buffers, and forgets publishers without a backlog.
+    /// Copies all batches out of their read buffers, and forgets publishers without a backlog.
     pub(crate) fn compact(&mut self) {
         self.main.compact();
         self.backlog.compact();

@@ -1,26 +1,27 @@
-//! What nodes tell each other so that they can handle [slow links](super::slow_links).
+//! The load and the queue policies that nodes tell each other so that they can handle [slow
+//! links](super::slow_links).
 
 use std::rc::Rc;
 
 use crate::pubsub::subscribers::rules::Rules;
 use crate::wire::pubsub::{Message, Pace, Policy};
 
-/// What this node and a peer have told each other.
+/// The load and the queue policies that this node and a peer have told each other.
 ///
 /// Invariant: the first message after [`Told::repeat`] includes the policies.
 #[derive(Debug, Default)]
 pub(crate) struct Told {
-    /// `None` if the peer has not sent it yet.
+    /// The peer's last report of its load, if it has sent any.
     theirs: Option<Pace>,
     policies: Vec<Rc<Policy>>,
-    /// The last state that was sent, and the pending one.
+    /// The last report of this node's load that was sent to the peer.
     sent: Option<Pace>,
     due: Option<Pace>,
     has_policies: bool,
 }
 
 impl Told {
-    /// The peer has to get everything again.
+    /// Makes the next tick send this node's load and queue policies again.
     pub(crate) fn repeat(&mut self) {
         (self.sent, self.has_policies) = (None, false);
     }
@@ -54,7 +55,7 @@ impl Told {
         self.due.is_some()
     }
 
-    /// The scheduled message.
+    /// The scheduled report of this node's load, with the queue policies if the peer lacks them.
     pub(super) fn take_due(&mut self, rules: &Rules) -> Option<Message> {
         let pace = self.due.take()?;
         self.sent = Some(pace.clone());

@@ -29,10 +29,11 @@ use crate::settings::QueuePolicy;
 use crate::wire::pubsub::{Pace, Policy};
 use crate::wire::{DIRECT, Header};
 
-/// All backlogs together may take this fraction of `queue-budget`, in addition to it.
+/// The backlogs of all slow links may take `queue-budget` divided by this number, in addition to
+/// that budget.
 const BACKLOGS: usize = 4;
 
-/// With the policy `drop-oldest`, this fraction of a full quota is freed at a time.
+/// With the policy `drop-oldest`, a full quota frees its limit divided by this number at a time.
 const FREED: usize = 8;
 
 /// A publisher's node, and its connection there.
@@ -43,19 +44,20 @@ type Publisher = (Instance, u32);
 pub(crate) enum Speed {
     #[default]
     Fast,
-    /// It was congested at the last tick.
+    /// The link was congested at the last tick.
     Congested,
-    /// It has been congested since this time, while neither node was busy.
+    /// The link has been congested since this time, while neither node was busy.
     Slow(Time),
-    /// It is slow, and the peer has sent acks for long enough.
+    /// The link is slow, and the peer has kept acking, so it does not hang. Messages may be
+    /// dropped.
     Certain,
 }
 
-/// What happens to a delivery.
+/// How messages for a peer behind a slow link are treated.
 pub(crate) enum Verdict {
-    /// Its publisher waits for it.
+    /// The messages count towards their publisher's budget, as usual.
     Wait,
-    /// It joins the backlog under this policy.
+    /// The messages join the link's backlog, where this policy may drop them.
     Queue(Rc<Policy>),
     Dropped,
 }
@@ -69,7 +71,7 @@ pub(crate) struct SlowLinks {
     is_busy: Option<bool>,
     /// This node's clients that drop messages when they are not read.
     lossy: Rc<BTreeSet<u32>>,
-    /// The slow links, and the quotas of all backlogs, at the last tick.
+    /// The number of slow links at the last tick.
     links: usize,
     quotas: usize,
     /// When each publisher last had a receiver that is not behind a slow link.
@@ -112,7 +114,8 @@ impl SlowLinks {
         self.dropped.pop()
     }
 
-    /// This node's state for a peer. Only one with a slow link needs the lossy clients.
+    /// The report of this node's load for a peer. Only a peer with a slow link needs the list of
+    /// lossy clients.
     fn pace(&self, with_lossy: bool) -> Option<Pace> {
         Some(Pace {
             is_busy: self.is_busy?,
@@ -137,7 +140,7 @@ pub(crate) fn handle_tick(context: &mut Context, in_flight: &mut InFlight) {
         peer.traffic.outgoing.handle_tick();
         let before = std::mem::replace(&mut peer.traffic.speed, speed);
         if speed != before && matches!(speed, Speed::Slow(_) | Speed::Certain) {
-            // The publishers may have used up their budgets by now.
+            // Release the publishers, whose budgets the slow link may have used up by now.
             context.exempt(*slot);
         }
     }

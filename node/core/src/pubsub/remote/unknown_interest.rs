@@ -10,26 +10,28 @@ use crate::mesh::{Instance, Mesh, Time};
 use crate::pubsub::{DropReason, Stats};
 use crate::stats::Amount;
 
-/// With this many samples, every second one is dropped. That can only raise a count.
+/// With this many samples, every second one is dropped. That can only make a count of missed
+/// messages higher.
 const MOST_SAMPLES: usize = 1024;
 
-/// What must be counted if a process returns.
+/// The data for counting missed messages when a process returns.
 ///
-/// Invariant: the samples ascend, and a process is remembered only while gossip knows it or it is
-/// a peer.
+/// Invariant: the samples ascend, and a process is remembered only while gossip knows it or it is a
+/// peer.
 #[derive(Debug, Default)]
 pub(crate) struct UnknownInterest {
     /// How much had been published here by each time.
     samples: Vec<(Time, Amount)>,
     /// Processes whose subscriptions are no longer matched, and what was published until then.
     unmatched: BTreeMap<Instance, Amount>,
-    /// What each known process lacks.
+    /// For each known process, which ready subscriptions of this node it lacks.
     unaware: BTreeMap<Instance, Lack>,
-    /// What any process lacks that this node has not heard of. It may run behind a cut.
+    /// The ready subscriptions that a process lacks if this node has never heard of it, for example
+    /// behind a cut.
     unknown: Lack,
 }
 
-/// Since when ready subscriptions of this node are missing, and up to which version.
+/// Since when a process has lacked ready subscriptions of this node, and up to which version.
 type Lack = Option<(Time, u64)>;
 
 /// All that this node's clients have published.
@@ -59,7 +61,8 @@ impl UnknownInterest {
         mesh.current().for_each(|it| self.note_known(it));
     }
 
-    /// If the process has only just started, it has published nothing, and so counts nothing.
+    /// Begins to track a process, which lacks all subscriptions so far. If it has only just
+    /// started, it has published nothing, and so counts nothing as missed.
     pub(super) fn note_known(&mut self, peer: Instance) {
         self.unaware.entry(peer).or_insert(self.unknown);
     }
@@ -69,7 +72,8 @@ impl UnknownInterest {
         self.unmatched.entry(peer).or_insert(published(stats));
     }
 
-    /// They are matched again.
+    /// Messages are matched against a process's subscriptions again. Counts all that was published
+    /// in between as dropped.
     pub(super) fn note_matched(&mut self, peer: Instance, stats: &mut Stats) {
         if let Some(from) = self.unmatched.remove(&peer) {
             count(from, published(stats), stats);
@@ -86,7 +90,8 @@ impl UnknownInterest {
         }
     }
 
-    /// One of them is a client's subscription of topics, or a group with a credit.
+    /// Notes that a subscriber, or a group with a credit, expects messages from this version on,
+    /// even from nodes that this node does not know.
     pub(crate) fn note_subscriber(&mut self, version: u64, now: Time) {
         self.unknown.get_or_insert((now, version)).1 = version;
     }
@@ -97,12 +102,13 @@ impl UnknownInterest {
         (acked >= Some(version)).then_some(since)
     }
 
-    /// The process gets a report of that.
+    /// Notes that a process has been told since when it had lacked subscriptions.
     pub(super) fn note_reported(&mut self, peer: Instance) {
         self.unaware.insert(peer, None);
     }
 
-    /// This node has lacked ready subscriptions from a time until this much had been published.
+    /// Counts as dropped what was published here while this node lacked a peer's subscriptions:
+    /// from the time `since` until the total had reached `until`.
     pub(super) fn count_missed(&self, since: Time, until: Amount, stats: &mut Stats) {
         count(self.published_by(since), until, stats);
     }

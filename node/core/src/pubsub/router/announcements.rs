@@ -1,21 +1,23 @@
 //! Short texts that a node shows to all members, for as long as it runs.
 //!
-//! They travel as subscriptions to a reserved prefix. So a node knows those of all members before
-//! it joins.
+//! The texts travel as subscriptions to a reserved prefix. So a node knows those of all members
+//! before it joins.
 
 use super::Router;
 use crate::mesh::Instance;
 
-/// Clients' subscriptions to system topics stay at their node, so no client can announce anything.
+/// The prefix of all announcements. Clients' subscriptions to system topics stay at their node, so
+/// no client can announce anything.
 pub(super) const ANNOUNCED: &[u8] = b"$zmesh.announced ";
 
 impl Router {
-    /// Announces a text. It stays until it is retracted as often.
+    /// Announces a text to all members, until each call has been matched by a call of `retract`.
     pub(crate) fn announce(&mut self, text: &str) {
         self.subscriptions.keep(&mut self.context, &prefix(text));
     }
 
-    /// The rest of each text that begins like this, if anything has changed since this version.
+    /// The announced texts that begin with `start`, without that start. Returns `None` if no
+    /// subscription has changed since `version`, which it updates.
     pub(crate) fn changed_announcements(
         &self,
         start: &str,
@@ -56,14 +58,14 @@ impl Router {
         })
     }
 
-    /// The rest of each text that begins like this, and its node.
+    /// The announced texts that begin with `start`, without that start, each with its node.
     pub(crate) fn announcements_under(&self, start: &str) -> Vec<(Instance, String)> {
         let (whole, own) = (prefix(start), self.subscriptions.interest().prefixes());
         let own = own.filter_map(|(it, _)| Some((self.context.me, rest_after(&whole, it)?)));
         own.chain(self.announcements_of_peers(start)).collect()
     }
 
-    /// The same without this node.
+    /// The texts of other nodes that begin with `start`, without that start, each with its node.
     pub(crate) fn announcements_of_peers(&self, start: &str) -> Vec<(Instance, String)> {
         let start = &prefix(start);
         let rests = self.context.peers.iter().flat_map(|peer| {

@@ -17,11 +17,11 @@ pub struct Explained {
     /// This node's subscriptions that match the topic, shortest first, and the names of matching
     /// groups with members here; at most 20.
     pub prefixes: Vec<Vec<u8>>,
-    /// Number of this node's clients that subscribe to it.
+    /// Number of this node's clients that subscribe to the topic.
     pub subscribers: usize,
-    /// Some of them, at most 20.
+    /// Up to 20 of this node's clients that subscribe to the topic.
     pub clients: Vec<ClientId>,
-    /// What their queues do with this topic if they are full.
+    /// The policy that full subscribers' queues apply to the topic.
     pub policy: QueuePolicy,
     /// The node that matches new messages and sends them to the subscribers' nodes: this one,
     /// unless the topic has one order for all publishers. Then it is the owner, or a successor

@@ -23,8 +23,8 @@ impl Router {
         self.subscriptions.expired_groups()
     }
 
-    /// What disks and backups store: each name, followed by its marks, and the announcements of
-    /// expired groups.
+    /// The groups as disks and backups store them: each name, followed by its marks, and the
+    /// announcements of expired groups.
     pub(crate) fn stored_groups(&self) -> Vec<Vec<u8>> {
         let nodes = &self.context.nodes;
         let groups = nodes.beginning_with(GROUP).into_iter().flat_map(|name| {
@@ -36,7 +36,8 @@ impl Router {
         groups.chain(nodes.beginning_with(EXPIRED)).collect()
     }
 
-    /// The same, if the subscriptions have changed since this version.
+    /// Returns [`Router::stored_groups`] if the subscriptions have changed since `version`, which
+    /// it updates.
     pub(crate) fn changed_groups(&self, version: &mut u64) -> Option<Vec<Vec<u8>>> {
         let has_changed = std::mem::replace(version, self.context.nodes.changes()) != *version;
         has_changed.then(|| self.stored_groups())
@@ -67,7 +68,8 @@ impl Router {
             .inherit_groups(self.context.at(now), groups.collect());
     }
 
-    /// The same for a part of a backup. One of the previous release has only the `queues`.
+    /// Announces the groups in a part of a backup. A backup of the previous release lists no
+    /// groups, so they are derived from its `queues`.
     pub(crate) fn restore_groups<'a>(
         &mut self,
         mut stored: Vec<Vec<u8>>,
@@ -81,7 +83,8 @@ impl Router {
         self.keep_groups(unknown.map(|it| it.to_vec()).collect(), now);
     }
 
-    /// The mark that goes with the name of a group whose members have no credit.
+    /// The announcement that a group's members have no credit, or `None` if any member has a
+    /// credit.
     pub(crate) fn mark_of_group(&self, name: &[u8]) -> Option<Vec<u8>> {
         (!has_credit(&self.context.nodes, name)).then(|| no_credit_mark(name))
     }
@@ -104,8 +107,9 @@ impl Router {
             .inherit_groups(self.context.at(now), lost);
     }
 
-    /// Lets the absences run. A member that still finishes messages of the `busy` groups is not
-    /// absent yet, because its successor may start only when it has ended.
+    /// Ends the groups whose members have been absent for too long. A member that still finishes
+    /// messages of the `busy` groups is not absent yet, because its successor may start only when
+    /// it has ended.
     pub(crate) fn review_groups(
         &mut self,
         busy: impl FnOnce() -> BTreeSet<Bytes>,

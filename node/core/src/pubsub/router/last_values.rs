@@ -1,4 +1,4 @@
-//! The connection between publish/subscribe and kept messages.
+//! The connection between publish/subscribe and last values.
 
 use bytes::Bytes;
 
@@ -13,7 +13,8 @@ use crate::wire::Header;
 use crate::wire::pubsub::Restored;
 use crate::wire::values::Page;
 
-/// Subscribers get the values of all nodes, however few their own node keeps.
+/// The least memory for remembering the subscribers' values. Subscribers get the values of all
+/// nodes, however few their own node stores.
 const MIN_LATEST_BYTES: usize = 1 << 20;
 
 impl Router {
@@ -34,8 +35,9 @@ impl Router {
         self.context.refresh.note_merged(partition);
     }
 
-    /// A merge has undone a resend. Without this report, subscribers would keep the resend until
-    /// a page is complete, which takes ten minutes while a host is down.
+    /// Tells all nodes that a merge has restored a value which a resent older message had
+    /// overwritten. Without this report, subscribers would keep the resend until a page is
+    /// complete, which takes ten minutes while a host is down.
     pub(crate) fn handle_restored(&mut self, restored: &Restored) {
         let context = &mut self.context;
         context.refresh.handle_restored(restored);
@@ -83,7 +85,8 @@ impl Router {
         self.propagate();
     }
 
-    /// A node has refused messages, because another one owns their partition. They are sent again.
+    /// A node has refused messages, because another node owns their partition. The messages are
+    /// sent again.
     pub fn handle_elsewhere(&mut self, partition: u16, now: Time) {
         let context = self.context.at(now);
         self.origin.in_flight.handle_elsewhere(context, partition);
@@ -104,7 +107,7 @@ impl Router {
         context.snapshots.set_awaiting_hub(held);
     }
 
-    /// Sends kept messages to a node, behind all earlier messages for it.
+    /// Sends last values to a node, behind all earlier messages for it.
     pub fn handle_page(&mut self, to: Instance, mut page: Page, now: Time) {
         let context = self.context.at(now);
         if to == context.me {

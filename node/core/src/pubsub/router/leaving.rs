@@ -10,17 +10,19 @@ impl Router {
         self.origin.in_flight.hand_off().is_waiting()
     }
 
-    /// The whole mesh stops. An acked value would wait for an owner until the drain times out.
+    /// Refuses acked values from now on, because the whole mesh stops. They would wait for an owner
+    /// until the drain times out.
     pub(crate) fn refuse_values(&mut self) {
         self.origin.refuses_values = true;
     }
 
-    /// Marks the messages that clients have published so far.
+    /// Marks the messages that clients have published so far, so that a drain can wait for just
+    /// these.
     pub(crate) fn mark_published(&mut self, now: Time) {
         self.origin.in_flight.mark(now);
     }
 
-    /// Whether a living node lacks any of them.
+    /// Whether a living node lacks a message from before [`Router::mark_published`].
     pub(crate) fn has_marked(&self) -> bool {
         self.origin.in_flight.has_marked()
     }

@@ -1,4 +1,5 @@
-//! What links mean for publish/subscribe: their beginning and end, and its own messages.
+//! The router's inputs from links: a link comes up or goes down, or carries a message of
+//! publish/subscribe.
 
 use std::rc::Rc;
 
@@ -76,7 +77,7 @@ impl Router {
         }
     }
 
-    /// The next message of this core for the link to a peer.
+    /// The next message of publish/subscribe for the link to a peer.
     pub fn take_message(&mut self, sessions: &mut Sessions, peer: Instance) -> Option<Rc<Carried>> {
         let slot = self.context.peers.find(peer)?;
         let state = self.context.peers.get_mut(slot);
@@ -104,14 +105,16 @@ impl Router {
         session.number(Carried::Core(message), is_awaited, now)
     }
 
-    /// Notes which messages wait for the link to a peer now.
+    /// Notes which messages are queued for a peer now, so that the answer to its barrier can follow
+    /// them.
     pub(crate) fn begin_flush(&mut self, peer: Instance) {
         if let Some(peer) = self.context.peers.by_instance_mut(peer) {
             peer.traffic.outgoing.begin_flush();
         }
     }
 
-    /// Whether the link has taken them.
+    /// Whether the link to a peer has taken all messages that were queued at the last call of
+    /// `begin_flush`.
     pub(crate) fn is_flushed(&self, peer: Instance) -> bool {
         let peer = self.context.peers.by_instance(peer);
         peer.is_none_or(|it| {
@@ -154,7 +157,8 @@ impl Router {
         self.propagate();
     }
 
-    /// A message of any pattern is arriving from a peer. Returns its slot, if it is known.
+    /// A message of any pattern is arriving from a peer. Returns the peer's slot, if the peer is
+    /// known.
     pub fn handle_sign_of_life(
         &mut self,
         sessions: &mut Sessions,
@@ -163,7 +167,8 @@ impl Router {
     ) -> Option<Slot> {
         let (context, in_flight) = (self.context.at(now), &mut self.origin.in_flight);
         let slot = context.peers.find(from)?;
-        // A peer that can only dial out would get one session after the other, and ack none.
+        // A new session needs this node's own link. Otherwise, a peer that can only dial out would
+        // get one session after the other, and ack none.
         if context.peers.get_mut(slot).state().is_up() {
             self.members.revive(sessions, context, in_flight, slot);
         }
@@ -253,7 +258,8 @@ impl Router {
     /// A peer has begun a new session to this node.
     fn handle_new_session(&mut self, from: Instance, slot: Slot) {
         let peer = self.context.peers.get_mut(slot);
-        // It has resumed its publishers when it ended the last session.
+        // The peer resumed its publishers when it ended its last session, so tell it again which
+        // must wait.
         peer.traffic.due.queue_pause();
         peer.traffic.told.repeat();
         peer.traffic.flush.repeat();

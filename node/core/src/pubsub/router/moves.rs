@@ -1,4 +1,4 @@
-//! Moves the subscriptions of a client to another node, by their `gates`.
+//! Moves the subscriptions of a client to another node: see `subscribers/gates.rs`.
 
 use zmesh_zmtp::frames::WIDEST;
 
@@ -9,7 +9,8 @@ use crate::pubsub::publish::owner::message_at;
 use crate::pubsub::subscribers::receiver::push;
 use crate::wire::edges::Passed;
 
-/// No version of the subscriptions, which the last barrier of a drain has, is as high.
+/// The number of the first requested flush. A drain's last flush is numbered by the version of the
+/// subscriptions, which never gets this high.
 const FIRST_FLUSH: u64 = 1 << 63;
 
 impl Router {
@@ -18,7 +19,8 @@ impl Router {
         self.context.gates.begin_counting();
     }
 
-    /// Asks all members for a confirmation that follows the messages that they have matched.
+    /// Asks all members to confirm that they have sent the messages that they have matched so far.
+    /// Returns the number of this flush.
     pub(crate) fn request_flush(&mut self) -> u64 {
         let context = &mut self.context;
         let links = context
@@ -29,14 +31,16 @@ impl Router {
         *(context.flush).insert(context.flush.map_or(FIRST_FLUSH, |it| it + 1))
     }
 
-    /// Whether these messages have arrived. `None` if the subscriptions here have ended first.
+    /// Whether all living members have confirmed a flush. `None` if this node has withdrawn its
+    /// subscriptions.
     pub(crate) fn has_passed(&self, flush: u64) -> Option<bool> {
         let mut peers = self.context.peers.awaited();
         let has_passed = peers.all(|it| it.traffic.flush.has_passed(flush));
         (!self.context.clients.is_withdrawn()).then_some(has_passed)
     }
 
-    /// The client gets no further messages. Returns what it has had, if that is known.
+    /// Stops the messages for a client that moves to another node. Returns the last record that it
+    /// has got from each source, if that is known.
     pub(crate) fn shut_gate(&mut self, client: ClientId) -> Option<Vec<Passed>> {
         self.context.gates.shut(client)
     }
@@ -46,7 +50,8 @@ impl Router {
         self.context.gates.hold(client);
     }
 
-    /// The client gets all that its former node has not passed. `None` if some of that is lost.
+    /// Gives a client that has moved here the held messages that its former node has not `passed`.
+    /// Returns `None` if some of them are lost.
     pub(crate) fn open_gate(
         &mut self,
         client: ClientId,
@@ -58,7 +63,7 @@ impl Router {
             let first = message_at(&segment.bytes, 0, WIDEST).ok()?;
             let set = context.clients.matcher.find(first.topic(&segment.bytes));
             let lane = context.clients.matcher.wanted_by(set).1;
-            // No publisher waits for an uplink.
+            // The client is an uplink, for which no publisher waits, so a full queue is ignored.
             push(context, &[client.0], lane, None, segment);
         }
         Some(())

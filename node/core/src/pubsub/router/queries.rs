@@ -28,13 +28,13 @@ impl Router {
         self.context.next_tick
     }
 
-    /// Whether all living members have answered, so that this node may join.
+    /// Whether all living members have answered this node's greeting, so that this node may join.
     pub fn may_join(&self, now: Time) -> bool {
         self.members.joining.may_join(&self.context, now)
     }
 
-    /// The subscriptions that can end before their client does, in no order. A named client has
-    /// none, because its position would pass the messages that no longer match.
+    /// The subscriptions that can be removed ahead of closing a client, in no order. A named client
+    /// has none: its stream positions would advance past messages that no longer match.
     pub fn separable_prefixes(&self, client: ClientId) -> impl Iterator<Item = &[u8]> {
         let clients = &self.context.clients;
         let state = clients.get(client).filter(|_| !clients.is_named(client));
@@ -82,13 +82,13 @@ impl Router {
         own.is_busy() || theirs.is_some_and(|it| it.is_busy)
     }
 
-    /// About the memory of the messages that wait for nodes and subscribers.
+    /// The approximate memory of the messages that wait for nodes and subscribers.
     pub(crate) fn held_bytes(&self) -> usize {
         let context = &self.context;
         context.publishers.undone() + context.clients.memory().bytes()
     }
 
-    /// The busiest topics that this node owns, the busiest first; at most 20.
+    /// The busiest topics of this node's publishers, the busiest first; at most 20.
     pub fn topics(&self) -> Vec<TopicStats> {
         self.owner.topics().listed()
     }
@@ -117,7 +117,7 @@ impl Router {
         }
     }
 
-    /// Whether some topics with this prefix can have kept messages.
+    /// Whether some topics with this prefix can have last values.
     pub fn may_keep(&self, prefix: &[u8]) -> bool {
         self.context.orders.may_keep(prefix)
     }
@@ -213,8 +213,8 @@ impl Router {
         })
     }
 
-    /// What this node still has to hand over. It looks at every message, so it must not be called
-    /// often.
+    /// The messages that this node still has to hand over. The call looks at every message, so it
+    /// must not be called often.
     pub fn left(&self) -> Left {
         let peers = self.context.peers.iter();
         let unacked = peers.map(|it| (it.instance(), it.unacked_amount()));

@@ -15,7 +15,7 @@ impl Router {
         self.context.nodes.changes()
     }
 
-    /// The positions of what waits in a subscriber's queue. They rise with each entry.
+    /// The range of positions in a subscriber's queue. Each new entry gets the next position.
     pub(crate) fn client_positions(&self, client: ClientId) -> std::ops::Range<u64> {
         self.context.clients.positions(client)
     }
@@ -38,7 +38,8 @@ impl Router {
         })
     }
 
-    /// The topics that this node's clients subscribe to, except internal ones.
+    /// The prefixes that this node's clients subscribe to, without internal clients and reserved
+    /// topics.
     pub(crate) fn subscriptions_of_programs(&self) -> impl Iterator<Item = &[u8]> {
         let programs = self.context.clients.iter().filter(|it| !it.0.is_internal());
         programs
@@ -47,7 +48,8 @@ impl Router {
             .filter(|it| !is_reserved(it))
     }
 
-    /// The same, without the clients for which no outbox waits.
+    /// The prefixes of this node's clients for which an edge's outbox waits. Internal clients and
+    /// those that subscribe to [`CASUAL_TOPIC`] do not count.
     pub(crate) fn awaited_subscriptions(&self) -> impl Iterator<Item = &[u8]> {
         let programs = self.context.clients.iter().filter(|it| !it.0.is_internal());
         let sets = programs.map(|it| it.1.subscribed().prefixes());
@@ -81,8 +83,8 @@ impl Router {
             && prefixes.all(|it| is_reserved(it) || self.subscriptions.interest().is_ready(it))
     }
 
-    /// The client's next subscription gets its last values and becomes ready only when it is
-    /// released.
+    /// The client's next subscription gets its last values and becomes ready only after
+    /// [`Router::release_ready`].
     pub(crate) fn withhold_ready(&mut self, client: ClientId, prefix: &[u8]) {
         self.subscriptions.withhold(client, prefix);
     }
@@ -92,12 +94,12 @@ impl Router {
             .release_withheld(self.context.at(now), client, prefix);
     }
 
-    /// This client sends the topics of an edge to its hub.
+    /// Names the internal client that forwards an edge's messages to its hub.
     pub(crate) fn set_uplink(&mut self, client: ClientId) {
         self.receiver.uplink = Some(client.0);
     }
 
-    /// The values of this mesh are copies of a hub's.
+    /// Notes that this node is an edge, whose last values are copies of the hub's values.
     pub(crate) fn set_edge(&mut self) {
         self.context.refresh.is_cache = true;
     }
@@ -120,12 +122,13 @@ impl Router {
         );
     }
 
-    /// Whether its outbox is full, and how many messages have met it so.
+    /// Whether this edge's outbox is full, and how many messages were published while it was full.
     pub(crate) fn overflow(&self) -> (bool, u64) {
         (self.origin.storing.is_full, self.origin.storing.overflowed)
     }
 
-    /// The messages of an internal publisher come from the edge of this subscriber.
+    /// Pairs the internal publisher and subscriber of one edge, so that the edge does not get its
+    /// own messages back.
     pub(crate) fn set_sibling(&mut self, publisher: ClientId, subscriber: Option<ClientId>) {
         match subscriber {
             Some(it) => self.receiver.siblings.insert(publisher.0, it.0),
@@ -133,7 +136,7 @@ impl Router {
         };
     }
 
-    /// Whether an acked message with so many bytes would be published at once.
+    /// Whether an acked message with this many bytes would be published at once.
     pub(crate) fn takes_acked(&mut self, topic: &[u8], bytes: usize, now: Time) -> bool {
         let context = self.context.at(now);
         !context.has_stood_still()
@@ -189,7 +192,8 @@ impl Router {
         }
     }
 
-    /// The same, unless the owner has a value that the guard does not expect.
+    /// Publishes values of the hub at an edge, unless their owner has a value that the guard does
+    /// not expect.
     pub(crate) fn publish_guarded(&mut self, client: ClientId, run: &Guarded, now: Time) {
         let (context, origin) = (self.context.at(now), &mut self.origin);
         if !origin.publish_guarded(context, &mut self.owner, &mut self.receiver, client, run) {

@@ -22,7 +22,7 @@ type Publisher = (Instance, ClientId);
 #[derive(Debug, Default)]
 pub(crate) struct Blocked {
     lanes: BTreeMap<ClientLane, BTreeSet<Publisher>>,
-    /// For how many of these lanes each publisher waits.
+    /// For how many full lanes each publisher waits.
     waiting: BTreeMap<Publisher, usize>,
     /// The queues are so far over their limits that new publishers have to wait, too. Otherwise,
     /// publishers that send a little and disconnect could fill them without end.
@@ -30,7 +30,7 @@ pub(crate) struct Blocked {
 }
 
 impl Blocked {
-    /// A publisher's messages went into these lanes, which are full.
+    /// Makes a publisher wait, because its messages went into these `full` lanes.
     pub(crate) fn block(
         &mut self,
         context: &mut Context,
@@ -49,7 +49,7 @@ impl Blocked {
         self.check_budget(context);
     }
 
-    /// Some lanes have room again, or no longer exist.
+    /// Releases the publishers that wait only for lanes that have room again, or no longer exist.
     pub(crate) fn unblock(&mut self, context: &mut Context, is_free: impl Fn(&ClientLane) -> bool) {
         let mut freed = Vec::new();
         self.lanes.retain(|lane, publishers| {

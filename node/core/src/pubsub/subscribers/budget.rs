@@ -11,7 +11,8 @@ use crate::pubsub::context::Context;
 use crate::pubsub::interest::prefixes::SetId;
 use crate::settings::QueuePolicy;
 
-/// The fraction of the budget that is freed at a time. Looking through all queues must be worth it.
+/// The budget divided by this number is freed at a time, so that the search through all queues is
+/// rare.
 const FREED: usize = 8;
 
 /// Drops queued messages if all queues together exceed their memory budget.
@@ -60,8 +61,8 @@ pub(crate) fn note_drop(context: &mut Context, segment: &Segment, lane: LaneId) 
     context.note_drop(&segment.bytes, reason);
 }
 
-/// Counts a stored message of an edge whose subscriber has left while it was on its way. Its sender
-/// takes it for delivered.
+/// Counts a message from an edge's outbox as dropped if its subscriber has left meanwhile. The edge
+/// considers the message delivered.
 pub(super) fn count_if_unwanted(context: &mut Context, set: SetId, message: &Segment) {
     if context.clients.matcher.wanted_by(set).0.is_empty() {
         let (stats, bytes) = (&mut context.stats, message.bytes.len());

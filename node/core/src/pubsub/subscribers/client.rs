@@ -27,7 +27,7 @@ use crate::settings::{QueueConfig, QueuePolicy};
 pub(crate) struct Client {
     queue: Queue,
     subscribed: Subscribed,
-    /// Set if it is connected to several nodes.
+    /// Set if the client is connected to several nodes.
     progress: Option<Box<Progress>>,
     read_at: Time,
     writing: Option<Bytes>,
@@ -36,7 +36,7 @@ pub(crate) struct Client {
     reported: u64,
     closing: bool,
     delivered: u64,
-    /// Segments taken out of its queue.
+    /// Segments taken out of the client's queue.
     segments: u64,
     acks_late: bool,
     /// A value has arrived that another node had already delivered.
@@ -92,17 +92,18 @@ impl Client {
         &self.subscribed
     }
 
-    /// When it last read from its queue, or when the queue was last empty.
+    /// When the client last read from its queue, or when the queue was last empty.
     pub(crate) fn read_at(&self) -> Time {
         self.read_at
     }
 
-    /// Its name, if a rule restricts it. All its connections have one share of common limits.
+    /// The client's name, if a rule restricts it. All its connections have one share of common
+    /// limits.
     pub(crate) fn share(&self) -> Option<&str> {
         self.share.as_deref()
     }
 
-    /// The large message that it has last taken, until it asks for the next one.
+    /// The large message that the client has last taken, until it asks for the next one.
     pub(super) fn writing(&self) -> Option<&Bytes> {
         self.writing.as_ref()
     }
@@ -111,7 +112,7 @@ impl Client {
         self.closing
     }
 
-    /// The last values that it has missed.
+    /// The last values that the client has missed.
     pub(crate) fn missed_mut(&mut self) -> &mut Missed {
         &mut self.queue.missed
     }
@@ -120,7 +121,8 @@ impl Client {
         self.share = name.map(Box::from);
     }
 
-    /// Its acks come too late to limit what is written to it.
+    /// Notes that a client's TCP acks are only estimated, and come too late to limit what is
+    /// written to it.
     pub(crate) fn note_late_acks(&mut self) {
         self.acks_late = true;
     }
@@ -157,7 +159,8 @@ impl Client {
         self.subscribed.withdraw()
     }
 
-    /// Offers it messages of a record. If their lane was full, also returns how many it has lost.
+    /// Offers the client messages of a record. If their lane was full, also returns how many
+    /// messages the client has lost.
     #[inline]
     pub(super) fn push(
         &mut self,
@@ -215,7 +218,7 @@ impl Client {
         }
     }
 
-    /// Takes the next messages out of its queue. Where messages were dropped, it returns a
+    /// Takes the next messages out of the client's queue. Where messages were dropped, it returns a
     /// `$zmesh.dropped` message instead.
     pub(super) fn pop(&mut self, rules: &Rules, stats: &mut Stats, now: Time) -> Option<Taken> {
         self.writing = None;
@@ -283,7 +286,7 @@ impl Client {
         self.segments += 1;
     }
 
-    /// Another node has dropped messages for it. Applies the policy of their lane.
+    /// Another node has dropped messages for the client. Applies the policy of their lane.
     pub(super) fn note_gap(
         &mut self,
         count: u64,
@@ -317,7 +320,7 @@ impl Client {
         dropped.messages
     }
 
-    /// Queues a value that it has missed. Returns whether its connection must be woken.
+    /// Queues a value that the client has missed. Returns whether its connection must be woken.
     pub(crate) fn refill(&mut self, held: &Held, stats: &mut Stats, now: Time) -> bool {
         if self.closing {
             return false;
@@ -343,7 +346,7 @@ impl Client {
         stats.drop(DropReason::SubscriberGone, messages, bytes);
     }
 
-    /// It has gone. Returns its prefixes, sorted.
+    /// The client has gone. Returns its prefixes, sorted.
     pub(super) fn close(mut self, stats: &mut Stats) -> Vec<Vec<u8>> {
         self.give_up(stats);
         self.subscribed.into_sorted()
@@ -381,7 +384,7 @@ impl Client {
         }
     }
 
-    /// What it has received, if it has a name.
+    /// Which messages a named client has received; `None` for a client without a name.
     pub(crate) fn progress(&self) -> Option<&Progress> {
         self.progress.as_deref()
     }
@@ -394,7 +397,7 @@ impl Client {
         self.progress = name.map(|it| Box::new(Progress::new(it)));
     }
 
-    /// Whether this node does not deliver its messages, or not yet.
+    /// Whether this node does not deliver the client's messages, or not yet.
     pub(super) fn stands_by(&self) -> bool {
         self.progress().is_some_and(|it| !it.is_active())
     }

@@ -1,4 +1,4 @@
-//! This node's clients as subscribers: the table of them, and what must agree with it.
+//! The table of this node's subscribers, and its indexes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -100,7 +100,7 @@ impl Clients {
         is_in_force && lane.is_some_and(Lane::is_blocking)
     }
 
-    /// By how many bytes a lane exceeds its limit.
+    /// By how many bytes a lane of a client's queue exceeds its limit.
     pub(crate) fn excess_of(&self, (id, lane): &ClientLane) -> usize {
         let lanes = self.clients.get(id).map(|client| client.queue().lanes());
         let lane = lanes.and_then(|lanes| lanes.iter().find(|it| it.id() == *lane));
@@ -134,8 +134,9 @@ impl Clients {
         held
     }
 
-    /// A withdrawn prefix still gets the messages that are on their way, which their origins count
-    /// as received. Named clients and edges get these from their next node instead.
+    /// Lets a withdrawn prefix still match the messages that are on their way, because their
+    /// origins count them as received. Named clients and edges get those messages from their next
+    /// node instead.
     pub(crate) fn linger(&mut self, id: ClientId, prefix: Vec<u8>) {
         if !id.is_internal() && self.get(id).is_some_and(|it| it.progress().is_none()) {
             self.matcher.insert(&prefix, id);
@@ -251,12 +252,11 @@ impl Clients {
         ids
     }
 
-    /// Copies waiting messages out of their buffers.
+    /// Copies waiting messages out of their read buffers.
     pub(crate) fn compact(&mut self) {
         self.clients.values_mut().for_each(Client::compact);
     }
 
-    /// Number of slow subscribers.
     pub(crate) fn slow_count(&self) -> usize {
         self.slow.len()
     }
@@ -337,7 +337,7 @@ impl Clients {
         true
     }
 
-    /// The client becomes an ordinary one.
+    /// Turns a named client into an ordinary client.
     pub(crate) fn remove_name(&mut self, id: ClientId) {
         self.named.remove(&id);
         if let Some(client) = self.clients.get_mut(&id) {
@@ -377,7 +377,7 @@ impl Clients {
         self.progress(id).is_some_and(Progress::is_elsewhere)
     }
 
-    /// Forgets what is no longer needed to compare with other nodes, see [`Progress::forget_old`].
+    /// Forgets the named clients' outdated stream positions: see [`Progress::forget_old`].
     pub(crate) fn forget_old(&mut self, is_here: impl Fn(Instance) -> bool) {
         for id in self.named.clone() {
             if let Some(progress) = self.progress_mut(id) {
@@ -386,7 +386,8 @@ impl Clients {
         }
     }
 
-    /// Ignores messages that the client received under another number.
+    /// Advances the named clients in a set past a message that is skipped as a duplicate or as
+    /// outdated.
     pub(crate) fn skip(&mut self, set: SetId) {
         if self.has_named(set) {
             let ids = self.matcher.wanted_by(set).0.to_vec();
@@ -400,12 +401,11 @@ impl Clients {
         }
     }
 
-    /// What is known about a client with a name.
+    /// Which messages a named client has received; `None` for a client without a name.
     pub(crate) fn progress(&self, id: ClientId) -> Option<&Progress> {
         self.clients.get(&id)?.progress()
     }
 
-    /// The state of a client with a name, to change it.
     pub(crate) fn progress_mut(&mut self, id: ClientId) -> Option<&mut Progress> {
         self.clients.get_mut(&id)?.progress_mut()
     }

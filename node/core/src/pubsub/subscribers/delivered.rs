@@ -11,14 +11,15 @@ use crate::copies::{KEY_LIFETIME, KeyOrder, MOST_KEYS};
 use crate::memory::Shrink;
 use crate::mesh::Time;
 
-/// The keys of restricted clients end with these bits.
+/// The deduplication keys of restricted clients end with these bits.
 pub(crate) const RESTRICTED_KEY: u128 = 0xffff;
 
 /// The deduplication keys of messages that were delivered lately.
 #[derive(Debug, Default)]
 pub(crate) struct Delivered {
     keys: HashSet<u128, FixedState>,
-    /// The keys in the order of their expiry: of other clients, and of restricted ones.
+    /// The keys in the order of their expiry: first list for unrestricted clients, second for
+    /// restricted clients.
     order: [KeyOrder<u128>; 2],
 }
 
@@ -39,7 +40,7 @@ impl Delivered {
         new
     }
 
-    /// Returns `false` if no key expires by this time.
+    /// Forgets the oldest key of a class if it expires by `until`. Returns whether it did.
     fn forget_oldest(&mut self, class: usize, until: Time) -> bool {
         let Some((_, oldest)) = self.order[class].pop(until) else {
             return false;

@@ -1,8 +1,9 @@
 //! Moves a subscription from a node that leaves to another one, without a loss or a duplicate.
 //!
-//! For a moment, both nodes have a client with the subscription. The gate of the new one holds its
-//! messages. The leaving node waits for those that only it gets, shuts the gate of its client, and
-//! tells which records it has passed. The new gate then opens for all others.
+//! For a moment, both nodes have a client with the subscription. A gate is a filter in front of a
+//! client's queue. The gate at the new node holds all messages back. The leaving node waits for the
+//! messages that only it gets, shuts the gate of its client, and tells which records it has passed.
+//! The new gate then opens for all others.
 
 use std::collections::BTreeMap;
 
@@ -13,20 +14,23 @@ use crate::pubsub::timers::GATE_SKIPS_FOR;
 use crate::wire::edges::Passed;
 use crate::wire::{DIRECT, Header};
 
-/// The bytes that one gate holds, and all together.
+/// The most bytes that may be held back for one moving client. `MAX_ALL_HELD` limits the sum.
 const MAX_HELD: usize = 16 << 20;
 const MAX_ALL_HELD: usize = 256 << 20;
 
 /// The memory of a segment, without its bytes.
 const SEGMENT_BYTES: usize = 128;
 
-/// With more sources, a subscription cannot move.
+/// A leaving node tracks the last record of at most this many sources. With more, a subscription
+/// cannot move.
 pub(crate) const MAX_SOURCES: usize = 1 << 16;
 
 /// The origin, partition and publisher of records that reach each node in the order of their
 /// numbers. The publisher is 0 for topics with one order.
 type Source = (u64, u16, u32);
 
+/// The filters in front of the queues of clients that move between nodes.
+///
 /// Invariant: `held` is the sum of the bytes that all gates hold. Last values pass every gate.
 #[derive(Debug, Default)]
 pub(crate) struct Gates {
@@ -50,7 +54,8 @@ impl Gates {
         !self.all.is_empty()
     }
 
-    /// Call it before another node can subscribe for a client of this one.
+    /// Begins to track the last record of each source. Call it before a client of this node can
+    /// subscribe at its next node.
     pub(crate) fn begin_counting(&mut self) {
         self.passed.get_or_insert_default();
     }
@@ -89,14 +94,16 @@ impl Gates {
         self.set(client.0, Some(Gate::Holding(Vec::new(), 0)));
     }
 
-    /// The client gets nothing more. Returns what it has had, if that is known.
+    /// Stops the messages for a client that moves to another node. Returns the last record that it
+    /// has got from each source, if that is known.
     pub(crate) fn shut(&mut self, client: ClientId) -> Option<Vec<Passed>> {
         self.set(client.0, Some(Gate::Shut));
         let passed = self.passed.as_ref().filter(|it| it.len() <= MAX_SOURCES)?;
         Some(passed.iter().map(|it| (*it.0, *it.1)).collect())
     }
 
-    /// Returns the held messages that the other node has not passed, unless there were too many.
+    /// Opens a client's gate. Returns the held messages that its former node has not `passed`, or
+    /// `None` if the gate has overflowed.
     pub(crate) fn open(
         &mut self,
         client: ClientId,

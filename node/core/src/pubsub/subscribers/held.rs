@@ -32,7 +32,7 @@ impl Memory {
     }
 }
 
-/// What is known about a segment whose topics have kept messages.
+/// The partition of a segment of last values, and the values that the segment replaces.
 #[derive(Debug)]
 pub(crate) struct Kept {
     pub(crate) partition: u16,
@@ -61,9 +61,9 @@ struct Shared {
     messages: u32,
     kept: OnceCell<Kept>,
     memory: Memory,
-    /// Whether it was copied out of its buffer.
+    /// Whether the segment was copied out of its read buffer.
     is_compact: Cell<bool>,
-    /// Whether `memory` includes it.
+    /// Whether `memory` includes the segment.
     is_counted: Cell<bool>,
 }
 
@@ -82,7 +82,7 @@ impl Held {
         held
     }
 
-    /// Notes whether the topics have kept messages.
+    /// Notes whether the topics have last values.
     pub(crate) fn of(self, kept: Option<Kept>) -> Self {
         if let Some(kept) = kept {
             self.0.kept.get_or_init(|| kept);
@@ -90,12 +90,12 @@ impl Held {
         self
     }
 
-    /// The partition, if the topics have kept messages.
+    /// The partition, if the topics have last values.
     pub(crate) fn kept(&self) -> Option<u16> {
         self.0.kept.get().map(|it| it.partition)
     }
 
-    /// What each run of kept messages on one topic has replaced.
+    /// The previous value for each run of messages on one topic in the segment.
     pub(crate) fn replaced(&self) -> impl Iterator<Item = Before> {
         (0..).map(|run| self.0.kept.get()?.replaced.of_run(run))
     }
@@ -107,7 +107,8 @@ impl Held {
         }
     }
 
-    /// Takes the segment out of the queue, without a copy if it was the last one.
+    /// Takes the segment out of this queue. If no other queue has it, its bytes are moved instead
+    /// of cloned.
     pub(crate) fn take(self) -> Segment {
         if Rc::strong_count(&self.0) > 1 {
             return self.segment();
@@ -119,13 +120,13 @@ impl Held {
         }
     }
 
-    /// Its messages, and their bytes.
+    /// The number of messages, and their bytes.
     pub(crate) fn size(&self) -> (u64, usize) {
         (self.0.messages.into(), self.0.length)
     }
 
-    /// Copies the segment out of its buffer, for all queues, because it will wait long in one of
-    /// them.
+    /// Copies the segment out of its read buffer, for all queues, because it will wait long in one
+    /// of them.
     pub(crate) fn compact(&self) {
         if !self.0.is_compact.replace(true) {
             let mut bytes = self.0.bytes.borrow_mut();

@@ -11,7 +11,8 @@ use crate::pubsub::DropReason;
 use crate::pubsub::catch_up::missed::Missed;
 use crate::settings::{QueueConfig, QueuePolicy};
 
-/// Larger segments are only copied once they have waited: under load, most leave before that.
+/// Larger segments are only copied out of their read buffer once they have waited: under load, most
+/// leave before that.
 const COPY_AT_ONCE_BYTES: usize = 64 << 10;
 
 /// Memory that an entry takes in addition to its bytes.
@@ -21,16 +22,16 @@ pub(crate) const OVERHEAD_BYTES: usize = 64;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct LaneId(pub(crate) u32);
 
-/// What happened to a segment.
+/// The result of pushing a segment into a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pushed {
-    /// It was queued. Older messages may have been dropped for it.
+    /// The segment was queued. Older messages may have been dropped for it.
     Queued { dropped: Dropped },
-    /// It was queued although the lane is full: its publisher has to wait.
+    /// The segment was queued although the lane is full: its publisher has to wait.
     Blocked,
-    /// It was dropped.
+    /// The segment was dropped.
     Refused,
-    /// It was dropped, and the subscriber must be disconnected.
+    /// The segment was dropped, and the subscriber must be disconnected.
     Disconnect,
 }
 
@@ -44,9 +45,9 @@ pub(crate) struct Dropped {
 /// How a segment is to be put into a lane.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Push {
-    /// Its position in the order of the whole queue.
+    /// The segment's position in the order of the whole queue.
     pub(crate) at: u64,
-    /// Whether to copy it out of its buffer.
+    /// Whether to copy the segment out of its read buffer.
     pub(crate) copy: bool,
     /// Whether the subscriber is notified about dropped messages.
     pub(crate) reports_drops: bool,
@@ -82,7 +83,7 @@ pub(crate) struct Lane {
     dropped: Dropped,
     full_since: Option<Time>,
     dropped_at: Option<Time>,
-    /// Publishers wait for it.
+    /// Publishers wait for the lane.
     is_blocking: bool,
 }
 
@@ -146,12 +147,12 @@ impl Lane {
         self.entries.front().map(|entry| entry.at)
     }
 
-    /// Whether it has an entry at this position.
+    /// Whether the lane has an entry at this position.
     pub(crate) fn holds(&self, at: u64) -> bool {
         self.entries.binary_search_by_key(&at, |it| it.at).is_ok()
     }
 
-    /// Copies the entries at these positions out of their buffers.
+    /// Copies the entries at these positions out of their read buffers.
     pub(crate) fn compact(&self, those: Range<u64>) {
         let first = self.entries.partition_point(|it| it.at < those.start);
         let entries = self.entries.range(first..);
@@ -180,7 +181,7 @@ impl Lane {
         self.take_relief();
     }
 
-    /// Whether publishers wait for it.
+    /// Whether publishers wait for the lane.
     pub(crate) fn is_blocking(&self) -> bool {
         self.is_blocking
     }
@@ -211,7 +212,7 @@ impl Lane {
         self.bytes
     }
 
-    /// Bytes of the messages alone.
+    /// The bytes of the queued messages, without the overhead of their entries.
     pub(crate) fn payload_bytes(&self) -> usize {
         self.bytes - self.entries.len() * OVERHEAD_BYTES
     }
@@ -237,12 +238,12 @@ impl Lane {
         self.full_since
     }
 
-    /// When it last dropped something.
+    /// When the lane last dropped something.
     pub(crate) fn dropped_at(&self) -> Option<Time> {
         self.dropped_at
     }
 
-    /// The reason under which its dropped messages are counted.
+    /// The reason under which the lane's dropped messages are counted.
     pub(crate) fn reason(&self) -> DropReason {
         DropReason::of_policy(self.config.policy)
     }
@@ -260,7 +261,8 @@ impl Lane {
         })
     }
 
-    /// These messages, with these bytes, are missing at its end.
+    /// Counts messages that are dropped at the lane's end, and queues a gap if the subscriber wants
+    /// reports.
     pub(crate) fn refuse(&mut self, messages: u64, bytes: usize, push: Push) {
         self.count(messages, bytes, push.now);
         if !push.reports_drops {
@@ -329,7 +331,7 @@ impl Lane {
 }
 
 impl Waiting {
-    /// Its messages, and their bytes.
+    /// The number of messages, and their bytes.
     pub(crate) fn size(&self) -> (u64, usize) {
         match self {
             Self::Messages(held) => held.size(),

@@ -1,5 +1,5 @@
-//! Lets new subscribers share a large value. Each reads it in a page of its own, and one that
-//! stalls would keep that copy.
+//! Lets new subscribers share a large value. Each subscriber reads the value in a page of its own,
+//! and a stalled subscriber would pin that copy.
 
 use std::sync::{Arc, Weak};
 
@@ -11,14 +11,15 @@ const MOST: usize = 256;
 
 /// The large values that still wait for a subscriber.
 ///
-/// Invariant: it keeps none of them in memory.
+/// Invariant: this list keeps no value in memory.
 #[derive(Debug, Default)]
 pub(crate) struct LargeValues(Vec<Weak<Bytes>>);
 
 struct Shared(Arc<Bytes>);
 
 impl LargeValues {
-    /// The same message, in the memory of an equal one if there is any.
+    /// Returns `message`, sharing the memory of an equal large message that still waits, if there
+    /// is any.
     pub(crate) fn share(&mut self, message: Bytes) -> Bytes {
         if message.len() <= ARENA_BYTES {
             return message;

@@ -55,7 +55,7 @@ impl Matcher {
         self.index.trim();
     }
 
-    /// The set of matches of a topic.
+    /// The set of the clients and queue rules that match a topic.
     pub(crate) fn find(&mut self, topic: &[u8]) -> SetId {
         self.index.find(topic)
     }

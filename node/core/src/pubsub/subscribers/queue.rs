@@ -13,12 +13,12 @@ use crate::mesh::Time;
 use crate::pubsub::catch_up::missed::{Count, Missed};
 use crate::settings::{QueueConfig, QueuePolicy};
 
-/// From this many waiting segments, the next ones will wait long and are copied out of their
+/// From this many waiting segments, the next ones will wait long and are copied out of their read
 /// buffers.
 const COPY_AFTER: usize = 64;
 
-/// Missed values are never dropped, or a subscriber that stays slow would never get them. Their
-/// sender limits them.
+/// The settings of the lane for missed values. They are never dropped, or a subscriber that stays
+/// slow would never get them. `catch_up` limits how many it queues.
 const REFILLS: QueueConfig = QueueConfig {
     bytes: usize::MAX,
     policy: QueuePolicy::Block,
@@ -39,9 +39,9 @@ pub(crate) struct Queue {
     /// All lanes that were used so far, first the one without a rule. There is rarely more than
     /// one.
     lanes: Vec<Lane>,
-    /// Last values that it has missed, and gets now.
+    /// The lane for missed last values that the subscriber now gets again.
     refills: Lane,
-    /// The position after the last of them.
+    /// The queue position after the last missed value that was queued again.
     refilled_until: u64,
     pub(crate) missed: Missed,
     /// Entries in all lanes.
@@ -53,7 +53,6 @@ pub(crate) struct Queue {
     dropped_before: u64,
 }
 
-/// What a push needs to know besides the segment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PushOptions {
     /// Whether the subscriber is notified about dropped messages.
@@ -65,7 +64,7 @@ pub(crate) struct PushOptions {
 #[derive(Debug)]
 pub(crate) struct Popped {
     pub(crate) what: Waiting,
-    /// Its position in the order of the queue.
+    /// The entry's position in the order of the queue.
     pub(crate) at: u64,
     pub(crate) lane: LaneId,
     /// Publishers waited for the lane and no longer need to.
@@ -165,7 +164,7 @@ impl Queue {
         self.refills.held()
     }
 
-    /// The position after the last missed value.
+    /// The queue position after the last missed value that was queued again.
     pub(crate) fn refilled_until(&self) -> u64 {
         self.refilled_until
     }
@@ -191,7 +190,7 @@ impl Queue {
         dropped
     }
 
-    /// Copies entries that have waited since the last call out of their buffers.
+    /// Copies entries that have waited since the last call out of their read buffers.
     pub(crate) fn compact(&mut self) {
         invariant("a queue counts the entries of its lanes", || {
             self.len == self.all().map(Lane::len).sum::<usize>()
@@ -272,7 +271,7 @@ impl Queue {
         self.all().map(Lane::bytes).sum()
     }
 
-    /// Bytes of the messages alone.
+    /// The bytes of the queued messages, without the overhead of their entries.
     pub(crate) fn payload_bytes(&self) -> usize {
         self.all().map(Lane::payload_bytes).sum()
     }
@@ -287,7 +286,7 @@ impl Queue {
         self.dropped_before + dropped.sum::<u64>()
     }
 
-    /// Of those, the ones that the subscriber has not been notified about.
+    /// Dropped messages that the subscriber has not been notified about.
     pub(crate) fn unreported(&self) -> u64 {
         self.lanes.iter().map(Lane::unreported).sum()
     }
@@ -400,7 +399,7 @@ mod tests {
             bytes: 36,
         };
         assert_eq!(pushed[2], Pushed::Queued { dropped });
-        // The gap takes room, too: another segment makes room for it.
+        // The gap's entry takes room, too, so a further segment is dropped.
         assert_eq!(drained(&mut queue), [-2, 1, 2]);
     }
 

@@ -22,7 +22,7 @@ pub(crate) struct Received {
 
 #[derive(Debug)]
 struct Start {
-    /// The last number of each origin before it.
+    /// Each origin's last sequence number before the session began.
     numbers: BTreeMap<Instance, u64>,
     at: Time,
 }
@@ -52,7 +52,8 @@ impl Heard {
         }
     }
 
-    /// The last number of an origin. That of a retired one is above all others.
+    /// The last sequence number of an origin that the owner has published. For a retired origin, it
+    /// is above all real numbers.
     pub(crate) fn last_of(&self, origin: Instance, partition: u16) -> Option<u64> {
         let number = self.numbers.get(&(partition, origin)).copied();
         number.or_else(|| self.retired.contains(&origin).then_some(RETIRED))
@@ -60,7 +61,7 @@ impl Heard {
 }
 
 impl Received {
-    /// Whether this node has received a kept message that the owner of its partition lacks.
+    /// Whether this node has received a last value that the owner of its partition lacks.
     pub(crate) fn is_ahead_of(&self, heard: &Heard, partition: u16) -> bool {
         self.processes.iter().any(|(origin, process)| {
             let last = process.partitions.get(&(partition | KEPT));
@@ -85,8 +86,8 @@ impl Received {
         }
     }
 
-    /// An owner has published these records before its session began. They may still arrive from
-    /// another owner, and count until a later record has overtaken them.
+    /// Notes which records an owner had published before its session to this node began. They may
+    /// still arrive from another owner, and are accepted until a later record has arrived.
     pub(crate) fn note_start(&mut self, page: &Page, at: Time) {
         for heard in page.heard.chunk_by(|one, other| one.0 == other.0) {
             let partition = heard[0].0 | KEPT;
@@ -141,7 +142,7 @@ impl Received {
         });
     }
 
-    /// Whether the session of a process can continue.
+    /// Whether a process is still remembered, so that its session can continue.
     pub(crate) fn remembers(&self, peer: Instance) -> bool {
         self.processes.contains_key(&peer)
     }

@@ -46,16 +46,19 @@ pub(crate) struct Receiver {
     delivered: Delivered,
     pub(crate) blocked: Blocked,
     local_run: Option<LocalRun>,
-    /// The internal client that has published the current record. It does not get it back.
+    /// The internal client that must not get the current record, because the record came over its
+    /// own uplink.
     muted: Option<u32>,
     /// Whether the current record comes from an uplink, and has no values.
     is_from_uplink: bool,
-    /// At an edge, the internal client for the hub's topics. It gets nothing that any node has
-    /// published for the hub.
+    /// At an edge, the internal client that forwards messages to the hub. It gets no message that
+    /// has come from the hub.
     pub(crate) uplink: Option<u32>,
-    /// At a hub, the internal client that carries an edge's topics, by the one for its outbox.
+    /// At a hub: maps the internal client that publishes an edge's outbox to the client that
+    /// subscribes for that edge.
     pub(crate) siblings: BTreeMap<u32, u32>,
-    /// The internal clients of all nodes whose uplink has a successor. Their messages are too late.
+    /// The internal clients, at any node, of uplinks that have been replaced. Their late messages
+    /// are skipped.
     pub(crate) fenced: BTreeSet<(Instance, u32)>,
     next_expiry: Time,
 }
@@ -67,11 +70,11 @@ pub(crate) struct Routed<'a> {
     pub(crate) header: Header,
     pub(crate) chunk: &'a Bytes,
     pub(crate) ranges: &'a [Range<usize>],
-    /// Its stamp in the owner's log, if it has values.
+    /// The record's stamp in the owner's log, if it has values.
     pub(crate) stamp: Option<u64>,
 }
 
-/// Where messages on topics with `keep` belong.
+/// The partition and the stamp of messages on topics with `keep`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Place {
     partition: u16,
@@ -126,7 +129,8 @@ impl Receiver {
         delivered
     }
 
-    /// A node has dropped messages for this one, because their link is slow.
+    /// Tells the subscribers that another node has dropped messages for them, because its link to
+    /// this node is slow.
     pub(crate) fn handle_gap(context: &mut Context, gap: &Gap) {
         let Context { clients, now, .. } = context;
         clients.matcher.trim();
@@ -151,7 +155,7 @@ impl Receiver {
         context.refresh.doubt(partitions);
     }
 
-    /// A node has sent kept messages.
+    /// A node has sent last values.
     pub(crate) fn handle_page(
         &mut self,
         context: &mut Context,
@@ -179,7 +183,8 @@ impl Receiver {
         let publisher = header.connection();
         self.is_from_uplink = ClientId(publisher).is_internal() && place.is_none();
         let muted = match ClientId(publisher).is_internal() {
-            // Subscribers must end with the value that its owner has.
+            // Last values pass even from a replaced uplink: subscribers must end with the owner's
+            // value.
             true if place.is_none() && self.fenced.contains(&(origin, publisher)) => {
                 // The next session of the uplink reports this gap.
                 return Ok(());
@@ -255,7 +260,8 @@ impl Receiver {
             match mark {
                 Some(Mark::Trace(id)) => trace_delivered(context, id, set),
                 Some(Mark::Acked(key)) => {
-                    // This node does not know the id of a value that it has read from a page.
+                    // Pages carry no deduplication keys, so a resent value is also compared by its
+                    // bytes below.
                     let segment = self.unmark(context, key, &chunk[span]);
                     if segment.is_none() && !is_resent {
                         // The owner has taken a resend for a new value, so subscribers may lack it.
@@ -315,7 +321,8 @@ impl Receiver {
         put(context, run.set, self.muted, run.place, segment)
     }
 
-    /// Ends the run that refers to a buffer.
+    /// Puts the pending messages from `chunk` into the clients' queues, before another buffer is
+    /// processed.
     pub(crate) fn end_buffer(&mut self, context: &mut Context, chunk: &Bytes) {
         let full = self.end_run(context, chunk);
         invariant("with the policy `block` runs end with their record", || {
@@ -372,7 +379,7 @@ impl Routed<'_> {
 }
 
 /// Whether to skip a message of a `late` record, because subscribers have a later value. Then this
-/// node asks the owner, which has the last word.
+/// node reads the partition again, because the owner's value decides.
 fn skips_late(context: &mut Context, late: Option<Place>, message: &[u8]) -> bool {
     let Some(Place { partition, stamp }) = late else {
         return false;
@@ -427,7 +434,7 @@ fn note_published(context: &mut Context, place: Place, segment: &Segment) -> Kep
     }
 }
 
-/// Puts messages into the queues of those clients that have the kept messages of the partition.
+/// Puts messages into the queues of those clients that have the last values of the partition.
 fn put_new(
     context: &mut Context,
     ids: &[u32],

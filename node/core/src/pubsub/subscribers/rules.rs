@@ -27,7 +27,7 @@ struct Rule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     InForce,
-    /// Deleted, but some queues may still have messages under it.
+    /// The rule is deleted, but some queues may still have messages under it.
     Gone,
     /// A new rule may take the index.
     Free,

@@ -20,7 +20,8 @@ use crate::pubsub::timers::SUBSCRIBER_RECOVERED_AFTER;
 /// Invariant: a subscriber has at most one episode, whose beginning is reported before its end.
 #[derive(Debug, Default)]
 pub(super) struct SlowSubscribers {
-    /// `None` for a disconnected one, which is still counted until the next report.
+    /// The current episode of each slow subscriber. `None` for a disconnected subscriber, which is
+    /// still counted until the next report.
     episodes: BTreeMap<ClientId, Option<Episode>>,
 }
 
@@ -28,7 +29,7 @@ pub(super) struct SlowSubscribers {
 #[derive(Debug)]
 struct Episode {
     lane: LaneId,
-    /// Bytes that waited when it began.
+    /// Bytes that waited when the episode began.
     queue_bytes: usize,
     since: Time,
     dropped_before: u64,
@@ -36,7 +37,8 @@ struct Episode {
 }
 
 impl SlowSubscribers {
-    /// A lane was full, and has `lost` messages. Returns whether an episode begins.
+    /// A lane was full, and has `lost` messages. Returns whether the subscriber has just become
+    /// slow.
     pub(super) fn note_full(
         &mut self,
         id: ClientId,
@@ -65,12 +67,12 @@ impl SlowSubscribers {
         self.episodes.len()
     }
 
-    /// The lane that was full first in each episode.
+    /// For each slow subscriber, the lane that was full first.
     pub(super) fn lanes(&self) -> impl Iterator<Item = LaneId> {
         self.episodes.values().flatten().map(|it| it.lane)
     }
 
-    /// Episodes that began or ended since the last call.
+    /// The subscribers that have become slow or have recovered since the last call.
     pub(super) fn take_changes<'a>(
         &mut self,
         queue_of: impl Fn(ClientId) -> Option<&'a Queue>,

@@ -13,7 +13,8 @@ use crate::mesh::{ClientId, Time};
 use crate::pubsub::timers::SUBSCRIBER_STALLED_AFTER;
 use crate::settings::QueuePolicy;
 
-/// Whether a message counts. Smaller ones take less memory than the buffers of the connection.
+/// Whether a message counts towards the limit for stalled subscribers. Smaller messages take less
+/// memory than the connection's buffers.
 pub(crate) fn is_large(bytes: &Bytes) -> bool {
     bytes.len() > ARENA_BYTES
 }

@@ -14,7 +14,7 @@ use crate::pubsub::system::{DROPPED_TOPIC, EVENT_TOPIC, READY_TOPIC};
 pub(crate) struct Subscribed {
     prefixes: HashSet<Vec<u8>>,
     bytes: usize,
-    /// The numbers of prefixes that match [`READY_TOPIC`] and [`DROPPED_TOPIC`].
+    /// The number of prefixes that match [`READY_TOPIC`].
     ready: u32,
     dropped: u32,
     terms: bool,
@@ -27,7 +27,7 @@ impl Subscribed {
         &self.prefixes
     }
 
-    /// The bytes that count towards its limit. Withdrawn prefixes still do.
+    /// The bytes of the client's prefixes, for its limit. Withdrawn prefixes still count.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -86,7 +86,7 @@ impl Subscribed {
         true
     }
 
-    /// Removes the prefixes of published messages.
+    /// Removes and returns all prefixes except those of system topics and groups.
     pub(super) fn withdraw(&mut self) -> impl Iterator<Item = Vec<u8>> {
         self.prefixes.extract_if(|prefix| is_matched(prefix))
     }

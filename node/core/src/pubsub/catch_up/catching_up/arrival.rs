@@ -23,7 +23,7 @@ use crate::pubsub::subscribers::receiver::push;
 use crate::wire::values::{FIRST_GET, KEPT, Page, SESSION_START};
 use crate::wire::{BadMessage, PartitionSet};
 
-/// The partitions of each owner in a ring, so that a page need not look up all of its own.
+/// Caches the partitions of each owner, so that checking a page needs no lookups in the ring.
 #[derive(Debug, Default)]
 pub(super) struct Owners {
     ring: Option<Arc<Ring>>,
@@ -43,7 +43,7 @@ impl Owners {
     }
 }
 
-/// Kept messages have arrived.
+/// Handles a page of last values for a new subscription, a get, or the start of a session.
 pub(crate) fn handle_page(
     context: &mut Context,
     received: &mut Received,
@@ -99,7 +99,8 @@ fn take_page(
     if context.snapshots.is_watcher(client) {
         stale.unite(&foreign);
     }
-    // The page of a former owner may lack a message that was left out.
+    // The page of a former owner may lack a message that this node has withheld from the client
+    // during the read.
     let heard = Heard::of(page);
     let left_out = page.partitions.and(&reading.left_out);
     let is_ahead = |it: &u16| received.is_ahead_of(&heard, *it);
@@ -144,7 +145,7 @@ fn deliver_page(
                 if topic.value().is_some() {
                     deliver(context, client, prefix, &topic, &queued, is_repeated);
                 } else if may_be_ahead(context, client) {
-                    // It counts as unread, so that the watcher gets the deletion.
+                    // The deleted topic counts as unread, so that the watcher gets the deletion.
                     continue;
                 }
                 refresh::note_first_read(context, client, prefix, &topic);
@@ -157,9 +158,11 @@ fn deliver_page(
     Ok(())
 }
 
-/// A named client needs none of the messages that these partitions of a page include.
+/// Advances a named client's stream positions past the messages that a page includes for the `read`
+/// partitions.
 fn cover(context: &mut Context, client: ClientId, page: &Page, read: &PartitionSet) {
-    // After the withdrawal, only other nodes have the new messages of other subscriptions.
+    // A withdrawn node gets no new messages for the client's other subscriptions, so it must not
+    // report them as received.
     if !context.clients.is_withdrawn()
         && let Some(progress) = context.clients.progress_mut(client)
     {
@@ -169,7 +172,7 @@ fn cover(context: &mut Context, client: ClientId, page: &Page, read: &PartitionS
     }
 }
 
-/// A subscription has all kept messages.
+/// A subscription has all last values.
 fn finish(context: &mut Context, client: ClientId, prefix: &[u8], is_repeated: bool) {
     context.catching_up.end(client, prefix);
     if !is_repeated && let Some(state) = context.clients.get_mut(client) {
@@ -181,8 +184,8 @@ fn finish(context: &mut Context, client: ClientId, prefix: &[u8], is_repeated: b
     snapshots::handle_end(context, client);
 }
 
-/// The last message of each topic that waits for a named client. It gets new messages before it has
-/// read the kept ones, if another node has delivered.
+/// The last message of each topic that waits for a named client. The client gets new messages
+/// before it has read the last values, if another node has delivered.
 fn queued_values(context: &Context, client: ClientId) -> BTreeMap<Key, Digest> {
     let mut queued = BTreeMap::new();
     if let Some(client) = context.clients.get(client)
@@ -201,7 +204,7 @@ fn queued_values(context: &Context, client: ClientId) -> BTreeMap<Key, Digest> {
     queued
 }
 
-/// Puts the kept messages of a topic into a client's queue, except those that it has already.
+/// Puts the last values of a topic into a client's queue, except those that it has already.
 fn deliver(
     context: &mut Context,
     client: ClientId,
@@ -220,12 +223,13 @@ fn deliver(
         .or(state.queue().missed.written(key));
     let first = has.and_then(|it| topic.find(it)).map_or(0, |at| at + 1);
     let (is_watcher, last) = (context.snapshots.is_watcher(client), topic.spans.len() - 1);
-    // A snapshot names every topic.
+    // A watcher deletes the topics that its snapshot lacks, so it gets even a value that it has.
     let first = match is_repeated || is_watcher && first > last {
         true => last,
         false => first,
     };
-    // If another node stands by for the client, these messages count as old as the next ones.
+    // Values from a page have no stream position. They count as received with the next message that
+    // has a position.
     context.clients.set_record(None);
     for (at, span) in topic.spans.iter().enumerate().skip(first) {
         let subject = span.topic(topic.chunk);

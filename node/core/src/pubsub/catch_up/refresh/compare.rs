@@ -1,7 +1,8 @@
 //! Compares an owner's values with those of the subscribers, and sends each what it lacks.
 //!
-//! A topic is passed on if its stamp is later than theirs. A page takes a topic back, or deletes
-//! it, only if the page is complete and was requested after their value had arrived.
+//! A topic is passed on if its stamp is later than that of the subscribers' value. A page returns a
+//! topic to an older value, or deletes it, only if the page is complete and was requested after
+//! their value had arrived.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -27,31 +28,32 @@ use crate::pubsub::subscribers::received::{Heard, Received};
 use crate::wire::values::{KEPT, Page};
 use crate::wire::{BadMessage, PartitionSet};
 
-/// The kept messages of one partition in a page.
+/// The last values of one partition in a page.
 #[derive(Debug, Default)]
 pub(crate) struct PageTopics {
     partition: u16,
     chunk: Bytes,
     spans: Vec<Span>,
-    /// Of the first topics.
+    /// The stamps of the topics, in their order. The list can be shorter than the topics.
     stamps: Vec<u64>,
     are_notices: bool,
 }
 
-/// The kept messages of one topic, oldest first. The first can be a deletion.
+/// The last values of one topic, oldest first. The first can be a deletion.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Topic<'a> {
     pub(crate) partition: u16,
     name: &'a [u8],
     pub(crate) chunk: &'a Bytes,
     pub(crate) spans: &'a [Span],
-    /// The stamp of the last one.
+    /// The stamp of the topic's last message.
     pub(super) stamp: Stamp,
-    /// Whether it is a deletion that only reports an expiry. An uplink would make a write of it.
+    /// Whether the message is a deletion that only reports an expiry. Uplinks do not get it,
+    /// because they would forward it as a real deletion.
     is_notice: bool,
 }
 
-/// What is decided once for a whole page.
+/// The state of comparing one page with the subscribers' values.
 #[derive(Debug, Default)]
 struct Pass {
     is_calm: bool,
@@ -81,7 +83,7 @@ impl PageTopics {
         })
     }
 
-    /// Takes the next stamps of their page.
+    /// Takes one stamp for each topic from the page's `stamps`.
     pub(crate) fn stamped<'a>(self, stamps: impl Iterator<Item = &'a u64>) -> Self {
         let stamps = self.iter().zip(stamps).map(|(_, it)| *it).collect();
         Self { stamps, ..self }
@@ -142,7 +144,7 @@ impl<'page> Topic<'page> {
         latest.get(self.name).map(|it| it.digest) == self.value()
     }
 
-    /// Whether its stamp shows that it takes no subscriber back.
+    /// Whether the topic's stamp is later than that of the subscribers' value, or they have none.
     pub(super) fn is_later(&self, latest: &Latest) -> bool {
         let known = latest.find_stamp(self.name);
         known.is_none_or(|it| (1..self.stamp.time).contains(&it.time))
@@ -151,7 +153,7 @@ impl<'page> Topic<'page> {
     /// The position of the first message that fills a gap. It is past the last one if none does.
     fn first_of(&self, start: Start) -> usize {
         match start {
-            // If it is no longer kept, all kept messages are newer.
+            // If the owner no longer has the first missed message, all its messages are newer.
             Start::At(first) => self.find(first).unwrap_or(0),
             // After a merge, earlier messages may be some that the subscriber has received.
             Start::After(value @ Some(_)) => self.last() + usize::from(value == self.value()),
@@ -159,8 +161,8 @@ impl<'page> Topic<'page> {
         }
     }
 
-    /// Whether a client subscribes to one of its messages, and will not read it with a new
-    /// subscription.
+    /// Whether a client subscribes to the topic's message `at`, and will not get it anyway through
+    /// the first read of a new subscription.
     fn is_for(&self, context: &mut Context, at: usize, client: ClientId) -> bool {
         let (span, ids) = (&self.spans[at], self.subscribers(context, at));
         ids.binary_search(&client.0).is_ok()
@@ -169,7 +171,7 @@ impl<'page> Topic<'page> {
                 || catching_up::has_read(context, client, self.partition, span.topic(self.chunk)))
     }
 
-    /// The subscribers of one of its messages.
+    /// The clients that subscribe to the topic's message `at`.
     fn subscribers<'a>(&self, context: &'a mut Context, at: usize) -> &'a [u32] {
         let topic = self.spans[at].topic(self.chunk);
         let set = context.clients.matcher.find(topic);
@@ -286,7 +288,8 @@ impl Pass {
             refill(context, &topic, &clients, whole);
         }
         for name in evicted {
-            // Those who lack it must get it if it returns, so it no longer counts as known.
+            // A subscriber that has missed an evicted value must get it if it returns. So the value
+            // no longer counts as known.
             let key = (partition, Digest::of(name));
             let mut clients = waiting.iter().filter_map(|it| context.clients.get(*it));
             if clients.any(|it| it.queue().missed.contains(key)) {
@@ -331,7 +334,7 @@ impl Pass {
 }
 
 /// The owner's value of a topic is new to this node. Notes it as missed at the subscribers, and
-/// returns them. The `reader` gets it anyway.
+/// returns them. The client `reader` is left out, because it gets the value from its own page.
 pub(super) fn pass_on(
     context: &mut Context,
     topic: &Topic<'_>,
@@ -378,8 +381,8 @@ pub(super) fn pass_on(
     ids.filter(|id| reader != Some(*id)).filter(lacks).collect()
 }
 
-/// Queues the messages of a topic that these subscribers have missed. `takes_whole` says whether
-/// one gets the last message if it may have missed anything in the partition.
+/// Queues the messages of a topic that these subscribers have missed. `takes_whole` says whether a
+/// subscriber gets the last message if it may have missed anything in the partition.
 fn refill(
     context: &mut Context,
     topic: &Topic<'_>,

@@ -1,5 +1,5 @@
-//! Compares the first pages of a new subscription with the values of the other subscribers. If they
-//! are older, the new subscriber has missed these values.
+//! Compares the first pages of a new subscription with the values of the other subscribers. If the
+//! pages are older, the new subscriber has missed these values.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,8 @@ use crate::pubsub::catch_up::missed::Key;
 use crate::pubsub::context::Context;
 use crate::wire::PartitionSet;
 
-/// A new subscription to a prefix has got the kept messages of a topic.
+/// Compares a topic that a new subscription has just read with the other subscribers' value.
+/// Whoever has the older value is noted as having missed the newer.
 pub(crate) fn note_first_read(
     context: &mut Context,
     client: ClientId,
@@ -31,7 +32,8 @@ pub(crate) fn note_first_read(
     }
 }
 
-/// A new subscription has read these partitions, and got only these topics.
+/// A new subscription has read `partitions`, and received only the topics in `got`. Notes as missed
+/// the further topics that other subscribers have.
 pub(crate) fn note_unread(
     context: &mut Context,
     client: ClientId,
@@ -43,7 +45,8 @@ pub(crate) fn note_unread(
     let latest = &context.refresh.latest;
     let all = latest.with_prefix(start).map(|it| (it.1.partition, it.0));
     let mut topics = Vec::from_iter(all.take(partitions.len()));
-    // A prefix with many topics has many pages, and each must visit only its own.
+    // A prefix with many topics has many pages, and each page must visit only the topics of its own
+    // partitions.
     if topics.len() == partitions.len() {
         let of = |partition| {
             latest

@@ -9,9 +9,9 @@ use crate::mesh::Time;
 use crate::pubsub::catch_up::digest::for_each_topic;
 use crate::pubsub::context::Context;
 
-/// Deletions of the values with a prefix that subscribers have got, and that a page lacks: first
-/// the lost ones, then the notices for those that have expired. Also returns the names of
-/// those that subscribers keep.
+/// Finds the topics with a prefix that subscribers have, but that a page lacks. Returns deletions
+/// for the lost values, deletions for the expired values, and the names of evicted values, which
+/// subscribers retain.
 ///
 /// Only its age shows that a value has expired. A younger one may be at an owner that is cut off.
 pub(super) fn values(
@@ -34,7 +34,8 @@ pub(super) fn values(
             Some(time) if stamp > 0 && Time::from_nanos(stamp) + time <= clock => add(&mut expired),
             // Without `notify-expiry`, subscribers keep what was evicted or has expired.
             None if is_pruned => evicted.push(name.to_vec()),
-            // After a deletion, the edge would fetch it again, and evict the next one.
+            // After a deletion, the edge would fetch the value from its hub again, and evict
+            // another value.
             Some(_) if is_pruned && context.refresh.is_cache => evicted.push(name.to_vec()),
             _ => add(&mut lost),
         }
@@ -44,7 +45,8 @@ pub(super) fn values(
     ([lost, expired.into_notices()], evicted)
 }
 
-/// The deletions that waiting subscribers have missed, unless this node or the page knows better.
+/// The deletions that waiting subscribers have missed, unless this node or the page has a newer
+/// message of the topic.
 pub(super) fn deletions(context: &Context, partition: u16, page: &PageTopics) -> PageTopics {
     let waiting = context.refresh.waiting.iter();
     let waiting = waiting.filter(|it| it.1.partitions.contains(partition));

@@ -1,4 +1,4 @@
-//! The subscriptions of group members, which outlast them for an absence.
+//! The subscriptions of group members, which stay for a while after a member has gone.
 
 use std::collections::BTreeSet;
 
@@ -102,9 +102,10 @@ impl Subscriptions {
 
     fn inherit(&mut self, context: &mut Context, name: &[u8], how: Departure, has_credit: bool) {
         let has_room = self.interest.bytes() + name.len() <= NODE_PREFIX_BYTES;
-        // The other half is for this node's own clients.
+        // Inherited groups get half of the room. The other half is for this node's own clients.
         if has_room && self.absent.has_room_for(name, MOST_ABSENT / 2) {
-            // That node may only remember a member that has moved here, and then unsubscribed.
+            // An unsubscription here wins: the other node may only have seen the member disconnect
+            // when it moved here.
             let own = self.absent.departure(name);
             let own = own.filter(|it| *it == Departure::Unsubscribed);
             if self.absent.begin(name, own.unwrap_or(how), has_credit) {
@@ -117,8 +118,8 @@ impl Subscriptions {
         }
     }
 
-    /// A node that this one has not met yet must count the messages that a group with a credit
-    /// misses from now on.
+    /// Notes that a group with a credit expects all messages from now on. A node that learns of the
+    /// group late must count the messages that the group has missed.
     fn note_promise(&self, context: &mut Context, has_credit: bool) {
         if has_credit {
             let version = self.interest.version();
@@ -139,7 +140,8 @@ impl Subscriptions {
         old.iter().for_each(|it| self.release(context, it));
     }
 
-    /// Starts the absences of these groups again. They are only listed if any absence runs.
+    /// Restarts the wait of these groups for their members. Calls `names` only if any group is
+    /// waiting.
     pub(crate) fn prolong_absences(&mut self, names: impl FnOnce() -> BTreeSet<Bytes>) {
         if !self.absent.is_empty() {
             names().iter().for_each(|it| self.absent.prolong(it));

@@ -1,5 +1,5 @@
-//! What the nodes of a named client report to each other about its last values. The reports are
-//! positions in streams that have no messages.
+//! The marks by which a named client's nodes report on its last values. A mark travels as a
+//! position in a pseudo-stream, which has no messages.
 
 use zmesh_partition::PARTITIONS;
 
@@ -9,20 +9,21 @@ use crate::wire::DIRECT;
 use crate::wire::pubsub::{Position, Stream};
 use crate::wire::values::{KEPT, is_kept};
 
-/// The partition of these streams.
+/// The partition number of all pseudo-streams that carry marks instead of messages.
 pub(crate) const READ: u16 = DIRECT - 1;
 
-/// Its position is odd while the client lacks values that the delivering node has dropped.
+/// A pseudo-stream whose position is odd while the client lacks values that the delivering node has
+/// dropped.
 const BEHIND: Stream = (Instance(0), READ);
 
-/// Its position is the term of the last claim whose node hands over because it is about to stop.
+/// A pseudo-stream whose position is the last term in which the delivering node was about to stop.
 const LEAVING: Stream = (Instance(1), READ);
 
-/// The origin of the first of the streams that count the late values of each partition.
+/// For each partition, a pseudo-stream counts the values that reached the client late. Its origin
+/// is this number plus the partition.
 const FIRST_LATE: u64 = 2;
 
-/// The stream in which a node reports that a client has received all kept messages of a
-/// subscription.
+/// The stream in which a node reports that a client has received all last values of a subscription.
 fn read_mark(prefix: &[u8]) -> Stream {
     let hash = blake3::hash(prefix);
     let number = hash.as_bytes().first_chunk().copied();
@@ -30,12 +31,12 @@ fn read_mark(prefix: &[u8]) -> Stream {
 }
 
 impl Progress {
-    /// All kept messages of a subscription are queued, before this position.
+    /// All last values of a subscription are queued, before this position.
     pub(crate) fn note_read(&mut self, prefix: &[u8], end: u64) {
         self.read.push((prefix.to_vec(), end));
     }
 
-    /// Finds the subscriptions whose kept messages the client has received. `first` is the position
+    /// Finds the subscriptions whose last values the client has received. `first` is the position
     /// of the queue's first entry.
     pub(crate) fn confirm_read(&mut self, first: Option<u64>) {
         let unacked = self.sent.front().map(|it| it.at);
@@ -51,18 +52,18 @@ impl Progress {
         }
     }
 
-    /// Takes the subscriptions whose kept messages the client may not receive from this node.
+    /// Takes the subscriptions whose last values the client may not receive from this node.
     pub(crate) fn take_unread(&mut self) -> Vec<Vec<u8>> {
         let unread = std::mem::take(&mut self.read).into_iter();
         unread.map(|(prefix, _)| prefix).collect()
     }
 
-    /// Whether the client has received all kept messages of a subscription.
+    /// Whether the client has received all last values of a subscription.
     pub(crate) fn has_read(&self, prefix: &[u8]) -> bool {
         self.received.get(read_mark(prefix)) != Position::default()
     }
 
-    /// The client has unsubscribed.
+    /// Forgets that the client has read the last values of a prefix.
     pub(crate) fn forget_read(&mut self, prefix: &[u8]) {
         let mark = read_mark(prefix);
         self.read.retain(|(it, _)| it != prefix);
@@ -70,12 +71,13 @@ impl Progress {
         self.received.forget(mark);
     }
 
-    /// Whether this connection has received them, rather than one at another node.
+    /// Whether the client has received a prefix's last values over this connection, rather than at
+    /// another node.
     pub(crate) fn has_read_here(&self, prefix: &[u8]) -> bool {
         self.read_here.contains(prefix)
     }
 
-    /// Reports whether the client lacks values.
+    /// Reports to the client's other nodes whether the client lacks last values.
     pub(crate) fn set_behind(&mut self, is_behind: bool) {
         self.is_behind = is_behind;
         let last = self.received.get(BEHIND).last;
@@ -118,19 +120,21 @@ impl Progress {
         }
     }
 
-    /// This node takes over. Values from an earlier claim may still wait in its socket.
+    /// Forgets, at a takeover, which partitions this node has written values of. Unacked values
+    /// still count, because they may wait in the socket.
     pub(crate) fn forget_written(&mut self) {
         self.written = self.sent.iter().filter_map(|it| it.kept).collect();
     }
 
-    /// Reports that values of a partition have waited in this node's socket.
+    /// Reports to the other nodes that values of a partition were delayed in this node's socket,
+    /// and may have reached the client after newer values.
     pub(super) fn mark_late(&mut self, partition: u16) {
         let stream = (Instance(FIRST_LATE + u64::from(partition)), READ);
         self.mark(stream, self.received.get(stream).last.saturating_add(1));
     }
 
-    /// The partition in which another node's values may have arrived after this one's later values,
-    /// according to a reported position. The client must get the current ones again.
+    /// The partition in which another node's values may have arrived after this node's later
+    /// values, according to a reported position. The client must get the current values again.
     pub(crate) fn crossed(&self, stream: Stream, position: Position) -> Option<u16> {
         let partition = match stream {
             (origin, READ) => u16::try_from(origin.0.checked_sub(FIRST_LATE)?).ok(),

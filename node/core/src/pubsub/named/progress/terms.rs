@@ -5,7 +5,8 @@ use super::{Progress, READ};
 use crate::mesh::Instance;
 use crate::wire::pubsub::Stream;
 
-/// Its position is the number of the last term. The origin is above those of partitions.
+/// A pseudo-stream whose position is the number of the client's last term. Its origin is above
+/// those of the pseudo-streams for partitions.
 const TERMS: Stream = (Instance(1 << 32), READ);
 
 #[derive(Debug, Default)]
@@ -13,31 +14,32 @@ pub(super) struct Terms {
     /// The number of this node's last term.
     number: u64,
     has_tenure: bool,
-    /// The term that is open for the client.
+    /// The term whose start the client has been told, until it is told the end.
     told: Option<u64>,
 }
 
 impl Progress {
-    /// This node takes over. Claims begin anew when no node knows the client, which may still have
-    /// unread messages. So terms are numbered by the clock that the nodes share.
+    /// Begins a term in which this node delivers. Its number comes from the nodes' shared clock,
+    /// because tenures restart at 0 when no node knows the client, which may still have unread
+    /// messages.
     pub(crate) fn begin_term(&mut self, clock: u64) {
         let number = clock.max(self.received.get(TERMS).last.saturating_add(1));
         self.mark(TERMS, number);
         (self.terms.number, self.terms.has_tenure) = (number, true);
     }
 
-    /// Whether this node delivers, or will continue when it has confirmed its claim.
+    /// Whether this node delivers, or will continue when it has confirmed its tenure.
     pub(crate) fn has_tenure(&self) -> bool {
         self.terms.has_tenure
     }
 
-    /// This node has no claim. Returns whether the client has to learn that.
+    /// Ends this node's term of delivering. Returns whether the client must be told.
     pub(crate) fn end_term(&mut self) -> bool {
         std::mem::take(&mut self.terms.has_tenure) && self.terms.told.is_some()
     }
 
-    /// The open term, if the client does not know it. `first` is the position of the queue's first
-    /// entry.
+    /// The change that the client must be told: `Some(Some(number))` if a term has begun, and
+    /// `Some(None)` if it has ended. `first` is the position of the queue's first entry.
     pub(crate) fn take_term(&mut self, first: Option<u64>) -> Option<Option<u64>> {
         let is_open = self.terms.has_tenure || self.is_only_here(first);
         let open = is_open.then_some(self.terms.number);

@@ -16,7 +16,7 @@ impl InFlight {
         self.revise_all(context);
     }
 
-    /// The context may have a new ring.
+    /// Begins a hand-off if the current ring differs from `before`.
     pub(crate) fn handle_ring(&mut self, context: &mut Context, before: &Ring) {
         if before.digest() != context.ring.digest() {
             self.hand_off.handle_ring(context, before, &self.outbox);
@@ -24,7 +24,7 @@ impl InFlight {
         }
     }
 
-    /// A member has answered the question of a hand-off.
+    /// A member has switched to the new owners. If it was the last, releases the held records.
     pub(crate) fn handle_switched(&mut self, context: &mut Context) {
         if self.hand_off.end_if_due(context) {
             self.revise_all(context);
@@ -46,7 +46,8 @@ impl InFlight {
     pub(super) fn revise(&mut self, context: &mut Context, partition: u16) {
         let desired = desired(context, &self.hand_off, partition);
         let (me, now, peers, mesh) = (context.me, context.now, &context.peers, &context.mesh);
-        // Once the dead have returned, the old owner finishes soon, and they get its order.
+        // A stream leaves an old owner that waits only for dead nodes. If those nodes have
+        // returned, the stream waits instead, so that they get the old owner's order.
         let is_stuck = self.outbox.target(partition) != Some(desired.owner)
             && self.outbox.is_reached(partition)
             && mesh.current().any(|it| !mesh.is_awaited(it));
@@ -79,8 +80,8 @@ impl InFlight {
         self.due.pop_front()
     }
 
-    /// A node has refused the records of a partition, because another one owns it. They go to
-    /// that one at once, if it is known. The same node would only refuse them again.
+    /// A node has refused the records of a partition, because another node owns it. The records go
+    /// to the new owner at once, if it is known. The same node would only refuse them again.
     pub(crate) fn handle_elsewhere(&mut self, context: &mut Context, partition: u16) {
         self.outbox.refuse(partition, context.now);
         if self.outbox.target(partition) != Some(context.owner_of(partition)) {

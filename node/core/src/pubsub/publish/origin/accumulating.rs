@@ -14,10 +14,12 @@ use crate::pubsub::publish::gather::Run;
 use crate::pubsub::timers::MAX_ACCUMULATION;
 use crate::stats::Amount;
 
-/// From this size on, a record costs less than another copy of its messages.
+/// Messages and records of this size are not accumulated: another copy would cost more than a
+/// record of their own.
 const SMALL_BYTES: usize = 4 << 10;
 
-/// This fraction of a publisher's budget stays in flight, so that all nodes have work.
+/// A publisher's window is its budget divided by this number. That much stays in flight while
+/// further messages accumulate, so that all nodes have work.
 const WINDOW: usize = 4;
 
 /// The records of one publisher in one buffer.
@@ -29,7 +31,8 @@ struct Records {
 }
 
 impl Origin {
-    /// Takes a client's accumulator for the time of a read. Large messages end it.
+    /// Takes a client's accumulator out for one read. If the read has large messages, sends all
+    /// accumulated messages instead, and returns `None`.
     pub(super) fn take_accumulator(
         &mut self,
         context: &mut Context,
@@ -48,7 +51,7 @@ impl Origin {
         None
     }
 
-    /// Sends the gathered messages of a read. If most of it has formed small records, and the
+    /// Sends the gathered messages of a read. If most of the read has formed small records, and the
     /// client has a backlog, its next messages are accumulated.
     pub(super) fn send_gathered(
         &mut self,
@@ -90,8 +93,8 @@ impl Origin {
         }
     }
 
-    /// Sends a client's late messages, and more until its window is full. If they are too few for
-    /// that, the accumulator ends.
+    /// Sends a client's overdue accumulated messages, and more until its window is full. Drops the
+    /// accumulator if it runs empty.
     pub(super) fn fill_window(
         &mut self,
         context: &mut Context,
@@ -100,7 +103,8 @@ impl Origin {
         client: ClientId,
         mut accumulator: Accumulator,
     ) {
-        // If so little has arrived in the longest wait, the processor is not the limit.
+        // If less than a window has arrived during the longest wait, the processor is not the
+        // bottleneck, so accumulating ends.
         let ends = is_late(context, &accumulator) && accumulator.cost() < window(context);
         while ends || is_late(context, &accumulator) || has_room(context, client, &accumulator) {
             let Some(bucket) = accumulator.take_oldest() else {
@@ -199,7 +203,7 @@ impl Origin {
     }
 }
 
-/// Whether a client's window is open. That of a closed connection always is.
+/// Whether a client has at most a window of records in flight. Always true for a closed connection.
 fn has_room(context: &Context, client: ClientId, accumulator: &Accumulator) -> bool {
     context.publishers.of(client).undone <= accumulator.cost() + window(context)
 }

@@ -22,7 +22,7 @@ use crate::wire::values::is_kept;
 #[derive(Debug)]
 struct Encoded<'a> {
     topic: &'a [u8],
-    /// The partition of its topic.
+    /// The partition of the message's topic.
     of_topic: u16,
     bytes: &'a Bytes,
 }
@@ -82,7 +82,8 @@ impl Origin {
             groups.push(Bytes::from_static(MESSAGES_OUTBOX));
             awaited.add_outbox();
         }
-        // Only a hub does this, for the outbox of an edge.
+        // A hub publishes the messages from an edge's outbox as an internal client. They must wait
+        // for room instead of failing, to stay in order.
         awaited.is_patient = client.is_internal() && !is_value;
         self.in_flight.acked.charge(of_topic, bytes.len());
         let message = Encoded {
@@ -104,7 +105,7 @@ impl Origin {
         }
     }
 
-    /// Why an acked message with so many bytes is not published now.
+    /// The reason to refuse an acked message of this size now, if there is any.
     pub(crate) fn refusal(
         &self,
         context: &mut Context,

@@ -8,11 +8,12 @@ use super::{Acked, Batch, ClientId, Context, Origin, Owner, Receiver, TICK};
 /// A message that arrived while publishers must not be read.
 #[derive(Debug)]
 pub(crate) enum Waiting {
-    /// From a publisher.
+    /// Plain messages from a publisher.
     Published(ClientId, Bytes, Vec<Span>),
     /// An acked message from a publisher.
     Acked(ClientId, Acked),
-    /// From another node, for this node as the owner, with the stamps of its records.
+    /// A batch that another node has sent to this node as the owner, with the stamps of its
+    /// records.
     Given(Batch, Vec<u64>),
 }
 
@@ -30,7 +31,8 @@ impl Origin {
         receiver: &mut Receiver,
         was_paused: bool,
     ) {
-        // Another node may have acked a value since. With a new stamp, it would replace later ones.
+        // Another node may have acked a resend of a value during the pause. With a new stamp, the
+        // copy that waited here would replace later values.
         if was_paused && (!context.mesh.live().is_empty() || context.mesh.is_split()) {
             self.stale_until = context.now + TICK;
         }

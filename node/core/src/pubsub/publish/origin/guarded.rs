@@ -10,7 +10,8 @@ use crate::pubsub::system;
 use crate::wire::edges::guard::Guard;
 use crate::wire::values::is_kept;
 
-/// All messages of a buffer. They have one topic, and become one record.
+/// A hub's messages on one topic, which the owner at the edge stores only if `guard` holds. They
+/// fill `chunk`, and become one record.
 #[derive(Debug)]
 pub(crate) struct Guarded {
     pub(crate) guard: Guard,
@@ -19,7 +20,8 @@ pub(crate) struct Guarded {
 }
 
 impl Origin {
-    /// Returns `false` if the topic is not kept, so that no owner would check the guard.
+    /// Sends a hub's values to their owner, with their guard. Returns `false` without sending if
+    /// the topic has no `keep`, because no owner would check the guard.
     pub(crate) fn publish_guarded(
         &mut self,
         context: &mut Context,

@@ -7,17 +7,19 @@ use crate::mesh::ClientId;
 use crate::names::{Prefixes, groups};
 use crate::output::PublishError;
 
+/// Decides which acked messages enter an edge's outbox.
+///
 /// Invariant: a message reaches the hub either through the outbox or through the uplink's
 /// subscriber. The origin decides, and marks the message accordingly.
 #[derive(Debug, Default)]
 pub(crate) struct Storing {
-    /// The topics that the hub was last known to want, and those that never cross.
+    /// The topics that the hub was last known to want.
     pub(crate) wanted: Prefixes,
     pub(crate) local: Prefixes,
     pub(crate) is_full: bool,
     /// Whether a full outbox refuses messages, instead of letting them pass.
     pub(crate) refuses: bool,
-    /// The messages that have met a full outbox.
+    /// How many messages were published while the outbox was full.
     pub(crate) overflowed: u64,
     pub(crate) is_edge: bool,
     pub(crate) unstored: Unstored,

@@ -1,4 +1,4 @@
-//! Tests of numbering, parking and moving streams.
+//! Tests of numbering, exempting and moving streams.
 
 use super::*;
 

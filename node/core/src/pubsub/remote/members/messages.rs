@@ -17,8 +17,8 @@ use crate::wire::pubsub::{KnownMember, Message};
 use crate::wire::{BadMessage, OLDEST, PROTOCOL, Trailing};
 
 impl Members {
-    /// The next message about members and subscriptions for a peer. These go before published
-    /// messages.
+    /// The next message about members and subscriptions for a peer. Such messages go before
+    /// published messages.
     pub(crate) fn next_due(
         sessions: &Sessions,
         context: &mut Context,
@@ -156,7 +156,8 @@ impl Members {
             let instance = member.instance;
             let has_left = context.mesh.state_of(instance).standing() == Standing::Left;
             let is_known = instance == context.me || context.peers.find(instance).is_some();
-            // The previous release can have members that this one cannot link to.
+            // A node of the previous release can have members that are too old for this node to
+            // link to.
             let is_refused = |it: Member| !it.supports_any((OLDEST, PROTOCOL));
             if has_left || is_known || Member::decode(&member.record).is_ok_and(is_refused) {
                 continue;

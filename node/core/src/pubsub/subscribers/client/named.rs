@@ -1,4 +1,4 @@
-//! What the queue of a client needs if that is connected to several nodes.
+//! The queue of a named client, which is connected to several nodes.
 
 use super::{Client, Taken};
 use crate::mesh::Time;
@@ -6,8 +6,8 @@ use crate::pubsub::subscribers::lane::LaneId;
 use crate::pubsub::{Stats, system};
 
 impl Client {
-    /// The mark of a term that begins or ends here, if the client wants it. It passes the queue,
-    /// which could drop it.
+    /// The `$zmesh.term` message for a term that begins or ends now, if the client subscribes to
+    /// it. The message bypasses the queue, which could drop it.
     pub(super) fn take_mark(&mut self, stats: &mut Stats) -> Option<Taken> {
         let progress = self.progress.as_mut();
         let progress = progress.filter(|_| self.subscribed.wants_terms())?;
@@ -26,7 +26,7 @@ impl Client {
         std::mem::take(&mut self.has_skipped_value)
     }
 
-    /// It has connected to another node, which does not have the messages that wait here.
+    /// The client has connected to another node, which does not have the messages that wait here.
     pub(crate) fn handle_other_node(&mut self) {
         if let Some(progress) = &mut self.progress
             && progress.is_active()
@@ -36,30 +36,33 @@ impl Client {
         }
     }
 
-    /// Whether this node must deliver its next messages, because no other node has them.
+    /// Whether this node must deliver the client's next messages, because no other node has them.
     pub(crate) fn is_only_here(&self) -> bool {
         let progress = self.progress();
         progress.is_some_and(|it| it.is_only_here(self.queue.first()))
     }
 
-    /// If its queue is empty and its host has acked everything: the version of the positions that
-    /// it has received.
+    /// If the client's queue is empty and its host has acked everything: the version of the
+    /// positions that it has received.
     pub(crate) fn has_delivered_all(&self) -> Option<u64> {
         let progress = self.progress().filter(|it| it.has_acked_all())?;
         self.queue.is_empty().then(|| progress.received.version())
     }
 
-    /// Its host has acked all segments up to this one. Returns whether other nodes want to know.
+    /// The client's host has acked all segments up to `number`. Returns whether there is progress
+    /// to report to its other nodes.
     pub(crate) fn handle_acked(&mut self, number: u64, now: Time) -> bool {
         let before = self.progress().map(|it| it.received.version());
-        // The next positions must not hide dropped values from the other nodes.
+        // Report dropped values first, or the new positions would make other nodes believe that the
+        // client has them.
         self.report_missed();
         let Some(progress) = &mut self.progress else {
             return false;
         };
         let late = progress.handle_acked(number, now);
         if !progress.is_active() {
-            // This node may take over again before another has repeated them.
+            // The late values may have overwritten newer values, and this node may take over again
+            // before another node has repaired that.
             self.queue.missed.add_whole(late);
         }
         progress.confirm_read(self.queue.first());
@@ -67,7 +70,8 @@ impl Client {
     }
 
     /// Lets the other nodes of a named client know whether it lacks values that this node has
-    /// dropped. If another node has left it behind, it may lack any value.
+    /// dropped. If the previous delivering node has reported such drops, the client may lack any
+    /// value.
     pub(crate) fn report_missed(&mut self) {
         let Some(progress) = self.progress.as_mut().filter(|it| it.is_active()) else {
             return;
@@ -80,7 +84,7 @@ impl Client {
         progress.set_behind(!queue.missed.is_empty() || is_sending);
     }
 
-    /// All kept messages of a subscription are in its queue.
+    /// All last values of a subscription are in the client's queue.
     pub(crate) fn note_read(&mut self, prefix: &[u8]) {
         if let Some(progress) = &mut self.progress {
             progress.note_read(prefix, self.queue.end());
@@ -88,8 +92,8 @@ impl Client {
         }
     }
 
-    /// The subscriptions whose kept messages only another connection has received. They now count
-    /// as unread.
+    /// The subscriptions whose last values only another connection has received. They now count as
+    /// unread.
     pub(crate) fn take_read_elsewhere(&mut self) -> Vec<Vec<u8>> {
         let mut unread = Vec::new();
         let Some(progress) = &mut self.progress else {
@@ -98,7 +102,7 @@ impl Client {
         for prefix in self.subscribed.prefixes() {
             if progress.has_read(prefix) && !progress.has_read_here(prefix) {
                 progress.forget_read(prefix);
-                // What the other connection lacked is among them.
+                // The new read includes the values that the other connection had missed.
                 progress.take_over_missed();
                 self.queue.missed.record_written();
                 unread.push(prefix.clone());
@@ -107,14 +111,14 @@ impl Client {
         unread
     }
 
-    /// Removes the messages from the beginning of its queue that another node has delivered.
-    /// Returns the lanes for which publishers no longer need to wait.
+    /// Removes the messages from the beginning of the client's queue that another node has
+    /// delivered. Returns the lanes for which publishers no longer need to wait.
     pub(crate) fn release(&mut self, stats: &mut Stats, now: Time) -> Vec<LaneId> {
         let mut freed = Vec::new();
         let Some(progress) = &mut self.progress else {
             return freed;
         };
-        // While this node confirms its claim, the parts of a snapshot would count as delivered.
+        // While this node confirms its tenure, the parts of a snapshot would count as delivered.
         if progress.has_tenure() && !progress.is_active() && self.subscribed.wants_snapshots() {
             return freed;
         }
