@@ -75,7 +75,7 @@ impl Patterns {
         self.share_links(context);
     }
 
-    /// Passes the mesh only to the sessions and the router, which follow even brief changes of links.
+    /// Passes the mesh only to the sessions and the router, which follow even brief link changes.
     pub(crate) fn share_links(&mut self, context: &mut Context) {
         context.sessions.handle_mesh(&context.mesh);
         self.router

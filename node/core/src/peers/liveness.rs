@@ -40,7 +40,7 @@ impl Liveness {
         self.taken_at
     }
 
-    /// Whether its link was down at the last check, or it had acked nothing for [`STALLED_AFTER`].
+    /// Whether the last tick found the link to the peer down, or no ack for [`STALLED_AFTER`].
     pub(crate) fn is_stalled(&self) -> bool {
         self.is_stalled
     }

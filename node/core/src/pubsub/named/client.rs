@@ -39,7 +39,8 @@ pub(super) struct NamedClient {
     /// The client's host did not answer this node.
     is_silent: bool,
     is_leaving: bool,
-    /// This connection has replaced another one with the same name, less than [`FORMER_CONNECTION_LASTS`] ago.
+    /// This connection has replaced another one with the same name, less than
+    /// [`FORMER_CONNECTION_LASTS`] ago.
     pub(super) has_replaced: bool,
     /// Another connection with this name is older, so it may belong to another program.
     is_younger: bool,

@@ -7,6 +7,9 @@ use zmesh_zmtp::frames::{FrameLimits, Item, item_at};
 
 use super::outbox::Undone;
 use crate::mesh::ClientId;
+use crate::output::{Hop, Output};
+use crate::pubsub::context::Context;
+use crate::pubsub::interest::prefixes::SetId;
 use crate::pubsub::system::{Mark, marked};
 
 /// The publisher of the node's own messages: a number that no client has.
@@ -24,4 +27,11 @@ pub(crate) fn trace_of(record: &Undone, limits: FrameLimits) -> Option<u64> {
         },
         _ => None,
     }
+}
+
+/// Reports that a trace message has reached a subscriber's node.
+pub(crate) fn trace_delivered(context: &mut Context, id: u64, set: SetId) {
+    let (clients, _) = context.clients.matcher.wanted_by(set);
+    let hop = Hop::Delivered(clients.len() as u32);
+    context.outputs.push_back(Output::Hop(id, hop));
 }

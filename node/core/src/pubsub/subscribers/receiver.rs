@@ -17,7 +17,7 @@ use super::received::Received;
 use crate::invariants::invariant;
 use crate::memory::extract;
 use crate::mesh::{ClientId, Instance, Time};
-use crate::output::{Hop, Output};
+use crate::output::Output;
 use crate::peers::{CLEAN_UP_EVERY, Sessions};
 use crate::pubsub::catch_up::catching_up;
 use crate::pubsub::catch_up::catching_up::that_have_read;
@@ -27,6 +27,7 @@ use crate::pubsub::catch_up::stamps::Stamp;
 use crate::pubsub::context::Context;
 use crate::pubsub::interest::prefixes::SetId;
 use crate::pubsub::publish::owner::{for_each_message, message_at};
+use crate::pubsub::publish::trace::trace_delivered;
 use crate::pubsub::system::{self, Mark, marked};
 use crate::wire::pubsub::Gap;
 use crate::wire::values::{KEPT, Page, is_kept, is_refresh};
@@ -491,11 +492,4 @@ pub(crate) fn push(
     drop(held);
     enforce_budget(context);
     full
-}
-
-/// Reports that a trace message has reached a subscriber's node.
-fn trace_delivered(context: &mut Context, id: u64, set: SetId) {
-    let (clients, _) = context.clients.matcher.wanted_by(set);
-    let hop = Hop::Delivered(clients.len() as u32);
-    context.outputs.push_back(Output::Hop(id, hop));
 }
